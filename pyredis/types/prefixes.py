@@ -32,7 +32,7 @@ class Prefixes:
         return len(self._order)
 
     def __iter__(self) -> Iterator[bytes]:
-        return iter(self._order)
+        yield from self._order
 
     def of(self, text: bytes) -> bytes | None:
         """The member that a string begins with, None if there is none. O(log n)."""
