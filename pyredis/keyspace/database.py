@@ -234,6 +234,8 @@ class Database:
         data = self.data
         if key in self.expires and self._gone(key) and key in data:
             self.delete_expired(key)  # hidden on a replica, but a new value needs the place
+        if self.ledger is not None:
+            self.ledger.replaced(key, data.get(key), value)
         if key not in data:
             data[key] = value
             self._added(key)
@@ -259,6 +261,8 @@ class Database:
             self.changed(key, event)
             return
         data = self.data
+        if self.ledger is not None:
+            self.ledger.replaced(key, data.get(key), value)
         size = len(data)
         data[key] = value
         if len(data) != size:
@@ -275,12 +279,12 @@ class Database:
         if (
             ks.observed
             or ks.touch_mode
+            or self.ledger is not None
             or (self.expires and not self.expires.keys().isdisjoint(pairs[::2]))
             or (self.waiting and not self.waiting.keys().isdisjoint(pairs[::2]))
         ):
             for key, value in zip(turns, turns, strict=True):
-                self.replace(key, value)
-                self.changed(key, event)
+                self.store(key, value, event)
             return
         data = self.data
         before = len(data)
@@ -310,6 +314,8 @@ class Database:
             self.key_index.discard(key)
         if key in self.waiting:
             self.signal(key)  # a consumer group's readers learn that the key is gone
+        if self.ledger is not None:
+            self.ledger.removed(key, value)
         return value
 
     def changed(self, key: bytes, event: str, count: int = 1) -> None:
@@ -323,6 +329,8 @@ class Database:
         if ks.observed:
             ks.unit.changes.append((self, key, event))
             ks.work_pending = True
+        if self.ledger is not None:
+            self.ledger.changed(key, self.data)
 
     def changed_unseen(self, key: bytes, count: int = 1) -> None:
         """Record a modification that has no event and is none to watchers.
@@ -330,6 +338,8 @@ class Database:
         Redis treats what happens inside a consumer group so.
         """
         self.ks.dirty += count
+        if self.ledger is not None:
+            self.ledger.changed(key, self.data)
 
     def signal(self, key: bytes) -> None:
         """Let clients blocked on ``key`` look again once the running command is over."""
@@ -456,6 +466,8 @@ class Database:
         """Empty the database; returns the old dicts so that they can be freed slowly."""
         old = self.data, self.expires
         self.data, self.expires = {}, {}
+        if self.ledger is not None:
+            self.ledger.begin(self.data)
         self.key_index = self.expires_index = None
         self.expires_cursor = 0
         self.ttl_mean_ms = 0.0
@@ -475,6 +487,8 @@ class Database:
         """
         old = self.clear()
         self.data, self.expires = data, expires
+        if self.ledger is not None:
+            self.ledger.begin(data)
         while len(data) > self._words_limit:
             self._grow_words()
         self.forget_use()

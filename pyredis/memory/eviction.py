@@ -40,7 +40,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.engine.gates import Place, flags_of
 from pyredis.engine.moments import Last
-from pyredis.memory.ledger import NO_LIMIT
+from pyredis.memory.ledger import NO_LIMIT, evict
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ OOM: Final = "OOM command not allowed when used memory > 'maxmemory'."
 _LEAVES_MULTI: Final = frozenset(("EXEC", "DISCARD", "QUIT", "RESET"))
 
 Candidate = tuple[int, bytes, int, Any]
-"""Rank, key, place in the index it was drawn from, ``Accounted`` database."""
+"""Rank, key, place in the index it was drawn from, database."""
 
 _rank = itemgetter(0)
 _database = itemgetter(3)
@@ -339,7 +339,7 @@ class Evictor:
         if not (ks.observed or ks.has_feeds or measured or volatile):
             # All of a database's in one go: nobody could see the difference.
             for db, group in groupby(victims, key=_database):
-                count, size = db.evict([(key, place) for _, key, place, _ in group], free)
+                count, size = evict(db, [(key, place) for _, key, place, _ in group], free)
                 self.evicted_keys += count
                 freed += size
             if ks.work_pending:
@@ -349,7 +349,7 @@ class Evictor:
             if volatile and key not in db.expires:
                 continue  # got another life since it came into the pool
             start_ns = engine.clock_ns()
-            count, size = db.evict([(key, -1 if volatile else place)], free)
+            count, size = evict(db, [(key, -1 if volatile else place)], free)
             if measured:
                 engine.latency.add("eviction-del", engine.clock_ns() - start_ns, engine.now_ms)
             if not count:

@@ -16,9 +16,9 @@ in the middle of what was measured.
 
 Frame and payload are found in O(1): collections keep their payload themselves (``weight.py``).
 
-Keeping the account. A server without ``maxmemory`` keeps none, and pays nothing. With it, the
-databases become ``Accounted``: the same object under a subclass whose writing methods also keep a
-``Ledger``. A string is weighed where it is put. A collection changes under the hands of
+Keeping the account. A server without ``maxmemory`` keeps none, and pays nothing. With it, each
+database has a ``Ledger``, and tells it of every write.
+A string is weighed where it is put. A collection changes under the hands of
 its command, so its key is only marked *dirty*, and weighed again by ``weigh_changed``, once for all
 changes of a batch. ``sizes`` remembers what it was entered with.
 
@@ -166,13 +166,14 @@ class Ledger:
     """The account of one database's contents.
 
     When ``bytes`` passes ``soft``, the end of the batch looks at the server's limit. It may pass
-    ``hard`` only with the keyspace's flag ``after`` raised.
+    ``hard`` only with the keyspace's flag ``work_pending`` raised.
     """
 
-    __slots__ = ("bytes", "dirty", "hard", "pending", "sizes", "soft", "touched")
+    __slots__ = ("_ks", "bytes", "dirty", "hard", "pending", "sizes", "soft", "touched")
 
-    def __init__(self) -> None:
+    def __init__(self, ks: Keyspace) -> None:
         """The account of nothing."""
+        self._ks = ks
         self.bytes = 0
         self.soft = self.hard = NO_LIMIT
         self.sizes: dict[bytes, int] = {}  # what values were entered with that change in place
@@ -182,14 +183,33 @@ class Ledger:
 
     def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
         """A key has got a value, in place of an old one or (None) newly."""
-        added = weight(key) + KEY_BYTES if old is None else -self.leaves(key, old)
-        if type(new) in _PLAIN:
-            added += string_bytes(new)
+        if old is None:
+            added = weight(key) + KEY_BYTES
+            if self.pending is not None:
+                self.touched.setdefault(key, 0)
+        elif type(old) is bytes is type(new) and len(old) == len(new) and self.pending is None:
+            return
+        else:
+            added = -self.leaves(key, old)
+        if type(new) is bytes:
+            added += weight(new)
+        elif type(new) is int:
+            added += _INT_BYTES
         else:
             self.dirty.add(key)
-        if self.pending is not None and old is None:
-            self.touched.setdefault(key, 0)
         self.bytes += added
+        if self.bytes > self.hard:
+            self._ks.work_pending = True
+
+    def changed(self, key: bytes, data: dict[bytes, Value]) -> None:
+        """The value of a key may have changed in place."""
+        kind = type(data.get(key))
+        if kind not in _PLAIN:
+            self.dirty.add(key)
+            if kind is bytearray:  # grows by more than a request brings
+                self.weigh_changed(data)
+                if self.bytes > self.hard:
+                    self._ks.work_pending = True
 
     def removed(self, key: bytes, old: Value) -> None:
         """A key is gone."""
@@ -253,139 +273,46 @@ class Ledger:
             self.touched = {}
 
 
-class Accounted(Database):
-    """A database that keeps its ledger. Made of a plain one, and turned back, in place."""
+def evict(
+    db: Database, victims: Iterable[tuple[bytes, int]], free: Callable[[Value], None] | None = None
+) -> tuple[int, int]:
+    """Delete keys, quickly; returns how many there were, and how many bytes they took.
 
-    __slots__ = ()
-
-    def store(self, key: bytes, value: Value, event: str) -> None:
-        """As in ``Database``; a string in place of a string is spelled out."""
-        ks = self.ks
-        ledger: Ledger = self.ledger
-        old = self.data.get(key)
-        if (
-            (old is not None and type(old) is not bytes)
-            or ks.observed
-            or ks.touch_mode
-            or ledger.pending is not None
-            or key in self.expires
-            or self.waiting
-        ):
-            self.replace(key, value)
-            self.changed(key, event)
-            return
-        self.data[key] = value
-        if old is None:
-            # Twice ``weight``, without the calls.
-            size, more = len(key), len(value)
-            ledger.bytes += KEY_BYTES + (size + 48 & -16 if size > 1 else 0)
-            ledger.bytes += more + 48 & -16 if more > 1 else 0
-            self._added(key)
-        else:
-            if len(old) != len(value):
-                ledger.bytes += weight(value) - weight(old)
-            self._words[hash(key) & self._mask] = ks.lru_clock
-        if ledger.bytes > ledger.hard:
-            ks.work_pending = True
-        ks.dirty += 1
-
-    def replace_all(self, pairs: tuple[bytes, ...], event: str) -> None:
-        """As in ``Database``."""
-        turns = iter(pairs)
-        for key, value in zip(turns, turns, strict=True):
-            self.store(key, value, event)
-
-    def put(self, key: bytes, value: Value) -> None:
-        """As in ``Database``."""
-        if key in self.expires and self._gone(key) and key in self.data:
-            self.remove(key)
-        ledger: Ledger = self.ledger
-        ledger.replaced(key, self.data.get(key), value)
-        Database.put(self, key, value)
-        if ledger.bytes > ledger.hard:
-            self.ks.work_pending = True
-
-    def remove(self, key: bytes) -> Value | None:
-        """As in ``Database``."""
-        value = Database.remove(self, key)
-        if value is not None:
-            self.ledger.removed(key, value)
-        return value
-
-    def changed(self, key: bytes, event: str, count: int = 1) -> None:
-        """As in ``Database``."""
-        Database.changed(self, key, event, count)
-        if type(self.data.get(key)) not in _PLAIN:
-            self.ledger.dirty.add(key)
-            if type(self.data[key]) is bytearray:  # grows by more than a request brings
-                self.weigh_changed()
-
-    def changed_unseen(self, key: bytes, count: int = 1) -> None:
-        """As in ``Database``."""
-        Database.changed_unseen(self, key, count)
-        self.ledger.dirty.add(key)
-
-    def clear(self) -> tuple[dict[bytes, Value], dict[bytes, int]]:
-        """As in ``Database``."""
-        old = Database.clear(self)
-        self.ledger.begin(self.data)
-        return old
-
-    def adopt(
-        self, data: dict[bytes, Value], expires: dict[bytes, int]
-    ) -> tuple[dict[bytes, Value], dict[bytes, int]]:
-        """As in ``Database``; the new contents are weighed in a census."""
-        old = Database.adopt(self, data, expires)
-        self.ledger.begin(self.data)
-        return old
-
-    def evict(
-        self, victims: Iterable[tuple[bytes, int]], free: Callable[[Value], None] | None = None
-    ) -> tuple[int, int]:
-        """Delete keys, quickly; returns how many there were, and how many bytes they took.
-
-        With each comes its place in the index of all keys, if it has not moved since; taken out
-        there, it leaves the index nothing to tidy. ``free`` is called with the values.
-        """
-        data, expires, waiting = self.data, self.expires, self.waiting
-        volatile, keys, ledger = self.field_deadlines.when, self.key_index, self.ledger
-        order = keys.order if keys is not None else []
-        count = freed = expired = 0
-        plain = ledger.pending is None  # strings need no more than their weight
-        for key, place in victims:
-            value = data.pop(key, None)
-            if value is None:
-                continue  # drawn twice
-            if keys is not None:
-                if 0 <= place < len(order) and order[place] == key:
-                    keys.cut(place)
-                else:
-                    keys.discard(key)
-            if expires and key in expires:
-                self._drop_expiry(key)
-                expired += 1
-            if volatile and key in volatile:
-                self.field_deadlines.discard(key)
-            if waiting and key in waiting:
-                self.signal(key)
-            if plain and type(value) is bytes:
-                size = len(value)
-                freed += size + 48 & -16 if size > 1 else 0
+    With each comes its place in the index of all keys, if it has not moved since; taken out
+    there, it leaves the index nothing to tidy. ``free`` is called with the values.
+    """
+    data, expires, waiting = db.data, db.expires, db.waiting
+    volatile, keys, ledger = db.field_deadlines.when, db.key_index, db.ledger
+    order = keys.order if keys is not None else []
+    count = freed = expired = 0
+    plain = ledger.pending is None  # strings need no more than their weight
+    for key, place in victims:
+        value = data.pop(key, None)
+        if value is None:
+            continue  # drawn twice
+        if keys is not None:
+            if 0 <= place < len(order) and order[place] == key:
+                keys.cut(place)
             else:
-                freed += ledger.leaves(key, value)
-                if free is not None:
-                    free(value)
-            freed += weight(key) + KEY_BYTES
-            count += 1
-        ledger.bytes -= freed
-        return count, freed + expired * EXPIRY_BYTES
-
-    def weigh_changed(self) -> None:
-        """Weigh what has changed in place. O(changed keys)."""
-        ledger: Ledger = self.ledger
-        ledger.weigh_changed(self.data)
-        if ledger.bytes > ledger.hard:
-            self.ks.work_pending = True
+                keys.discard(key)
+        if expires and key in expires:
+            db.persist(key)
+            expired += 1
+        if volatile and key in volatile:
+            db.field_deadlines.discard(key)
+        if waiting and key in waiting:
+            db.signal(key)
+        if plain and type(value) is bytes:
+            size = len(value)
+            freed += size + 48 & -16 if size > 1 else 0
+        else:
+            freed += ledger.leaves(key, value)
+            if free is not None:
+                free(value)
+        freed += weight(key) + KEY_BYTES
+        count += 1
+    ledger.bytes -= freed
+    return count, freed + expired * EXPIRY_BYTES
 
 
 class Account:
@@ -405,8 +332,7 @@ class Account:
         if not self.kept:
             self.kept = True
             for db in self._ks.dbs:
-                db.ledger = Ledger()
-                db.__class__ = Accounted
+                db.ledger = Ledger(self._ks)
                 db.ledger.begin(db.data)
 
     def drop(self) -> None:
@@ -414,7 +340,6 @@ class Account:
         self.kept = False
         self._active = []
         for db in self._ks.dbs:
-            db.__class__ = Database
             db.ledger = None
 
     @property

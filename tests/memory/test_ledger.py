@@ -11,8 +11,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from pyredis.keyspace.database import Database
-from pyredis.memory.ledger import EXPIRY_BYTES, Account, Accounted, frame_bytes, value_bytes
+from pyredis.memory.ledger import EXPIRY_BYTES, Account, frame_bytes, value_bytes
 from pyredis.types.weight import weight, weights
 from tests.support import ROOT, EngineClient, new_client
 
@@ -193,16 +192,16 @@ def test_weights() -> None:
     assert weights(map(bytes, sizes)) == sum(weight(bytes(size)) for size in sizes)
 
 
-def test_databases_change_their_class_and_back(client: EngineClient) -> None:
+def test_databases_have_a_ledger_only_under_a_limit(client: EngineClient) -> None:
     dbs = client.engine.ks.dbs
     client("SET", "k", "v")
-    assert {type(db) for db in dbs} == {Database}
+    assert all(db.ledger is None for db in dbs)
     client("CONFIG", "SET", "maxmemory", "1gb")
-    assert {type(db) for db in dbs} == {Accounted}
+    assert all(db.ledger is not None for db in dbs)
     client("SET", "k", "another value")
     client.node.account._check()
     client("CONFIG", "SET", "maxmemory", 0)
-    assert {type(db) for db in dbs} == {Database}
+    assert all(db.ledger is None for db in dbs)
     assert client("GET", "k") == b"another value"
 
 
