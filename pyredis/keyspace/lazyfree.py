@@ -23,6 +23,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
+from gc import get_referents
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.keyspace.database import STRING_TYPES
@@ -39,7 +40,7 @@ _PARTS_DEPTH: Final = 3  # a value, its list of blocks, ...
 
 _CONTAINERS: Final = frozenset((dict, list, set, deque))
 _PLAIN: Final = STRING_TYPES | {float, str, bool, tuple, type(None)}
-_OURS: Final = ("pyredis.types.", "sortedcontainers.")  # whose parts belong to the value alone
+_OURS: Final = "pyredis.types."  # whose parts belong to the value alone
 
 
 _PUBLIC: Final = ("awaited", "done", "freed", "pending", "taken")
@@ -160,12 +161,5 @@ def _containers(value: Any, depth: int = _PARTS_DEPTH) -> Iterator[Any]:
         if value:
             yield value
     elif depth and kind.__module__.startswith(_OURS):
-        for attribute in _attributes(value):
+        for attribute in get_referents(value):
             yield from _containers(attribute, depth - 1)
-
-
-def _attributes(value: Any) -> Iterator[Any]:
-    for cls in type(value).__mro__:
-        for name in cls.__dict__.get("__slots__", ()):
-            yield getattr(value, name, None)
-    yield from list(getattr(value, "__dict__", {}).values())

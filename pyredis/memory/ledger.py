@@ -59,8 +59,8 @@ EXPIRY_BYTES: Final = 96
 NO_LIMIT: Final = 1 << 62
 
 _INT_BYTES: Final = 32
-_ZSET_ENTRY_BYTES: Final = 64 + 32  # a tuple and a float
-_BLOCK_SLOT_BYTES: Final = 9  # of a SortedList's lists, which are not full
+_LISTED_ENTRY_BYTES: Final = 32 + 64  # of a small sorted set: a float and a tuple
+_BLOCK_ENTRY_BYTES: Final = 32 + 18  # of a large one: a float, and places in blocks with some room
 _DEADLINE_BYTES: Final = 64 + 8 + 32  # the heap's tuple and slot, and the time
 _CENSUS_KEYS: Final = 500  # weighed between two looks at the clock
 _PLAIN: Final = frozenset((bytes, int, type(None)))  # weighed where they are put
@@ -88,11 +88,8 @@ def frame_bytes(value: Value) -> int:
     if isinstance(value, Set):
         return size + object_bytes(value.members) + _index(value.index)
     if isinstance(value, ZSet):
-        size += object_bytes(value.scores) + len(value.scores) * _ZSET_ENTRY_BYTES
-        order = value.order
-        size += object_bytes(order)
-        if not isinstance(order, list):
-            size += len(order) * _BLOCK_SLOT_BYTES
+        entry_bytes = _LISTED_ENTRY_BYTES if isinstance(value.order, list) else _BLOCK_ENTRY_BYTES
+        size += object_bytes(value.scores) + object_bytes(value.order) + len(value) * entry_bytes
         return size + _index(value.index)
     assert isinstance(value, Stream)
     return size + value.groups_bytes()

@@ -5,25 +5,22 @@ widths for ranks). Python code that hops from node to node is slow, while `bisec
 block of pointers run in C, so here
 
     scores  dict, member -> score                        ZSCORE, membership
-    order   sorted entries (score, member), as tuples    ranks, ranges, both ends
+    order   sorted entries (score, member)               ranks, ranges, both ends
 
-`order` is one plain list up to LIST_MAX entries: moving 32 kB of pointers costs less than
-finding the right block. Beyond that it is a `SortedList` (a list of lists of about a thousand,
-with a tree of their lengths), for good. Both answer `bisect_left`, indices and slices alike.
-Comparing tuples orders by score and then by the bytes of the member, as Redis does.
+`order` is one plain list of tuples up to LIST_MAX entries, which is smaller for few entries and
+needs no search for a block. Beyond that it is `Blocks` (blocks.py), for good. Comparing tuples
+orders by score and then by the bytes of the member, as Redis does.
 
-Below, "O(log n)" counts comparisons; on top comes one move of pointers inside a block, at most
-LIST_MAX of them. Whenever a block of the SortedList splits or merges, the next question about
-ranks rebuilds the tree of lengths, in O(n / 1000), which is rare.
+Below, "O(log n)" counts comparisons; on top comes one move of a few hundred pointers.
 
 Words: an entry is (score, member); a rank counts entries from the lowest, 0 first; rank intervals
 are half-open and lie within 0 .. len. A score is never NaN (the caller refuses it), may be
 infinite, and 0.0 == -0.0. A small set forgets the sign of zero, because a listpack stores
 integral scores as integers; a large one replies "-0", as Redis does.
 
-Memory, measured with 100 000 members of 12 bytes: 186 bytes an entry, of which 45 are the member,
-24 the score, 56 the tuple, 52 the slot in `scores` (30 to 60 as the dict fills and grows) and 9
-the slot in `order`. A KeyIndex adds 8.
+Memory with 100 000 members of 12 bytes: 139 bytes an entry, of which 45 are the member, 24 the
+score, 52 the slot in `scores` (30 to 60 as the dict fills and grows) and 18 the place in `order`.
+A KeyIndex adds 8.
 
 `skiplist` is the ratchet behind OBJECT ENCODING: set for ever when the set outgrows what Redis
 keeps in a listpack. It is a compatibility label, except for ZSCAN and the sign of zero.
@@ -31,48 +28,26 @@ keeps in a listpack. It is a compatibility label, except for ZSCAN and the sign 
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
+from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import compress
 from math import inf, isnan, nextafter
-from operator import itemgetter
+from operator import eq, itemgetter
 from random import Random
-from typing import Any, ClassVar, Final, NamedTuple, Protocol, overload
-
-from sortedcontainers import SortedList
+from typing import ClassVar, Final, NamedTuple
 
 from pyredis.protocol.doubles import parse_range_double
+from pyredis.types.blocks import Blocks, Entry
 from pyredis.types.index import KeyIndex
 from pyredis.types.weight import weight, weights
-
-Entry = tuple[float, bytes]
 
 # What `ZSet.add` did; SAME alone is false.
 SAME: Final = 0
 MOVED: Final = 1
 NEW: Final = 2
 
-LIST_MAX: Final = 4096  # measured: from about here on a plain list is the slower one
-_FEW: Final = 8  # up to so many pops one by one beat cutting out a slice
-
-
-class Blocks(Protocol):
-    """What is used of SortedList."""
-
-    _maxes: list[Entry]
-    _lists: list[list[Entry]]
-
-    def __len__(self) -> int: ...
-    def __iter__(self) -> Iterator[Entry]: ...
-    @overload
-    def __getitem__(self, place: int) -> Entry: ...
-    @overload
-    def __getitem__(self, place: slice) -> list[Entry]: ...
-    def __delitem__(self, place: slice) -> None: ...
-    def add(self, value: Entry) -> None: ...
-    def pop(self, index: int) -> Entry: ...
-    def copy(self) -> Blocks: ...
-    def bisect_left(self, value: tuple[Any, ...]) -> int: ...
-    def _delete(self, pos: int, idx: int) -> None: ...
+LIST_MAX: Final = 1024  # measured: from about here on a plain list is no faster
+_FEW: Final = 4  # up to so many pops one by one beat cutting out a slice
 
 
 class LexBound(NamedTuple):
@@ -104,6 +79,23 @@ def parse_score_bound(text: bytes) -> tuple[float, bool]:
     if text[:1] == b"(":
         return parse_range_double(text[1:]), True
     return parse_range_double(text), False
+
+
+def in_order(scores: dict[bytes, float]) -> tuple[list[float], list[bytes]]:
+    """Returns the scores and the members, both in the order of the entries. O(n log n).
+
+    Floats alone are sorted much faster than tuples, so equal scores are settled afterwards.
+    """
+    members = sorted(scores, key=scores.__getitem__)
+    values = list(map(scores.__getitem__, members))
+    stop = 0
+    for start in compress(range(len(values)), map(eq, values, values[1:])):
+        if start >= stop:
+            stop = bisect_right(values, values[start], start)
+            members[start:stop] = sorted(members[start:stop])
+            if values[start] == 0.0:  # equal, but each has its sign
+                values[start:stop] = [scores[member] for member in members[start:stop]]
+    return values, members
 
 
 class ZSet:
@@ -145,8 +137,10 @@ class ZSet:
         zset = cls()
         zset.scores = scores
         zset.skiplist = skiplist
-        order = sorted(zip(scores.values(), scores, strict=True))
-        zset.order = order if len(order) <= LIST_MAX else SortedList(order)
+        if len(scores) <= LIST_MAX:
+            zset.order = sorted(zip(scores.values(), scores, strict=True))
+        else:
+            zset.order = Blocks(*in_order(scores))
         return zset
 
     def copy(self) -> ZSet:
@@ -182,9 +176,9 @@ class ZSet:
             if isinstance(order, list):
                 insort(order, (score, member))
                 if len(order) > LIST_MAX:
-                    self.order = SortedList(order)
+                    self.order = Blocks(*in_order(scores))
             else:
-                order.add((score, member))
+                order.add(score, member)
             if self.index is not None:
                 self.index.add(member)
             if self.payload is not None:
@@ -201,20 +195,8 @@ class ZSet:
             del order[place]
             insort(order, (score, member))
         else:
-            order.add((score, _take(order, (old, member))[1]))
+            order.add(score, order.remove(old, member))
         return MOVED
-
-    def increment(self, member: bytes, by: float) -> float:
-        """Adds to a member's score, from 0 for a new one; returns the sum. O(log n).
-
-        Raises ValueError, changing nothing, when the sum is NaN.
-        """
-        old = self.scores.get(member)
-        score = by if old is None else old + by
-        if isnan(score):
-            raise ValueError("the sum is not a number")
-        self.add(member, score)
-        return score
 
     def remove(self, member: bytes) -> bool:
         """Removes a member; returns whether it was there. O(log n)."""
@@ -225,61 +207,52 @@ class ZSet:
         if isinstance(order, list):
             del order[bisect_left(order, (score, member))]
         else:
-            _take(order, (score, member))
+            order.remove(score, member)
         if self.index is not None:
             self.index.discard(member)
         if self.payload is not None:
             self.payload -= weight(member)
         return True
 
-    def pop_min(self, count: int = 1) -> list[Entry]:
-        """Removes and returns up to `count` lowest entries, lowest first. O(count log n)."""
+    def pop(self, highest: bool) -> Entry:
+        """Removes and returns the lowest or highest entry; the set must not be empty. O(log n)."""
         order = self.order
-        if count == 1 and order:
-            entry = order.pop(0)
-            del self.scores[entry[1]]
-            if self.index is not None:
-                self.index.discard(entry[1])
-            if self.payload is not None:
-                self.payload -= weight(entry[1])
-            return [entry]
-        if isinstance(order, list) or count > _FEW:
-            lowest = order[:count]
-            del order[:count]
-            return self._forget(lowest)
-        return self._forget([order.pop(0) for _ in range(min(count, len(order)))])
+        if isinstance(order, list):
+            member = order.pop(-1 if highest else 0)[1]
+        else:
+            member = order.pop_last() if highest else order.pop(0, 0)
+        if self.index is not None:
+            self.index.discard(member)
+        if self.payload is not None:
+            self.payload -= weight(member)
+        return self.scores.pop(member), member
 
-    def pop_max(self, count: int = 1) -> list[Entry]:
-        """Removes and returns up to `count` highest entries, highest first. O(count log n)."""
-        order = self.order
-        length = len(order)
-        if isinstance(order, list) or count > _FEW:
-            return self.remove_rank_range(max(0, length - count), length)[::-1]
-        return self._forget([order.pop(-1) for _ in range(min(count, length))])
+    def pop_many(self, highest: bool, count: int) -> list[Entry]:
+        """Removes and returns up to `count` entries of one end, the outermost first. O(count)."""
+        length = len(self.scores)
+        count = min(count, length)
+        if count <= _FEW:
+            return [self.pop(highest) for _ in range(count)]
+        if highest:
+            return self.remove_rank_range(length - count, length)[::-1]
+        return self.remove_rank_range(0, count)
 
     def remove_rank_range(self, start: int, stop: int) -> list[Entry]:
-        """Removes and returns the entries of a rank interval, lowest first.
-
-        O(log n + k) for k entries of a plain list. A SortedList takes O(k log n), or is
-        rebuilt in O(n) when k is more than an eighth of it.
-        """
+        """Removes and returns the k entries of a rank interval, lowest first. O(log n + k)."""
         if start >= stop:
             return []
-        removed = self.order[start:stop]
-        del self.order[start:stop]
-        return self._forget(removed)
-
-    def _forget(self, removed: list[Entry]) -> list[Entry]:
-        """Takes entries that left `order` out of the rest, and returns them."""
-        scores, index = self.scores, self.index
+        members = self.members_by_rank(start, stop)
+        scores, order, index = self.scores, self.order, self.index
+        if isinstance(order, list):
+            del order[start:stop]
+        else:
+            order.remove_range(start, stop)
         if self.payload is not None:
-            self.payload -= weights(member for _, member in removed)
-        for _, member in removed:
-            del scores[member]
+            self.payload -= weights(members)
         if index is not None:
-            for _, member in removed:
+            for member in members:
                 index.discard(member)
-        return removed
+        return [(scores.pop(member), member) for member in members]
 
     def elements_bytes(self) -> int:
         """Counts what ``payload`` keeps: the weights of the members. O(n)."""
@@ -298,34 +271,34 @@ class ZSet:
     def rank(self, member: bytes) -> int | None:
         """Returns how many entries come before this member's, None for a stranger. O(log n)."""
         score = self.scores.get(member)
-        return None if score is None else self._place((score, member))
+        return None if score is None else self._place(score, member)
 
-    def range_by_rank(self, start: int, stop: int, reverse: bool = False) -> list[Entry]:
-        """Returns the k entries of a rank interval. O(log n + k).
+    def range_by_rank(self, start: int, stop: int) -> list[Entry]:
+        """Returns the k entries of a rank interval. O(log n + k)."""
+        order = self.order
+        return order[start:stop] if isinstance(order, list) else order.entries(start, stop)
 
-        With `reverse`, ranks count from the highest entry, and the highest comes first.
-        """
-        if not reverse:
-            return self.order[start:stop]
-        length = len(self.order)
-        entries = self.order[max(0, length - stop) : max(0, length - start)]
-        entries.reverse()
-        return entries
+    def members_by_rank(self, start: int, stop: int) -> list[bytes]:
+        """Returns the k members of a rank interval. O(log n + k)."""
+        order = self.order
+        if isinstance(order, list):
+            return [member for _, member in order[start:stop]]
+        return order.members_between(start, stop)
 
     def score_bounds(self, low: float, lowex: bool, high: float, highex: bool) -> tuple[int, int]:
         """Returns the rank interval of the scores between two bounds. O(log n).
 
         An exclusive low bound is the next double, inclusive; so is an inclusive high bound,
-        exclusive. A tuple (score,) sorts before all entries of that score.
+        exclusive. No entry of a score is less than that with the empty member.
         """
         if lowex and low == inf:
-            start = len(self.order)
+            start = len(self.scores)
         else:
-            start = self._place((nextafter(low, inf) if lowex else low,))
+            start = self._place(nextafter(low, inf) if lowex else low, b"")
         if highex:
-            stop = self._place((high,))
+            stop = self._place(high, b"")
         else:
-            stop = len(self.order) if high == inf else self._place((nextafter(high, inf),))
+            stop = len(self.scores) if high == inf else self._place(nextafter(high, inf), b"")
         return start, max(start, stop)
 
     def lex_bounds(self, low: LexBound, high: LexBound) -> tuple[int, int]:
@@ -341,22 +314,24 @@ class ZSet:
     def _lex_place(self, bound: LexBound, after: bool) -> int:
         """Returns how many entries lie before the bound, its own member counted if `after`."""
         order = self.order
-        if bound.edge or not order:
+        if bound.edge or not self.scores:
             return len(order) if bound.edge > 0 else 0
         member = bound.member + b"\0" if after else bound.member
         lowest = order[0][0]
-        if lowest == order[-1][0]:
-            return self._place((lowest, member))
+        if lowest == order[len(order) - 1][0]:
+            return self._place(lowest, member)
         return bisect_left(order, member, key=itemgetter(1))
 
-    def _place(self, key: tuple[float] | Entry) -> int:
-        """Returns the number of entries less than the key."""
+    def _place(self, score: float, member: bytes) -> int:
+        """Returns the number of entries less than this one."""
         order = self.order
-        return bisect_left(order, key) if isinstance(order, list) else order.bisect_left(key)
+        if isinstance(order, list):
+            return bisect_left(order, (score, member))
+        return order.rank(score, member)
 
     def sample(self, rng: Random) -> Entry:
         """Returns an entry, each equally likely; the set must not be empty. O(log n)."""
-        return self.order[int(rng.random() * len(self.order))]
+        return self.order[int(rng.random() * len(self.scores))]
 
     def sample_many(self, rng: Random, count: int) -> list[Entry]:
         """Returns `count` independent samples, repeats included. O(count log n)."""
@@ -404,20 +379,7 @@ class ZSet:
         assert all(held[member] == id(member) for _, member in order), "a member is held twice"
         if not self.skiplist:
             assert all(str(score) != "-0.0" for score in self.scores.values())
-        if isinstance(self.order, SortedList):
+        if isinstance(self.order, Blocks):
             self.order._check()
         if self.index is not None:
             self.index._check(self.scores.keys())
-
-
-def _take(order: Blocks, entry: Entry) -> Entry:
-    """Removes the entry equal to this one, and returns the object that was stored.
-
-    SortedList.remove does the same work without telling; asking for the place and popping it
-    would cost two walks through the tree of lengths.
-    """
-    block = bisect_left(order._maxes, entry)
-    place = bisect_left(order._lists[block], entry)
-    stored = order._lists[block][place]
-    order._delete(block, place)
-    return stored

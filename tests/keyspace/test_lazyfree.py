@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import deque
 
 import pytest
-from sortedcontainers import SortedList
 
 from pyredis.keyspace.database import Value
 from pyredis.keyspace.lazyfree import LazyFree
 from pyredis.ports.system import ManualClock
+from pyredis.types.blocks import Blocks
 from pyredis.types.hashes import Hash
 from pyredis.types.lists import List
 from pyredis.types.sets import Set
@@ -32,8 +32,8 @@ def _large(kind: type) -> tuple[Value, list[object]]:
         return made, [made.items]
     if kind is ZSet:
         zset = ZSet.of([(name, float(n)) for n, name in enumerate(names)], 128, 64)
-        assert isinstance(zset.order, SortedList)
-        return zset, [zset.scores, zset.order._lists]
+        assert isinstance(zset.order, Blocks)
+        return zset, [zset.scores, zset.order.scores, zset.order.members, *zset.order.members]
     if kind is Set:
         held = Set()
         held.members = dict.fromkeys(names)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from typing import Any
 
@@ -76,15 +77,7 @@ def deep_bytes(thing: object, seen: set[int]) -> int:
     if id(thing) in seen or isinstance(thing, (type, type(None), bool)) or callable(thing):
         return 0
     seen.add(id(thing))
-    parts: list[object] = []
-    if isinstance(thing, dict):
-        parts = [*thing.keys(), *thing.values()]
-    elif not isinstance(thing, (bytes, bytearray, int, float, str)):
-        for cls in type(thing).__mro__:
-            parts += [getattr(thing, name, None) for name in cls.__dict__.get("__slots__", ())]
-        parts += list(getattr(thing, "__dict__", {}).values())
-        if hasattr(thing, "__iter__"):
-            parts += list(thing)
+    parts = gc.get_referents(thing)
     return sys.getsizeof(thing) + sum(deep_bytes(part, seen) for part in parts)
 
 

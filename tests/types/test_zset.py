@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from math import inf, nan
+from math import inf
 
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from pyredis.types import zset as module
+from pyredis.types.blocks import Blocks, Entry
 from pyredis.types.zset import (
     LEX_MAX,
     LEX_MIN,
+    LIST_MAX,
     MOVED,
     NEW,
     SAME,
-    Entry,
     LexBound,
     ZSet,
+    in_order,
     parse_lex_bound,
     parse_score_bound,
 )
@@ -32,7 +33,7 @@ seeds = st.integers(0, 99)
 
 
 class ZSetBesideDict(RuleBasedStateMachine):
-    """Every method with every argument, against the twin; large sets begin at 6 entries."""
+    """Every method with every argument, against the twin; as a list and in tiny blocks."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -49,10 +50,14 @@ class ZSetBesideDict(RuleBasedStateMachine):
         for _, member in entries:
             del self.twin[member]
 
-    @initialize(pairs=st.dictionaries(members, scores, max_size=50))
-    def build(self, pairs: dict[bytes, float]) -> None:
+    @initialize(
+        pairs=st.dictionaries(members, scores, max_size=50), block_max=st.sampled_from([4, 8, 0])
+    )
+    def build(self, pairs: dict[bytes, float], block_max: int) -> None:
         self.zset, self.twin = ZSet.of(pairs, 12, 64), dict(pairs)
         assert self.zset.skiplist == (len(pairs) > 12)
+        if block_max:
+            self.zset.order = Blocks(*in_order(self.zset.scores), block_max)
 
     @rule(pairs=st.lists(st.tuples(members, scores), min_size=3, max_size=30))
     def add(self, pairs: list[tuple[bytes, float]]) -> None:
@@ -64,16 +69,6 @@ class ZSetBesideDict(RuleBasedStateMachine):
             assert self.zset.add(bytes(bytearray(member)), score) == expected
             self.twin[member] = score
 
-    @rule(member=members, by=scores)
-    def increment(self, member: bytes, by: float) -> None:
-        old = self.twin.get(member, 0.0)
-        if old == -by and by in (inf, -inf):
-            with pytest.raises(ValueError):
-                self.zset.increment(member, by)
-            return
-        assert self.zset.increment(member, by) == old + by
-        self.twin[member] = old + by
-
     @rule(doomed=st.lists(members, min_size=1, max_size=6))
     def remove(self, doomed: list[bytes]) -> None:
         for member in doomed:
@@ -82,13 +77,13 @@ class ZSetBesideDict(RuleBasedStateMachine):
     @rule(count=parts)
     def pop_min(self, count: int) -> None:
         expected = self.ordered()[:count]
-        assert self.zset.pop_min(count) == expected
+        assert self.zset.pop_many(False, count) == expected
         self.drop(expected)
 
     @rule(count=parts)
     def pop_max(self, count: int) -> None:
         expected = self.ordered()[::-1][:count]
-        assert self.zset.pop_max(count) == expected
+        assert self.zset.pop_many(True, count) == expected
         self.drop(expected)
 
     @rule(start=parts, stop=parts)
@@ -103,7 +98,7 @@ class ZSetBesideDict(RuleBasedStateMachine):
         start, stop = self.rank_at(start), self.rank_at(stop)
         ordered = self.ordered()
         assert self.zset.range_by_rank(start, stop) == ordered[start:stop]
-        assert self.zset.range_by_rank(start, stop, reverse=True) == ordered[::-1][start:stop]
+        assert self.zset.members_by_rank(start, stop) == [each for _, each in ordered[start:stop]]
 
     @rule(low=scores, lowex=st.booleans(), high=scores, highex=st.booleans())
     def score_bounds(self, low: float, lowex: bool, high: float, highex: bool) -> None:
@@ -138,7 +133,7 @@ class ZSetBesideDict(RuleBasedStateMachine):
     @rule()
     def copy(self) -> None:
         original, self.zset = self.zset, self.zset.copy()
-        original.pop_min(3)
+        original.pop_many(False, 3)
         original.add(b"new one", 1.0)
         original._check()
 
@@ -152,23 +147,26 @@ class ZSetBesideDict(RuleBasedStateMachine):
         assert self.zset.rank(b"stranger") is None
 
 
-@pytest.fixture(autouse=True)
-def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Lets both shapes of `order` take part, with several blocks in the second."""
-
-    class Small(module.SortedList):  # type: ignore[misc, name-defined]
-        DEFAULT_LOAD_FACTOR = 4
-
-    monkeypatch.setattr(module, "LIST_MAX", 6)
-    monkeypatch.setattr(module, "SortedList", Small)
-
-
 class TestBesideDict(ZSetBesideDict.TestCase):  # type: ignore[misc, valid-type]
     settings = settings(max_examples=150, stateful_step_count=30, deadline=None, derandomize=True)
 
 
 def build(*pairs: tuple[bytes, float]) -> ZSet:
-    return ZSet.of(pairs, 128, 64)
+    """A set that is in tiny blocks if it has more than six entries."""
+    zset = ZSet.of(pairs, 128, 64)
+    if len(zset) > 6:
+        zset.order = Blocks(*in_order(zset.scores), 8)
+    return zset
+
+
+def test_a_list_becomes_blocks_and_each_zero_keeps_its_sign() -> None:
+    rng, zset = random.Random(1), ZSet.taking({}, skiplist=True)
+    for number in range(LIST_MAX + 1):
+        assert isinstance(zset.order, list)
+        zset.add(b"%d" % number, rng.choice([-1.0, -0.0, 0.0, rng.random()]))
+    assert isinstance(zset.order, Blocks)
+    zset._check()
+    assert all(str(score) == str(zset.scores[member]) for score, member in zset)
 
 
 @pytest.mark.parametrize("size", [5, 40])
@@ -223,7 +221,7 @@ def test_the_encoding_never_goes_back() -> None:
         zset.outgrow(b"%d" % number, 128, 64)
         zset.add(b"%d" % number, 0.0)
     assert zset.encoding(None) == b"skiplist"
-    zset.pop_min(128)
+    zset.pop_many(False, 128)
     assert zset.encoding(None) == zset.copy().encoding(None) == b"skiplist"
     assert build((b"x" * 64, 1.0)).encoding(None) == b"listpack"
     assert build((b"x" * 65, 1.0)).encoding(None) == b"skiplist"
@@ -238,20 +236,10 @@ def test_only_large_sets_keep_the_sign_of_zero() -> None:
         zset._check()
 
 
-def test_increment_refuses_nan_and_changes_nothing() -> None:
-    zset = build((b"a", inf))
-    for by in (-inf, nan):
-        with pytest.raises(ValueError):
-            zset.increment(b"a", by)
-    with pytest.raises(ValueError):
-        zset.increment(b"new", nan)
-    assert list(zset) == [(inf, b"a")]
-
-
 def test_a_running_scan_survives_writes() -> None:
     zset = build(*((b"%d" % number, number) for number in range(200)))
     cursor, seen = zset.scan(0, 30)
-    zset.pop_min(50)
+    zset.pop_many(False, 50)
     for number in range(300, 400):
         zset.add(b"%d" % number, 0.0)
     while cursor:

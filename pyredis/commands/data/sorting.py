@@ -202,20 +202,19 @@ def _elements(value: Value) -> list[bytes]:
     if type(value) is Set:
         return value.listing()
     if type(value) is ZSet:
-        return [member for _, member in value]
+        return value.members_by_rank(0, len(value))
     return list(value)
 
 
 def _unsorted(value: Value, start: int, stop: int, desc: bool) -> list[bytes]:
     """An interval in the value's own order, counted from the other end if ``desc``."""
-    if type(value) is ZSet:
-        return [member for _, member in value.range_by_rank(start, stop, desc)]
-    if type(value) is List:
-        if not desc:
-            return value.range(start, stop)
-        length = len(value)
-        return value.range(length - stop, length - start)[::-1]
-    return _elements(value)[start:stop]
+    if type(value) is Set:
+        return value.listing()[start:stop]
+    if desc:
+        start, stop = len(value) - stop, len(value) - start
+    between = value.members_by_rank if type(value) is ZSet else value.range
+    found: list[bytes] = between(start, stop)
+    return found[::-1] if desc else found
 
 
 def _sorted(ctx: Context, elements: list[bytes], options: Options) -> list[bytes]:

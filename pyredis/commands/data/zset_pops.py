@@ -16,7 +16,8 @@ from pyredis.engine.context import Context
 from pyredis.keyspace.database import WRONGTYPE, Database
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply
 from pyredis.specs.registry import CommandGroup, counted, first, span
-from pyredis.types.zset import Entry, ZSet
+from pyredis.types.blocks import Entry
+from pyredis.types.zset import ZSet
 
 command = CommandGroup("sorted-set", acl="sortedset")
 
@@ -44,7 +45,7 @@ def zpopmin(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) 
         if zset is None:
             return []
         raise Error(WRONGTYPE)
-    [(score, member)] = zset.pop_min()
+    score, member = zset.pop(False)
     db.changed(key, "zpopmin")
     if not zset.scores:
         db.remove(key)
@@ -69,7 +70,8 @@ def zpopmax(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) 
     zset = ctx.db.write_as(key, ZSet)
     if zset is None:
         return []
-    [(score, member)] = _pop(ctx.db, key, zset, True, 1)
+    score, member = zset.pop(True)
+    removed(ctx.db, key, zset, "zpopmax", 1)
     return [member, score]
 
 
@@ -88,7 +90,7 @@ def _pop_many(
 
 def _pop(db: Database, key: bytes, zset: ZSet, highest: bool, count: int) -> list[Entry]:
     """Take up to `count` >= 1 entries from one end, the outermost first."""
-    entries = zset.pop_max(count) if highest else zset.pop_min(count)
+    entries = zset.pop_many(highest, count)
     removed(db, key, zset, _POPPED[highest], len(entries))
     return entries
 

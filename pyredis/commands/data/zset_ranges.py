@@ -21,7 +21,8 @@ from pyredis.commands.data.zsets import removed, store, with_scores
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply
 from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.zset import Entry, ZSet, parse_lex_bound, parse_score_bound
+from pyredis.types.blocks import Entry
+from pyredis.types.zset import ZSet, parse_lex_bound, parse_score_bound
 
 command = CommandGroup("sorted-set", acl="sortedset")
 
@@ -153,15 +154,18 @@ def _parse(
 # Reading
 
 
-def _select(zset: ZSet, query: Query, find: Finder) -> list[Entry]:
-    """The entries in the range, in the order asked for. O(log n + k) for k of them."""
+def _interval(zset: ZSet, query: Query, find: Finder) -> tuple[int, int]:
+    """The ranks of the range, as far as LIMIT leaves them. O(log n)."""
     start, stop = find(zset)
     if query.by is not By.RANK and (query.offset or query.limit >= 0):
-        start, stop = _cut(start, stop, query)
-    entries = zset.order[start:stop]
-    if query.reverse:
-        entries.reverse()
-    return entries
+        return _cut(start, stop, query)
+    return start, stop
+
+
+def _select(zset: ZSet, query: Query, find: Finder) -> list[Entry]:
+    """The entries in the range, in the order asked for. O(log n + k) for k of them."""
+    entries = zset.range_by_rank(*_interval(zset, query, find))
+    return entries[::-1] if query.reverse else entries
 
 
 def _cut(start: int, stop: int, query: Query) -> tuple[int, int]:
@@ -182,8 +186,10 @@ def _range(ctx: Context, key: bytes, start: bytes, stop: bytes, query: Query) ->
     zset = ctx.db.read_as(key, ZSet)
     if zset is None:
         return []
-    entries = _select(zset, query, find)
-    return with_scores(ctx, entries) if query.scored else [member for _, member in entries]
+    if query.scored:
+        return with_scores(ctx, _select(zset, query, find))
+    members = zset.members_by_rank(*_interval(zset, query, find))
+    return members[::-1] if query.reverse else members
 
 
 @command(
@@ -205,7 +211,7 @@ def zrange(ctx: Context, key: bytes, start: bytes, stop: bytes, *options: bytes)
     if zset is None:
         return []
     low, high = rank_interval(low, high, len(zset.scores))
-    return [member for _, member in zset.order[low:high]]
+    return zset.members_by_rank(low, high)
 
 
 @command(

@@ -23,7 +23,8 @@ from pyredis.protocol.doubles import format_double, format_scan_score, parse_dou
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply
 from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.zset import NEW, SAME, Entry, ZSet
+from pyredis.types.blocks import Entry
+from pyredis.types.zset import NEW, SAME, ZSet
 
 command = CommandGroup("sorted-set", acl="sortedset")
 

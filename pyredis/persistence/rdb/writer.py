@@ -264,7 +264,7 @@ def _add_elements(value: Any, texts: list[bytes], leads: list[bytes]) -> bytes:
     """
     kind = type(value)
     if kind is ZSet:
-        order = value.order[::-1]  # from the last: so Redis inserts each at the head
+        order = list(value)[::-1]  # from the last: so Redis inserts each at the head
         texts += map(_member, order)
         scores = list(map(encode_double, map(_score, order)))
         last = scores.pop()

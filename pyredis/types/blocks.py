@@ -1,0 +1,261 @@
+"""The order of a large sorted set: its entries (score, member), cut into blocks of a few hundred.
+
+A search through sorted tuples follows two pointers at each step, to the tuple and to its score,
+and in a large set both miss the cache. So a block is an array of doubles beside a list of members.
+A search bisects the doubles, and looks at members only among equal scores. The block is found in
+the same way, among the last entries of all blocks but the last:
+
+    scores        [1 2 2]  [2 5]  [7 8 9]
+    members       [x a b]  [c k]  [e d f]
+    last_scores        2      5
+    last_members       b      k
+
+A block has from a quarter of `block_max` entries to all of it, unless it is the only one. When it
+leaves these bounds it is cut anew, a short one together with its neighbour.
+
+Ranks need the number of entries before a block. A binary indexed tree (Fenwick) over the lengths
+of the blocks gives it in O(log n), and follows each write in O(log n). It is built when a rank is
+wanted that lies neither in the first nor in the last block, so a queue or a top ten never pays for
+it. Cutting drops it; building it takes a step for each block, 0.3 ms for a million entries. A block
+that was cut takes at least an eighth of `block_max` single writes until it is cut again.
+
+Words: `block` is the number of a block, `at` a place inside it. Rank intervals are half-open.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator
+from itertools import accumulate, chain, pairwise
+from typing import Final
+
+Entry = tuple[float, bytes]
+
+BLOCK_MAX: Final = 512
+
+
+class Blocks:
+    """Entries in order, no two of them equal. Methods are O(log n) unless they say otherwise."""
+
+    __slots__ = ("block_max", "last_members", "last_scores", "members", "scores", "size", "tree")
+
+    def __init__(
+        self, scores: list[float], members: list[bytes], block_max: int = BLOCK_MAX
+    ) -> None:
+        """Holds these entries, which are in order. `block_max` is at least 4. O(n)."""
+        self.block_max = block_max
+        self.size = len(members)
+        self.scores: list[array[float]] = [array("d", scores)]
+        self.members: list[list[bytes]] = [members]
+        self.last_scores: list[float] = []
+        self.last_members: list[bytes] = []
+        # tree[i] sums the lengths of the (i & -i) blocks before block i. Empty until it is built.
+        self.tree: list[int] = []
+        self._cut(0, 1)
+
+    def copy(self) -> Blocks:
+        """Returns an independent order of the same entries. O(n)."""
+        twin = Blocks([], [], self.block_max)
+        twin.size = self.size
+        twin.scores = [block[:] for block in self.scores]
+        twin.members = [block[:] for block in self.members]
+        twin.last_scores = self.last_scores[:]
+        twin.last_members = self.last_members[:]
+        return twin
+
+    # Writing
+
+    def add(self, score: float, member: bytes) -> None:
+        """Inserts an entry that is not there."""
+        block, at = self._find(score, member)
+        members = self.members[block]
+        members.insert(at, member)
+        self.scores[block].insert(at, score)
+        self.size += 1
+        if len(members) > self.block_max:
+            self._cut(block, block + 1)
+        elif self.tree:
+            self._count(block, 1)
+
+    def remove(self, score: float, member: bytes) -> bytes:
+        """Removes an entry that is there; returns the object that was stored as its member."""
+        block, at = self._find(score, member)
+        return self.pop(block, at)
+
+    def pop(self, block: int, at: int) -> bytes:
+        """Removes the entry at a place; returns its member."""
+        members = self.members[block]
+        member = members.pop(at)
+        del self.scores[block][at]
+        self.size -= 1
+        left = len(members)
+        if at == left or left * 4 < self.block_max or self.tree:
+            self._shrunk(block, 1)
+        return member
+
+    def pop_last(self) -> bytes:
+        """Removes the highest entry, which is there; returns its member."""
+        return self.pop(len(self.last_scores), len(self.members[-1]) - 1)
+
+    def remove_range(self, start: int, stop: int) -> None:
+        """Removes the k entries of a rank interval within 0 .. len. O(log n + k)."""
+        if start >= stop:
+            return
+        block, at = self._place(start)
+        last, last_at = self._place(stop - 1)
+        self.size -= stop - start
+        if block == last:
+            del self.scores[block][at : last_at + 1]
+            del self.members[block][at : last_at + 1]
+            self._shrunk(block, stop - start)
+            return
+        for each in range(block, last + 1):
+            span = slice(at if each == block else 0, last_at + 1 if each == last else None)
+            del self.scores[each][span]
+            del self.members[each][span]
+        self._cut(max(0, block - 1), min(last + 2, len(self.members)))
+
+    def _shrunk(self, block: int, count: int) -> None:
+        """Restores the invariants after a block has lost so many entries."""
+        members = self.members[block]
+        if len(members) * 4 < self.block_max and self.last_scores:
+            first = max(0, block - 1)
+            self._cut(first, first + 2)
+            return
+        if block < len(self.last_scores):
+            self.last_scores[block] = self.scores[block][-1]
+            self.last_members[block] = members[-1]
+        self._count(block, -count)
+
+    def _cut(self, first: int, stop: int) -> None:
+        """Cuts the entries of some blocks into equal ones, at most three quarters full."""
+        scores, members = self.scores[first], self.members[first]
+        for block in range(first + 1, stop):
+            scores.extend(self.scores[block])
+            members.extend(self.members[block])
+        size = len(members)
+        count = max(1, -(-size * 4 // (self.block_max * 3)))
+        edges = [size * each // count for each in range(count + 1)]
+        ends = edges[1:] if stop < len(self.members) else edges[1:-1]
+        self.scores[first:stop] = [scores[low:high] for low, high in pairwise(edges)]
+        self.members[first:stop] = [members[low:high] for low, high in pairwise(edges)]
+        self.last_scores[first:stop] = [scores[end - 1] for end in ends]
+        self.last_members[first:stop] = [members[end - 1] for end in ends]
+        self.tree = []
+
+    # Reading
+
+    def __len__(self) -> int:
+        """Returns the number of entries. O(1)."""
+        return self.size
+
+    def __iter__(self) -> Iterator[Entry]:
+        """Yields the entries in order; they must not change meanwhile."""
+        return zip(chain.from_iterable(self.scores), chain.from_iterable(self.members), strict=True)
+
+    def __getitem__(self, rank: int) -> Entry:
+        """Returns the entry of a rank within 0 .. len - 1."""
+        block, at = self._place(rank)
+        return self.scores[block][at], self.members[block][at]
+
+    def entries(self, start: int, stop: int) -> list[Entry]:
+        """Returns the k entries of a rank interval, as far as there are any. O(log n + k)."""
+        found: list[Entry] = []
+        for block, span in self._spans(start, stop):
+            found.extend(zip(self.scores[block][span], self.members[block][span], strict=True))
+        return found
+
+    def members_between(self, start: int, stop: int) -> list[bytes]:
+        """Returns the members of what `entries` returns."""
+        found: list[bytes] = []
+        for block, span in self._spans(start, stop):
+            found.extend(self.members[block][span])
+        return found
+
+    def rank(self, score: float, member: bytes) -> int:
+        """Returns how many entries are less than this one, which need not be there."""
+        block, rank = self._find(score, member)
+        if block == len(self.last_scores):
+            return self.size - len(self.members[block]) + rank
+        if block:
+            tree = self.tree or self._build_tree()
+            while block:
+                rank += tree[block]
+                block &= block - 1
+        return rank
+
+    def _find(self, score: float, member: bytes) -> tuple[int, int]:
+        """Returns the place where an entry is, or belongs."""
+        lasts = self.last_scores
+        block = bisect_left(lasts, score)
+        if block < len(lasts) and lasts[block] == score:
+            block = bisect_left(self.last_members, member, block, bisect_right(lasts, score, block))
+        scores = self.scores[block]
+        at = bisect_left(scores, score)
+        if at < len(scores) and scores[at] == score:
+            members = self.members[block]
+            if members[at] < member:
+                at += 1
+                if at < len(scores) and scores[at] == score:
+                    at = bisect_left(members, member, at, bisect_right(scores, score, at))
+        return block, at
+
+    def _spans(self, start: int, stop: int) -> list[tuple[int, slice]]:
+        """Returns the blocks that a rank interval touches, each with its part of it."""
+        spans: list[tuple[int, slice]] = []
+        left = min(stop, self.size) - start
+        if left > 0:
+            block, at = self._place(start)
+            while left > 0:
+                spans.append((block, slice(at, at + left)))
+                left -= len(self.members[block]) - at
+                block, at = block + 1, 0
+        return spans
+
+    # The tree of lengths
+
+    def _place(self, rank: int) -> tuple[int, int]:
+        """Returns the place of a rank within 0 .. len - 1."""
+        if rank < len(self.members[0]):
+            return 0, rank
+        last = len(self.last_scores)
+        before_last = self.size - len(self.members[last])
+        if rank >= before_last:
+            return last, rank - before_last
+        tree = self.tree or self._build_tree()
+        block, step = 0, 1 << last.bit_length() - 1
+        while step:
+            ahead = block + step
+            if ahead <= last and tree[ahead] <= rank:
+                block = ahead
+                rank -= tree[ahead]
+            step >>= 1
+        return block, rank
+
+    def _count(self, block: int, change: int) -> None:
+        """Enters the change of a block's length in the tree, if that is built."""
+        tree = self.tree
+        node, end = block + 1, len(tree)
+        while node < end:
+            tree[node] += change
+            node += node & -node
+
+    def _build_tree(self) -> list[int]:
+        """Builds the tree and returns it. O(blocks)."""
+        before = list(accumulate(map(len, self.members[:-1]), initial=0))
+        self.tree = [total - before[node & node - 1] for node, total in enumerate(before)]
+        return self.tree
+
+    def _check(self) -> None:
+        """Asserts every invariant."""
+        lengths = [len(block) for block in self.members]
+        assert lengths == [len(block) for block in self.scores]
+        assert sum(lengths) == self.size
+        assert max(lengths) <= self.block_max, "a block is too long"
+        assert len(lengths) == 1 or min(lengths) * 4 >= self.block_max, "a block is too short"
+        assert all(low < high for low, high in pairwise(self)), "entries are out of order"
+        assert self.last_scores == [block[-1] for block in self.scores[:-1]]
+        assert self.last_members == [block[-1] for block in self.members[:-1]]
+        if self.tree:
+            assert self.tree == [sum(lengths[i & i - 1 : i]) for i in range(len(lengths))]
