@@ -228,10 +228,19 @@ def test_suites_are_those_of_openssl(tls_node: TLSNode) -> None:
     offered = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     offered.set_ciphers("DEFAULT:!aECDSA:!PSK:!SRP:!SSLv3:!TLSv1")
     names = [each["name"] for each in offered.get_ciphers() if each["protocol"] == "TLSv1.2"]
-    assert {"AES128-SHA256", "DHE-RSA-AES128-GCM-SHA256"} <= set(names)
+    assert "AES128-SHA256" in names
     for name in [*names, "AES128-SHA", "ECDHE-RSA-AES256-SHA"]:
         assert _negotiated(tls_node, name, ssl.TLSVersion.TLSv1_2) == name
     assert not _negotiated(tls_node, "ADH-AES128-SHA256:@SECLEVEL=0", ssl.TLSVersion.TLSv1_2)
+
+
+def test_dhe_needs_no_file_of_parameters(tls_node: TLSNode) -> None:
+    name = "DHE-RSA-AES128-GCM-SHA256"
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).set_ciphers(name)
+    except ssl.SSLError:
+        pytest.skip("this OpenSSL has no DHE suites")
+    assert _negotiated(tls_node, name, ssl.TLSVersion.TLSv1_2) == name
 
 
 def test_the_client_chooses_unless_the_server_shall(tls_node: TLSNode) -> None:
