@@ -18,6 +18,7 @@ from itertools import repeat
 from typing import TYPE_CHECKING, Final
 
 from cluster.slots import ALL, SLOTS, ranges, slot_of
+from pyredis.engine.hotpath import LINES
 from pyredis.specs.keys import find_keys, legacy_range, movable
 from pyredis.specs.registry import Spec
 
@@ -33,8 +34,7 @@ arguments say, which the spec tells.
 NOWHERE: Final = slice(0, 0)
 FIRST: Final = slice(0, 1)
 
-_SIZES: Final = {b"*%d" % count: 2 * count + 1 for count in range(1, 1025)}
-"""How many lines a request has, by its first one."""
+_BRACE: Final = ord("{")  # ``in`` finds a number ten times as fast as a string of one byte
 _DIGITS_MAX: Final = 9
 _JUDGED: Final = frozenset(("EXEC", "RESET"))
 """What these mean depends on what the client has sent before."""
@@ -131,7 +131,7 @@ class Routes:
             return True
         column, *others = keys
         if not others:
-            has_tags = b"{" in data and b"{" in b"".join(column)
+            has_tags = _BRACE in data and _BRACE in b"".join(column)
             hashes = map(slot_of, column) if has_tags else map(crc_hqx, column, repeat(0))
             return all(map(self._is_served, hashes))
         tags = [key[: key.find(b"}") + 1] for key in column]
@@ -148,12 +148,12 @@ class Routes:
         places, is_served = self._places, self._is_served
         try:
             while at < end:
-                after = at + _SIZES[parts[at]]
+                after = at + LINES[parts[at]]
                 name = parts[at + 2]
                 place = places.get(name)
                 if place is FIRST:
                     key = parts[at + 4]
-                    if not is_served(slot_of(key) if b"{" in key else crc_hqx(key, 0)):
+                    if not is_served(slot_of(key) if _BRACE in key else crc_hqx(key, 0)):
                         break
                 elif place is not NOWHERE and not self.passes(name, parts[at + 4 : after : 2]):
                     break

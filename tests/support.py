@@ -21,6 +21,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from pyredis.clients.session import Session
+from pyredis.engine.batch import serve
 from pyredis.engine.engine import Engine
 from pyredis.node.node import DataNode
 from pyredis.node.node import Node as AnyNode
@@ -125,6 +127,11 @@ def to_argv(args: tuple[Any, ...]) -> list[bytes]:
     return argv
 
 
+def raise_again(session: Session) -> None:
+    """What would cost a client its connection fails the test."""
+    raise
+
+
 class EngineClient:
     """A client of an engine in this process. Every call is a batch of its own."""
 
@@ -143,7 +150,7 @@ class EngineClient:
     def raw(self, data: bytes) -> bytes:
         """Feed bytes; returns all bytes sent back to this client."""
         self.engine.begin_batch()
-        self.engine.feed(self.session, data)
+        serve(self.engine, [(self.session, data)], raise_again)
         self.engine.end_batch()
         self.engine.take_output()
         return self.take()

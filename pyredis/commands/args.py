@@ -21,6 +21,7 @@ SYNTAX: Final = "ERR syntax error"
 NO_SUCH_KEY: Final = "ERR no such key"
 
 _DIGITS_MAX: Final = 20
+_COMMON: Final = {b"%d" % number: number for number in range(-10, 1001)}
 # Decimal without sign, spaces or zeros in front: what Redis itself would have printed.
 _CANONICAL: Final = re.compile(rb"(?:0|-?[1-9][0-9]{0,18})\Z")
 
@@ -47,6 +48,8 @@ def subcommand_error(ctx: Context) -> NoReturn:
 def integer(arg: bytes | bytearray, error: str = NOT_INTEGER) -> int:
     """A signed 64-bit integer; raises ``error`` for anything else."""
     if len(arg) <= _DIGITS_MAX:
+        if type(arg) is bytes and arg in _COMMON:
+            return _COMMON[arg]
         try:
             value = int(arg)
         except ValueError:

@@ -1,7 +1,7 @@
 """How requests run, without I/O: bytes of clients in, bytes for clients out.
 
 Theory of operation. The shell calls ``begin_batch`` once for all connections that are
-readable, ``feed`` for each of them, and ``end_batch``; then it sends what is in
+readable, ``feed`` for each (or ``batch.py`` for all), and ``end_batch``; then it sends what is in
 ``out`` of every session in ``take_output``. The time is read once a batch, as Redis
 reads it once an event-loop cycle.
 
@@ -139,7 +139,8 @@ class Engine(Moments):
         self.arguments: list[str] = []
         self.ctx = Context(self, config, self.ks, rng)
         self.slow_ns = self.slowlog_ns = 10_000_000  # slow_ns: the latency monitor's, too
-        self._with_output: list[Session] = []
+        self.limits_normal_output = False  # client-output-buffer-limit does; by default not
+        self.with_output: list[Session] = []
         self.running: Session | None = None
         self.deferred: list[tuple[Session, bytes]] = []
         self.clock_ns = clock.steady_ns
@@ -279,11 +280,11 @@ class Engine(Moments):
     @property
     def has_output(self) -> bool:
         """Whether output has come up since ``take_output``."""
-        return bool(self._with_output)
+        return bool(self.with_output)
 
     def take_output(self) -> list[Session]:
         """The sessions with bytes in ``out``, each once, for the shell to send all of it."""
-        sessions, self._with_output = self._with_output, []
+        sessions, self.with_output = self.with_output, []
         steady_ms = self.ks.steady_ms
         for session in sessions:
             session.queued = False
@@ -311,15 +312,13 @@ class Engine(Moments):
         input of a blocked client, are kept for later. A protocol error becomes the last
         reply; the session is then among ``take_doomed``.
         """
-        ks = self.ks
-        reader = session.reader
-        session.last_ms = ks.steady_ms
+        session.last_ms = self.ks.steady_ms
         self.input = data
         if session.closing:
             return  # what comes now would be accepted in vain
         if session.held:
             stopped = session.blocked or session.waits_turn
-            held = None if stopped else reader.take_back(_HELD_MAX_BYTES)
+            held = None if stopped else session.reader.take_back(_HELD_MAX_BYTES)
             if held is not None:
                 session.held = False
                 data = held + data
@@ -327,14 +326,19 @@ class Engine(Moments):
             len(data) <= hotpath.INPUT_MAX_BYTES
         ):
             data = hotpath.run(self, session, data)
+        self.feed_carefully(session, data)
+
+    # The careful path
+
+    def feed_carefully(self, session: Session, data: bytes) -> None:
+        """The end of ``feed``: take what the hot path has left, which may be nothing."""
         if data:
+            reader = session.reader
             reader.receive(data)
             if session.held and reader.held_bytes > self.config.client_query_buffer_limit:
                 check_input(self, session)
             self.drain(session)
         self.queue_output(session)
-
-    # The careful path
 
     def drain(self, session: Session) -> None:
         """Run the requests the exact reader has, until it has none, the session stops or has had
@@ -437,11 +441,9 @@ class Engine(Moments):
         try:
             reply = entry.handler(ctx, *argv[2 if " " in entry.spec.name else 1 :])
         except Error as error:
-            reply = error.caught()
-            entry.failed += 1
-            self.stats.count_error(error)
+            reply = self.count_failure(entry, error)
         except Exception:
-            reply = self.crashed(entry, argv)
+            reply = self.crashed(entry, len(argv) - 1)
         spent_ns = self.clock_ns() - start_ns
         if hush:
             ks.touch_mode = mode if mode == TOUCH_NOT else ks.touch_mode_usual
@@ -659,11 +661,17 @@ class Engine(Moments):
         """Have the shell send what is in ``out``."""
         if session.out and not session.queued:
             session.queued = True
-            self._with_output.append(session)
+            self.with_output.append(session)
 
-    def crashed(self, entry: Entry, argv: list[bytes]) -> Error:
+    def count_failure(self, entry: Entry, error: Error) -> Error:
+        """A handler has raised an error; returns it as the reply."""
+        entry.failed += 1
+        self.stats.count_error(error)
+        return error.caught()
+
+    def crashed(self, entry: Entry, argument_count: int) -> Error:
         """A defect of ours: the client gets an error, the log the whole story."""
-        self.work.defects.report(entry.name, f" with {len(argv) - 1} arguments")
+        self.work.defects.report(entry.name, f" with {argument_count} arguments")
         entry.failed += 1
         self.stats.unexpected_errors += 1
         return Error(f"ERR internal error in '{entry.name}', see the server's log")

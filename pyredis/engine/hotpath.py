@@ -13,7 +13,7 @@ request pass.
 
 Pipelines are mostly *alike*: the same command with the same number of arguments, many
 times. ``_run_alike`` notices that by a few slices of the parts, and then a request costs
-little more than its handler, called by ``map``.
+little more than its handler. GET and SET can even take all of them at once (``Spec.at_once``).
 
 Around a handler's run there is little more than the encoding of its reply. What else a
 command can cause is announced in one flag, ``ks.work_pending``. Durations are measured for
@@ -27,31 +27,32 @@ lasted too long.
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.clients.session import Block, Session
 from pyredis.engine.limits import TURN_NS, check_output
 from pyredis.protocol.resp import (
     BULK_HEADS,
+    CRLF,
     EMPTY_ARRAY,
     INTEGERS,
     NULL_RESP2,
     NULL_RESP3,
+    SMALL,
     Error,
     Simple,
     encode_into,
 )
-from pyredis.specs.registry import NO_ENTRY, Entry
+from pyredis.specs.registry import NO_ENTRY, Entry, Table
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
 
-CRLF: Final = b"\r\n"
 INPUT_MAX_BYTES: Final = 32768
 """Largest input taken apart by splitting."""
-_COUNTS: Final = {b"*%d" % n: n for n in range(1, 1025)}
-_LENGTHS: Final = tuple(b"$%d" % n for n in range(INPUT_MAX_BYTES + 1))
+LINES: Final = {b"*%d" % count: 2 * count + 1 for count in range(1, 1025)}
+"""How many lines a request has, by its first one."""
+LENGTHS: Final = tuple(b"$%d" % n for n in range(INPUT_MAX_BYTES + 1))
 _SINGLE_NS: Final = 1_000_000
 _ALIKE_MIN: Final = 4
 _ALIKE_PARTS_MIN: Final = _ALIKE_MIN * 5
@@ -63,33 +64,65 @@ def run(engine: Engine, session: Session, data: bytes) -> bytes:
     Replies go to ``session.out``. The session may be blocked, closing, or in another mode
     when this returns.
     """
-    ks = engine.ks
-    if ks.work_pending:
+    if engine.ks.work_pending:
         engine.close_unit()  # what came about between commands is not the first one's effect
-    ctx = engine.ctx
-    ctx.session = engine.running = session
-    ctx.db = session.db
-    table = engine.table
+    return run_split(engine, session, data, data.split(CRLF))
+
+
+def run_split(engine: Engine, session: Session, data: bytes, parts: list[bytes]) -> bytes:
+    """``run`` for input that is split into ``parts`` already. No work may be pending."""
+    engine.ctx.session = engine.running = session
+    engine.ctx.db = session.db
+    end, screen = len(parts) - 1, session.screen
+    at = _run_alike(engine, session, data, parts, end) if end >= _ALIKE_PARTS_MIN else 0
+    if at < end and not (at and (session.closing or session.gated or session.screen is not screen)):
+        at = _run_each(engine, session, data, parts, at)
+    if engine.limits_normal_output:
+        check_output(engine, session)  # many short replies count, too
+    engine.running = None
+    return CRLF.join(parts[at:]) if at < end else parts[end]
+
+
+def plain_entry(table: Table, parts: list[bytes], at: int, after: int) -> Entry:
+    """The command of ``parts[at:after]`` if these are one plain request, else ``NO_ENTRY``."""
+    if LINES.get(parts[at]) != after - at:
+        return NO_ENTRY
+    entry = table.by_token.get(parts[at + 2], NO_ENTRY)
+    if (
+        parts[at + 1] != entry.header
+        or entry.children
+        or not entry.arity_min <= (after - at) // 2 <= entry.arity_max
+        or parts[at + 3 : after : 2] != [LENGTHS[len(arg)] for arg in parts[at + 4 : after : 2]]
+    ):
+        return NO_ENTRY
+    return entry
+
+
+def put_reply(engine: Engine, session: Session, reply: Any) -> None:
+    """Append a reply to the output; the client is closed if that is over its limit then."""
+    if reply is None:
+        session.out.append(NULL_RESP3 if session.resp3 else NULL_RESP2)
+    elif type(reply) is list and not reply:
+        session.out.append(EMPTY_ARRAY)
+    else:
+        encode_into(session.out, reply, session.resp3)
+        if engine.limits_normal_output or session.kind != "normal":
+            check_output(engine, session)
+
+
+def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes], at: int) -> int:
+    """Run the plain requests from ``at`` on; returns where they end.
+
+    This is one long function, since each call in it would add a tenth to the cost of a GET.
+    """
+    ks, ctx, table = engine.ks, engine.ctx, engine.table
     of_two, of_three, of_four = table.of_two, table.of_three, table.of_four
-    by_token = table.by_token
-    lengths = _LENGTHS
-    integers, heads = INTEGERS, BULK_HEADS
     clock_ns = engine.clock_ns
     alone = engine.slow_ns < _SINGLE_NS
-    out = session.out.append
+    out = session.out
     feeds, unit = ks.has_feeds, ks.unit
     dirty = unit.mark = ks.dirty
-    parts = data.split(CRLF)
-    end = len(parts) - 1
-    at = 0
-    screen = session.screen
-    if end >= _ALIKE_PARTS_MIN:
-        at = _run_alike(engine, session, data, parts, end)
-        feeds = ks.has_feeds
-        if at and (session.closing or session.gated or session.screen is not screen):
-            engine.running = None
-            return CRLF.join(parts[at:]) if at < end else parts[end]
-        dirty = unit.mark = ks.dirty
+    end, screen = len(parts) - 1, session.screen
     timed: Entry | None = None  # the command of the running run
     calls = 0
     single = alone
@@ -106,8 +139,8 @@ def run(engine: Engine, session: Session, data: bytes) -> bytes:
                 entry = of_three.get(name, NO_ENTRY)
                 if (
                     name_size != entry.header
-                    or key_size != lengths[len(key)]
-                    or value_size != lengths[len(value)]
+                    or key_size != LENGTHS[len(key)]
+                    or value_size != LENGTHS[len(value)]
                 ):
                     break
                 if entry is not timed:
@@ -122,7 +155,7 @@ def run(engine: Engine, session: Session, data: bytes) -> bytes:
                     break
                 _, name_size, name, key_size, key = parts[at:after]
                 entry = of_two.get(name, NO_ENTRY)
-                if name_size != entry.header or key_size != lengths[len(key)]:
+                if name_size != entry.header or key_size != LENGTHS[len(key)]:
                     break
                 if entry is not timed:
                     if timed is not None:
@@ -140,9 +173,9 @@ def run(engine: Engine, session: Session, data: bytes) -> bytes:
                 entry = of_four.get(name, NO_ENTRY)
                 if (
                     name_size != entry.header
-                    or key_size != lengths[len(key)]
-                    or value_size != lengths[len(value)]
-                    or last_size != lengths[len(last)]
+                    or key_size != LENGTHS[len(key)]
+                    or value_size != LENGTHS[len(value)]
+                    or last_size != LENGTHS[len(last)]
                 ):
                     break
                 if entry is not timed:
@@ -152,34 +185,20 @@ def run(engine: Engine, session: Session, data: bytes) -> bytes:
                     single = alone or not entry.constant_time
                 reply = entry.handler(ctx, key, value, last)
             else:
-                count = _COUNTS.get(head)
-                if count is None:
-                    break
-                after = at + 2 * count + 1
-                if after > end:
-                    break
-                entry = by_token.get(parts[at + 2], NO_ENTRY)
-                if (
-                    parts[at + 1] != entry.header
-                    or entry.children
-                    or not entry.arity_min <= count <= entry.arity_max
-                ):
-                    break
-                args = parts[at + 4 : after : 2]
-                if parts[at + 3 : after : 2] != [lengths[size] for size in map(len, args)]:
+                after = at + LINES.get(head, 0)
+                entry = plain_entry(table, parts, at, after) if after <= end else NO_ENTRY
+                if entry is NO_ENTRY:
                     break
                 if entry is not timed:
                     if timed is not None:
                         start_ns = _credit(engine, timed, calls, start_ns)
                     timed, calls = entry, 0
                     single = alone or not entry.constant_time
-                reply = entry.handler(ctx, *args)
+                reply = entry.handler(ctx, *parts[at + 4 : after : 2])
         except Error as error:
-            reply = error.caught()
-            entry.failed += 1
-            engine.stats.count_error(error)
+            reply = engine.count_failure(entry, error)
         except Exception:
-            reply = engine.crashed(entry, parts[at + 2 : after : 2])
+            reply = engine.crashed(entry, (after - at) // 2 - 1)
         calls += 1
         if feeds and not ks.work_pending and ks.dirty != dirty:
             dirty = unit.mark = ks.dirty
@@ -188,20 +207,11 @@ def run(engine: Engine, session: Session, data: bytes) -> bytes:
             engine.propagate_raw(session.db.index, wire)
         kind = type(reply)
         if kind is Simple:
-            out(reply.wire)
-        elif kind is bytes:
-            size = len(reply)
-            if size < 1024:
-                out(heads[size] + reply + CRLF)
-            else:
-                encode_into(session.out, reply, False)
-                check_output(engine, session)
+            out.append(reply.wire)
         elif kind is int:
-            out(integers[reply] if 0 <= reply < 1024 else b":%d\r\n" % reply)
-        elif reply is None:
-            out(NULL_RESP3 if session.resp3 else NULL_RESP2)
-        elif kind is list and not reply:
-            out(EMPTY_ARRAY)
+            out.append(INTEGERS[reply] if 0 <= reply < SMALL else b":%d\r\n" % reply)
+        elif kind is bytes and len(reply) < SMALL:
+            out.append(BULK_HEADS[len(reply)] + reply + CRLF)
         elif kind is Block:
             argv = parts[at + 2 : after : 2]
             at = after
@@ -213,9 +223,7 @@ def run(engine: Engine, session: Session, data: bytes) -> bytes:
                 engine.after_command(session, argv)
             break
         else:
-            encode_into(session.out, reply, session.resp3)
-            if kind is list:
-                check_output(engine, session)
+            put_reply(engine, session, reply)
         if single:
             spent_ns = clock_ns() - start_ns
             if spent_ns > engine.slow_ns:
@@ -248,8 +256,7 @@ def run(engine: Engine, session: Session, data: bytes) -> bytes:
         now_ns = _credit(engine, timed, calls, start_ns)
         if now_ns - start_ns > engine.slow_ns:
             engine.record_slow(session, timed, _last_request(parts, at), now_ns - start_ns)
-    engine.running = None
-    return CRLF.join(parts[at:]) if at < end else parts[end]
+    return at
 
 
 def _run_alike(engine: Engine, session: Session, data: bytes, parts: list[bytes], end: int) -> int:
@@ -257,88 +264,29 @@ def _run_alike(engine: Engine, session: Session, data: bytes, parts: list[bytes]
 
     It stops early when a command has raised ``ks.work_pending``, with that taken care of.
     """
-    count = _COUNTS.get(parts[0], 0)
-    stride = 2 * count + 1
-    groups = end // stride
-    if count < 2 or groups < _ALIKE_MIN:
-        return 0
-    entry = engine.table.by_token.get(parts[2], NO_ENTRY)
     ks = engine.ks
-    if (
-        not entry.constant_time
-        or parts[1] != entry.header
-        or entry.children
-        or not entry.arity_min <= count <= entry.arity_max
-        or engine.slow_ns < _SINGLE_NS
-        or (ks.observed and entry.write)
-    ):
+    entry = engine.table.by_token.get(parts[2], NO_ENTRY)
+    if not entry.constant_time or engine.slow_ns < _SINGLE_NS or (ks.observed and entry.write):
         return 0
-    limit = groups * stride
-    for place in range(3):
-        if parts[place:limit:stride].count(parts[place]) != groups:
-            return 0
-    columns: list[list[bytes]] = []
-    for place in range(3, stride, 2):
-        column = parts[place + 1 : limit : stride]
-        if parts[place:limit:stride] != [_LENGTHS[size] for size in map(len, column)]:
-            return 0
-        columns.append(column)
-    if session.screen is not None and not session.screen.passes_all(parts[2], columns, data):
+    columns = _columns(entry, parts, end)
+    screen = session.screen
+    if not columns or (screen is not None and not screen.passes_all(parts[2], columns, data)):
         return 0
-
-    integers, heads = INTEGERS, BULK_HEADS
-    out = session.out.append
-    replies = map(partial(entry.handler, engine.ctx), *columns)
-    done = 0
-    feeds = ks.has_feeds and entry.write
-    dirty = ks.unit.mark = ks.dirty
-    idle: list[int] = []  # the requests that changed nothing
+    ks.unit.mark = ks.dirty
+    idle: list[int] = []
     start_ns = engine.clock_ns()
-    while done < groups and not ks.work_pending:
-        try:
-            for reply in replies:
-                done += 1
-                if feeds:
-                    if ks.dirty == dirty:
-                        idle.append(done - 1)
-                    dirty = ks.dirty
-                kind = type(reply)
-                if kind is Simple:
-                    out(reply.wire)
-                elif kind is int:
-                    out(integers[reply] if 0 <= reply < 1024 else b":%d\r\n" % reply)
-                elif kind is bytes and len(reply) < 1024:
-                    out(heads[len(reply)] + reply + CRLF)
-                elif reply is None:
-                    out(NULL_RESP3 if session.resp3 else NULL_RESP2)
-                elif kind is list and not reply:
-                    out(EMPTY_ARRAY)
-                else:
-                    encode_into(session.out, reply, session.resp3)
-                    check_output(engine, session)
-                if ks.work_pending:
-                    break
-        except Error as error:
-            if ks.dirty == dirty:
-                idle.append(done)
-            dirty = ks.dirty
-            done += 1
-            entry.failed += 1
-            engine.stats.count_error(error)
-            encode_into(session.out, error.caught(), session.resp3)
-        except Exception:
-            if ks.dirty == dirty:
-                idle.append(done)
-            dirty = ks.dirty
-            done += 1
-            argv = parts[(done - 1) * stride + 2 : done * stride : 2]
-            encode_into(session.out, engine.crashed(entry, argv), session.resp3)
-    argv = parts[(done - 1) * stride + 2 : done * stride : 2]
-    now_ns = _credit(engine, entry, done, start_ns)
-    if now_ns - start_ns > engine.slow_ns:
-        engine.record_slow(session, entry, argv, now_ns - start_ns)
+    at_once = entry.spec.at_once
+    replies = None if at_once is None else at_once(engine.ctx, columns)
+    done = _call_all(engine, session, entry, columns, idle) if replies is None else len(replies)
+    if replies is not None:
+        _put_replies(engine, session, replies)
+    stride = 2 * len(columns) + 3
+    after = done * stride
+    spent_ns = _credit(engine, entry, done, start_ns) - start_ns
+    if spent_ns > engine.slow_ns:
+        engine.record_slow(session, entry, parts[after - stride + 2 : after : 2], spent_ns)
     session.last_command = entry
-    if feeds:
+    if ks.has_feeds and entry.write:
         # What the last one causes beside its own change is propagated by ``after_command``.
         passed_on = done - 1 if ks.work_pending else done
         whole = passed_on * stride == end and not idle and not parts[end]
@@ -348,10 +296,96 @@ def _run_alike(engine: Engine, session: Session, data: bytes, parts: list[bytes]
         if ks.work_pending:
             ks.unit.mark = -1 if done - 1 not in idle else ks.dirty
     if ks.work_pending:
-        engine.after_command(session, argv)
+        engine.after_command(session, parts[after - stride + 2 : after : 2])
         engine.ctx.session = engine.running = session
         engine.ctx.db = session.db
-    return done * stride
+    return after
+
+
+def _columns(entry: Entry, parts: list[bytes], end: int) -> list[list[bytes]]:
+    """All first arguments, all second ones ... of requests that are plain and alike; else none."""
+    stride = LINES.get(parts[0], 1)
+    count = end // stride
+    limit = count * stride
+    if (
+        count < _ALIKE_MIN
+        or entry.children
+        or not entry.arity_min <= stride // 2 <= entry.arity_max
+        or parts[2:limit:stride].count(parts[2]) != count
+        or parts[1:limit:stride].count(entry.header) != count
+        or parts[0:limit:stride].count(parts[0]) != count
+    ):
+        return []
+    columns = []
+    for place in range(3, stride, 2):
+        column = parts[place + 1 : limit : stride]
+        if parts[place:limit:stride] != [LENGTHS[len(arg)] for arg in column]:
+            return []
+        columns.append(column)
+    return columns
+
+
+def _call_all(
+    engine: Engine, session: Session, entry: Entry, columns: list[list[bytes]], idle: list[int]
+) -> int:
+    """Run and answer requests until work is pending; returns how many have run.
+
+    If there are feeds, the numbers of the writes that changed nothing are appended to ``idle``.
+    """
+    ks, ctx, handler, out = engine.ks, engine.ctx, entry.handler, session.out
+    feeds, dirty = ks.has_feeds and entry.write, ks.dirty
+    width, done = len(columns), 0
+    last = columns[-1]
+    rows = list(zip(*columns, strict=True)) if width > 3 else []
+    for key in columns[0]:
+        try:
+            if width == 1:
+                reply = handler(ctx, key)
+            elif width == 2:
+                reply = handler(ctx, key, last[done])
+            elif width == 3:
+                reply = handler(ctx, key, columns[1][done], last[done])
+            else:
+                reply = handler(ctx, *rows[done])
+        except Error as error:
+            reply = engine.count_failure(entry, error)
+        except Exception:
+            reply = engine.crashed(entry, width)
+        if feeds:
+            if ks.dirty == dirty:
+                idle.append(done)
+            dirty = ks.dirty
+        done += 1
+        kind = type(reply)
+        if kind is int:
+            out.append(INTEGERS[reply] if 0 <= reply < SMALL else b":%d\r\n" % reply)
+        elif kind is bytes and len(reply) < SMALL:
+            out.append(BULK_HEADS[len(reply)] + reply + CRLF)
+        elif kind is Simple:
+            out.append(reply.wire)
+        elif reply is None:
+            out.append(NULL_RESP3 if session.resp3 else NULL_RESP2)
+        else:
+            put_reply(engine, session, reply)
+        if ks.work_pending:
+            break
+    return done
+
+
+def _put_replies(engine: Engine, session: Session, replies: list[Any]) -> None:
+    """``put_reply`` for each, until the client is closed."""
+    out = session.out
+    first = replies[0]
+    if type(first) is Simple and replies.count(first) == len(replies):
+        out.append(first.wire * len(replies))
+        return
+    for reply in replies:
+        if type(reply) is bytes and len(reply) < SMALL:
+            out.append(BULK_HEADS[len(reply)] + reply + CRLF)
+        else:
+            put_reply(engine, session, reply)
+            if session.closing:
+                return
 
 
 def _without(parts: list[bytes], idle: list[int], stride: int, count: int) -> bytes:
@@ -375,6 +409,6 @@ def _credit(engine: Engine, entry: Entry, calls: int, start_ns: int) -> int:
 def _last_request(parts: list[bytes], end: int) -> list[Any]:
     """The arguments of the request that ends before ``end``."""
     at = end - 1
-    while at > 0 and parts[at] not in _COUNTS:
+    while at > 0 and parts[at] not in LINES:
         at -= 1
     return parts[at + 2 : end : 2]

@@ -23,8 +23,8 @@ def check_output(engine: Engine, session: Session) -> None:
     """Close a client whose unsent replies exceed the limits of its class."""
     limits = engine.config.client_output_buffer_limit
     kind = session.kind
-    if kind == "master":
-        return
+    if session.trusted:
+        return  # its replies are thrown away, and its commands must all run
     hard, soft, soft_s = getattr(limits, kind)
     if engine.needs_password and not session.authenticated:
         hard = min(hard or _STRANGER_MAX_BYTES, _STRANGER_MAX_BYTES)

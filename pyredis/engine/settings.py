@@ -47,7 +47,11 @@ def apply_settings(engine: Engine) -> None:
     def tracking() -> None:
         engine.tracking.keys_max = config.tracking_table_max_keys
 
+    def output() -> None:
+        engine.limits_normal_output = any(config.client_output_buffer_limit.normal)
+
     for names, apply in (
+        (("client-output-buffer-limit",), output),
         (("slowlog-log-slower-than", "latency-monitor-threshold"), slow),
         (("notify-keyspace-events",), notify),
         (("maxmemory-policy", "lfu-log-factor", "lfu-decay-time"), touch),

@@ -28,7 +28,7 @@ RANDOMKEY, SCAN and sampling go through a ``KeyIndex``, built at first use.
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
@@ -54,6 +54,7 @@ class Printed(bytes):
 
 
 STRING_TYPES: Final = frozenset((bytes, bytearray, int, Printed))
+_BYTES_OR_NONE: Final = frozenset((bytes, type(None)))
 
 # How a look-up marks the key as used.
 TOUCH_LRU, TOUCH_LFU, TOUCH_NOT = 0, 1, 2
@@ -224,6 +225,31 @@ class Database:
         """``write`` for strings, with numbers in their decimal form."""
         return _as_bytes(self.write(key))
 
+    def read_at_once(self, keys: list[bytes]) -> list[bytes | None] | None:
+        """``read`` for each key, O(n), if nothing follows from it and all values are ``bytes``.
+
+        Else nothing is done, and None returned.
+        """
+        if not self._are_plain(keys):
+            return None
+        values = list(map(self.data.get, keys))
+        if not _BYTES_OR_NONE.issuperset(map(type, values)):
+            return None
+        ks = self.ks
+        found = keys if all(values) else [key for key in keys if key in self.data]
+        words, mask, clock = self._words, self._mask, ks.lru_clock
+        for key in found:
+            words[hash(key) & mask] = clock
+        ks.hits += len(found)
+        ks.misses += len(keys) - len(found)
+        return values
+
+    def _are_plain(self, keys: Sequence[bytes]) -> bool:
+        """Whether none of the keys has a TTL, and using them changes only their idle times."""
+        if self.ks.observed or self.ks.touch_mode:
+            return False
+        return not self.expires or self.expires.keys().isdisjoint(keys)
+
     # Change
 
     def put(self, key: bytes, value: Value) -> None:
@@ -272,31 +298,33 @@ class Database:
         self._words[hash(key) & self._mask] = ks.lru_clock
         ks.dirty += 1
 
-    def replace_all(self, pairs: tuple[bytes, ...], event: str) -> None:
-        """``replace`` and ``changed`` for keys and values in turn, O(n). What MSET does."""
-        ks = self.ks
-        turns = iter(pairs)
-        if (
-            ks.observed
-            or ks.touch_mode
-            or self.ledger is not None
-            or (self.expires and not self.expires.keys().isdisjoint(pairs[::2]))
-            or (self.waiting and not self.waiting.keys().isdisjoint(pairs[::2]))
-        ):
-            for key, value in zip(turns, turns, strict=True):
+    def store_all(self, keys: Sequence[bytes], values: Sequence[bytes], event: str) -> None:
+        """``store`` for each key and its value in turn, O(n)."""
+        if not self.store_at_once(keys, values):
+            for key, value in zip(keys, values, strict=True):
                 self.store(key, value, event)
-            return
+
+    def store_at_once(self, keys: Sequence[bytes], values: Sequence[bytes]) -> bool:
+        """``store_all`` if nothing follows from it; else nothing is done, and False returned."""
+        if (
+            self.ledger is not None
+            or not self._are_plain(keys)
+            or (self.waiting and not self.waiting.keys().isdisjoint(keys))
+        ):
+            return False
+        ks = self.ks
         data = self.data
         before = len(data)
         words, mask, clock = self._words, self._mask, ks.lru_clock
-        for key, value in zip(turns, turns, strict=False):  # callers pass pairs
+        for key, value in zip(keys, values):  # noqa: B905 - the keyword costs as much as a key
             data[key] = value
             words[hash(key) & mask] = clock
         if len(data) != before:
             # New keys are at the end of the dict, in the order of their coming.
             for key in reversed(list(islice(reversed(data), len(data) - before))):
                 self._added(key)
-        ks.dirty += len(pairs) // 2
+        ks.dirty += len(keys)
+        return True
 
     def remove(self, key: bytes) -> Value | None:
         """Take the key out and return its value, None if it was missing. TTL goes too.

@@ -15,11 +15,12 @@ import contextlib
 import os
 import socket
 import ssl
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
 from pyredis.clients.session import Session
+from pyredis.engine.batch import serve
 from pyredis.engine.limits import check_output
 from pyredis.net.connection import Connection, TLSConnection, joined, keep_alive
 from pyredis.net.driver import Driver
@@ -298,39 +299,46 @@ class Server:
 
     def _on_ready(self, ready: Ready) -> None:
         engine = self.engine
-        feed = engine.feed
-        connections = self.connections
-        reads = received = 0
+        stats = engine.stats
         writable: list[Connection] = []
         start_ns = engine.clock_ns()
         engine.begin_batch()
-        for fd, events in ready:
-            connection = connections.get(fd)
-            if connection is None:
-                continue
-            if events != WRITABLE and not connection.session.waits_turn:
-                try:
-                    data = connection.read()
-                    if data:
-                        reads += 1
-                        received += len(data)
-                        feed(connection.session, data)
-                    elif data is not None:
-                        self._hung_up(connection)
-                        continue
-                except Exception:
-                    engine.work.failed(connection.session, "serving a client")
-            if events & WRITABLE:
-                writable.append(connection)
-        stats = engine.stats
-        stats.reads += reads
-        stats.input_bytes += received
+        serve(engine, self._inputs(ready, writable), self._failed)
         self._finish(writable)
         spent_ns = engine.clock_ns() - start_ns
         stats.cycles += 1
         stats.cycles_ns += spent_ns
         if spent_ns > stats.cycle_max_ns:
             stats.cycle_max_ns = spent_ns
+
+    def _inputs(self, ready: Ready, writable: list[Connection]) -> Iterator[tuple[Session, bytes]]:
+        """Read the clients, each when it is asked for. Those with room are put in ``writable``."""
+        connections = self.connections
+        reads = received = 0
+        for fd, events in ready:
+            connection = connections.get(fd)
+            if connection is None:
+                continue
+            session = connection.session
+            if events & WRITABLE:
+                writable.append(connection)
+            if events == WRITABLE or session.waits_turn:
+                continue
+            try:
+                data = connection.read()
+                if data:
+                    reads += 1
+                    received += len(data)
+                    yield session, data
+                elif data is not None:
+                    self._hung_up(connection)
+            except Exception:
+                self._failed(session)
+        self.engine.stats.reads += reads
+        self.engine.stats.input_bytes += received
+
+    def _failed(self, session: Session) -> None:
+        self.engine.work.failed(session, "serving a client")
 
     def _on_event(self, user: LinkUser, event: Event) -> None:
         """Something has happened to a link to another node."""
@@ -353,22 +361,9 @@ class Server:
         for listener in self._listeners:
             self._accept(listener)
         writable: list[Connection] = []
-        for fd, events in self._poller.ready():
-            connection = self.connections.get(fd)
-            if connection is None or connection.session is running:
-                continue
-            try:
-                wanted = events != WRITABLE and not connection.session.waits_turn
-                data = connection.read() if wanted else None
-                if data:
-                    engine.feed(connection.session, data)
-                elif data is not None:
-                    self._hung_up(connection)
-                    continue
-            except Exception:
-                engine.work.failed(connection.session, "serving a client")
-            if events & WRITABLE:
-                writable.append(connection)
+        own = running.wire.fd if running is not None and running.wire is not None else -1
+        others = [(fd, events) for fd, events in self._poller.ready() if fd != own]
+        serve(engine, self._inputs(others, writable), self._failed)
         engine.run(self.node.flush)  # replies of the batch that goes on later leave now
         self._send_all(writable, running)
 
@@ -412,20 +407,28 @@ class Server:
             self._stop_listening()  # before anybody sees us go
         for connection in writable:
             if connection.session.wire is connection:
-                engine.attend(connection.session, self._send, connection, True)
+                engine.attend(connection.session, self._send_rest, connection)
+        writes = sent = 0
         for session in engine.take_output():
-            if session.wire is not None:
-                try:
-                    self._send(session.wire)
-                except Exception:
-                    engine.work.failed(session, "sending to a client")
+            if session.wire is None or session.closing == "now":
+                continue  # what is in ``out`` may have lost its beginning
+            connection = session.wire
+            try:
+                sent += connection.flush()
+                writes += 1
+                if connection.unsent or connection.broken or session.closing or session.refill:
+                    self._after_sending(connection)
+            except Exception:
+                engine.work.failed(session, "sending to a client")
+        engine.stats.writes += writes
+        engine.stats.output_bytes += sent
         if engine.doomed:
             for session in engine.take_doomed():
-                connection = session.wire
+                wire = session.wire
                 if session is running:
                     engine.doomed.append(session)
-                elif connection is not None and (session.closing == "now" or connection.drained):
-                    engine.attend(session, self._drop, connection)
+                elif wire is not None and (session.closing == "now" or wire.drained):
+                    engine.attend(session, self._drop, wire)
         if engine.exit_status is not None:
             self.on_exit(engine.exit_status)
 
@@ -434,20 +437,22 @@ class Server:
         self.engine.begin_batch()
         self._finish()
 
-    def _send(self, connection: Connection, writable: bool = False) -> None:
-        stats, session = self.engine.stats, connection.session
-        if session.closing == "now":
-            return  # what is in ``out`` may have lost its beginning
-        stats.output_bytes += connection.flush(writable)
-        stats.writes += 1
-        if connection.unsent or connection.want_write or connection.broken:
-            if connection.broken:
-                self._drop(connection)
-                return
-            blocked = bool(connection.unsent)
-            if blocked != connection.want_write:
-                connection.want_write = blocked
-                self._poller.want_write(connection.fd, blocked)
+    def _send_rest(self, connection: Connection) -> None:
+        """A connection has room again."""
+        if connection.session.closing != "now":
+            self.engine.stats.output_bytes += connection.flush(writable=True)
+            self.engine.stats.writes += 1
+            self._after_sending(connection)
+
+    def _after_sending(self, connection: Connection) -> None:
+        """Wait for room, fetch more to send, or close the connection, as its state asks for."""
+        session = connection.session
+        if connection.broken:
+            self._drop(connection)
+            return
+        if bool(connection.unsent) != connection.want_write:
+            connection.want_write = not connection.want_write
+            self._poller.want_write(connection.fd, connection.want_write)
         if session.refill is not None and connection.drained:
             self.engine.refill(session)
         if session.closing == "reply" and connection.drained:

@@ -26,7 +26,7 @@ Two values stand for how many replies there are rather than for one: ``NO_REPLY`
 and ``Replies`` (several top-level replies, as SUBSCRIBE sends).
 
 Requests are read by :class:`RequestReader`, an exact, resumable parser. The engine
-has a faster way for the common case (see ``engine.py``) and falls back to this one,
+has a faster way for the common case (see ``hotpath.py``) and falls back to this one,
 which therefore is the only place that knows the protocol errors.
 
 Source: redis.io, "Redis serialization protocol specification".
@@ -176,10 +176,10 @@ NULL_RESP3: Final = b"_\r\n"
 EMPTY_ARRAY: Final = b"*0\r\n"
 
 # Headers of the lengths seen most; one table look-up instead of a formatting.
-_SMALL = 1024
-INTEGERS: Final = tuple(b":%d\r\n" % n for n in range(_SMALL))
-BULK_HEADS: Final = tuple(b"$%d\r\n" % n for n in range(_SMALL))
-_NEXT_HEADS: Final = tuple(b"\r\n$%d\r\n" % n for n in range(_SMALL))
+SMALL: Final = 1024
+INTEGERS: Final = tuple(b":%d\r\n" % n for n in range(SMALL))
+BULK_HEADS: Final = tuple(b"$%d\r\n" % n for n in range(SMALL))
+_NEXT_HEADS: Final = tuple(b"\r\n$%d\r\n" % n for n in range(SMALL))
 
 
 def encode(value: Reply, resp3: bool = False) -> bytes:
@@ -271,7 +271,7 @@ def _encode_items(
                 out.append(b"%b%b%b\r\n" % (head, line, line.join(items)))
                 return
             pieces: list[bytes] = [head] * (2 * len(items) + 1)
-            if max(sizes) < _SMALL:
+            if max(sizes) < SMALL:
                 pieces[1::2] = [_NEXT_HEADS[size] for size in sizes]
             else:
                 pieces[1::2] = [b"\r\n$%d\r\n" % size for size in sizes]
@@ -283,7 +283,10 @@ def _encode_items(
             pass  # not only strings after all
     out.append(head + CRLF)
     for item in items:
-        encode_into(out, item, resp3)
+        if type(item) is bytes and len(item) < SMALL:
+            out.append(BULK_HEADS[len(item)] + item + CRLF)
+        else:
+            encode_into(out, item, resp3)
 
 
 def encode_command(argv: list[bytes] | tuple[bytes, ...]) -> bytes:
@@ -310,7 +313,7 @@ AUTH_BULK_MAX_BYTES: Final = 16384
 """Before AUTH a client may not make the server hold more than this."""
 _KEEP_BYTES: Final = 65536
 _MANY: Final = 16  # arguments still to come that make it worth while to split the input
-_SHORT_HEADS: Final = tuple(b"$%d" % n for n in range(_SMALL))
+_SHORT_HEADS: Final = tuple(b"$%d" % n for n in range(SMALL))
 
 _INTEGER: Final = re.compile(rb"(?:0|-?[1-9][0-9]{0,18})\Z")
 
@@ -500,7 +503,7 @@ class RequestReader:
     def _arguments(self, bulk_max_bytes: int, authenticated: bool) -> bool:
         """Read arguments until the request is whole; False when bytes run out."""
         buffer = self._buffer
-        may_split = authenticated and bulk_max_bytes >= _SMALL  # once, so that it stays one pass
+        may_split = authenticated and bulk_max_bytes >= SMALL  # once, so that it stays one pass
         while self._left:
             if self._bulk < 0:
                 if may_split and self._left >= _MANY:
@@ -545,10 +548,10 @@ class RequestReader:
         sizes = [len(arg) for arg in args]
         taken = len(args)
         heads = _SHORT_HEADS
-        if taken and (max(sizes) >= _SMALL or parts[0 : end - 1 : 2] != [heads[n] for n in sizes]):
+        if taken and (max(sizes) >= SMALL or parts[0 : end - 1 : 2] != [heads[n] for n in sizes]):
             taken = 0
             for head, size in zip(parts[::2], sizes, strict=False):
-                if size >= _SMALL or head != heads[size]:
+                if size >= SMALL or head != heads[size]:
                     break
                 taken += 1
         argv_bytes = sum(sizes[:taken])

@@ -26,6 +26,12 @@ from typing import Any, Final
 from pyredis.specs.secrets import Secrets
 
 Handler = Callable[..., Any]
+AtOnce = Callable[[Any, list[list[bytes]]], list[Any] | None]
+"""Runs many requests of one command, given a context and all first arguments, all second ones ...
+
+Returns their replies; or None, with nothing done, unless all succeed, none leaves work pending, and
+each of a command that writes is a change.
+"""
 
 _ARITY_MAX: Final = 1 << 40
 
@@ -90,6 +96,7 @@ class Spec:
     replaced_by: str = ""
     deprecated_since: str = ""
     secrets: Secrets | None = None
+    at_once: AtOnce | None = None
 
     @property
     def wire_name(self) -> str:
@@ -141,6 +148,7 @@ class CommandGroup:
         internal: bool = False,
         group: str | None = None,
         secrets: Secrets | None = None,
+        at_once: AtOnce | None = None,
     ) -> Callable[[Handler], Handler]:
         """Attach a spec. ``deprecated`` names the replacement; ``acl`` replaces the module's.
 
@@ -168,6 +176,7 @@ class CommandGroup:
                 replaced_by=deprecated,
                 deprecated_since=deprecated_since,
                 secrets=secrets,
+                at_once=at_once,
             )
             specs: list[Spec] = getattr(handler, "specs", [])
             handler.specs = [*specs, spec]  # type: ignore[attr-defined]

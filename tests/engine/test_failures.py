@@ -24,6 +24,7 @@ import pytest
 import pyredis
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
+from pyredis.engine.batch import serve
 from pyredis.engine.engine import Engine
 from pyredis.net.server import Server
 from pyredis.node.node import DataNode
@@ -50,6 +51,7 @@ BEYOND: Final = (
     "/keyspace/database.py:",  # a command that fails amid the data leaves them as they are then
     "/types/",
     "/engine/engine.py:Engine.begin_batch",  # the shell's own steps: see the second test
+    "/engine/batch.py:serve",
     "/engine/engine.py:Engine.take_output",
     "/engine/engine.py:Engine.take_doomed",
 )
@@ -85,11 +87,8 @@ class World:
             engine.begin_batch()
             if cron_ms:
                 engine.cron()
-            for client, data in requests:
-                try:
-                    engine.feed(client.session, data)
-                except Exception:
-                    engine.work.failed(client.session, "feed")
+            inputs = [(client.session, data) for client, data in requests]
+            serve(engine, inputs, partial(engine.work.failed, what="feed"))
             engine.end_batch()
         except Planted:
             pass

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Iterator
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyredis.clients.session import Session
+from pyredis.engine.batch import serve
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, new_client
+from tests.support import EngineClient, new_client, raise_again
 
 keys = st.sampled_from([b"a", b"b", b"c\r\n", b""])
 values = st.sampled_from([b"1", b"x", b"", b"\r\n$1\r\n", b"y" * 300, b"10"])
@@ -60,6 +64,102 @@ def test_whole_and_bytewise_input_have_the_same_outcome(
     assert calls(whole) == calls(bytewise)
     assert whole.engine.ks.dirty == bytewise.engine.ks.dirty
     whole.engine.ks._check()
+
+
+class Recorder:
+    """A feed that keeps what it is given."""
+
+    kind = "aof"
+
+    def __init__(self) -> None:
+        self.wire = b""
+
+    def take(self, db_index: int, wire: bytes, *more: object) -> None:
+        self.wire += wire
+
+
+modes = st.sampled_from(
+    [b"BLPOP a 0", b"HELLO 3", b"SELECT 1", b"PEXPIRE a 1", b"PEXPIRE b 9000", b"WATCH b", b"QUIT"]
+).map(lambda text: tuple(text.split()))
+inputs = st.one_of(
+    (requests | modes).map(lambda request: [request]),
+    st.lists(requests | modes, min_size=2, max_size=3),
+    st.lists(st.tuples(st.just(b"GET"), st.sampled_from([b"a", b"b", b""])), min_size=4),
+    st.lists(st.tuples(st.just(b"SET"), st.sampled_from([b"a", b"b", b""]), values), min_size=4),
+).map(lambda found: b"".join(map(encode_command, found)))
+
+
+@given(st.lists(st.lists(st.tuples(st.integers(0, 2), inputs), max_size=6), max_size=5))
+@settings(max_examples=150)
+def test_the_loop_of_a_batch_does_what_the_careful_path_does(
+    batches: list[list[tuple[int, bytes]]],
+) -> None:
+    def outcome(is_careful: bool) -> list[object]:
+        first = new_client()
+        engine, clients, feed = first.engine, [first, first.another(), first.another()], Recorder()
+        engine.feeds.append(feed)
+        engine.observe()
+        for name, _ in engine.table.names():
+            engine.table.find([name])  # else its first use takes the careful path
+        for batch in batches:
+            first.clock.advance(1000)
+            engine.begin_batch()
+            sent = [(clients[number].session, data) for number, data in batch]
+            if is_careful:
+                for session, data in sent:
+                    engine.feed_carefully(session, data)
+            else:
+                serve(engine, sent, raise_again)
+            engine.end_batch()
+        ks, db = engine.ks, engine.ks.dbs[0]
+        return [
+            [client.take() for client in clients],
+            [session.id for session in engine.take_output()],
+            (everything(first), db.expires, [db.idle_seconds(key) for key in db.data]),
+            (calls(first), ks.hits, ks.misses, ks.dirty),
+            feed.wire,
+        ]
+
+    assert outcome(is_careful=False) == outcome(is_careful=True)
+
+
+@pytest.mark.parametrize("request_text", ["PING", "GET k", "SET k v", "HSET h f v", "MSET a 1 b 2"])
+@pytest.mark.parametrize("count", [1, 8])
+def test_a_wrong_byte_anywhere_means_the_same_on_all_paths(request_text: str, count: int) -> None:
+    good = encode_command(request_text.encode().split())
+    fast, careful = new_client(), new_client()
+    assert fast.raw(good) == careful.raw(good)
+    for at in range(len(good) + 1):
+        data = good * (count - 1) + good[:at] + b"2" + good[at + 1 :]
+        one, other = fast.another(), careful.another()
+        one.tick()
+        other.engine.feed_carefully(other.session, data)
+        assert one.raw(data) == other.take()
+        assert one.session.held == other.session.held
+
+
+def test_a_client_is_read_when_the_one_before_is_served(client: EngineClient) -> None:
+    clients = [client.another() for _ in range(4)]
+
+    def read() -> Iterator[tuple[Session, bytes]]:
+        for number, each in enumerate(clients, 1):
+            client.clock.advance(1000)
+            yield each.session, encode_command([b"INCR", b"a"])
+            assert each.take() == b":%d\r\n" % number
+
+    serve(client.engine, read(), raise_again)
+    assert client.engine.table.entries["INCR"].duration_ns == 0, "reading is no part of a command"
+
+
+@pytest.mark.parametrize("is_trusted", [False, True])
+def test_short_replies_count_for_the_output_limit_of_clients(is_trusted: bool) -> None:
+    client = new_client()
+    client("SET", "k", "v" * 500)
+    client("GET", "k")
+    client("CONFIG", "SET", "client-output-buffer-limit", "normal 100000 0 0")
+    client.session.trusted = is_trusted
+    client.raw(encode_command([b"GET", b"k"]) * 500)
+    assert client.session.closing == ("" if is_trusted else "now")
 
 
 def test_a_waiter_is_served_between_two_alike_requests(client: EngineClient) -> None:

@@ -17,7 +17,7 @@ from pyredis.types.streams import Stream
 
 keys = st.integers(0, 12).map(lambda n: b"k%d" % n)
 numbers = st.integers(0, 1)
-ways = st.sampled_from(["put", "replace", "store", "replace_all"])
+ways = st.sampled_from(["put", "replace", "store", "store_all"])
 
 
 class KeyspaceTwin(RuleBasedStateMachine):
@@ -52,7 +52,7 @@ class KeyspaceTwin(RuleBasedStateMachine):
             case "store":
                 db.store(key, value, "set")
             case _:
-                db.replace_all((key, b"", key, value), "set")
+                db.store_all((key, key), (b"", value), "set")
         self.twin[number][key] = value, when_ms
 
     @rule(observed=st.booleans())
@@ -277,7 +277,7 @@ def test_who_waits_for_a_key_is_told(db: Database) -> None:
     db.store(b"a", 7, "set")
     assert told()
     db.put(b"a", Stream())
-    db.replace_all((b"a", b"b"), "set")
+    db.store_all([b"a"], [b"b"], "set")
     assert told()
     db.remove(b"a")
     assert told()

@@ -75,6 +75,15 @@ def editable(db: Database, key: bytes, value: bytes | bytearray | None) -> bytea
 # Get and set
 
 
+def _get_at_once(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
+    return ctx.db.read_at_once(columns[0])
+
+
+def _set_at_once(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
+    is_done = len(columns) == 2 and ctx.db.store_at_once(columns[0], columns[1])
+    return [OK] * len(columns[0]) if is_done else None
+
+
 @command(
     "GET",
     arity=2,
@@ -83,6 +92,7 @@ def editable(db: Database, key: bytes, value: bytes | bytearray | None) -> bytea
     since="1.0.0",
     complexity="O(1)",
     usage="key",
+    at_once=_get_at_once,
 )
 def get(ctx: Context, key: bytes) -> Reply:
     """Returns the string value of a key."""
@@ -114,6 +124,7 @@ def get(ctx: Context, key: bytes) -> Reply:
         ("7.0.0", "`NX` and `GET` can be used together."),
         ("8.4.0", "Added the conditions `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`."),
     ],
+    at_once=_set_at_once,
 )
 def set_(ctx: Context, key: bytes, value: bytes, *options: bytes) -> Reply:
     """Sets the string value of a key, whatever it held before."""
@@ -442,7 +453,7 @@ def mset(ctx: Context, *pairs: bytes) -> Reply:
     """Sets several strings at once."""
     if len(pairs) % 2:
         raise Error("ERR wrong number of arguments for 'mset' command")
-    ctx.db.replace_all(pairs, "set")
+    ctx.db.store_all(pairs[::2], pairs[1::2], "set")
     return OK
 
 
@@ -462,7 +473,7 @@ def msetnx(ctx: Context, *pairs: bytes) -> Reply:
     db = ctx.db
     if any(db.write(key) is not None for key in islice(pairs, 0, None, 2)):
         return 0
-    db.replace_all(pairs, "set")
+    db.store_all(pairs[::2], pairs[1::2], "set")
     return 1
 
 
