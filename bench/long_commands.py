@@ -1,0 +1,165 @@
+"""Single commands that take long: what they cost, and how long other clients wait meanwhile.
+
+Both servers get the same data, and run each command in turn. Its cost is the CPU time of the
+server. Until its reply has come a second client asks PING once a millisecond; the longest wait for
+a PONG is how long the loop was held. The PINGs add a few percent to the cost.
+
+SAVE and the reload stand for both sides of a full sync, with values that LZF compresses.
+"""
+
+import random
+import select
+import time
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, islice
+from statistics import median
+from typing import NamedTuple
+
+from bench.client import TIMEOUT_S, ReplyError, call, connect, read_line
+from bench.report import Line, Table
+from bench.servers import Server, Target, running
+from pyredis.protocol.resp import encode_command
+
+ARGUMENTS_MAX = 10_000  # of a command that fills
+PING_PERIOD_S = 0.001
+END = b"end of the reply"
+
+Commands = Iterator[list[bytes]]
+
+
+def filling(head: str, arguments: Iterable[bytes]) -> Commands:
+    """Yield commands that begin with `head` and have all the arguments between them."""
+    source = iter(arguments)
+    while some := list(islice(source, ARGUMENTS_MAX)):
+        yield head.encode().split() + some
+
+
+def names(start: int, count: int) -> list[bytes]:
+    return [b"element:%d" % number for number in range(start, start + count)]
+
+
+def digits(rng: random.Random, count: int) -> list[bytes]:
+    return [b"%d" % rng.randrange(10**9) for _ in range(count)]
+
+
+def in_turn(first: list[bytes], second: list[bytes]) -> Iterator[bytes]:
+    return chain.from_iterable(zip(first, second, strict=True))
+
+
+def numbers(rng: random.Random, size: int) -> Commands:
+    return filling("RPUSH list", digits(rng, size))
+
+
+def sorted_sets(rng: random.Random, size: int) -> Commands:
+    """Two that share half of their members."""
+    yield from filling("ZADD a", in_turn(digits(rng, size), names(0, size)))
+    yield from filling("ZADD b", in_turn(digits(rng, size), names(size // 2, size)))
+
+
+def fields(rng: random.Random, size: int) -> Commands:
+    return filling("HSET hash", in_turn(names(0, size), digits(rng, size)))
+
+
+def collections(rng: random.Random, size: int) -> Commands:
+    yield from chain(numbers(rng, size), sorted_sets(rng, size), fields(rng, size))
+    yield from filling("SADD set", names(0, size))
+
+
+def keys(rng: random.Random, size: int) -> Commands:
+    return filling("MSET", in_turn(names(0, size), digits(rng, size)))
+
+
+def texts(rng: random.Random, size: int) -> Commands:
+    for key in (b"a", b"b"):
+        yield [b"SET", key, bytes(rng.choices(b"ACGT", k=size))]
+
+
+def counters(_: random.Random, size: int) -> Commands:
+    for number in range(30):
+        yield from filling(f"PFADD day:{number}", names(number * size, size))
+
+
+def documents(rng: random.Random, size: int) -> Commands:
+    """JSON of about 300 bytes each."""
+    item = b'{"product":%b,"state":"delivered","currency":"EUR"}'
+    values = [b"[%b]" % b",".join(item % each for each in digits(rng, 5)) for _ in range(size)]
+    return filling("MSET", in_turn(names(0, size), values))
+
+
+class Case(NamedTuple):
+    """A command and its data. The title has a place for their size."""
+
+    title: str
+    size: int
+    data: Callable[[random.Random, int], Commands]
+    command: str
+
+
+_PFCOUNT = "PFCOUNT " + " ".join(f"day:{number}" for number in range(30))
+CASES = (
+    Case("SORT of {:,} numbers", 300_000, numbers, "SORT list"),
+    Case("ZUNIONSTORE of twice {:,}", 100_000, sorted_sets, "ZUNIONSTORE union 2 a b"),
+    Case("FLUSHDB SYNC, 5 values of {:,}", 100_000, collections, "FLUSHDB SYNC"),
+    Case("LCS of twice {:,} bytes", 5000, texts, "LCS a b"),
+    Case("PFCOUNT, 30 keys of {:,}", 10_000, counters, _PFCOUNT),
+    Case("PFCOUNT, 30 sparse keys of {:,}", 500, counters, _PFCOUNT),
+    Case("HSCAN of {:,} at once", 100_000, fields, "HSCAN hash 0 COUNT 1000000"),
+    Case("SCAN of {:,} at once", 100_000, keys, "SCAN 0 COUNT 1000000"),
+    Case("SCAN MATCH of {:,} at once", 100_000, keys, "SCAN 0 MATCH *:1*7 COUNT 1000000"),
+    Case("LZF, saving {:,} documents", 10_000, documents, "SAVE"),
+    Case("LZF, loading {:,} documents", 10_000, documents, "DEBUG RELOAD NOSAVE"),
+)
+
+
+def run(server: Server, command: str) -> tuple[float, float]:
+    """Return the CPU time and the longest wait for a PONG, in ms; ReplyError if it fails."""
+    with connect(server.port) as client, connect(server.port) as other:
+        before_s, wait_s, reply = server.cpu_s(), 0.0, bytearray()
+        give_up = time.perf_counter() + TIMEOUT_S
+        client.sendall(encode_command(command.encode().split()) + encode_command((b"ECHO", END)))
+        while not reply.endswith(END + b"\r\n"):
+            asked = time.perf_counter()
+            if asked > give_up:
+                raise TimeoutError(f"{server.name}: {command} does not end")
+            other.sendall(b"PING\r\n")
+            read_line(other)
+            wait_s = max(wait_s, time.perf_counter() - asked)
+            if select.select([client], [], [], PING_PERIOD_S)[0]:
+                reply += client.recv(1 << 22)
+        if reply.startswith(b"-"):
+            raise ReplyError(f"{server.name} answered {command} with {bytes(reply[:100])!r}")
+        return (server.cpu_s() - before_s) * 1000, wait_s * 1000
+
+
+def line(servers: tuple[Server, Server], case: Case, rounds: int, scale: float) -> Line:
+    """Return the medians of one case; the servers are emptied first."""
+    size = int(case.size * scale)
+    data = list(case.data(random.Random(1), size))
+    rows = []
+    for server in servers:
+        call(server.port, b"FLUSHALL")
+    for _ in range(rounds):
+        for server in servers:
+            if call(server.port, b"DBSIZE") == b":0":
+                for command in data:
+                    call(server.port, *command)
+                if "RELOAD" in case.command:
+                    call(server.port, b"SAVE")
+        rows.append((*run(servers[0], case.command), *run(servers[1], case.command)))
+    figures = {
+        "redis CPU ms": median(row[0] for row in rows),
+        "ours CPU ms": median(row[2] for row in rows),
+        "CPU ratio": median(row[0] / row[2] for row in rows),
+        "redis holds ms": median(row[1] for row in rows),
+        "ours holds ms": median(row[3] for row in rows),
+    }
+    return Line(case.title.format(size), figures)
+
+
+def table(targets: tuple[Target, Target], rounds: int, scale: float, core: int) -> Table:
+    """Return a line for each case."""
+    options = ("--enable-debug-command", "yes")
+    redis, ours = (Target(each.name, each.command + options) for each in targets)
+    with running(redis, core) as first, running(ours, core) as second:
+        lines = [line((first, second), case, rounds, scale) for case in CASES]
+    return Table("Single long commands", lines)
