@@ -7,7 +7,18 @@ from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 
-from bench import aof, compare, eviction, latency, long_commands, memory, rdb, replication, report, startup
+from bench import (
+    aof,
+    compare,
+    eviction,
+    latency,
+    long_commands,
+    memory,
+    rdb,
+    replication,
+    report,
+    startup,
+)
 from bench.client import ReplyError, info
 from bench.plan import SECTIONS
 from bench.servers import OURS, REDIS, Target, cores, pinned, running

@@ -144,8 +144,8 @@ def _take_apart(part: Any) -> list[Any]:
         removed = part[-_CHUNK:]
         del part[-_CHUNK:]
     elif kind is dict:
-        for _ in range(min(_CHUNK, len(part))):
-            removed.extend(part.popitem())
+        pop = part.popitem  # no key is a container
+        removed = [pop()[1] for _ in range(min(_CHUNK, len(part)))]
     else:
         pop = part.pop
         removed = [pop() for _ in range(min(_CHUNK, len(part)))]

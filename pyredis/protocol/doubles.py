@@ -36,6 +36,7 @@ _UNDERSCORE: Final = 95  # a byte is found ten times faster as a number than as 
 
 _PLAIN = re.compile(rb"[-0-9.,]*")  # what float() either reads as Redis does, or refuses
 _PLAIN_BYTES_MAX: Final = 64  # too few to overflow, or to underflow
+_AT_ONCE: Final = 1024  # texts that stay in the processor's cache from one pass to the next
 _NUMBER = re.compile(  # possessive, so that a text can match in one way only: O(length)
     rb"(?P<sign>[+-]?)(?:"
     rb"0[xX](?P<hex>[0-9a-fA-F]++(?:\.[0-9a-fA-F]*+)?+|\.[0-9a-fA-F]++)"
@@ -108,8 +109,14 @@ def parse_double(text: bytes) -> float:
 
 def parse_doubles(texts: Sequence[bytes]) -> list[float]:
     """Returns the doubles that texts spell, as ``parse_double`` does, quickly if all are plain."""
-    longest = max(map(len, texts), default=0)
-    if longest <= _PLAIN_BYTES_MAX and _PLAIN.fullmatch(b",".join(texts)):
+    found: list[float] = []
+    for start in range(0, len(texts), _AT_ONCE):
+        found += _parse_some(texts[start : start + _AT_ONCE])
+    return found
+
+
+def _parse_some(texts: Sequence[bytes]) -> list[float]:
+    if max(map(len, texts)) <= _PLAIN_BYTES_MAX and _PLAIN.fullmatch(b",".join(texts)):
         with contextlib.suppress(ValueError):
             return list(map(float, texts))
     return list(map(parse_double, texts))

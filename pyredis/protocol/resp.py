@@ -180,6 +180,7 @@ SMALL: Final = 1024
 INTEGERS: Final = tuple(b":%d\r\n" % n for n in range(SMALL))
 BULK_HEADS: Final = tuple(b"$%d\r\n" % n for n in range(SMALL))
 _NEXT_HEADS: Final = tuple(b"\r\n$%d\r\n" % n for n in range(SMALL))
+_PORTION: Final = 1024  # items of an aggregate that are encoded at once
 
 
 def encode(value: Reply, resp3: bool = False) -> bytes:
@@ -260,8 +261,11 @@ def _encode_items(
 
     When all items are strings, which the ends suggest and joining them proves, no Python
     code runs for each: with equal lengths one join does it, else headers and items are
-    interleaved.
+    interleaved. Many items go in portions, which stay in the processor's cache meanwhile.
     """
+    if len(items) > _PORTION:
+        _encode_portions(out, head, items, resp3)
+        return
     if len(items) > 3 and type(items[0]) is bytes and type(items[-1]) is bytes:
         try:
             sizes = list(map(len, items))
@@ -287,6 +291,16 @@ def _encode_items(
             out.append(BULK_HEADS[len(item)] + item + CRLF)
         else:
             encode_into(out, item, resp3)
+
+
+def _encode_portions(
+    out: list[bytes], head: bytes, items: list[Any] | tuple[Any, ...], resp3: bool
+) -> None:
+    out.append(head + CRLF)
+    for start in range(0, len(items), _PORTION):
+        first = len(out)
+        _encode_items(out, b"", items[start : start + _PORTION], resp3)
+        out[first] = out[first][2:]  # a portion has no head, so no line end behind it
 
 
 def encode_command(argv: list[bytes] | tuple[bytes, ...]) -> bytes:

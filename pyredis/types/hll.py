@@ -26,8 +26,8 @@ A sparse value becomes dense, for good, when a rank passes 32 or it would grow b
 How runs split and join in Redis is part of the format, since the bytes show it.
 
 Python's way. Reversing the bytes makes dense registers base64, so `binascii` packs and unpacks
-them in C. Unpacked registers are one byte each with the top bit free, so the higher one of all
-pairs comes from a few operations on two integers of 16 kB. The walk to a register in a sparse
+them in C. With every second register masked out each has free bits above it, so the higher one of
+all pairs comes from a few operations on integers of 12 kB. The walk to a register in a sparse
 value skips chunks with regular expressions and sums.
 
 Departures: sparse registers must be exactly 16384, where Redis 7.0 lets VALs follow; an XZERO cut
@@ -82,7 +82,8 @@ _OPCODE: Final = re.compile(rb"[^\x40-\x7f]|[\x40-\x7f].", re.DOTALL)
 _BASE64: Final = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 _FROM_BASE64: Final = bytes(max(_BASE64.find(char), 0) for char in range(256))
 _TO_BASE64: Final = _BASE64 * 4
-_TOP_BITS: Final = int.from_bytes(b"\x80" * REGISTERS, "little")
+_BITS_ABOVE: Final = int("040" * (REGISTERS // 2), 16)
+_EVEN_BITS: Final = int("03f" * (REGISTERS // 2), 16)
 _NOT_ZERO: Final = re.compile(rb"[^\0]")
 
 _SEED: Final = 0xADC83B19
@@ -307,8 +308,7 @@ def _join(value: bytearray, at: int) -> None:
 def registers(value: Bytes) -> bytes:
     """Returns the registers, a byte each. O(1), as it were: always 16384. Raises Corrupt."""
     if value[4] == _DENSE:
-        reverse = b2a_base64(value[: HEADER_BYTES - 1 : -1], newline=False)
-        return reverse.translate(_FROM_BASE64)[::-1]
+        return _unpacked(value[: HEADER_BYTES - 1 : -1])
     if len(value) > _SPARSE_BYTES_MAX:
         raise Corrupt
     runs: list[bytes] = []
@@ -328,14 +328,72 @@ def registers(value: Bytes) -> bytes:
     return found
 
 
-def higher(a: bytes, b: bytes) -> bytes:
-    """Returns the higher register of each pair."""
-    x, y = int.from_bytes(a, "little"), int.from_bytes(b, "little")
-    # With the top bit of each byte set in x, subtracting y borrows from that bit only, and it
+class Union:
+    """The highest of each register among several values."""
+
+    __slots__ = ("_even", "_odd", "_sparse", "any_dense")
+
+    def __init__(self) -> None:
+        """Makes the union of no values."""
+        self.any_dense = False
+        self._even = self._odd = 0  # of the dense values: every second register, in 12 bits each
+        self._sparse = bytearray(REGISTERS)
+
+    def add(self, value: Bytes) -> None:
+        """Takes one more value in. O(length). Raises Corrupt, and is then of no more use."""
+        if is_sparse(value):
+            _raise_by_opcodes(self._sparse, value)
+            return
+        self.any_dense = True
+        packed = int.from_bytes(value[HEADER_BYTES:], "little")
+        self._even = _higher(self._even, packed & _EVEN_BITS)
+        self._odd = _higher(self._odd, packed >> 6 & _EVEN_BITS)
+
+    def registers(self) -> bytes:
+        """Returns the registers, a byte each."""
+        sparse = bytes(self._sparse)
+        if not self.any_dense:
+            return sparse
+        if sparse != bytes(REGISTERS):
+            dense = empty()
+            _store_dense(dense, sparse)
+            self.add(dense)
+        packed = self._even | self._odd << 6
+        return _unpacked(packed.to_bytes(_DENSE_BYTES - HEADER_BYTES, "big"))
+
+
+def _higher(x: int, y: int) -> int:
+    """Returns the higher register of each pair; they have 12 bits each."""
+    # With the bit above each register set in x, subtracting y borrows from that bit only, and it
     # stays where x >= y. Less itself shifted down, it becomes a mask of the bits below.
-    keep = (x | _TOP_BITS) - y & _TOP_BITS
-    keep -= keep >> 7
-    return (y ^ (x ^ y) & keep).to_bytes(REGISTERS, "little")
+    keep = (x | _BITS_ABOVE) - y & _BITS_ABOVE
+    keep -= keep >> 6
+    return y ^ (x ^ y) & keep
+
+
+def _raise_by_opcodes(found: bytearray, value: Bytes) -> None:
+    """Raises registers to those of a sparse value, without a step for zeros. Raises Corrupt."""
+    if len(value) > _SPARSE_BYTES_MAX:
+        raise Corrupt
+    index = 0
+    opcodes = iter(value[HEADER_BYTES:])
+    for op in opcodes:
+        if op < 0x40:
+            index += op + 1
+        elif op < 0x80:
+            index += (op << 8) + next(opcodes, REGISTERS) - _XZERO_BASE
+        else:
+            for rank in _RUNS[op]:
+                if index < REGISTERS and found[index] < rank:
+                    found[index] = rank
+                index += 1
+    if index != REGISTERS:
+        raise Corrupt
+
+
+def _unpacked(reverse: Bytes) -> bytes:
+    """Returns the registers, a byte each, of their dense bytes in reverse order."""
+    return b2a_base64(reverse, newline=False).translate(_FROM_BASE64)[::-1]
 
 
 def make_dense(value: bytearray) -> bool:
@@ -418,12 +476,12 @@ def describe(value: Bytes) -> bytes:
 
 def estimate(all_registers: bytes) -> int:
     """Returns how many different elements these registers have seen, about."""
-    seen = all_registers.translate(None, b"\0")
-    left = len(seen)
-    counts = [REGISTERS - left]
+    counts: list[int] = []
+    left = all_registers
     while left:
-        counts.append(seen.count(len(counts)))
-        left -= counts[-1]
+        higher = left.translate(None, bytes((len(counts),)))
+        counts.append(len(left) - len(higher))
+        left = higher
     counts += [0] * (_RANK_MAX + 1 - len(counts))
     z = REGISTERS * _tau((REGISTERS - counts[_RANK_MAX]) / REGISTERS)
     for rank in range(_RANK_MAX - 1, 0, -1):

@@ -30,7 +30,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import compress
+from itertools import compress, islice
 from math import inf, isnan, nextafter
 from operator import eq, itemgetter
 from random import Random
@@ -81,21 +81,22 @@ def parse_score_bound(text: bytes) -> tuple[float, bool]:
     return parse_range_double(text), False
 
 
-def in_order(scores: dict[bytes, float]) -> tuple[list[float], list[bytes]]:
-    """Returns the scores and the members, both in the order of the entries. O(n log n).
+def in_order(scores: Iterable[float], members: Iterable[bytes]) -> tuple[list[float], list[bytes]]:
+    """Returns scores and their members, both in the order of the entries. O(n log n).
 
     Floats alone are sorted much faster than tuples, so equal scores are settled afterwards.
     """
-    members = sorted(scores, key=scores.__getitem__)
-    values = list(map(scores.__getitem__, members))
+    numbers, names = list(scores), list(members)
+    places = sorted(range(len(numbers)), key=numbers.__getitem__)
+    rising = [numbers[place] for place in places]
     stop = 0
-    for start in compress(range(len(values)), map(eq, values, values[1:])):
+    for start in compress(range(len(rising)), map(eq, rising, islice(rising, 1, None))):
         if start >= stop:
-            stop = bisect_right(values, values[start], start)
-            members[start:stop] = sorted(members[start:stop])
-            if values[start] == 0.0:  # equal, but each has its sign
-                values[start:stop] = [scores[member] for member in members[start:stop]]
-    return values, members
+            stop = bisect_right(rising, rising[start], start)
+            places[start:stop] = sorted(places[start:stop], key=names.__getitem__)
+            if rising[start] == 0.0:  # equal, but each has its sign
+                rising[start:stop] = [numbers[place] for place in places[start:stop]]
+    return rising, [names[place] for place in places]
 
 
 class ZSet:
@@ -140,7 +141,7 @@ class ZSet:
         if len(scores) <= LIST_MAX:
             zset.order = sorted(zip(scores.values(), scores, strict=True))
         else:
-            zset.order = Blocks(*in_order(scores))
+            zset.order = Blocks(*in_order(scores.values(), scores))
         return zset
 
     def copy(self) -> ZSet:
@@ -176,7 +177,7 @@ class ZSet:
             if isinstance(order, list):
                 insort(order, (score, member))
                 if len(order) > LIST_MAX:
-                    self.order = Blocks(*in_order(scores))
+                    self.order = Blocks(*in_order(scores.values(), scores))
             else:
                 order.add(score, member)
             if self.index is not None:

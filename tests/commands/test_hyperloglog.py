@@ -91,11 +91,25 @@ def test_raising_at_once_is_raising_one_by_one(pairs: list[tuple[int, int]]) -> 
     assert hll.registers(at_once) == wanted
 
 
-@given(*[st.integers(0, 63)] * 4)
-def test_higher(a: int, b: int, c: int, d: int) -> None:
-    half = hll.REGISTERS // 2
-    x, y = bytes([a] * half + [b] * half), bytes([c] * half + [d] * half)
-    assert hll.higher(x, y) == bytes([max(a, c)] * half + [max(b, d)] * half)
+@pytest.mark.parametrize("kinds", ["s", "d", "sss", "ddd", "sdsd"])
+def test_a_union_has_the_highest_of_each_register(kinds: str) -> None:
+    rng, union, highest = random.Random(kinds), hll.Union(), bytes(hll.REGISTERS)
+    for kind in kinds:
+        ranks = bytes(rng.choices(range(64), k=hll.REGISTERS))
+        if kind == "s":
+            ranks = bytes(rng.choices([0, 1, 32], k=900)).rjust(hll.REGISTERS, b"\0")
+        value = hll.empty()
+        hll.raise_to(value, ranks, SPARSE_MAX_BYTES)
+        assert hll.is_sparse(value) == (kind == "s")
+        union.add(value)
+        highest = bytes(map(max, highest, ranks))
+    assert (union.registers(), union.any_dense) == (highest, "d" in kinds)
+
+
+@pytest.mark.parametrize("opcodes", [b"", b"\x40", b"\x7f\xfe", b"\x7f\xfe\x40", b"\x7f\xfe\x81"])
+def test_a_union_refuses_another_number_of_registers(opcodes: bytes) -> None:
+    with pytest.raises(hll.Corrupt):
+        hll.Union().add(hll.empty()[: hll.HEADER_BYTES] + opcodes)
 
 
 def test_estimates_stay_near_the_truth() -> None:

@@ -312,3 +312,9 @@ def test_a_reader_knows_how_much_of_its_input_makes_no_request_yet(
             pass
         received = min(at + step, len(data))
         assert reader.unfinished_bytes == received - max(end for end in ends if end <= received)
+
+
+@pytest.mark.parametrize("count", [1024, 1025, 2048, 3100])
+def test_a_long_array_is_its_items_one_by_one(count: int) -> None:
+    items = [*[b"same"] * 1024, *(b"%d" % n for n in range(1500)), None, *[b""] * 600][:count]
+    assert encode(items) == b"*%d\r\n" % count + b"".join(map(encode, items))

@@ -57,7 +57,7 @@ class ZSetBesideDict(RuleBasedStateMachine):
         self.zset, self.twin = ZSet.of(pairs, 12, 64), dict(pairs)
         assert self.zset.skiplist == (len(pairs) > 12)
         if block_max:
-            self.zset.order = Blocks(*in_order(self.zset.scores), block_max)
+            self.zset.order = Blocks(*in_order(pairs.values(), pairs), block_max)
 
     @rule(pairs=st.lists(st.tuples(members, scores), min_size=3, max_size=30))
     def add(self, pairs: list[tuple[bytes, float]]) -> None:
@@ -155,7 +155,7 @@ def build(*pairs: tuple[bytes, float]) -> ZSet:
     """A set that is in tiny blocks if it has more than six entries."""
     zset = ZSet.of(pairs, 128, 64)
     if len(zset) > 6:
-        zset.order = Blocks(*in_order(zset.scores), 8)
+        zset.order = Blocks(*in_order(zset.scores.values(), zset.scores), 8)
     return zset
 
 

@@ -372,8 +372,10 @@ def _sampled(ctx: Context, key: bytes) -> Hash | None:
 
 def _flat(value: Hash, fields: list[bytes]) -> list[bytes]:
     """Each field, followed by its value."""
-    values = value.fields
-    return [text for field in fields for text in (field, values[field])]
+    flat = [b""] * (2 * len(fields))
+    flat[::2] = fields
+    flat[1::2] = map(value.fields.__getitem__, fields)
+    return flat
 
 
 @command(

@@ -138,13 +138,15 @@ def _merged(ctx: Context, keys: tuple[bytes, ...]) -> tuple[bytes, bool]:
 
     Keys are looked up and merged one by one, as the first that fails ends it.
     """
-    merged, any_dense = bytes(hll.REGISTERS), False
+    union = hll.Union()
     for key in keys:
         value = _checked(ctx.db.read(key))
         if value is not None:
-            any_dense |= not hll.is_sparse(value)
-            merged = hll.higher(merged, _registers(value))
-    return merged, any_dense
+            try:
+                union.add(value)
+            except hll.Corrupt:
+                raise Error(_CORRUPT) from None
+    return union.registers(), union.any_dense
 
 
 # For tests of the server

@@ -14,27 +14,27 @@ alphabetically, since Redis' own order of it is up to chance.
 
 Side effect, as in Redis: a sorted set that was sorted has encoding `skiplist` from then on.
 
-Cost: O(n log n), whatever part LIMIT leaves; all of it in C but for reading the weights.
+Cost: O(n log n), whatever part LIMIT leaves.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final
 
 from pyredis.commands.args import integer, syntax_error
 from pyredis.engine.context import Context
 from pyredis.keyspace.database import WRONGTYPE, Value
 from pyredis.keyspace.field_expiry import visible
 from pyredis.node.context import DataContext, NodeContext
-from pyredis.protocol.doubles import parse_double
+from pyredis.protocol.doubles import parse_double, parse_doubles
 from pyredis.protocol.resp import Error, Reply
 from pyredis.specs.registry import CommandGroup, KeySpec, first
 from pyredis.types.hashes import Hash
 from pyredis.types.lists import List
 from pyredis.types.sets import Set
-from pyredis.types.zset import ZSet
+from pyredis.types.zset import ZSet, in_order
 
 command = CommandGroup("generic", acl="set sortedset list dangerous")
 
@@ -223,7 +223,7 @@ def _sorted(ctx: Context, elements: list[bytes], options: Options) -> list[bytes
     if options.by is None:
         if options.alpha:
             return sorted(elements, reverse=desc)
-        weights: list[Any] = [_number(element) for element in elements]
+        weights = _numbers(elements)
     else:
         weight = _pattern(ctx, options.by)
         found = [weight(element) for element in elements]
@@ -232,9 +232,17 @@ def _sorted(ctx: Context, elements: list[bytes], options: Options) -> list[bytes
             ranks = {place: (text is not None, text or b"") for place, text in enumerate(found)}
             order = sorted(ranks, key=ranks.__getitem__, reverse=desc)
             return [elements[place] for place in order]
-        weights = [0.0 if text is None else _number(text) for text in found]
-    pairs = sorted(zip(weights, elements, strict=True), reverse=desc)
-    return [element for _, element in pairs]
+        weights = _numbers([text or b"0" for text in found])
+    ordered = in_order(weights, elements)[1]
+    return ordered[::-1] if desc else ordered
+
+
+def _numbers(texts: list[bytes]) -> list[float]:
+    """The weights that texts spell, quickly if all would do as scores."""
+    try:
+        return parse_doubles(texts)
+    except ValueError:
+        return [_number(text) for text in texts]
 
 
 def _number(text: bytes) -> float:

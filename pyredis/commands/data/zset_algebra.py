@@ -19,9 +19,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import islice
-from math import isfinite
+from math import isfinite, isnan
 from operator import add as plus
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 from pyredis.commands.args import INT64_MAX, double, integer, integer_in, syntax_error
 from pyredis.commands.data.zsets import store, with_scores
@@ -30,7 +30,7 @@ from pyredis.keyspace.database import WRONGTYPE
 from pyredis.protocol.resp import Error, Reply
 from pyredis.specs.registry import CommandGroup, counted, first
 from pyredis.types.sets import Set, sifted
-from pyredis.types.zset import ZSet
+from pyredis.types.zset import ZSet, in_order
 
 command = CommandGroup("sorted-set", acl="sortedset")
 
@@ -57,19 +57,25 @@ _DIFF_COST: Final = (
 # Algebra
 
 
-@dataclass(slots=True)
+@dataclass
 class Source:
     """An input: a sorted set's dict of scores, or a set's dict of members; and a weight."""
 
     held: dict[bytes, float] | dict[bytes, None]
     weight: float = 1.0
 
-    def pairs(self) -> Iterable[tuple[bytes, float]]:
-        """Members with their weighted scores, NaN replaced by 0 (rule 1). O(n)."""
+    def weighted(self) -> dict[bytes, float]:
+        """A new dict of the members and their weighted scores, 0 for NaN (rule 1). O(n)."""
         weight = self.weight
-        for member, score in self.held.items():
-            product = weight if score is None else weight * score
-            yield member, 0.0 if product != product else product
+        if next(iter(self.held.values()), None) is None:
+            return dict.fromkeys(self.held, weight)
+        scores = cast("dict[bytes, float]", self.held)
+        if weight == 1.0:
+            return scores.copy()
+        return {
+            member: 0.0 if isnan(product := weight * score) else product
+            for member, score in scores.items()
+        }
 
     def scores(self, members: list[bytes]) -> list[float]:
         """The weighted scores of some members, NaN among them. O(n)."""
@@ -98,9 +104,9 @@ def union(sources: list[Source], combine: Combine) -> dict[bytes, float]:
     result: dict[bytes, float] = {}
     for source in _smallest_first(sources):
         if not result:
-            result.update(source.pairs())
+            result = source.weighted()
             continue
-        for member, score in source.pairs():
+        for member, score in source.weighted().items():
             old = result.get(member)
             result[member] = score if old is None else combine(old, score)
     return result
@@ -139,7 +145,7 @@ def difference(sources: list[Source]) -> dict[bytes, float]:
 
     Of each other source and what is left, the smaller one is walked: O(all members) at worst.
     """
-    kept = dict(sources[0].pairs())
+    kept = sources[0].weighted()
     for source in sources[1:]:
         other = source.held
         if len(other) < len(kept):
@@ -208,8 +214,8 @@ def _source(ctx: Context, key: bytes) -> Source:
 
 def _reply(ctx: Context, request: Request, result: dict[bytes, float]) -> Reply:
     """The members from the lowest score to the highest."""
-    entries = sorted(zip(result.values(), result, strict=True))
-    return with_scores(ctx, entries) if request.scored else [member for _, member in entries]
+    scores, members = in_order(result.values(), result)
+    return with_scores(ctx, zip(scores, members, strict=True)) if request.scored else members
 
 
 # Commands

@@ -12,7 +12,7 @@ so a copy reaches back up to 8192 bytes. It may overlap with what it writes: one
 Compression is greedy: a dict knows where each group of three bytes was last seen; if the
 next three are there, the match is taken as long as it gets. A Python step a byte is slow,
 so, as LZ4 does, the steps grow longer the longer nothing has matched. Matches are measured by
-exclusive-or of two integers made of the bytes: the lowest bit set is the first difference.
+exclusive-or of two integers made of the bytes: the highest bit set is the first difference.
 
 Cost: decompression O(instructions + output); compression O(input).
 """
@@ -31,7 +31,8 @@ _SMALL_BYTES: Final = 2048
 _WORST_FACTOR: Final = 2  # a byte by itself takes two
 _BEST_FACTOR: Final = _MATCH_MAX // 3  # three bytes make 264
 _PATIENCE: Final = 4  # after 2**_PATIENCE misses in a row the steps grow by one
-_PROBE: Final = 16
+_PROBE: Final = 64  # most matches are shorter
+_number: Final = int.from_bytes
 
 
 def decompress(data: bytes, size: int) -> bytes:
@@ -88,25 +89,18 @@ def compress(data: bytes, size_max: int) -> bytes | None:
     at = plain = 0  # data[plain:at] is still to be copied as it is
     misses = 0
     last = len(data) - 3
-    from_bytes = int.from_bytes
     while at <= last:
         group = data[at : at + 3]
-        found = seen.get(group)
-        seen[group] = at
-        if found is None or at - found > _REACH:
+        if group not in seen or at - (found := seen[group]) > _REACH:
+            seen[group] = at
             at += 1 + (misses >> _PATIENCE)
             misses += 1
-            if at - plain + len(out) > size_max:
-                return None
             continue
+        if len(out) > size_max:
+            return None
+        seen[group] = at
         misses = 0
-        there = data[at : at + _PROBE]
-        here = data[found : found + len(there)]
-        if here == there:
-            length = _match(data, found, at)
-        else:
-            differ = from_bytes(here, "little") ^ from_bytes(there, "little")
-            length = ((differ & -differ).bit_length() - 1) >> 3
+        length = 3 if at == last or data[at + 3] != data[found + 3] else _match(data, found, at)
         count = at - plain
         if 0 < count <= _LITERALS_MAX:
             out.append(count - 1)
@@ -125,18 +119,22 @@ def compress(data: bytes, size_max: int) -> bytes | None:
         at += length
         seen[data[at - 2 : at + 1]] = at - 2
         plain = at
+    if len(out) + len(data) - plain > size_max:
+        return None
     _copy(out, data, plain, len(data))
     return bytes(out) if len(out) <= size_max else None
 
 
 def _match(data: bytes, early: int, late: int) -> int:
     """How many bytes from two places on are equal, at most what one instruction can copy."""
-    there = data[late : late + _MATCH_MAX]
+    there = data[late : late + _PROBE]
     here = data[early : early + len(there)]
     if here == there:
-        return len(there)
-    differ = int.from_bytes(here, "little") ^ int.from_bytes(there, "little")
-    return ((differ & -differ).bit_length() - 1) >> 3
+        there = data[late : late + _MATCH_MAX]
+        here = data[early : early + len(there)]
+        if here == there:
+            return len(there)
+    return len(there) - ((_number(here) ^ _number(there)).bit_length() + 7 >> 3)
 
 
 def _copy(out: bytearray, data: bytes, start: int, stop: int) -> None:
