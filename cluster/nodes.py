@@ -97,7 +97,7 @@ class Node(Contact):
         self.health_since_ms = 0
         self.asked_ms = 0  # when we last asked others about it
         self.reports: dict[str, int] = {}  # ids of voters that suspect it: when they said so
-        self.orphaned_ms: int | None = None  # a primary that has lost its last replica then
+        self.orphaned_ms: int | None = None  # since when it lacks a replica that we could be
         self.voted_ms = LONG_AGO  # when we last voted for a replica of this primary, and for whom
         self.voted_for = ""
 

@@ -5,11 +5,13 @@ five seconds a replica from elsewhere becomes its own, if
 
 1. the cluster is well, and ``cluster-allow-replica-migration`` holds,
 2. its present primary keeps ``cluster-migration-barrier`` living replicas without it,
-3. it belongs to one of the primaries with the most living replicas, and has the smallest id of all
-   their replicas: so one node moves, and all know which.
+3. it is the first of all such replicas: of a primary with the most, and then with the smallest id.
+   So one node moves, and all know which.
 
 *Should have replicas* means that it has had some, or has its slots from a primary that had:
-somebody who was just promoted counts.
+somebody who was just promoted counts. No message says this, so a node that joins later does not
+know it. In Redis the orphan stays alone for ever if such a node is the first, or one that may not
+move. Here the second moves after five seconds more, and so on.
 """
 
 from __future__ import annotations
@@ -40,33 +42,30 @@ def migrate(cluster: Cluster) -> int:
     if cluster.myself.primary is None:
         return NEVER
     now_ms, living = cluster.now_ms, living_replicas(cluster)
-    orphans = []
+    place, orphans = rank(cluster, living), []
     for node in cluster.voters():
-        if living[node.id] or not node.had_replicas or node.health is not Health.OK:
+        is_orphan = node.had_replicas and node.health is Health.OK and not living[node.id]
+        if not is_orphan or place is None:  # all begin to wait together, when they could help
             node.orphaned_ms = None
             continue
         if node.orphaned_ms is None:
             node.orphaned_ms = now_ms
-        orphans.append(node)
-    if not orphans or not may_move(cluster, living):
-        return NEVER
-    orphan = min(orphans, key=lambda node: (node.orphaned_ms, node.id))
-    assert orphan.orphaned_ms is not None
-    if now_ms < orphan.orphaned_ms + DELAY_MS:
-        return orphan.orphaned_ms + DELAY_MS
-    cluster.log("warning", f"Migrating to orphaned master {orphan.id}")
-    roles.follow(cluster, orphan)
+        orphans.append((node.orphaned_ms + (place + 1) * DELAY_MS, node.id))
+    at_ms, orphan_id = min(orphans, default=(NEVER, ""))
+    if now_ms < at_ms:
+        return at_ms
+    cluster.log("warning", f"Migrating to orphaned master {orphan_id}")
+    roles.follow(cluster, cluster.nodes[orphan_id])
     return NEVER
 
 
-def may_move(cluster: Cluster, living: dict[str, list[Node]]) -> bool:
-    """Whether we are the one who is to help."""
+def rank(cluster: Cluster, living: dict[str, list[Node]]) -> int | None:
+    """How many replicas are to help before us; None if we may not move."""
     myself, settings = cluster.myself, cluster.settings
     if not cluster.is_ok or not settings.cluster_allow_replica_migration:
-        return False
-    assert myself.primary is not None
-    if len(living.get(myself.primary.id, ())) <= settings.cluster_migration_barrier:
-        return False
-    most = max(map(len, living.values()))
-    spare = [node.id for nodes in living.values() if len(nodes) == most for node in nodes]
-    return most > 1 and myself.id == min(spare)
+        return None
+    count = len(living.get(myself.shard.id, ()))
+    if count <= max(1, settings.cluster_migration_barrier):
+        return None
+    mine = (-count, myself.id)
+    return sum((-len(nodes), node.id) < mine for nodes in living.values() for node in nodes)

@@ -29,7 +29,6 @@ from tests.support import WireClient
 
 REDIS_CLI: Final = shutil.which("redis-cli")
 BUS: Final = 10_000
-OUTGOING: Final = 32_768  # from here on connections take any port
 POLL_S: Final = 0.002
 LINES: Final = (
     "cluster-enabled yes",
@@ -43,7 +42,7 @@ def port_with_bus(host: str = HOST) -> int:
     """A free port with room for the bus."""
     while True:
         port = quiet_port((host,))
-        if port + BUS >= OUTGOING:
+        if port >= 2 * BUS:  # it could be the bus of a node that has not started yet
             continue
         with contextlib.suppress(OSError), socket.socket() as bus:
             bus.bind((host, port + BUS))

@@ -196,6 +196,21 @@ def test_a_spare_replica_helps_an_orphan() -> None:
     assert len(shard(world, orphan)) == 1, "one is enough"
 
 
+@pytest.mark.parametrize("is_forbidden", [False, True])
+def test_the_next_spare_helps_if_the_first_does_not(is_forbidden: bool) -> None:
+    world = formed(replicas=2)
+    orphan = world.members[0]
+    for replica in shard(world, orphan):
+        world.kill(replica)
+    first, second, *_ = sorted((m for m in world.living if not m.is_primary), key=lambda m: m.id)
+    if is_forbidden:
+        first.config.cluster_allow_replica_migration = False
+    else:  # it has joined too late to hear from the replicas that died
+        first.cluster.nodes[orphan.id].had_replicas = False
+    world.run(60_000)
+    assert shard(world, orphan) == [second]
+
+
 def test_no_replica_moves_if_that_is_forbidden() -> None:
     world = formed(replicas=2, cluster_allow_replica_migration=False)
     orphan = world.members[0]

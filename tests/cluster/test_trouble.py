@@ -37,9 +37,13 @@ def test_a_spare_replica_moves_to_a_primary_without_any(tmp_path: Path) -> None:
         shards(tmp_path / "shards", [(OURS, OURS)] * 3) as (rich, poor, _),
         nodes(tmp_path / "spare", [OURS]) as (spare,),
     ):
+        poor.replica.kill()  # so the spare never learns that this primary had a replica
         spare("CLUSTER", "MEET", rich.primary.host, rich.primary.port)
         until(lambda: spare("CLUSTER", "REPLICATE", my_id(rich.primary)) == b"OK", 30)
-        until(lambda: rich.primary.info("replication")["connected_slaves"] == "2", 30)
-        poor.replica.kill()
-        until(lambda: poor.primary.info("replication")["connected_slaves"] == "1", 60, "one moves")
-        assert rich.primary.info("replication")["connected_slaves"] == "1"
+        spares = rich.replica, spare
+
+        def followed() -> set[int]:
+            roles = [each("ROLE") for each in spares]
+            return {role[2] for role in roles if role[3] == b"connected"}
+
+        until(lambda: followed() == {rich.primary.port, poor.primary.port}, 60, "one moves")
