@@ -14,7 +14,6 @@ the rules in the other files; each is a function of the group and the time:
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from sentinel.failover import Failover
@@ -70,15 +69,13 @@ class Group:
 
     # Members
 
-    def nodes(self) -> Iterator[Node]:
+    def nodes(self) -> list[Node]:
         """All servers with data, the primary first."""
-        yield self.primary
-        yield from self.replicas.values()
+        return [self.primary, *self.replicas.values()]
 
-    def members(self) -> Iterator[Instance]:
+    def members(self) -> list[Instance]:
         """All servers and Sentinels but ourselves."""
-        yield from self.nodes()
-        yield from self.peers.values()
+        return [self.primary, *self.replicas.values(), *self.peers.values()]
 
     def find(self, host: str, port: int) -> Node | None:
         """The replica at that address."""
@@ -137,7 +134,7 @@ class Group:
 
     def forget(self) -> None:
         """Let go of everybody: the group is not watched any more."""
-        for instance in list(self.members()):
+        for instance in self.members():
             self.drop(instance)
 
     def switch(self, now_ms: int, host: str, port: int, config_epoch: int) -> None:

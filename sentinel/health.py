@@ -32,22 +32,20 @@ REFUSALS_MIN: Final = 3
 def down_at_ms(group: Group, instance: Instance) -> int:
     """The instant from which on an instance is down; ``NEVER`` if there is no reason."""
     settings, link = group.settings, instance.link
-    reasons = [NEVER]
-    if link.silent_since_ms is not None:
-        reasons.append(link.silent_since_ms + settings.down_after_ms)
+    at_ms = NEVER if link.silent_since_ms is None else link.silent_since_ms + settings.down_after_ms
     if isinstance(instance, Node):
         if settings.fast_fail and link.refusals >= REFUSALS_MIN:
-            reasons.append(link.refused_since_ms + settings.fast_fail_grace_ms)
+            at_ms = min(at_ms, link.refused_since_ms + settings.fast_fail_grace_ms)
         if instance is group.primary:
             if not instance.report.is_primary:
                 periods = group.shared.periods
                 excuse_ms = settings.down_after_ms + 2 * periods.info_ms
                 if group.successor is not None:
                     excuse_ms = min(excuse_ms, 4 * periods.hello_ms)
-                reasons.append(instance.role_since_ms + excuse_ms)
+                at_ms = min(at_ms, instance.role_since_ms + excuse_ms)
             if instance.rebooted_ms is not None and link.pong_ms <= instance.rebooted_ms:
-                reasons.append(instance.rebooted_ms + settings.reboot_down_after_ms)
-    return min(reasons)
+                at_ms = min(at_ms, instance.rebooted_ms + settings.reboot_down_after_ms)
+    return at_ms
 
 
 def responds(group: Group, now_ms: int, instance: Instance) -> bool:
@@ -59,10 +57,11 @@ def responds(group: Group, now_ms: int, instance: Instance) -> bool:
 def judge(group: Group, now_ms: int) -> int:
     """Declare down who is, and up who is again; returns when the next would be down."""
     next_ms = NEVER
-    for instance in list(group.members()):
+    for instance in group.members():
         at_ms = down_at_ms(group, instance)
         if at_ms > now_ms:
-            next_ms = min(next_ms, at_ms)
+            if at_ms < next_ms:
+                next_ms = at_ms
             if instance.down_since_ms is not None:
                 _mark_up(group, now_ms, instance)
         elif instance.down_since_ms is None:

@@ -65,7 +65,10 @@ class Instance:
 
     def is_at(self, host: str, port: int) -> bool:
         """Whether this is its address, given by name or by number."""
-        return port == self.port and host.lower() in (self.host.lower(), self.ip)
+        link = self.link
+        return port == link.port and (
+            host == link.host or host.lower() in (link.host.lower(), self.ip)
+        )
 
 
 class Node(Instance):
@@ -75,8 +78,9 @@ class Node(Instance):
         super().__init__(now_ms, name, link)
         self.run_id = ""
         self.report = Report()
-        self.info = b""  # the text of the last INFO
-        self.info_ms: int | None = None  # when it came
+        self.info = b""  # the text of the last INFO with all sections
+        self.whole_info_ms = 0  # when that came
+        self.info_ms: int | None = None  # when ``report`` came
         self.asked_ms = 0  # when INFO was last asked for; 0: it shall be asked now
         self.change_since_ms: int | None = None  # INFO is to show a change: ask again soon
         self.role_since_ms = now_ms  # since when it has reported its present role

@@ -23,6 +23,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Mapping
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from pyredis.config.config import encode
@@ -92,10 +93,10 @@ class Connection:
         self.is_open = False
         self.pending.clear()
 
-    def request(self, argv: tuple[bytes, ...], on_reply: OnReply | None = None) -> None:
-        """Send a command. Without ``on_reply`` nobody cares for the answer."""
+    def request(self, command: bytes, on_reply: OnReply | None = None) -> None:
+        """Send an encoded command. Without ``on_reply`` nobody cares for the answer."""
         assert self._number is not None
-        self._outbox.send(self._number, encode_command(argv))
+        self._outbox.send(self._number, command)
         self.pending.append(on_reply)
 
     def receive(self, now_ms: int, data: bytes) -> None:
@@ -168,7 +169,7 @@ class Link:
     @property
     def is_overloaded(self) -> bool:
         """Whether so many answers are missing that asking more makes no sense."""
-        return len(self.commands.pending) >= PENDING_MAX * max(1, len(self.users))
+        return len(self.commands.pending) >= PENDING_MAX * (len(self.users) or 1)
 
     def silence_ms(self, now_ms: int) -> int:
         """For how long it has owed us an answer."""
@@ -179,16 +180,16 @@ class Link:
         if self.silent_since_ms is not None:
             self.silent_since_ms = min(now_ms, self.silent_since_ms + lost_ms)
 
-    def request(self, *argv: bytes | str, on_reply: OnReply | None = None) -> None:
+    def request(self, name: str, *args: bytes | str, on_reply: OnReply | None = None) -> None:
         """Send a command, by the name that it has there. Does nothing while not connected."""
         if self.is_open:
-            self.commands.request(self._argv(argv), on_reply)
+            self.commands.request(self._command(name, *args), on_reply)
 
     def ping(self, now_ms: int) -> None:
         """Ask for a sign of life."""
         if not self.is_open or self.is_overloaded:
             return
-        self.request("PING", on_reply=self._ponged)
+        self.commands.request(self._command("PING"), self._ponged)
         self.ping_sent_ms = now_ms
         if self.silent_since_ms is None:
             self.silent_since_ms = now_ms
@@ -209,7 +210,8 @@ class Link:
 
     def tend(self, now_ms: int, down_after_ms: int) -> int:
         """Open what is closed, give up what is dead; returns when to call again."""
-        self._patience_ms = min(self._patience_ms, down_after_ms)
+        if down_after_ms < self._patience_ms:
+            self._patience_ms = down_after_ms
         at_ms = self._tend_commands(now_ms, down_after_ms)
         return min(at_ms, self._tend_messages(now_ms)) if self.messages is not None else at_ms
 
@@ -267,16 +269,16 @@ class Link:
         connection.since_ms = connection.heard_ms = now_ms
         user, password = self._credentials()
         if password:
-            login = self._argv(("AUTH", *([user] if user else []), password))
+            login = self._command("AUTH", *([user] if user else []), password)
             connection.request(login, self._logged_in)
         if connection is self.messages:
-            connection.request(self._argv(("CLIENT", "SETNAME", f"{self._client_name}-pubsub")))
-            connection.request(self._argv(("SUBSCRIBE", HELLO_CHANNEL)))
+            connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-pubsub"))
+            connection.request(self._command("SUBSCRIBE", HELLO_CHANNEL))
         else:
             if address is not None:
                 self.ip, self.local_ip = _host_of(address.peer), _host_of(address.local)
             self.refusals = 0
-            connection.request(self._argv(("CLIENT", "SETNAME", f"{self._client_name}-cmd")))
+            connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-cmd"))
             self.ping(now_ms)
             if self.messages is None:
                 self.request("INFO", "server", on_reply=self._introduced)
@@ -313,10 +315,8 @@ class Link:
         for user in self.users:
             user.wake()
 
-    def _argv(self, words: tuple[bytes | str, ...]) -> tuple[bytes, ...]:
-        name, *rest = [encode(word) if isinstance(word, str) else word for word in words]
-        renamed = self._renamed.get(name.decode())
-        return (name if renamed is None else encode(renamed), *rest)
+    def _command(self, name: str, *args: bytes | str) -> bytes:
+        return _encoded(self._renamed.get(name, name), args)
 
     def _ponged(self, now_ms: int, reply: Reply) -> None:
         self.answer_ms = now_ms
@@ -325,7 +325,7 @@ class Link:
             self.pong_ms = now_ms
         is_good = is_pong or (isinstance(reply, Failure) and reply.startswith(_GOOD_ERRORS))
         self.ping_error = "" if is_good else str(reply)[:ERROR_MAX]
-        if self.ping_error.startswith("NOAUTH") and self._login_error:
+        if self._login_error and self.ping_error.startswith("NOAUTH"):
             self.ping_error = self._login_error  # it says more
         if is_good:
             silent_ms, self.silent_since_ms = self.silence_ms(now_ms), None
@@ -345,6 +345,11 @@ class Link:
         if isinstance(reply, list) and len(reply) == 3 and reply[0] == b"message":
             assert self._on_message is not None
             self._on_message(now_ms, reply[2])
+
+
+@lru_cache(maxsize=256)  # PING, INFO and the hello are the same again and again
+def _encoded(name: str, args: tuple[bytes | str, ...]) -> bytes:
+    return encode_command([encode(arg) if isinstance(arg, str) else arg for arg in (name, *args)])
 
 
 def _host_of(address: str) -> str:

@@ -87,7 +87,7 @@ class Sentinel:
     def hear(self, now_ms: int, event: Event) -> None:
         """As ``step``; what is to be done waits for ``take``."""
         self.look_at_clock(now_ms)
-        if isinstance(event, (Connected, Received, Lost)):
+        if isinstance(event, (Received, Connected, Lost)):
             connection = self.shared.outbox.connections.get(event.link)
             if connection is None:
                 pass  # closed a moment ago
@@ -138,6 +138,7 @@ class Sentinel:
             for group in self.groups.values():
                 group.wake()
         if self.tilt.lost_ms > LATE_MS:
+            self._due_ms = now_ms  # it is lost once, however many events have waited
             members = [each for group in self.groups.values() for each in group.members()]
             for link in {id(each.link): each.link for each in members}.values():
                 link.forgive_silence(now_ms, self.tilt.lost_ms)

@@ -31,10 +31,10 @@ def promote(now_ms: int, node: Node) -> None:
 def hold_writes(primary: Node, limit_ms: int, on_info: OnReply) -> None:
     """Let writes wait, so that replicas can catch up, until ``resume_writes`` or the limit.
 
-    ``on_info`` gets the INFO of that moment.
+    ``on_info`` gets the INFO replication of that moment.
     """
     primary.link.request("CLIENT", "PAUSE", str(limit_ms), "WRITE")
-    primary.link.request("INFO", on_reply=on_info)
+    primary.link.request("INFO", "replication", on_reply=on_info)
     primary.holds_writes = True
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from pyredis.pace import NEVER
 from sentinel.corrections import correct
 from sentinel.election import ask, start_failover
 from sentinel.failover import advance
@@ -32,9 +31,7 @@ def tend(group: Group, now_ms: int) -> None:
     rules = ALWAYS if group.shared.in_tilt else RULES
     for _ in range(_ROUNDS_MAX):
         group.is_awake = False
-        at_ms = NEVER
-        for rule in rules:
-            at_ms = min(at_ms, rule(group, now_ms))
+        at_ms = min([rule(group, now_ms) for rule in rules])
         if at_ms > now_ms and not group.is_awake:
             group.tend_ms = at_ms
             return

@@ -19,8 +19,9 @@ from pyredis.engine.machine_part import MachinePart
 from pyredis.node.context import NodeContext
 from pyredis.node.info import Section
 from pyredis.node.node import Node
+from pyredis.ports.machine import Action as LinkAction
 from sentinel import status
-from sentinel.actions import Exit, KillScript, Log, Persist, Publish, RunScript
+from sentinel.actions import KillScript, Log, Persist, Publish, RunScript
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -83,7 +84,9 @@ class Service(MachinePart):
     def _carry_out(self) -> OSError | None:
         failure: OSError | None = None
         for action in self.machine.take():
-            if isinstance(action, Persist):
+            if isinstance(action, LinkAction):
+                self.link_actions.append(action)
+            elif isinstance(action, Persist):
                 failure = self._save(action) or failure
             elif isinstance(action, Log):
                 self.engine.log(action.level, action.text)
@@ -93,10 +96,8 @@ class Service(MachinePart):
                 self.shell.run_script(action.job, action.argv)
             elif isinstance(action, KillScript):
                 self.shell.kill_script(action.job)
-            elif isinstance(action, Exit):
-                self.shell.exit(action.status)
             else:
-                self.link_actions.append(action)
+                self.shell.exit(action.status)
         return failure
 
     def _save(self, action: Persist) -> OSError | None:

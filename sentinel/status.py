@@ -150,9 +150,9 @@ def info(sentinel: Sentinel, now_ms: int) -> Iterator[tuple[str, object]]:
 
 
 def info_cache(group: Group, now_ms: int) -> list[list[object]]:
-    """The last INFO of each server of a group, the primary's first, with its age."""
+    """The last whole INFO of each server of a group, the primary's first, with its age."""
     return [
-        [0 if node.info_ms is None else now_ms - node.info_ms, node.info or None]
+        [now_ms - node.whole_info_ms, node.info] if node.info else [0, None]
         for node in group.nodes()
     ]
 

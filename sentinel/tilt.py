@@ -43,10 +43,10 @@ class Tilt:
         shared, last = self._shared, self._last
         self._last = (now_ms, calendar_ms)
         trigger_ms = shared.periods.tilt_trigger_ms
-        self.lost_ms = max(0, now_ms - due_ms) if due_ms is not None else 0
+        self.lost_ms = now_ms - due_ms if due_ms is not None and due_ms < now_ms else 0
         if due_ms is not None and last is not None:
             leap_ms = abs((calendar_ms - last[1]) - (now_ms - last[0]))
-            if max(self.lost_ms, leap_ms) > trigger_ms:
+            if self.lost_ms > trigger_ms or leap_ms > trigger_ms:
                 self.since_ms = now_ms
                 if shared.in_tilt:
                     return False

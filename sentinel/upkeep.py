@@ -5,6 +5,10 @@ answer is missed half a period later at the most. INFO goes to a server every te
 it is to show a change, or the first replicas, at once and then ever more slowly (``pace.py``). A
 hello goes to each member as soon as we can speak to it, and every two seconds then. What is due
 about the time of a round goes with it, so that both ends wake once, not twice.
+
+The questions between two of the regular ones are ``INFO replication``, which costs a server far
+less than all. Of the other sections only the run id is read, and a server with a new one has a new
+connection, whose first INFO is a whole one.
 """
 
 from __future__ import annotations
@@ -54,10 +58,11 @@ def listen(group: Group, now_ms: int) -> int:
             due_ms = _info_due_ms(node, periods.info_ms, longest_ms)
             if due_ms <= (soon_ms if node.change_since_ms is None else now_ms):
                 if not node.link.is_overloaded:
-                    node.link.request("INFO", on_reply=partial(_informed, group, node))
+                    _ask_info(group, now_ms, node)
                 node.asked_ms = now_ms
                 due_ms = _info_due_ms(node, periods.info_ms, longest_ms)
-            at_ms = min(at_ms, due_ms)
+            if due_ms < at_ms:
+                at_ms = due_ms
     for member in group.members():
         if isinstance(member, Node) and member.holds_writes:
             continue
@@ -68,7 +73,8 @@ def listen(group: Group, now_ms: int) -> int:
                 member.greeted_ms = now_ms
                 if not member.link.is_overloaded:
                     _greet(group, member)
-            at_ms = min(at_ms, member.greeted_ms + periods.hello_ms)
+            if member.greeted_ms + periods.hello_ms < at_ms:
+                at_ms = member.greeted_ms + periods.hello_ms
     return at_ms
 
 
@@ -91,18 +97,27 @@ def _info_due_ms(node: Node, period_ms: int, longest_ms: int) -> int:
     return next_try(node.change_since_ms, node.asked_ms, longest_ms)
 
 
-def _informed(group: Group, node: Node, now_ms: int, reply: Reply) -> None:
-    """An INFO has come."""
+def _ask_info(group: Group, now_ms: int, node: Node) -> None:
+    since_ms = max(node.link.commands.since_ms, now_ms - group.shared.periods.info_ms)
+    is_whole = node.change_since_ms is None or not node.info or node.whole_info_ms <= since_ms
+    sections = () if is_whole else ("replication",)
+    node.link.request("INFO", *sections, on_reply=partial(_informed, group, node, is_whole))
+
+
+def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Reply) -> None:
+    """An INFO has come: all of it, or the section on replication."""
     if not isinstance(reply, bytes):
         return
     old, new = node.report, read(reply)
     if new.is_primary != old.is_primary:
         is_seen = node.info_ms is not None and group.primary.is_down
         node.has_risen = new.is_primary and is_seen
-    node.report, node.info, node.info_ms = new, reply, now_ms
+    node.report, node.info_ms = new, now_ms
+    if is_whole:
+        node.info, node.whole_info_ms = reply, now_ms
     if not new.is_primary:
         node.is_deposed = False
-    if new.run_id != node.run_id:
+    if is_whole and new.run_id != node.run_id:
         if node.run_id:
             group.event("notice", "+reboot", node)
             if node is group.primary and group.settings.reboot_down_after_ms:

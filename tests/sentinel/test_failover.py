@@ -8,7 +8,7 @@ from pyredis.protocol.resp import Error
 from sentinel import election
 from sentinel.changes import failover
 from sentinel.failover import TRANSITIONS, State, diagram
-from tests.sentinel.world import NAME, Watcher, World
+from tests.sentinel.world import NAME, Data, Watcher, World
 from tests.support import ROOT
 
 
@@ -103,13 +103,20 @@ def test_a_former_primary_that_comes_back_is_told_at_once() -> None:
     assert world.run(1200, world.agree)
 
 
+def restart_as(server: Data, run_id: str) -> None:
+    server.world.kill(server)
+    server.world.start(server)
+    server.run_id = run_id
+
+
 def test_the_best_replica_is_promoted() -> None:
     """By priority, then by offset, then by run id; never one whose priority is 0."""
     for change, expected in (
         (lambda one, two: setattr(two, "priority", 50), 1),
         (lambda one, two: setattr(two, "offset", one.offset + 5), 1),
         (lambda one, two: setattr(one, "offset", two.offset + 5), 0),
-        (lambda one, two: setattr(one, "run_id", "0" * 40), 0),
+        (lambda one, two: restart_as(one, "0" * 40), 0),
+        (lambda one, two: restart_as(two, "0" * 40), 1),
         (lambda one, two: (setattr(one, "priority", 0), setattr(one, "offset", 99)), 1),
     ):
         world = ready()
@@ -427,3 +434,35 @@ def test_a_seed_tells_one_story() -> None:
         world.run(3000)
         stories.append([watcher.log for watcher in world.watchers])
     assert stories[0] == stories[1]
+
+
+def test_who_awaits_a_change_asks_for_one_section_and_still_sees_a_restart() -> None:
+    world = World(sentinels=1, quorum=2)  # no failover: the replicas are asked on and on
+    assert world.run(5000, world.is_ready)
+    (watcher,), replica = world.watchers, world.data[1]
+    node = watcher.group.find(*replica.address)
+    world.kill(world.data[0])
+    world.run(5000)
+    assert node.info_ms > node.whole_info_ms + 3000
+    assert replica.run_id.encode() in node.info
+    assert "+reboot" not in names(watcher)
+    world.run(30_000)
+    assert world.now_ms - node.whole_info_ms < 11_100
+    world.kill(replica)
+    world.start(replica)
+    world.run(100)
+    assert node.run_id == replica.run_id
+    assert names(watcher).count("+reboot") == 1
+
+
+def test_lost_time_is_forgiven_once_however_many_events_have_waited() -> None:
+    world = ready()
+    world.freeze(world.data[0])
+    world.run(900)
+    machine, link = world.watchers[0].machine, world.watchers[0].group.primary.link
+    since_ms, due_ms = link.silent_since_ms, machine.deadline()
+    assert due_ms is not None
+    world.now_ms = due_ms + 50
+    for _ in range(3):
+        machine.look_at_clock(world.now_ms)
+    assert link.silent_since_ms == since_ms + 50

@@ -120,8 +120,8 @@ class Data(Server):
             if not replica.is_frozen and not self.world.is_cut(self, replica):
                 replica.offset = max(replica.offset, self.offset)
 
-    def info(self) -> bytes:
-        lines = [f"run_id:{self.run_id}"]
+    def info(self, sections: list[str]) -> bytes:
+        lines = [] if sections == ["replication"] else [f"run_id:{self.run_id}"]
         if self.primary is None:
             lines += ["role:master", f"master_repl_offset:{self.offset}"]
             for number, each in enumerate(self.replicas()):
@@ -158,7 +158,7 @@ class Data(Server):
         if name == "PING":
             return Simple(b"PONG")
         if name == "INFO":
-            return self.info()
+            return self.info(argv[1:])
         if name == "SUBSCRIBE":
             self.subscribers.append(wire)
             return [b"subscribe", argv[1].encode(), 1]
