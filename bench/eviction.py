@@ -7,7 +7,7 @@ what the server itself reports with so many keys. It is corrected twice under tr
 and buffers need more memory then. The table shows how many keys each server had at the end: more
 keys make a better hit rate.
 
-**Cost.** Two pyredis servers: one with a limit and full, one without. Nearly all keys are new, so
+**Cost.** Each server twice: with a limit and full, and without. Nearly all keys are new, so
 with the limit each SET evicts a key. As everywhere, rounds alternate and the ratio is the median.
 """
 
@@ -173,7 +173,11 @@ def cost(target: Target, pipeline: int, rounds: int, requests: int, core: int) -
         "evicting CPU µs": median(sample[3] for sample in samples),
         "CPU ratio": median(sample[1] / sample[3] for sample in samples),
     }
-    return Line(f"SET, pipeline {pipeline}", figures, COST_FLOOR)
+    return Line(
+        f"{target.name}, pipeline {pipeline}",
+        figures,
+        COST_FLOOR if target.name == "ours" else None,
+    )
 
 
 def tables(
@@ -183,10 +187,11 @@ def tables(
     keys, requests = int(100_000 * scale), int(500_000 * scale)
     rates = [hit_rates(targets, policy, keys, requests, core) for policy in POLICIES]
     lines = [
-        cost(targets[1], pipeline, rounds, int(scale * 100_000) * min(pipeline, 4), core)
+        cost(target, pipeline, rounds, int(scale * 100_000) * min(pipeline, 4), core)
         for pipeline in PIPELINES
+        for target in targets
     ]
     return (
         Table(f"Cache with room for a tenth of {keys:,} keys, Zipf traffic", rates),
-        Table("Evicting a key with each SET, ours", lines),
+        Table("Evicting a key with each SET", lines),
     )

@@ -1,9 +1,10 @@
-"""Resident memory that a dataset costs: VmRSS after loading minus VmRSS before.
+"""Resident memory with a dataset: VmRSS of the whole process, and its growth by the loading.
 
 Keys of 16 bytes with values of 64 bytes, all distinct, are sent through the protocol, because a
 dataset made in process could share objects that a real one does not. VmRSS is read when it has
 stopped changing: redis-server frees its old hash table some time after the last write. The highest
-VmRSS on the way is shown too: it is what the machine must have.
+VmRSS on the way is shown too: it is what the machine must have. The second line is of
+the same servers, emptied and filled again: it shows what earlier data leave behind.
 """
 
 import time
@@ -13,10 +14,13 @@ from bench.report import Bound, Line, Table
 from bench.servers import Server, Target, running
 from pyredis.protocol.resp import encode_command
 
-CEILING = Bound("<=", 1.6)
+CEILING = Bound("<=", 1.42)
 BATCH = 1000
 SETTLE_STEP_S = 0.5
 SETTLE_LIMIT_S = 20.0
+
+Growth = tuple[int, int, int]
+"""KiB: VmRSS at the start, its growth since, and the highest VmRSS."""
 
 
 def pair(index: int) -> tuple[bytes, bytes]:
@@ -55,17 +59,19 @@ def settled_kb(server: Server) -> int:
     return readings[-1]
 
 
-def growth(target: Target, keys: int, core: int) -> tuple[int, int, int]:
-    """Return KiB: VmRSS before, its growth by the dataset, and the highest VmRSS."""
+def growths(target: Target, keys: int, core: int) -> list[Growth]:
+    """Return the figures of a new server, and those after it was emptied and filled again."""
+    found = []
     with running(target, core) as server:
         before_kb = settled_kb(server)
-        fill(server, keys)
-        return before_kb, settled_kb(server) - before_kb, server.memory_kb("VmHWM")
+        for _ in range(2):
+            call(server.port, b"FLUSHALL")
+            fill(server, keys)
+            found.append((before_kb, settled_kb(server) - before_kb, server.memory_kb("VmHWM")))
+    return found
 
 
-def table(targets: tuple[Target, Target], keys: int, core: int) -> Table:
-    """Return the line that compares both servers, one after the other."""
-    redis, ours = (growth(target, keys, core) for target in targets)
+def line(name: str, keys: int, redis: Growth, ours: Growth) -> Line:
     figures = {
         "redis empty MB": redis[0] / 1024,
         "ours empty MB": ours[0] / 1024,
@@ -75,6 +81,16 @@ def table(targets: tuple[Target, Target], keys: int, core: int) -> Table:
         "ours B/key": ours[1] * 1024 / keys,
         "redis peak MB": redis[2] / 1024,
         "ours peak MB": ours[2] / 1024,
-        "ratio": ours[1] / redis[1],
+        "growth ratio": ours[1] / redis[1],
+        "ratio": (ours[0] + ours[1]) / (redis[0] + redis[1]),
     }
-    return Table("Resident memory", [Line(f"{keys:,} keys", figures, CEILING)])
+    return Line(name, figures, CEILING)
+
+
+def table(targets: tuple[Target, Target], keys: int, core: int) -> Table:
+    """Return the lines that compare both servers, one after the other."""
+    redis, ours = (growths(target, keys, core) for target in targets)
+    names = (f"{keys:,} keys", "filled again")
+    return Table(
+        "Resident memory", [line(name, keys, redis[at], ours[at]) for at, name in enumerate(names)]
+    )

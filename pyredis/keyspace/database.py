@@ -10,7 +10,7 @@ to expiry time. Values are what CPython handles fastest for each type:
 
 Idle times and LFU counters would cost a Redis object header a key. Python has no room
 for that beside a ``bytes``, so they live in an array of 32-bit words indexed by the
-key's hash, at least four words for every key. Two keys that share a word look as fresh as the
+key's hash, at least one word for every key. Two keys that share a word look as fresh as the
 fresher of them; never staler. Growing the array is ``words + words``: every key finds
 its own word in the upper half too.
 
@@ -61,6 +61,7 @@ TOUCH_LRU, TOUCH_LFU, TOUCH_NOT = 0, 1, 2
 
 LFU_INIT: Final = 5
 _WORDS_MIN: Final = 65536
+_LFU_WORDS: Final = 4  # a key in each array; with one, 1.7 of 100 requests more miss the cache
 _CONTENTS: Final = (
     *("data", "expires", "key_index", "expires_index", "expires_cursor", "ttl_mean_ms"),
     *("field_deadlines", "_words", "_more_words", "_mask", "_words_limit", "ledger"),
@@ -307,22 +308,24 @@ class Database:
     def store_at_once(self, keys: Sequence[bytes], values: Sequence[bytes]) -> bool:
         """``store_all`` if nothing follows from it; else nothing is done, and False returned."""
         if (
-            self.ledger is not None
-            or not self._are_plain(keys)
+            not self._are_plain(keys)
             or (self.waiting and not self.waiting.keys().isdisjoint(keys))
+            or (self.ledger is not None and not self.ledger.enter_at_once(keys, values, self.data))
         ):
             return False
         ks = self.ks
         data = self.data
         before = len(data)
+        if before + len(keys) > self._words_limit:
+            self._grow_words(before + len(keys))
         words, mask, clock = self._words, self._mask, ks.lru_clock
         for key, value in zip(keys, values):  # noqa: B905 - the keyword costs as much as a key
             data[key] = value
             words[hash(key) & mask] = clock
-        if len(data) != before:
+        if self.key_index is not None and len(data) != before:
             # New keys are at the end of the dict, in the order of their coming.
             for key in reversed(list(islice(reversed(data), len(data) - before))):
-                self._added(key)
+                self.key_index.add(key)
         ks.dirty += len(keys)
         return True
 
@@ -517,8 +520,6 @@ class Database:
         self.data, self.expires = data, expires
         if self.ledger is not None:
             self.ledger.begin(data)
-        while len(data) > self._words_limit:
-            self._grow_words()
         self.forget_use()
         for key, value in data.items():
             if type(value) is Hash:
@@ -628,7 +629,7 @@ class Database:
         if self.key_index is not None:
             self.key_index.add(key)
         if len(self.data) > self._words_limit:
-            self._grow_words()
+            self._grow_words(len(self.data))
         if ks.lfu:
             self._begin_counter(key)
         else:
@@ -645,21 +646,23 @@ class Database:
         self._mask = 0
         self._words_limit = 0
 
-    def _grow_words(self) -> None:
-        if self._mask == 0:
-            self._words = array("I", bytes(4 * _WORDS_MIN))
-        else:
-            self._words += self._words
+    def _grow_words(self, keys: int) -> None:
+        """Have enough words for so many keys; each keeps its mark."""
+        words_a_key = _LFU_WORDS if self.ks.lfu else 1
+        size = max(_WORDS_MIN, 1 << (keys * words_a_key - 1).bit_length())
+        self._words *= size // len(self._words)
         if self.ks.lfu:
-            self._more_words = self._more_words + self._more_words if self._mask else self._words[:]
-        self._mask = len(self._words) - 1
-        self._words_limit = len(self._words) // 4
+            self._more_words *= size // len(self._more_words)
+        self._mask = size - 1
+        self._words_limit = size // words_a_key
 
     def forget_use(self) -> None:
         """Every key counts as used now: the meaning of the words has changed with the policy."""
-        word = self.ks.minutes << 8 | LFU_INIT if self.ks.lfu else self.ks.lru_clock
-        self._words = array("I", [word]) * len(self._words)
-        self._more_words = self._words[:] if self.ks.lfu else array("I", (0,))
+        self._reset_words()
+        if self.data:
+            word = self.ks.minutes << 8 | LFU_INIT if self.ks.lfu else self.ks.lru_clock
+            self._words[0] = self._more_words[0] = word
+            self._grow_words(len(self.data))
 
     def _check(self) -> None:
         """Assert the invariants that every method keeps."""

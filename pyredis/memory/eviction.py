@@ -34,7 +34,7 @@ Cost: 3 to 5 us a key, most of it waiting for memory: samples lie all over the h
 from __future__ import annotations
 
 from enum import Enum
-from itertools import groupby
+from itertools import groupby, islice, repeat
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final
 
@@ -57,6 +57,7 @@ SLACK_BYTES: Final = 256 * 1024
 
 _BATCH_MAX: Final = 64  # victims that are looked for at once
 _DRAWN_MAX: Final = 1000  # keys drawn at once to find one that is not hidden, about
+_TIDY_STEPS: Final = 8  # with each draw: a victim that had moved leaves a stale entry
 _SPARE_SHARE: Final = 1000  # one key in so many ...
 _SPARE_MAX: Final = 15  # ... and up to so many may go before they must
 _CENSUS_NS: Final = 5_000_000
@@ -255,6 +256,8 @@ class Evictor:
             if not by_lot:
                 self._pool = candidates[wanted : wanted + POOL_MAX]
             if excess > 0 and clock_ns() > end_ns:
+                # Beyond the slack each write evicts, or writers could bring more than goes.
+                self._account.allow(0, max(0, SLACK_BYTES - excess))
                 return Outcome.UNFINISHED
         self._account.allow(-excess, SLACK_BYTES - excess)
         return Outcome.FITS
@@ -265,38 +268,58 @@ class Evictor:
         policy = engine.config.maxmemory_policy
         by_ttl = policy == "volatile-ttl"
         volatile = policy.startswith("volatile")
-        kept = wanted + POOL_MAX
-        found: list[Candidate] = []
-        for _, key, place, db in self._pool:
-            table: Any = db.expires if volatile else db.data
-            if key in table and (db.hidden is None or key not in db.hidden):
-                rank = table[key] if by_ttl else db.use_ranks((hash(key),))[0]
-                found.append((rank, key, place, db))
+        found = self._pool_ranked(volatile, by_ttl)
         tables = 0
         for db in engine.ks.dbs:
-            table = db.expires if volatile else db.data
-            if not table:
-                continue
-            tables += 1
-            index = db.expiring() if volatile else db.indexed()
-            places = self._places(db, index, engine.config.maxmemory_samples * wanted)
-            order = index.order
-            if by_ttl:
-                ranks = [table[order[place]] for place in places]
-            else:
-                ranks = db.use_ranks(index.numbers_at(places))
-            worst = sorted(ranks)[kept - 1 : kept]
-            bound = worst[0] if worst else max(ranks, default=0)
-            found += [
-                (rank, order[place], place, db)
-                for rank, place in zip(ranks, places, strict=True)
-                if rank <= bound
-            ]
+            if db.expires if volatile else db.data:
+                tables += 1
+                found += self._sampled(
+                    db, db.expiring() if volatile else db.indexed(), wanted, by_ttl
+                )
         if tables > 1:
             engine.rng.shuffle(found)  # no database shall give first
         # Sorting keeps the order of equal ones: the pool's first, then as they were drawn.
         found.sort(key=_rank)
-        return found[:kept]
+        return found[: wanted + POOL_MAX]
+
+    def _sampled(self, db: Database, index: KeyIndex, wanted: int, by_ttl: bool) -> list[Candidate]:
+        """The worst of new samples from one database: so many, and a new pool's worth."""
+        count = self._engine.config.maxmemory_samples * wanted
+        order, stale = index.order, index.stale
+        if stale:
+            index.tidy(_TIDY_STEPS)
+        # A look at a key misses the cache, so only the worst are asked whether they still exist.
+        for exact in (by_ttl or db.hidden is not None, True):
+            places = (
+                self._places(db, index, count) if exact else index.spread(self._engine.rng, count)
+            )
+            if by_ttl:
+                ranks = [db.expires[order[place]] for place in places]
+            else:
+                ranks = db.use_ranks(index.numbers_at(places))
+            live = (
+                (ranks[at], key, places[at], db)
+                for at in sorted(range(len(ranks)), key=ranks.__getitem__)
+                if (key := order[places[at]]) not in stale
+            )
+            found = list(islice(live, wanted + POOL_MAX))
+            if found or exact:
+                break
+        return found
+
+    def _pool_ranked(self, volatile: bool, by_ttl: bool) -> list[Candidate]:
+        """Those of the pool that may still go, with the ranks that they have now."""
+        found: list[Candidate] = []
+        for db, group in groupby(self._pool, key=_database):
+            table, hidden = db.expires if volatile else db.data, db.hidden
+            places = {
+                key: place
+                for _, key, place, _ in group
+                if key in table and (hidden is None or key not in hidden)
+            }
+            ranks = map(table.get, places) if by_ttl else db.use_ranks(map(hash, places))
+            found += zip(ranks, places, places.values(), repeat(db))
+        return found
 
     def _drawn(self, wanted: int) -> list[Candidate]:
         """Keys at random, from one database after the other."""

@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from pyredis.ports.system import Clock
     from pyredis.types.deadlines import Deadlines
 
-KEY_BYTES: Final = 88  # 64 in the dict, 24 in the array of use marks
+KEY_BYTES: Final = 88  # 64 in the dict, 24 for its use mark and the index that eviction draws from
 EXPIRY_BYTES: Final = 96
 NO_LIMIT: Final = 1 << 62
 
@@ -197,6 +197,29 @@ class Ledger:
         self.bytes += added
         if self.bytes > self.hard:
             self._ks.work_pending = True
+
+    def enter_at_once(
+        self, keys: Sequence[bytes], values: Sequence[bytes], data: dict[bytes, Value]
+    ) -> bool:
+        """``replaced`` for strings that are about to be stored, if nothing follows from it. O(n).
+
+        Else nothing is done, and False returned.
+        """
+        if self.pending is not None or len(set(keys)) < len(keys):
+            return False
+        total, hard = self.bytes, self.hard
+        for at, key in enumerate(keys):
+            old = data.get(key)
+            if old is None:
+                total += weight(key) + weight(values[at]) + KEY_BYTES
+            elif type(old) is not bytes:
+                return False
+            elif len(old) != len(values[at]):
+                total += weight(values[at]) - weight(old)
+            if total > hard:
+                return False
+        self.bytes = total
+        return True
 
     def changed(self, key: bytes, data: dict[bytes, Value]) -> None:
         """The value of a key may have changed in place."""

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
     LogFn = Callable[[str, str], None]
 
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
+_MAPPED_BYTES_MIN = 4 << 20
 _PR_SET_THP_DISABLE = 41
 _OOM_SCORE = "/proc/self/oom_score_adj"
 
@@ -163,6 +165,7 @@ def prepare(config: Config, log: Log) -> None:
     report_crashes(config.crash_log_enabled, log)
     config.subscribe(("crash-log-enabled",), lambda: report_crashes(config.crash_log_enabled, log))
     show_stacks_on_alarm(log)
+    fix_allocator_thresholds()
     if config.disable_thp:
         disable_huge_pages()
 
@@ -193,6 +196,19 @@ def show_stacks_on_alarm(log: Log) -> None:
                 faulthandler.dump_traceback(file)
 
     signal.signal(signal.SIGALRM, on_alarm)
+
+
+def fix_allocator_thresholds() -> None:
+    """Have glibc give large tables back to the system when they are freed. Elsewhere nothing.
+
+    By itself it raises the size from which it maps a block apart, up to 32 MB, and then keeps the
+    tables that a dict has outgrown: 30 MB with a million keys. A mapped block costs a fault for
+    each page, so the size stays above that of usual values; with 256 kB, those of 1 MB took twice
+    the time.
+    """
+    if sys.platform == "linux" and hasattr(libc := ctypes.CDLL(None), "mallopt"):
+        libc.mallopt(_M_MMAP_THRESHOLD, _MAPPED_BYTES_MIN)
+        libc.mallopt(_M_TRIM_THRESHOLD, 2 * _MAPPED_BYTES_MIN)
 
 
 def disable_huge_pages() -> None:

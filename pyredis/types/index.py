@@ -92,25 +92,27 @@ class KeyIndex:
         if len(stale) * 2 > len(self.order) + 2 * SLACK:
             self.tidy(SWEEP)
 
-    def draw(self, rng: Random, count: int) -> list[int]:
-        """Returns at least `count` places with live keys, evenly spread.
+    def spread(self, rng: Random, count: int) -> list[int]:
+        """Returns places that are evenly spread; about `count` of them, or more, have live keys.
 
-        They begin with a random one and go round; each live key is equally likely to be among
-        them. All of them where there are no more than `count`. O(count), little in Python.
+        They begin with a random one and go round; each key is equally likely to be among them.
+        All places where no more than `count` keys are live. O(count), little in Python.
         """
+        size = len(self.order)
+        live = size - len(self.stale)
+        if live <= count:
+            return list(range(size))
+        step = live // count
+        start = int(rng.random() * size)
+        low = start % step  # as many steps fit before the start as there are places
+        return [*range(start, size, step), *range(low, start, step)]
+
+    def draw(self, rng: Random, count: int) -> list[int]:
+        """Returns those places of a `spread` that have live keys; at least one, if there is any."""
         order, stale = self.order, self.stale
-        size = len(order)
-        live = size - len(stale)
-        if live > count and not stale:
-            step = size // count
-            start = int(rng.random() * size)
-            low = start % step  # as many steps fit before the start as there are places
-            return [*range(start, size, step), *range(low, start, step)]
-        start, step = 0, 1
-        if live > count:
-            step = max(1, size // (count * size // live + 1))
-            start = int(rng.random() * step)
-        places = [place for place in range(start, size, step) if order[place] not in stale]
+        places = self.spread(rng, count)
+        if stale:
+            places = [place for place in places if order[place] not in stale]
         if not places:  # nobody knows where the few live keys are
             places = [place for place, key in enumerate(order) if key not in stale][-count:]
         return places

@@ -17,8 +17,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
 
-from sortedcontainers import SortedList
-
 
 class Prefixes:
     """The set. Whoever adds a prefix has asked ``overlap`` before."""
@@ -26,6 +24,8 @@ class Prefixes:
     __slots__ = ("_order",)
 
     def __init__(self, prefixes: Iterable[bytes] = ()) -> None:
+        from sortedcontainers import SortedList  # half a megabyte that few servers need
+
         self._order = SortedList(prefixes)
 
     def __len__(self) -> int:

@@ -68,7 +68,7 @@ def test_latency_names_both_percentiles_of_both_servers() -> None:
 def test_bounds() -> None:
     assert [Bound(">=", 0.85).holds(figure) for figure in (0.85, 0.849)] == [True, False]
     assert [Bound("<=", 1.6).holds(figure) for figure in (1.6, 1.61)] == [True, False]
-    assert str(memory.CEILING) == "<= 1.6"
+    assert str(memory.CEILING) == "<= 1.42"
 
 
 @pytest.mark.parametrize(

@@ -298,3 +298,21 @@ def test_a_replica_hides_expired_keys(db: Database) -> None:
     db.ks.ignore_expiry = False
     db.put(b"a", b"new")
     assert (db.read(b"a"), db.expiry(b"a")) == (b"new", None)
+
+
+def test_marks_survive_growth_and_only_lfu_takes_four_words_a_key() -> None:
+    ks = Keyspace(1, random.Random(1))
+    ks.set_time(1_700_000_000_000, 1_000_000)
+    db = ks.dbs[0]
+    names = [b"%d" % number for number in range(70_000)]
+    db.store_all(names[:100], names[:100], "set")
+    db.store_all(names[100:], names[100:], "set")
+    assert {db.idle_seconds(name) for name in names[:200]} == {0}
+    assert (len(db._words), len(db._more_words)) == (2**17, 1)
+    ks.lfu = True
+    db.forget_use()
+    assert len(db._words) == len(db._more_words) == 2**19
+    assert db.frequency(b"7") == 5
+    ks.lfu = False
+    db.forget_use()
+    assert (len(db._words), len(db._more_words)) == (2**17, 1)

@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 
 from pyredis.engine.gates import Place
-from pyredis.memory.eviction import Evictor, time_limit_ns
+from pyredis.memory.eviction import SLACK_BYTES, Evictor, time_limit_ns
 from pyredis.ports.system import ManualClock
+from pyredis.protocol.resp import encode_command
 from pyredis.types.index import KeyIndex
 from tests.observe import Observer
 from tests.support import EngineClient, Twin, new_client
@@ -165,6 +166,15 @@ def test_a_pool_of_candidates_stays_and_may_go_stale() -> None:
     client.engine.ks.dbs[0]._check()
 
 
+def test_keys_are_found_among_deleted_ones() -> None:
+    client = full_client("allkeys-lru", keys=60, maxmemory_samples=1)
+    client("SCAN", 0)  # builds the index
+    client("DEL", *(f"k{number}" for number in range(57)))
+    limit(client, 1)
+    assert client("DBSIZE") == 0
+    assert client.node.evictor.evicted_keys == 3
+
+
 def test_the_index_draws_fairly() -> None:
     rng = random.Random(1)
     index = KeyIndex([b"%d" % number for number in range(1000)])
@@ -221,7 +231,7 @@ def slow_client(monkeypatch: pytest.MonkeyPatch) -> EngineClient:
 def test_what_takes_too_long_goes_on_in_the_next_turns(monkeypatch: pytest.MonkeyPatch) -> None:
     client = slow_client(monkeypatch)
     engine, evictor = client.engine, client.node.evictor
-    client("CONFIG", "SET", "maxmemory", 200_000)
+    client("CONFIG", "SET", "maxmemory", 200_000, "maxmemory-eviction-tenacity", 5)
     turns = 0
     while evictor.unfinished:
         assert engine.deadline_ms() == engine.steady_ms
@@ -232,6 +242,22 @@ def test_what_takes_too_long_goes_on_in_the_next_turns(monkeypatch: pytest.Monke
     assert engine.deadline_ms() is None
     assert evictor.exceeded_total_ns > 0
     assert evictor.exceeded_now_ns == 0
+
+
+def test_writers_do_not_outrun_eviction_when_the_limit_is_lowered(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    client = slow_client(monkeypatch)
+    client.tick()
+    client("CONFIG", "SET", "maxmemory", 200_000, "maxmemory-eviction-tenacity", 0)
+    engine, session = client.engine, client.session
+    for batch in range(30):
+        engine.begin_batch()
+        for number in range(200):
+            engine.feed(session, encode_command((b"SET", b"%d.%d" % (batch, number), bytes(100))))
+        engine.end_batch()
+        session.out.clear()
+    assert used(client) <= 200_000 + SLACK_BYTES
 
 
 def test_exceeded_time_and_counters_in_info(client: EngineClient) -> None:
