@@ -21,6 +21,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from statistics import median
 from typing import Any, Final, NamedTuple
 
 import redis
@@ -32,6 +33,7 @@ from pyredis.tools.console import exit_on_signals
 from tests.sentinel.groups import NAME, OURS, Group, until
 
 _PAUSE_S: Final = 0.002  # between two writes of a client
+_PARTS: Final = ("held by the old primary", "the library sleeps", "it connects and writes again")
 
 
 class Result(NamedTuple):
@@ -40,6 +42,7 @@ class Result(NamedTuple):
     acknowledged: dict[str, int]
     errors: list[str]
     longest_ms: float
+    parts_ms: Sequence[Sequence[float]] = ()  # of each wait for a new connection, as in ``_PARTS``
 
 
 End = Callable[[], Result]
@@ -157,7 +160,7 @@ def node_clients(library: str) -> Callable[[Group, int], End]:
             finally:
                 process.kill()
                 process.wait()
-            return Result(found["acknowledged"], found["errors"], found["longest"])
+            return Result(found["acknowledged"], found["errors"], found["longest"], found["parts"])
 
         return end
 
@@ -216,6 +219,8 @@ def main(arguments: list[str] | None = None) -> int:
             f"longest wait {result.longest_ms:.0f} ms",
             flush=True,
         )
+        for part, times in zip(_PARTS, zip(*result.parts_ms, strict=True), strict=False):
+            print(f"    {part}: median {median(times):.0f} ms, at most {max(times):.0f} ms")
         for text in sorted(set(result.errors))[:5]:
             print(f"    {result.errors.count(text)} x {text}", flush=True)
     return int(failed)

@@ -1,8 +1,11 @@
 // Writes numbers all the time with one of the libraries for Node.js, each client to a key of its own.
 // Ends when its input does, and prints what was acknowledged, the errors and the longest wait.
+// ioredis sleeps before it connects again, so for each write whose connection was closed the parts of
+// the wait are noted: until it was closed, the sleep, and the rest.
 const { LIBRARY, HOST, PORT, SENTINEL_PORTS, SENTINEL_NAME, CLIENTS } = process.env;
 const acknowledged = {};
 const errors = [];
+const parts = [];
 let longest = 0;
 let isOver = false;
 
@@ -22,6 +25,10 @@ async function connect() {
 }
 
 async function write(client, key) {
+  let closed = null;
+  if (LIBRARY === 'ioredis') {
+    client.on('reconnecting', (sleep) => (closed ??= { at: performance.now(), sleep }));
+  }
   for (let value = 1; !isOver; value++) {
     const started = performance.now();
     try {
@@ -30,7 +37,10 @@ async function write(client, key) {
     } catch (error) {
       errors.push(error.message);
     }
-    longest = Math.max(longest, performance.now() - started);
+    const ended = performance.now();
+    longest = Math.max(longest, ended - started);
+    if (closed) parts.push([closed.at - started, closed.sleep, ended - closed.at - closed.sleep]);
+    closed = null;
     await new Promise((resolve) => setTimeout(resolve, 2));
   }
 }
@@ -39,8 +49,7 @@ async function main() {
   process.stdin.resume().on('end', () => (isOver = true));
   const clients = await Promise.all([...Array(Number(CLIENTS)).keys()].map(connect));
   await Promise.all(clients.map((client, number) => write(client, `key-${number}`)));
-  console.log(JSON.stringify({ acknowledged, errors, longest }));
-  process.exit(0);
+  process.stdout.write(JSON.stringify({ acknowledged, errors, longest, parts }), () => process.exit(0));
 }
 
 main();
