@@ -1,0 +1,107 @@
+"""A vote that was told survives the end of its voter, at every step of writing sentinel.conf."""
+
+from __future__ import annotations
+
+import itertools
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from pyredis.protocol.replies import Reply
+from pyredis.sim.host import ProcessEnd
+from pyredis.sim.network import Network
+from pyredis.sim.node import State
+from pyredis.sim.trace import Trace
+from pyredis.sim.world import World
+from sentinel.lab.process import SentinelNode
+from tests.support import ROOT
+
+
+def voter(seed: int) -> SentinelNode:
+    world, trace = World(seed), Trace()
+    node = SentinelNode(
+        world, Network(world, trace), trace, "s", 1, ["sentinel monitor m 10.9.9.9 1 2"]
+    )
+    node.on_defect = pytest.fail
+    node.boot()
+    return node
+
+
+def gives_vote(node: SentinelNode, candidate: bytes) -> bool:
+    """Whether it tells that candidate that he has its vote in epoch 1."""
+    told: list[Reply] = []
+    node.ask([*b"SENTINEL IS-MASTER-DOWN-BY-ADDR 10.9.9.9 1 1".split(), candidate], told.append)
+    node.world.run(node.world.now_us + 5000)
+    return told == [[0, candidate, 1]]
+
+
+def crash_before(node: SentinelNode, step: int, loses_power: bool) -> None:
+    """End it when so many more changes have been made on its disk."""
+    steps = itertools.count()
+
+    def on_action(action: str) -> None:
+        if next(steps) == step and node.life == 1:
+            raise ProcessEnd("killed")
+
+    if loses_power:
+        node.files.disk.cut_in = step
+    else:
+        node.files.on_action = on_action
+
+
+@pytest.mark.parametrize(("loses_power", "seeds"), [(False, 1), (True, 8)])
+def test_in_the_simulator(loses_power: bool, seeds: int) -> None:
+    for seed in range(seeds):
+        twin = voter(seed)
+        old, before = twin.files.read(twin.path), twin.files.disk.actions
+        assert gives_vote(twin, b"one")
+        new, steps = twin.files.read(twin.path), twin.files.disk.actions - before
+        assert steps >= 5
+        for step in range(steps + 1):
+            node = voter(seed)
+            crash_before(node, step, loses_power)
+            was_told = gives_vote(node, b"one")
+            assert was_told is (step == steps) is (node.state is State.UP)
+            if was_told:
+                (node.power_off if loses_power else node.kill)()
+            found = node.files.read(node.path)
+            assert found in ((new,) if was_told else (old, new))
+            node.boot()
+            assert gives_vote(node, b"other") is (found == old)
+            node.release()
+
+
+KILLED_WHILE_WRITING = """
+import itertools, os, signal, sys
+from pyredis.config.file import DiskFiles
+
+def trace(frame, event, argument):
+    if frame.f_code is DiskFiles.replace.__code__:
+        if next(lines) == step:
+            os.kill(os.getpid(), signal.SIGKILL)
+        return trace
+
+for step in itertools.count():
+    path, lines = f"{sys.argv[1]}/{step}.conf", itertools.count()
+    with open(path, "w") as file:
+        file.write("old")
+    if not os.fork():
+        sys.settrace(trace)
+        DiskFiles().replace(path, b"new" * 9999)
+        os._exit(0)
+    status = os.wait()[1]
+    print(status, flush=True)
+    if status != signal.SIGKILL:
+        break
+"""
+
+
+def test_a_real_process_that_is_killed_before_each_line(tmp_path: Path) -> None:
+    command = [sys.executable, "-c", KILLED_WHILE_WRITING, str(tmp_path)]
+    *killed, last = map(int, subprocess.check_output(command, cwd=ROOT).split())
+    assert (set(killed), last) == ({signal.SIGKILL}, 0)
+    found = [(tmp_path / f"{step}.conf").read_text() for step in range(len(killed))]
+    assert [text for text, _ in itertools.groupby(found)] == ["old", "new" * 9999]
