@@ -19,9 +19,8 @@ from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import Error
 from pyredis.quorum import majority
 from sentinel.choice import candidates
-from sentinel.configuration import PORT_MAX
 from sentinel.instances import is_ip
-from sentinel.settings import PERIODS
+from sentinel.settings import PERIODS, PORT_MAX
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -81,12 +80,12 @@ def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, qu
     group.event("warning", "+monitor", group.primary, f"quorum {votes}")
 
 
-def remove(sentinel: Sentinel, name: str) -> None:
+def remove(sentinel: Sentinel, now_ms: int, name: str) -> None:
     """Watch a primary no more."""
     group = find(sentinel, name)
     group.event("warning", "-monitor", group.primary)
     del sentinel.groups[name]
-    group.forget()
+    group.forget(now_ms)
     sentinel.shared.save()
 
 

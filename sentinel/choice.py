@@ -88,6 +88,24 @@ def candidates(group: Group, now_ms: int, is_coordinated: bool = False) -> list[
     return sorted(eligible, key=partial(sort_key, group))
 
 
+def ranking(group: Group, now_ms: int, is_coordinated: bool = False) -> list[str]:
+    """For people: the ``candidates`` with what orders them, and why the others are none."""
+    eligible = candidates(group, now_ms, is_coordinated)
+    lines = []
+    for rank, node in enumerate(eligible, 1):
+        report = node.report
+        facts = f"priority {report.priority}, offset {report.offset}, run id {node.run_id}"
+        if report.is_primary:
+            role = "has taken over" if has_taken_over(group, node) else "has data of its own"
+            facts = f"a primary that {role}, {facts}"
+        lines.append(f"{rank}. {node.name}: {facts}")
+    for node in group.replicas.values():
+        if node not in eligible:
+            reason = objection(group, now_ms, node) or "its link to the primary is down"
+            lines.append(f"-. {node.name}: {reason}")
+    return lines
+
+
 def is_informed(group: Group, now_ms: int, since_ms: int) -> bool:
     """Whether all replicas that can answer have sent an INFO since that instant."""
     return all(

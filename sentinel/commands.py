@@ -257,7 +257,7 @@ def pending_scripts(ctx: SentinelContext) -> Reply:
 def why(ctx: SentinelContext, name: bytes) -> Reply:
     """Explains what keeps a failover from starting or ending, and how the votes went."""
     _, machine, now_ms = _at(ctx)
-    return explain.why(changes.find(machine, decode(name)), now_ms)
+    return explain.why(changes.find(machine, decode(name)), machine.tilt, now_ms)
 
 
 # SENTINEL: what Sentinels ask each other
@@ -322,8 +322,8 @@ def monitor(ctx: SentinelContext, name: bytes, host: bytes, port: bytes, quorum:
 )
 def remove(ctx: SentinelContext, name: bytes) -> Reply:
     """Stops monitoring a primary."""
-    service, machine, _ = _at(ctx)
-    changes.remove(machine, decode(name))
+    service, machine, now_ms = _at(ctx)
+    changes.remove(machine, now_ms, decode(name))
     return _saved(service)
 
 

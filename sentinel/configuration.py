@@ -8,6 +8,10 @@ whatever their order in the file: what holds for all groups, the groups, what be
 Words are put between quotes only where they need it: older versions write none, and read them.
 
 The lines of ``fast-fail`` are ours; they are written only where it is in use.
+
+Whatever is written can be read again, also what others have said. They may announce host names
+though ``resolve-hostnames`` is off. Then the addresses are written; and while one is not known, its
+name, with the ``resolve-hostnames yes`` without which neither program would start.
 """
 
 from __future__ import annotations
@@ -18,17 +22,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import ConfigError, LineError, SentinelLine
 from pyredis.config.kinds import quoted
-from sentinel.instances import Node, is_ip
-from sentinel.settings import GroupSettings, Periods
+from sentinel.instances import Instance, is_ip, node_name
+from sentinel.settings import PORT_MAX, GroupSettings, Periods
 from sentinel.votes import Ballot
 
 if TYPE_CHECKING:
     from sentinel.group import Group
     from sentinel.machine import Sentinel
 
-PORT_MAX: Final = 65535
 _PLAIN: Final = re.compile(r"[!$-&(-\[\]-~]+")  # no blank, quote, backslash or "#"
-_NUMBER: Final = re.compile(r"[+-]?\d{1,18}")
+_NUMBER: Final = re.compile(r"[+-]?\d{1,20}")
 _UNKNOWN: Final = "Unrecognized sentinel configuration statement."
 
 
@@ -199,7 +202,7 @@ def _leader_epoch(reading: _Reading, name: str, text: str) -> None:
 
 def _known_replica(reading: _Reading, name: str, host: str, port: str) -> None:
     group = reading.group(name)
-    if group.find(_host(reading, host), _port(port)) is not None:
+    if node_name(_host(reading, host), _port(port)) in group.replicas:
         raise ConfigError("Duplicate hostname and port for replica.")
     group.add_replica(reading.now_ms, host, int(port))
 
@@ -284,7 +287,8 @@ def write(sentinel: Sentinel) -> list[tuple[str, str]]:
     lines = [("myid", settings.my_id)]
     if not settings.deny_scripts_reconfig:
         lines.append(("deny-scripts-reconfig", "no"))
-    if settings.resolve_hostnames:
+    members = (each for group in sentinel.groups.values() for each in group.members())
+    if settings.resolve_hostnames or not all(is_ip(each.ip) for each in members):
         lines.append(("resolve-hostnames", "yes"))
     if settings.announce_hostnames:
         lines.append(("announce-hostnames", "yes"))
@@ -310,12 +314,12 @@ def _group_lines(group: Group) -> Iterable[tuple[str, str]]:
             yield option, f"{name} {word(str(value))}"
     yield "config-epoch", f"{name} {group.config_epoch}"
     yield "leader-epoch", f"{name} {group.ballot.epoch}"
-    for replica in group.replicas.values():
-        yield "known-replica", f"{name} {_address(group, replica)}"
+    for address in dict.fromkeys(_address(group, each) for each in group.replicas.values()):
+        yield "known-replica", f"{name} {address}"
     for peer in group.peers.values():
-        yield "known-sentinel", f"{name} {peer.host} {peer.port} {peer.run_id}"
+        yield "known-sentinel", f"{name} {_address(group, peer)} {word(peer.run_id)}"
     for command, new in settings.renamed.items():
-        yield "rename-command", f"{name} {command} {word(new)}"
+        yield "rename-command", f"{name} {word(command)} {word(new)}"
 
 
 def _options(settings: GroupSettings) -> Iterable[tuple[str, object, object]]:
@@ -332,8 +336,9 @@ def _options(settings: GroupSettings) -> Iterable[tuple[str, object, object]]:
     yield "fast-fail-grace", settings.fast_fail_grace_ms, GroupSettings.fast_fail_grace_ms
 
 
-def _address(group: Group, node: Node) -> str:
-    return f"{node.host if group.shared.settings.resolve_hostnames else node.ip} {node.port}"
+def _address(group: Group, instance: Instance) -> str:
+    host = instance.host if group.shared.settings.resolve_hostnames else instance.ip
+    return f"{word(host)} {instance.port}"
 
 
 def word(text: str) -> str:

@@ -11,22 +11,24 @@ from typing import TYPE_CHECKING
 
 from pyredis.pace import NEVER
 from sentinel import election
-from sentinel.choice import candidates, objection
+from sentinel.choice import ranking
 from sentinel.failover import State
 from sentinel.health import agrees, down_at_ms
 
 if TYPE_CHECKING:
     from sentinel.group import Group
+    from sentinel.tilt import Tilt
 
 STEP_MS = 10  # of an election or a promotion, in a network where answers take a millisecond
 
 
-def why(group: Group, now_ms: int) -> dict[bytes, object]:
+def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
     """Text, or lists of texts, by topic."""
     answers: dict[str, str | list[str]] = {
-        "failover": _failover(group, now_ms) + _ping_error(group),
+        "failover": _failover(group, tilt, now_ms) + _ping_error(group),
         "expected-time": _expected(group),
-        "replicas": _replicas(group, now_ms),
+        "replicas": ranking(group, now_ms),
+        "last-choice": group.failover.ranking,
         "sentinels": _sentinels(group, now_ms),
         "votes": _votes(group),
     }
@@ -43,9 +45,10 @@ def seconds(duration_ms: int) -> str:
     return f"{duration_ms / 1000:.1f} s"
 
 
-def _failover(group: Group, now_ms: int) -> str:
+def _failover(group: Group, tilt: Tilt, now_ms: int) -> str:
     if group.shared.in_tilt:
-        return "none can start or go on: this Sentinel is in TILT, it has lost time"
+        left = seconds(max(0, tilt.ends_ms - now_ms))
+        return f"none can start or go on for {left}: this Sentinel is in TILT, since {tilt.cause}"
     if group.failover.is_active:
         return _progress(group, now_ms)
     primary, settings = group.primary, group.settings
@@ -122,21 +125,6 @@ def _expected(group: Group) -> str:
     return f"about {seconds(detect_ms + 3 * STEP_MS)} after a crash, most of it {setting}"
 
 
-def _replicas(group: Group, now_ms: int) -> list[str]:
-    """Who would be promoted now, and why not the others."""
-    eligible = candidates(group, now_ms)
-    lines = [
-        f"{rank}. {node.name}: priority {node.report.priority}, offset {node.report.offset}, "
-        f"run id {node.run_id}"
-        for rank, node in enumerate(eligible, 1)
-    ]
-    for node in group.replicas.values():
-        reason = objection(group, now_ms, node)
-        if reason is not None:
-            lines.append(f"-. {node.name}: {reason}")
-    return lines
-
-
 def _sentinels(group: Group, now_ms: int) -> list[str]:
     """Whom we count as voters: also those that may be gone for ever."""
     lines = []
@@ -157,7 +145,7 @@ def _votes(group: Group) -> list[str]:
         if ballot == (asked_by, epoch):
             line += " and gave its vote"
         elif ballot.epoch == epoch:
-            line += f", but had voted for {ballot.leader}"
+            line += f", but had voted for {ballot.leader or 'somebody before its restart'}"
         elif ballot.epoch > epoch:
             line += f", but had voted in epoch {ballot.epoch} already"
         else:

@@ -39,7 +39,7 @@ from pyredis.pace import NEVER
 from pyredis.protocol.replies import Failure
 from sentinel import election, orders
 from sentinel.actions import Exit
-from sentinel.choice import INFO_WAIT_MS, candidates, is_informed
+from sentinel.choice import INFO_WAIT_MS, candidates, is_informed, ranking
 from sentinel.instances import Node, Reconf
 from sentinel.reports import read
 from sentinel.votes import Ballot
@@ -104,6 +104,7 @@ class Failover:
         self.is_forced = False
         self.is_coordinated = False
         self.target: Node | None = None  # the replica that is to be the primary
+        self.ranking: list[str] = []  # of the replicas at our last choice, for SENTINEL WHY
         self._group = group
         self.state_ms = 0  # since when the state is what it is
         self._end_offset: int | None = None  # of the old primary's stream, once that is known
@@ -243,6 +244,7 @@ class Failover:
             end_offset = self._end_offset
             if end_offset is None or eligible[0].report.offset < end_offset:
                 return end_ms  # the rest is on its way
+        self.ranking = ranking(group, now_ms, self.is_coordinated)
         if not eligible:
             self._move(now_ms, "no good replica")
             group.waits_for_replica = True

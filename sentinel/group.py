@@ -132,8 +132,9 @@ class Group:
             instance.link.close()
             self.shared.peer_links.pop((instance.name, instance.host, instance.port), None)
 
-    def forget(self) -> None:
+    def forget(self, now_ms: int) -> None:
         """Let go of everybody: the group is not watched any more."""
+        self.failover.give_up(now_ms)
         for instance in self.members():
             self.drop(instance)
 
@@ -182,6 +183,7 @@ class Group:
 
     def reset(self, now_ms: int) -> None:
         """SENTINEL RESET: forget replicas, peers and what was going on; ask the primary anew."""
+        self.failover.give_up(now_ms)
         for instance in [*self.replicas.values(), *self.peers.values()]:
             self.drop(instance)
         self.failover = Failover(self)

@@ -25,6 +25,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import decode, encode
+from sentinel.settings import PORT_MAX
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -62,6 +63,8 @@ def parse(payload: bytes) -> Hello | None:
     numbers = (port, epoch, primary_port, config_epoch)
     if not all(number.isascii() and number.isdigit() and len(number) < 20 for number in numbers):
         return None
+    if max(int(port), int(primary_port)) > PORT_MAX:
+        return None
     return Hello(
         host,
         int(port),
@@ -95,9 +98,9 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
     peer = group.peers.get(hello.run_id)
     if peer is None or not peer.is_at(hello.host, hello.port):
         peer = _meet(group, now_ms, hello, peer)
-    if group.shared.adopt_epoch(hello.epoch):
+    if group.shared.adopt_epoch(max(hello.epoch, hello.config_epoch)):
         group.shared.save()
-        group.tell("warning", "+new-epoch", str(hello.epoch))
+        group.tell("warning", "+new-epoch", str(group.shared.epoch))
     if is_newer(group, hello):
         _adopt(group, now_ms, hello, peer)
     peer.heard_ms = now_ms

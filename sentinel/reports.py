@@ -11,6 +11,7 @@ import re
 from typing import Final, NamedTuple
 
 from pyredis.config.config import decode
+from sentinel.settings import PORT_MAX
 
 _FACT: Final = re.compile(
     rb"\n(run_id|role|slave\d+|slave_priority|slave_repl_offset|replica_announced|master_(?:host|port"
@@ -72,4 +73,5 @@ def _replica(value: str) -> tuple[str, int] | None:
     fields = dict(part.split("=", 1) for part in parts if "=" in part)
     host = fields.get("ip", parts[0])
     port = fields.get("port", parts[1] if len(parts) > 1 else "")
-    return (host, int(port)) if _HOST.fullmatch(host) and _NUMBER.fullmatch(port) else None
+    is_address = _HOST.fullmatch(host) and _NUMBER.fullmatch(port) and int(port) <= PORT_MAX
+    return (host, int(port)) if is_address else None

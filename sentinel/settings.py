@@ -9,6 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
+PORT_MAX: Final = 65535
+
 
 @dataclass
 class Periods:

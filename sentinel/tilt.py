@@ -30,6 +30,7 @@ class Tilt:
 
     def __init__(self, shared: Shared) -> None:
         self.since_ms = 0  # when the last sign was seen
+        self.cause = ""  # what it was, for people
         self.count = 0  # how often TILT has begun
         self.lost_ms = 0  # how much time was lost before the present step
         self._shared = shared
@@ -48,6 +49,11 @@ class Tilt:
             leap_ms = abs((calendar_ms - last[1]) - (now_ms - last[0]))
             if self.lost_ms > trigger_ms or leap_ms > trigger_ms:
                 self.since_ms = now_ms
+                self.cause = (
+                    f"it has not run for {self.lost_ms} ms"
+                    if self.lost_ms > leap_ms
+                    else f"its calendar has jumped by {leap_ms} ms"
+                )
                 if shared.in_tilt:
                     return False
                 shared.in_tilt = True

@@ -76,6 +76,28 @@ def quiet_port(hosts: Iterable[str] = (HOST,)) -> int:
     raise OSError(f"no port is free at {hosts}")
 
 
+@contextlib.contextmanager
+def redis_sentinel(path: Path, port: int) -> Iterator[WireClient]:
+    """A client of a Sentinel of Redis, which runs with exactly that file."""
+    log_path = path.with_suffix(".log")
+    with open(log_path, "wb") as log:
+        command = [*SENTINELS[REDIS], path]
+        process = subprocess.Popen(command, stdout=log, stderr=log, cwd=path.parent)
+
+    def listens() -> bool:
+        assert process.poll() is None, f"it has ended:\n{log_path.read_text()}"
+        with socket.socket() as probe:
+            return probe.connect_ex((HOST, port)) == 0
+
+    try:
+        until(listens, 30)
+        with contextlib.closing(WireClient(port)) as client:
+            yield client
+    finally:
+        process.kill()
+        process.wait()
+
+
 class Process:
     """A server with a configuration file of its own. It is started again with what is there."""
 

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import random
 import shutil
-import subprocess
-import tempfile
-import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -19,7 +16,8 @@ from sentinel.commands import command_table
 from sentinel.machine import Sentinel
 from sentinel.service import SentinelNode
 from sentinel.settings import Settings
-from tests.support import EngineClient, NullArray, Twin, WireClient, free_port
+from tests.sentinel.groups import quiet_port, redis_sentinel
+from tests.support import EngineClient, NullArray, Twin
 
 REDIS_SENTINEL = shutil.which("redis-sentinel")
 NAME = "mymaster"
@@ -79,31 +77,15 @@ def client() -> EngineClient:
 
 
 @pytest.fixture
-def twin() -> Iterator[Twin]:
+def twin(tmp_path: Path) -> Iterator[Twin]:
     """The same to redis-sentinel and to ours."""
     if REDIS_SENTINEL is None:
         pytest.skip("no redis-sentinel here")
-    port = free_port()
-    folder = Path(tempfile.mkdtemp(prefix="pyredis-sentinel-"))
-    path = folder / "sentinel.conf"
+    port = quiet_port()
+    path = tmp_path / "sentinel.conf"
     path.write_text(f"port {port}\nsentinel myid {ID}\nsentinel monitor {NAME} 127.0.0.1 1 2\n")
-    process = subprocess.Popen(
-        [REDIS_SENTINEL, path], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=folder
-    )
-    try:
-        deadline = time.monotonic() + 10
-        while True:
-            try:
-                real = WireClient(port)
-                break
-            except OSError:
-                assert time.monotonic() < deadline
+    with redis_sentinel(path, port) as real:
         yield Twin(real, new_sentinel()[0])
-        real.close()
-    finally:
-        process.kill()
-        process.wait()
-        shutil.rmtree(folder)
 
 
 REQUESTS = """

@@ -5,9 +5,6 @@ from __future__ import annotations
 import random
 import shutil
 import subprocess
-import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -16,10 +13,12 @@ from pyredis.config.config import Config, LineError, SentinelLine
 from pyredis.config.file import DiskFiles, Loader, parse_command_line, rewrite_file
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.quoting import split_args
+from sentinel import changes
 from sentinel.configuration import write
 from sentinel.machine import Sentinel
+from sentinel.reports import read
 from sentinel.settings import Settings
-from tests.support import WireClient, free_port
+from tests.sentinel.groups import quiet_port, redis_sentinel
 
 REDIS_SENTINEL = shutil.which("redis-sentinel")
 real = pytest.mark.skipif(REDIS_SENTINEL is None, reason="redis-sentinel is not installed")
@@ -122,31 +121,6 @@ sentinel myid {ID}
 """
 
 
-@contextmanager
-def redis_sentinel(path: Path, port: int) -> Iterator[WireClient]:
-    assert REDIS_SENTINEL is not None
-    process = subprocess.Popen(
-        [REDIS_SENTINEL, path],
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
-        cwd=path.parent,
-    )
-    try:
-        deadline = time.monotonic() + 10
-        while True:
-            try:
-                client = WireClient(port)
-                break
-            except OSError:
-                assert time.monotonic() < deadline
-                assert process.poll() is None, "it has not started"
-        yield client
-        client.close()
-    finally:
-        process.kill()
-        process.wait()
-
-
 def rewritten(path: Path) -> list[str]:
     """Our own rewriting of a file; the lines of it."""
     config = Config("/")
@@ -163,7 +137,7 @@ def own(lines: list[str]) -> list[str]:
 @real
 def test_a_file_is_rewritten_as_by_redis_sentinel(tmp_path: Path) -> None:
     """Place by place, whoever has written the file before."""
-    port = free_port()
+    port = quiet_port()
     theirs, ours = tmp_path / "theirs.conf", tmp_path / "ours.conf"
     for text in (FULL, f"port PORT\n{M}sentinel myid {ID}"):
         for path in (theirs, ours):
@@ -179,7 +153,7 @@ def test_a_file_is_rewritten_as_by_redis_sentinel(tmp_path: Path) -> None:
 
 @real
 def test_redis_sentinel_reads_our_file(tmp_path: Path) -> None:
-    port = free_port()
+    port = quiet_port()
     path = tmp_path / "s.conf"
     path.write_text(FULL.replace("PORT", str(port)))
     rewritten(path)
@@ -202,6 +176,42 @@ def test_words_with_blanks_come_back() -> None:
     assert again.groups["m"].settings.auth_pass == 'a b"c'
     assert "m 2" in again.groups
     assert write(again) == write(first)
+
+
+def assert_it_starts_again(sentinel: Sentinel) -> None:
+    again = load(parse("\n".join(line for _, line in write(sentinel))))
+    assert write(again) == write(sentinel)
+
+
+ODD_WORDS = ("localhost", "nowhere", 'a"b', "'", "#", "\\", "65536", "9" * 19, "0", "::1")
+
+
+@pytest.mark.parametrize("odd", ODD_WORDS)
+def test_no_hello_makes_the_file_unreadable(odd: str) -> None:
+    usual = ["127.0.0.1", "26380", OTHER, "3", "m", "127.0.0.1", "6380", "3"]
+    for at in range(len(usual)):
+        sentinel = load(parse(M))
+        sentinel.hello(0, ",".join([*usual[:at], odd, *usual[at + 1 :]]).encode())
+        assert_it_starts_again(sentinel)
+
+
+@pytest.mark.parametrize("odd", ODD_WORDS)
+def test_no_replica_makes_the_file_unreadable(odd: str) -> None:
+    sentinel = load(parse(M + "sentinel known-replica m 127.0.0.1 5"))
+    info = f"role:master\nslave0:ip={odd},port=5\nslave1:ip=127.0.0.1,port={odd}"
+    for host, port in read(info.encode()).replicas:
+        sentinel.groups["m"].add_replica(0, host, port)
+    assert_it_starts_again(sentinel)
+
+
+def test_no_setting_makes_the_file_unreadable() -> None:
+    text = M + f"sentinel resolve-hostnames yes\nsentinel known-sentinel m nowhere 5 {OTHER}"
+    sentinel = load(parse(text))
+    for words in (["failover-timeout", str(1 << 62)], ["rename-command", "a b", "c d"]):
+        changes.set_options(sentinel, 0, "m", words)
+        assert_it_starts_again(sentinel)
+    changes.set_settings(sentinel, 0, ["resolve-hostnames", "no"])
+    assert_it_starts_again(sentinel)
 
 
 def test_what_holds_for_all_is_read_first() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.protocol.resp import Error
 from sentinel import election
-from sentinel.changes import failover
+from sentinel.changes import failover, remove, reset
 from sentinel.failover import TRANSITIONS, State, diagram
 from tests.sentinel.world import NAME, Data, Watcher, World
 from tests.support import ROOT
@@ -466,3 +466,16 @@ def test_lost_time_is_forgiven_once_however_many_events_have_waited() -> None:
     for _ in range(3):
         machine.look_at_clock(world.now_ms)
     assert link.silent_since_ms == since_ms + 50
+
+
+@pytest.mark.parametrize("command", ["RESET", "REMOVE"])
+def test_writes_wait_no_more_when_a_switch_is_forgotten(command: str) -> None:
+    world = ready()
+    watcher, old = world.watchers[0], world.primary()
+    machine, node = watcher.machine, watcher.group.primary
+    failover(machine, world.now_ms, NAME, "COORDINATED")
+    watcher.serve()
+    assert world.run(1000, lambda: old.is_paused)
+    (reset if command == "RESET" else remove)(machine, world.now_ms, NAME)
+    assert not node.holds_writes  # or it would never get a hello again
+    assert any(b"UNPAUSE" in getattr(action, "data", b"") for action in machine.take())

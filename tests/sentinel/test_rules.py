@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import Any
 
 import pytest
 
@@ -21,7 +22,11 @@ from sentinel.reports import Report
 from sentinel.status import flags
 from sentinel.votes import Ballot
 from tests.sentinel.test_failover import names, ready
-from tests.sentinel.world import NAME, World
+from tests.sentinel.world import NAME, Watcher, World
+
+
+def asked_why(watcher: Watcher) -> Any:
+    return why(watcher.group, watcher.machine.tilt, watcher.world.now_ms)
 
 
 def first(world: World) -> Group:
@@ -293,7 +298,7 @@ def test_why_there_is_no_failover(sentinels: int, kill: int, answer: bytes) -> N
     if kill:
         world.kill(world.primary())
     world.run(3000)
-    found = why(first(world), world.now_ms)[b"failover"]
+    found = asked_why(world.watchers[0])[b"failover"]
     assert isinstance(found, bytes)
     assert answer in found
 
@@ -306,20 +311,47 @@ def test_a_primary_that_lets_nobody_in_is_told_from_a_dead_one() -> None:
     primary.run = lambda wire, argv: error if argv[0] == "PING" else run(wire, argv)  # type: ignore[method-assign]
     assert world.run(3000, lambda: first(world).primary.is_down)
     assert world.watchers[0].log[-1].endswith(f"10.0.0.1 7000 is there, but {answer}")
-    found = why(first(world), world.now_ms)[b"failover"]
+    found = asked_why(world.watchers[0])[b"failover"]
     assert isinstance(found, bytes)
     assert found.endswith(f"; the primary {answer}".encode())
 
 
 def test_why_nothing_happens_after_a_vote() -> None:
     world = ready()
-    group = first(world)
     for watcher in world.watchers:
         watcher.group.attempt_ms, watcher.group.ballot = world.now_ms, Ballot("x")
     world.kill(world.primary())
     world.run(2800)
-    found = why(group, world.now_ms)[b"failover"]
+    found = asked_why(world.watchers[0])[b"failover"]
     assert found == b"earliest retry in 37.2 s = 2 x failover-timeout after the vote for x"
+
+
+def test_why_tells_the_cause_and_the_end_of_tilt() -> None:
+    world = ready()
+    frozen, misled, _ = world.watchers
+    misled.calendar_offset_ms = -60_000
+    world.freeze(frozen)
+    world.run(4000)
+    world.thaw(frozen)
+    world.run(1000)
+    expected = b"for 29.0 s: this Sentinel is in TILT, since it has not run for 3"
+    assert expected in asked_why(frozen)[b"failover"]
+    assert asked_why(misled)[b"failover"].endswith(b"its calendar has jumped by 60000 ms")
+
+
+def test_why_tells_afterwards_who_has_voted_and_why_this_replica() -> None:
+    world = ready()
+    primary, one, two = world.data
+    one.priority, two.offset = 0, 7
+    world.kill(primary)
+    world.run(3000)
+    (answer,) = [each for each in map(asked_why, world.watchers) if each[b"last-choice"]]
+    assert answer[b"last-choice"] == [
+        f"1. 10.0.0.1:7002: priority 100, offset 7, run id {two.run_id}".encode(),
+        b"-. 10.0.0.1:7001: its priority is 0",
+    ]
+    assert [line.endswith(b"and gave its vote") for line in answer[b"votes"]] == [True, True]
+    assert answer[b"expected-time"].startswith(b"about 1.0 s after a crash")
 
 
 def test_an_event_is_logged_and_published() -> None:
