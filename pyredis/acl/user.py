@@ -13,8 +13,6 @@ Source: redis.io, "ACL" and "ACL SETUSER".
 
 from __future__ import annotations
 
-import hashlib
-import hmac
 import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
@@ -49,6 +47,8 @@ class UnmatchedParenthesis(RuleError):
 
 def hash_password(password: bytes) -> bytes:
     """What is kept of a password: its SHA-256 in hexadecimal."""
+    import hashlib  # late, here and elsewhere: it takes half a megabyte
+
     return hashlib.sha256(password).hexdigest().encode()
 
 
@@ -178,6 +178,8 @@ class User:
 
     def accepts(self, password: bytes) -> bool:
         """Whether somebody with this password is this user. Takes as long for any password."""
+        import hmac
+
         if not self.enabled:
             return False
         hashed = hash_password(password)

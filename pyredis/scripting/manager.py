@@ -15,7 +15,6 @@ Redis 7.4 on; those of SCRIPT LOAD stay.
 from __future__ import annotations
 
 from collections.abc import Callable
-from hashlib import sha1
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.clients.session import Gate, Session
@@ -168,6 +167,8 @@ class Scripting:
                 chunk, problem = self._eval_sandbox().compile(code, b"@user_script")
             if chunk is None:
                 raise Error(b"ERR Error compiling script (new function): " + problem)
+            from hashlib import sha1  # late, as Lua is
+
             script = Script(sha1(text).hexdigest().encode(), text, flags, chunk)
             self.scripts[script.sha] = self._by_text[text] = script
             if not keep:

@@ -72,8 +72,9 @@ _XZERO: Final = re.compile(rb"([\x40-\x7f].)", re.DOTALL)
 """Found where it is: from the beginning of any opcode on, its first byte is no other opcode's."""
 _XZERO_BASE: Final = 0x4000 - 1
 _CHUNK_BYTES: Final = 32
+_TOO_MANY: Final = bytes(REGISTERS + 1)
 _RUNS: Final = tuple(
-    bytes([(op >> 2 & 31) + 1 if op & 0x80 else 0]) * (span or REGISTERS + 1)
+    bytes([(op >> 2 & 31) + 1 if op & 0x80 else 0]) * span if span else _TOO_MANY
     for op, span in enumerate(_ONE_BYTE_SPANS)
 )
 """The registers of each opcode; too many for half an XZERO."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import subprocess
 import sys
 from typing import Any
 
@@ -79,6 +80,15 @@ def deep_bytes(thing: object, seen: set[int]) -> int:
     seen.add(id(thing))
     parts = gc.get_referents(thing)
     return sys.getsizeof(thing) + sum(deep_bytes(part, seen) for part in parts)
+
+
+def test_what_many_servers_never_need_is_not_imported() -> None:
+    program = (
+        "import sys, pyredis.programs.data_node, pyredis.commands.table as table;"
+        "table.command_table(); print(*sys.modules)"
+    )
+    imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert not {"hashlib", "sortedcontainers"}.intersection(imported)
 
 
 def test_usage(client: EngineClient) -> None:

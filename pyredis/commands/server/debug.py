@@ -20,7 +20,6 @@ from pyredis.commands.server.config import allowed, rewrite
 from pyredis.engine.context import Context
 from pyredis.engine.gates import LOADING
 from pyredis.keyspace.database import Value
-from pyredis.keyspace.digest import ZERO, data_digest, value_digest
 from pyredis.node.context import DataContext
 from pyredis.node.reload import reload_log, reload_snapshot
 from pyredis.persistence.rdb.encoding import Encoder
@@ -351,12 +350,16 @@ def _aof_flush_sleep(ctx: DataContext, duration_us: bytes) -> Reply:
 @_sub("DIGEST")
 def _digest(ctx: Context) -> Reply:
     """Return a signature of all data: equal data have equal ones."""
+    from pyredis.keyspace.digest import data_digest
+
     return Simple(data_digest(ctx.ks.dbs).hex().encode())
 
 
 @_sub("DIGEST-VALUE", 0, 1 << 40, usage="<key> [<key> ...]")
 def _digest_value(ctx: Context, *keys: bytes) -> Reply:
     """Return signatures of the values of keys."""
+    from pyredis.keyspace.digest import ZERO, value_digest
+
     digests: list[Reply] = []
     with ctx.ks.without_marks():
         for key in keys:
