@@ -19,6 +19,7 @@ from pyredis.sim.server import PORT
 
 if TYPE_CHECKING:
     from cluster.lab.process import ClusterNode
+    from pyredis.sim.real.lab import RealRun
     from pyredis.sim.simulation import Simulation
 
 
@@ -55,14 +56,20 @@ def nodes_conf(shards: Sequence[Sequence[Place]], own_id: str) -> str:
     return "\n".join(lines) + "\n"
 
 
-def install(run: Simulation, node: ClusterNode) -> None:
-    """Give a node its ``nodes.conf``, if it is one of the first."""
+def first_nodes_conf(run: Simulation | RealRun, node: str, port: int) -> str:
+    """The file of a node in a run whose nodes have that port; "" if it is none of the first."""
 
     def place(name: str) -> Place:
         node_id = f"{run.world.stream(f'id {name}').getrandbits(160):040x}"
-        return Place(node_id, run.network.host(name).address, PORT)
+        return Place(node_id, run.network.host(name).address, port)
 
     shards = run.scenario.shards
-    if any(node.name in shard for shard in shards):
-        text = nodes_conf([list(map(place, shard)) for shard in shards], place(node.name).node_id)
+    if not any(node in shard for shard in shards):
+        return ""
+    return nodes_conf([list(map(place, shard)) for shard in shards], place(node).node_id)
+
+
+def install(run: Simulation, node: ClusterNode) -> None:
+    """Give a node its ``nodes.conf``, if it is one of the first."""
+    if text := first_nodes_conf(run, node.name, PORT):
         node.files.install(NODES_CONF, encode(text))

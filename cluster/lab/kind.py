@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from cluster.lab import forming, operator
+from cluster.lab import forming, operator, real
 from cluster.lab.campaign import random_scenario
 from cluster.lab.checks import ClusterChecks
 from cluster.lab.client import ClusterClient
@@ -14,6 +14,7 @@ from cluster.lab.safeguards import SAFEGUARDS
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
+    from pyredis.sim.real.lab import RealRun
     from pyredis.sim.safeguards import Safeguard
     from pyredis.sim.scenario import Scenario
     from pyredis.sim.simulation import Simulation
@@ -45,6 +46,14 @@ class ClusterKind:
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
         """Begin to move slots, or to repair what such a move has left."""
         operator.perform(run, words)
+
+    def operate_real(self, run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
+        """The same on real processes; yields after each command."""
+        return real.perform(run, words)
+
+    def first_files(self, run: RealRun, name: str) -> dict[str, str]:
+        """The ``nodes.conf`` of a real node."""
+        return real.first_files(run, name)
 
     def check_config(self, config: Config) -> None:
         """All lines are known to any server."""

@@ -11,8 +11,10 @@ tool does; what is left is for ``repair``.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable
-from typing import TYPE_CHECKING, Any, Final, cast
+import itertools
+from collections.abc import Callable, Collection, Generator, Iterable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from cluster.slots import ALL, members
 from pyredis.protocol.replies import Failure, Reply, show
@@ -21,7 +23,7 @@ from pyredis.sim.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
     from cluster.lab.process import ClusterNode
-    from cluster.view import Cluster
+    from pyredis.sim.real.lab import RealRun
     from pyredis.sim.simulation import Simulation
 
 Work = Generator[tuple[str, str], Reply, None]
@@ -31,42 +33,67 @@ _KEYS_AT_ONCE: Final = 10
 _PATIENCE_US: Final = 5 * US_PER_S
 
 
-def perform(run: Simulation, words: tuple[str, ...]) -> None:
-    """Begin to do what a step of a scenario says."""
+class View(NamedTuple):
+    """What a primary believes of itself."""
+
+    id: str
+    slots: int  # a bit for each
+    migrating: Collection[int]
+    importing: Collection[int]
+    count_keys: Callable[[int], int]  # of a slot
+
+
+class Site(NamedTuple):
+    """Where the work is done: in the simulator, or on real processes (``real.py``)."""
+
+    run: Simulation | RealRun
+    port: int  # of all nodes
+    views: Callable[[], dict[str, View]]  # of the primaries that run, by their names
+
+
+def plan(site: Site, words: tuple[str, ...]) -> Work:
+    """The commands for a step of a scenario."""
     if words[0] == "reshard":
         first, _, last = words[1].partition("-")
-        slots = range(int(first), int(last) + 1)
-        _Job(run, words, _reshard(run, slots, words[2]), *map(int, words[3:]))
+        work = _reshard(site, range(int(first), int(last) + 1), words[2])
     else:
-        _Job(run, words, _repair(run))
+        work = _repair(site)
+    reply: Reply = None
+    try:
+        for _step in range(int(words[3])) if words[3:] else itertools.count():
+            reply = yield work.send(reply)
+    except StopIteration:
+        return
+    except KeyError as error:
+        site.run.remark(f"{' '.join(words)}: stopped, since {error.args[0]} is no primary any more")
+
+
+def arguments(command: str) -> list[str]:
+    """The words of a command of the plan."""
+    return [word if word != '""' else "" for word in command.split()]
+
+
+def perform(run: Simulation, words: tuple[str, ...]) -> None:
+    """Begin to do what a step of a scenario says."""
+    _Job(run, words, plan(Site(run, PORT, partial(_views, run)), words))
 
 
 class _Job:
     """A sequence of commands being sent."""
 
-    def __init__(
-        self, run: Simulation, words: Iterable[str], work: Work, steps: int | None = None
-    ) -> None:
+    def __init__(self, run: Simulation, words: Iterable[str], work: Work) -> None:
         self._run = run
         self._name = " ".join(words)
         self._work = work
-        self._steps_left = steps
         self._rng = run.world.stream(f"operator {run.world.now_us}")
         self._asked = 0
         self._go_on(None)
 
     def _go_on(self, reply: Reply) -> None:
         """Send the next command."""
-        if self._steps_left is not None:
-            self._steps_left -= 1
-            if self._steps_left < 0:
-                return
         try:
             node, command = self._work.send(reply)
         except StopIteration:
-            return
-        except KeyError as error:
-            self._run.remark(f"{self._name}: stopped, since {error.args[0]} is no primary any more")
             return
         self._asked += 1
         asked = self._asked
@@ -80,7 +107,7 @@ class _Job:
                     delay_us = self._rng.randrange(US_PER_MS // 4, 2 * US_PER_MS)
                     self._run.world.after(delay_us, self._go_on, reply)
 
-        words = [word.encode() if word != '""' else b"" for word in command.split()]
+        words = [word.encode() for word in arguments(command)]
         if self._run.nodes[node].ask(words, on_reply, "operator"):
             self._run.world.after(_PATIENCE_US, self._check, asked, node, command)
         else:
@@ -95,84 +122,94 @@ class _Job:
         self._run.remark(f"{self._name}: stopped at {node}: {command}: {why}")
 
 
-def _views(run: Simulation) -> dict[str, Cluster]:
+def _views(run: Simulation) -> dict[str, View]:
     """What the primaries that run believe."""
     nodes = cast("dict[str, ClusterNode]", run.nodes)
     views = {name: node.cluster for name, node in nodes.items() if run.is_up(name)}
-    return {name: cluster for name, cluster in views.items() if not cluster.myself.is_replica}
+    return {
+        name: View(
+            view.myself.id,
+            view.myself.slots,
+            view.migrating,
+            view.importing,
+            view.server.count_keys,
+        )
+        for name, view in views.items()
+        if not view.myself.is_replica
+    }
 
 
-def _reshard(run: Simulation, slots: Iterable[int], target: str) -> Work:
+def _reshard(site: Site, slots: Iterable[int], target: str) -> Work:
     for slot in slots:
-        owners = [name for name, view in _views(run).items() if view.myself.slots >> slot & 1]
+        owners = [name for name, view in site.views().items() if view.slots >> slot & 1]
         if owners and owners != [target]:
-            yield from _open(run, slot, owners[0], target)
-            yield from _move(run, slot, owners[0], target)
+            yield from _open(site, slot, owners[0], target)
+            yield from _move(site, slot, owners[0], target)
 
 
-def _open(run: Simulation, slot: int, source: str, target: str) -> Work:
-    views = _views(run)
-    yield target, f"CLUSTER SETSLOT {slot} IMPORTING {views[source].myself.id}"
-    yield source, f"CLUSTER SETSLOT {slot} MIGRATING {views[target].myself.id}"
+def _open(site: Site, slot: int, source: str, target: str) -> Work:
+    views = site.views()
+    yield target, f"CLUSTER SETSLOT {slot} IMPORTING {views[source].id}"
+    yield source, f"CLUSTER SETSLOT {slot} MIGRATING {views[target].id}"
 
 
-def _move(run: Simulation, slot: int, source: str, target: str) -> Work:
+def _move(site: Site, slot: int, source: str, target: str) -> Work:
     """Move the keys, then tell all who has the slot: the new owner first."""
-    target_id = _views(run)[target].myself.id
-    yield from _move_keys(run, slot, source, target)
-    others = [name for name in _views(run) if name not in (source, target)]
+    target_id = site.views()[target].id
+    yield from _move_keys(site, slot, source, target)
+    others = [name for name in site.views() if name not in (source, target)]
     for name in (target, source, *others):
         yield name, f"CLUSTER SETSLOT {slot} NODE {target_id}"
 
 
-def _move_keys(run: Simulation, slot: int, source: str, target: str) -> Work:
-    host = run.nodes[target].host.address
+def _move_keys(site: Site, slot: int, source: str, target: str) -> Work:
+    host = site.run.network.host(target).address
     while True:
         keys: Any = yield source, f"CLUSTER GETKEYSINSLOT {slot} {_KEYS_AT_ONCE}"
         if not keys:
             return
         names = " ".join(key.decode() for key in keys)
-        yield source, f'MIGRATE {host} {PORT} "" 0 1000 REPLACE KEYS {names}'
+        yield source, f'MIGRATE {host} {site.port} "" 0 1000 REPLACE KEYS {names}'
 
 
-def _cover(run: Simulation) -> Work:
+def _cover(site: Site) -> Work:
     """Have owners for slots that nobody claims, after a power cut. Not while a node is away."""
-    views = _views(run)
+    views = site.views()
     claimed = 0
     for view in views.values():
-        claimed |= view.myself.slots
-    if not all(map(run.is_up, run.nodes)) or not claimed:
+        claimed |= view.slots
+    if not all(map(site.run.is_up, site.run.scenario.nodes)) or not claimed:
         return
     for slot in members(ALL & ~claimed):
-        name = max(views, key=lambda name: views[name].server.count_keys(slot))
-        yield name, f"CLUSTER SETSLOT {slot} NODE {views[name].myself.id}"
+        name = max(views, key=lambda name: views[name].count_keys(slot))
+        yield name, f"CLUSTER SETSLOT {slot} NODE {views[name].id}"
         yield name, "CLUSTER BUMPEPOCH"
 
 
-def _repair(run: Simulation) -> Work:
+def _repair(site: Site) -> Work:
     """Close all open slots, in the way that loses no key, and give out those that nobody claims."""
-    yield from _cover(run)
-    found = {slot for view in _views(run).values() for slot in (*view.migrating, *view.importing)}
+    yield from _cover(site)
+    found = {slot for view in site.views().values() for slot in (*view.migrating, *view.importing)}
     for slot in sorted(found):
-        views = _views(run)
+        views = site.views()
         opened = [
             name for name, view in views.items() if slot in (*view.migrating, *view.importing)
         ]
-        owners = [name for name, view in views.items() if view.myself.slots >> slot & 1]
+        owners = [name for name, view in views.items() if view.slots >> slot & 1]
         if not opened or len(owners) != 1:
             continue  # all is well, or they have not agreed yet
         (owner,) = owners
         strangers = [
             name
             for name, view in views.items()
-            if name != owner and (slot in view.importing or view.server.count_keys(slot))
+            if name != owner and (slot in view.importing or view.count_keys(slot))
         ]
         if len(strangers) == 1 and slot in views[owner].migrating:
-            yield from _open(run, slot, owner, strangers[0])
-            yield from _move(run, slot, owner, strangers[0])
+            yield from _open(site, slot, owner, strangers[0])
+            yield from _move(site, slot, owner, strangers[0])
             continue
         for name in strangers:  # what had arrived goes back
-            yield name, f"CLUSTER SETSLOT {slot} IMPORTING {views[owner].myself.id}"
-            yield from _move_keys(run, slot, name, owner)
+            yield name, f"CLUSTER SETSLOT {slot} IMPORTING {views[owner].id}"
+            yield from _move_keys(site, slot, name, owner)
         for name in dict.fromkeys((*opened, *strangers)):
             yield name, f"CLUSTER SETSLOT {slot} STABLE"

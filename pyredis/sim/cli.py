@@ -5,6 +5,7 @@
     pyredis lab run FILE --seeds 1..1000          many runs; the seeds that fail are printed
     pyredis lab run FILE --seed 7 --trace t.lab   the same, with a trace kept
     pyredis lab run FILE --real --server b=redis-server   real processes, b a Redis
+    pyredis lab run FILE --real --server sentinels=redis-sentinel --patience 30
     pyredis lab show t.lab --node b --kind log    the trace as text
     pyredis lab replay t.lab                      run it again, and compare all events
     pyredis lab shrink FILE --seed 7 -o small.txt the smallest scenario that still fails
@@ -25,6 +26,7 @@ import re
 import shlex
 import sys
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -42,6 +44,7 @@ from pyredis.sim.trace import Record, Trace, read_trace, show_record
 from pyredis.sim.world import US_PER_S
 
 SHIPPED = Path(__file__).parent / "scenarios"
+_PATIENCE_S = 2.0
 _SEED_MAX = (1 << 64) - 1
 _SEEDS_MAX = 10_000_000
 
@@ -97,31 +100,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(program, description="Study replication under faults.")
     commands = parser.add_subparsers(required=True, metavar="command")
 
-    run = commands.add_parser("run", help="run a scenario")
-    run.set_defaults(run=_run)
-    run.add_argument("file", help="a scenario file, or the name of one from 'list'")
-    run.add_argument("--seed", type=_seed, default=1, help="decides all random numbers (1)")
-    run.add_argument("--seeds", type=_range, metavar="A..B", help="one run for each of these")
-    run.add_argument("--jobs", type=_count, default=1, help="processes to share the seeds (1)")
-    run.add_argument("--trace", type=Path, metavar="OUT", help="write the trace to that file")
-    run.add_argument("--real", action="store_true", help="use real processes, in real time")
-    run.add_argument(
-        "--server",
-        action="append",
-        default=[],
-        metavar="[NODE,NODE=]PROGRAM",
-        help="with --real: the program for these nodes, or for all",
-    )
-    run.add_argument(
-        "--keep",
-        type=Path,
-        metavar="FOLDER",
-        help="with --real: keep the files there",
-    )
-    _add_without(run)
-    run.add_argument("--quiet", action="store_true", help="print only failures")
-    run.add_argument("--json", action="store_true", help="print each result as a line of JSON")
-    run.add_argument("--verbose", action="store_true", help="print every event")
+    _add_run(commands.add_parser("run", help="run a scenario"))
 
     show = commands.add_parser("show", help="print a trace")
     show.set_defaults(run=_show)
@@ -165,6 +144,39 @@ def _parser(program: str) -> argparse.ArgumentParser:
     return parser
 
 
+def _add_run(run: argparse.ArgumentParser) -> None:
+    run.set_defaults(run=_run)
+    run.add_argument("file", help="a scenario file, or the name of one from 'list'")
+    run.add_argument("--seed", type=_seed, default=1, help="decides all random numbers (1)")
+    run.add_argument("--seeds", type=_range, metavar="A..B", help="one run for each of these")
+    run.add_argument("--jobs", type=_count, default=1, help="processes to share the seeds (1)")
+    run.add_argument("--trace", type=Path, metavar="OUT", help="write the trace to that file")
+    run.add_argument("--real", action="store_true", help="use real processes, in real time")
+    run.add_argument(
+        "--server",
+        action="append",
+        default=[],
+        metavar="[NODE,NODE=]PROGRAM",
+        help="with --real: the program for these nodes, for 'sentinels', or for all data nodes",
+    )
+    run.add_argument(
+        "--patience",
+        type=_seconds,
+        metavar="SECONDS",
+        help=f"with --real: how late a condition may come true ({_PATIENCE_S:g})",
+    )
+    run.add_argument(
+        "--keep",
+        type=Path,
+        metavar="FOLDER",
+        help="with --real: keep the files there",
+    )
+    _add_without(run)
+    run.add_argument("--quiet", action="store_true", help="print only failures")
+    run.add_argument("--json", action="store_true", help="print each result as a line of JSON")
+    run.add_argument("--verbose", action="store_true", help="print every event")
+
+
 def _add_without(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--without", metavar="NAME,NAME", help="leave out these safeguards ('list' shows all)"
@@ -181,6 +193,12 @@ def _count(text: str) -> int:
     if not re.fullmatch(r"\d{1,9}", text) or not int(text):
         raise argparse.ArgumentTypeError("expected a number from 1 on")
     return int(text)
+
+
+def _seconds(text: str) -> float:
+    if not re.fullmatch(r"\d{1,6}(\.\d+)?s?", text):
+        raise argparse.ArgumentTypeError("expected seconds, as 0 or 2.5")
+    return float(text.removesuffix("s"))
 
 
 def _range(text: str) -> range:
@@ -237,8 +255,10 @@ def _warnings(scenario: Scenario) -> Iterator[str]:
 
 
 def _run(options: argparse.Namespace) -> int:
-    if (options.server or options.keep) and not options.real:
-        raise LabError("--server and --keep go with --real")
+    if (options.server or options.keep or options.patience is not None) and not options.real:
+        raise LabError("--patience, --server and --keep go with --real")
+    if options.real and options.without:
+        raise LabError("--without goes without --real: a real server has all its safeguards")
     if options.seeds is not None and (options.real or options.trace or options.verbose):
         raise LabError("--seeds goes without --real, --trace and --verbose: these are for one run")
     text, scenario = _read(options.file)
@@ -252,7 +272,7 @@ def _run(options: argparse.Namespace) -> int:
         keep=options.trace is not None, on_record=_print_record if options.verbose else None
     )
     if options.real:
-        outcome = _run_real(options, scenario, trace, servers)
+        outcome = _run_real(options, scenario, runner.kind, trace, servers)
     else:
         outcome = runner.run(scenario, options.seed, trace)
     if options.trace is not None:
@@ -285,24 +305,33 @@ def _servers(options: list[str], scenario: Scenario) -> dict[str, list[str]]:
             raise LabError(f"--server {option}: {error}") from error
         if not command:
             raise LabError(f"--server {option}: there is no program")
+        if names == "sentinels" and scenario.sentinels:
+            names = ",".join(scenario.sentinels)
         for name in names.split(",") if equals else scenario.nodes:
-            if name not in scenario.nodes:
+            if name not in scenario.machines:
                 raise LabError(f"--server {option}: there is no node {name!r}")
             servers[name] = command
     return servers
 
 
 def _run_real(
-    options: argparse.Namespace, scenario: Scenario, trace: Trace, servers: dict[str, list[str]]
+    options: argparse.Namespace,
+    scenario: Scenario,
+    kind: Kind | None,
+    trace: Trace,
+    servers: dict[str, list[str]],
 ) -> Outcome:
-    from pyredis.sim.real.lab import CannotBeReal, run_real
+    from pyredis.sim.real.lab import CannotBeReal, Setup, run_real
     from pyredis.sim.real.processes import StartError
 
-    for name in scenario.nodes if options.keep else ():
+    for name in scenario.machines if options.keep else ():
         if (options.keep / name).exists():
             raise LabError(f"--keep {options.keep}: {name} is there already")
+    patience_s = _PATIENCE_S if options.patience is None else options.patience
+    on_progress = None if options.quiet or options.verbose else partial(print, file=sys.stderr)
+    setup = Setup(kind, servers, options.keep, patience_s, on_progress)
     try:
-        return run_real(scenario, options.seed, trace, servers, options.keep)
+        return run_real(scenario, options.seed, setup, trace)
     except (CannotBeReal, StartError) as error:
         raise LabError(f"{options.file}: {error}") from error
     except OSError as error:

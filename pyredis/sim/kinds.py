@@ -7,13 +7,14 @@ checks what they do, and draws random scenarios.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
     from pyredis.sim.clients import Client
     from pyredis.sim.node import Node
+    from pyredis.sim.real.lab import RealRun
     from pyredis.sim.safeguards import Safeguard
     from pyredis.sim.scenario import Scenario
     from pyredis.sim.simulation import Simulation
@@ -49,6 +50,12 @@ class Kind(Protocol):
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
         """Begin to do what an operator of such servers does: see ``Scenario`` for the words."""
+
+    def operate_real(self, run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
+        """The same on real processes; yields after each command."""
+
+    def first_files(self, run: RealRun, name: str) -> dict[str, str]:
+        """What a real server finds beside its configuration file: texts, by their names."""
 
     def check_config(self, config: Config) -> None:
         """Try the lines of a configuration file. Raises LineError."""

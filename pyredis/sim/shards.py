@@ -30,7 +30,9 @@ def members(lab: Asked, node: str) -> list[Member]:
     rows = [] if isinstance(reply, Failure) else [line.split() for line in text(reply).splitlines()]
     names = {row[0]: lab.node_at(*_address(row[1])) for row in rows}
     return [
-        Member(names[row[0]], tuple(row[2].split(",")), names.get(row[3], ""), tuple(_ranges(row)))
+        Member(
+            names[row[0]], tuple(row[2].split(",")), names.get(row[3], ""), tuple(slot_ranges(row))
+        )
         for row in rows
     ]
 
@@ -40,7 +42,8 @@ def _address(field: str) -> tuple[str, str]:
     return host, port
 
 
-def _ranges(row: list[str]) -> Iterator[tuple[int, int]]:
+def slot_ranges(row: list[str]) -> Iterator[tuple[int, int]]:
+    """The first and the last slot of each range in the words of a line of CLUSTER NODES."""
     for word in row[8:]:
         if not word.startswith("["):  # else it is a slot on its way
             first, _, last = word.partition("-")

@@ -34,6 +34,7 @@ from pyredis.sim.world import US_PER_MS, US_PER_S, World
 
 LAB_DIRECTIVES: Final = ("enable-debug-command yes",)
 """Lines that the lab adds to every configuration, here and on real processes."""
+CLUSTER_DEFAULTS: Final = ("repl-diskless-sync-delay 0",)
 SENTINEL_DIRECTIVES: Final = (f"port {SENTINEL_PORT}",)
 SENTINEL_DEFAULTS: Final = (
     "hz 1",  # little is to be done in between, and much time is to pass
@@ -55,7 +56,8 @@ _ACTS_ON: Final = {
     "erase": (State.DOWN,),
 }
 """The states of a process in which an action has an effect."""
-_NAMING: Final = ("REPLICAOF", "SLAVEOF", "FAILOVER")
+NAMING: Final = ("REPLICAOF", "SLAVEOF", "FAILOVER")
+"""In these commands the name of a node stands for its address."""
 _DEFAULT_SYNC_US: Final = 100
 _EXIT_MAX_US: Final = 50_000  # much longer than in reality, so that events come in this time
 
@@ -77,13 +79,7 @@ def directives(scenario: Scenario, name: str) -> list[str]:
     """
     lines = [resolve(each, scenario) for each in scenario.directives(name)]
     if scenario.is_cluster:
-        return [
-            "hz 1",
-            "repl-diskless-sync-delay 0",
-            *lines,
-            *LAB_DIRECTIVES,
-            "cluster-enabled yes",
-        ]
+        return ["hz 1", *CLUSTER_DEFAULTS, *lines, *LAB_DIRECTIVES, "cluster-enabled yes"]
     if name in scenario.sentinels:
         return [*SENTINEL_DEFAULTS, f"sentinel announce-ip {name}", *lines, *SENTINEL_DIRECTIVES]
     if scenario.sentinels:
@@ -121,7 +117,7 @@ class Simulation:
         self._digests: dict[str, tuple[object, str]] = {}  # by node, with the version of its data
         tables = tables or Tables(command_table)
         for words in self.scenario.network:
-            self._set_network(words)
+            self.network.settings.set(words)
         if scenario.kind and (kind is None or kind.name != scenario.kind):
             raise ScenarioError(f"{scenario.source}: there are no {scenario.kind} here")
         self.nodes: dict[str, DataNode] = {}
@@ -253,7 +249,7 @@ class Simulation:
             for other in args[1:] or [*self.machines, *self.clients]:
                 self.network.cut(args[0], other)
         elif verb == "network":
-            self._set_network(tuple(args))
+            self.network.settings.set(args)
         elif verb in OPERATIONS:
             assert self._kind is not None
             self._kind.operate(self, step.words)
@@ -316,7 +312,7 @@ class Simulation:
         """Send a server a command, and keep the reply under its label."""
         name, _, connection = place.partition("/")
         arguments = self._arguments(argv)
-        if argv[0].upper() in _NAMING:
+        if argv[0].upper() in NAMING:
             by_address = argv[0].upper() == "FAILOVER"  # it knows replicas by their addresses
             arguments = " ".join(self._address(arg, by_address) for arg in arguments).split()
 
@@ -356,20 +352,6 @@ class Simulation:
                 if f"{{{name}.id}}" in text:
                     text = text.replace(f"{{{name}.id}}", show(node.ask_now("CLUSTER", "MYID")))
         return resolve(text, self.scenario)
-
-    def _set_network(self, words: tuple[str, ...]) -> None:
-        settings, (what, *values) = self.network.settings, words
-        numbers = [int(value) for value in values]
-        if what == "delay":
-            settings.delay_min_us, settings.delay_max_us = numbers
-        elif what == "loss":
-            settings.loss_ppm = numbers[0]
-        elif what == "rate":
-            settings.rate_bytes_s = numbers[0]
-        elif what == "buffer":
-            settings.window_bytes = max(1, numbers[0])
-        else:
-            settings.give_up_us = numbers[0]
 
     def remark(self, text: str) -> None:
         """Have the result say something that a user should know."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from random import Random
 from typing import TYPE_CHECKING, Final
 
@@ -17,6 +17,7 @@ from sentinel.settings import Settings
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
+    from pyredis.sim.real.lab import RealRun
     from pyredis.sim.safeguards import Safeguard
     from pyredis.sim.scenario import Scenario
     from pyredis.sim.simulation import Simulation
@@ -45,6 +46,14 @@ class SentinelKind:
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
         """There is nothing but commands."""
+
+    def operate_real(self, run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
+        """There is nothing but commands."""
+        return iter(())
+
+    def first_files(self, run: RealRun, name: str) -> dict[str, str]:
+        """The configuration file is all."""
+        return {}
 
     def check_config(self, config: Config) -> None:
         """Try the lines of a configuration file. Raises LineError."""

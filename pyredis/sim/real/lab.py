@@ -1,483 +1,510 @@
-"""Scenarios on real processes and real sockets, in real time. Shell.
+"""One run of a scenario on real processes and real sockets, in real time. Shell.
 
-Each server is a process: pyredis, or any other server with redis-server's arguments. Between each
-pair of hosts is a proxy (``proxy.py``). Clients, commands, steps and conditions are those of the
-simulator.
+Each server is a process: pyredis, or any other program with redis-server's arguments. Clients,
+steps and conditions are those of the simulator, and come in the same order. What the lab cannot do
+to a process is refused (``check_possible``); what it cannot see is named in the result.
 
-Some steps are impossible here: the lab cannot set the clock of one process, or slow down its disk.
-A scenario with such steps is refused. A power cut only kills the process. Histories cannot be seen
-from outside, so lost writes are counted without a reason.
+The times of a scenario are those of servers that need no processor. So the time is stopped
+(``world.py``) while a server starts, and while the lab waits for a condition that is late. The
+*patience* limits that wait, and the result says by how much each condition was late.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import itertools
+import signal
+import sys
 import tempfile
-from collections.abc import Mapping, Sequence
+import threading
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, cast
 
-from pyredis.protocol.replies import NO_ANSWER, Failure, Reply, Status, show, text
-from pyredis.sim.clients import Client, Mark, missing_writes
+from pyredis.protocol.replies import NO_ANSWER, Failure, Reply, show
+from pyredis.sim.clients import Client, Mark
 from pyredis.sim.expect import NOTHING_ACKED, check_condition
 from pyredis.sim.faults import draw_faults
-from pyredis.sim.losses import LostWrite
+from pyredis.sim.kinds import Kind
+from pyredis.sim.network import Network
 from pyredis.sim.outcome import LOST_SHOWN, Outcome, Violation
-from pyredis.sim.real.network import RealNetwork, RealWorld
-from pyredis.sim.real.processes import OWN_SERVER, ServerProcess, StartError
+from pyredis.sim.real.addresses import HOSTS_MAX, PORT, Addresses
+from pyredis.sim.real.ledgers import lost_writes
+from pyredis.sim.real.network import RealNetwork
+from pyredis.sim.real.processes import OWN_SERVER, Connection, StartError
+from pyredis.sim.real.servers import CONFIG_FILE, START_S, Servers
+from pyredis.sim.real.world import RealWorld
 from pyredis.sim.render import show_action, show_expectation
-from pyredis.sim.scenario import OF_CLIENTS, Expectation, Scenario, Step
+from pyredis.sim.scenario import OF_CLIENTS, OPERATIONS, Expectation, Scenario, Step
+from pyredis.sim.shards import disagreement
 from pyredis.sim.trace import Trace
-from pyredis.sim.world import US_PER_S
+from pyredis.sim.world import US_PER_S, World
 
-IMPOSSIBLE: Final = (
-    *("clock", "drift", "slow-disk", "fill-disk", "free-disk", "cut-write", "erase"),
-    "new-address",
-)
-UNKNOWN: Final = ("unexplained-writes", "split-writes", "checks")
+_IMPOSSIBLE: Final = {
+    "clock": "all processes have the same clock",
+    "drift": "all processes have the same clock",
+    "slow-disk": "the disk cannot be slowed down",
+    "cut-write": "the disk cannot lose power",
+    "new-address": "a process keeps the address that it listens on",
+}
+_UNKNOWN: Final = ("unexplained-writes", "split-writes", "checks")
 """Counters of what only the simulator can look at."""
+_FOLLOWING: Final = ("replicaof", "slaveof")
+_SILENCING: Final = ("kill", "power-off", "stop", "restart", "pause")
+"""Before these a server is asked for its counters."""
 _POLL_S: Final = 0.1
-_NAMING: Final = ("REPLICAOF", "SLAVEOF", "FAILOVER")
-_REPLY_S: Final = 120.0
+_PROGRESS_S: Final = 5.0
+_HANDSHAKE_S: Final = 10.0
+_NO_PRIMARY: Final = "no primary can be asked for the writes of {}"
 
 
 class CannotBeReal(Exception):
     """The scenario asks for what only the simulator can do."""
 
 
-class RealRun:
-    """One run of a scenario. Checks the same conditions as a simulation, over sockets."""
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """How a scenario is run."""
+
+    kind: Kind | None = None  # of the Sentinels, or of the cluster's nodes
+    programs: Mapping[str, Sequence[str]] = field(default_factory=dict)  # other than pyredis
+    keep: Path | None = None  # the folder in which the files of the servers stay
+    patience_s: float = 0.0
+    on_progress: Callable[[str], None] | None = None  # gets a line every few seconds
+
+
+def check_possible(scenario: Scenario) -> None:
+    """Raises CannotBeReal, with the reason."""
+    if sys.platform != "linux":
+        raise CannotBeReal("real processes need Linux, where all of 127.0.0.0/8 can be used")
+    if len(scenario.machines) + len(scenario.loads) > HOSTS_MAX:
+        raise CannotBeReal(f"there are real addresses for {HOSTS_MAX} servers and clients")
+    for step in scenario.steps:
+        what, why = step.words[0], _IMPOSSIBLE.get(step.words[0])
+        if "announce-hostnames" in step.words:
+            what, why = "announce-hostnames", "the hosts have no names that could be resolved"
+        if why:
+            place = f"line {step.line}" if step.line else "random faults"
+            raise CannotBeReal(f"{place}: no {what!r} on real processes: {why}")
+
+
+def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = None) -> Outcome:
+    """Start all servers, run a scenario, and kill them, in whatever way the run ends.
+
+    Raises CannotBeReal; StartError or OSError if the run cannot begin.
+    """
+    scenario = draw_faults(scenario, seed)
+    check_possible(scenario)
+    trace = trace or Trace()
+    with contextlib.ExitStack() as stack:
+        folder = setup.keep or stack.enter_context(tempfile.TemporaryDirectory("", "pyredis-lab-"))
+        addresses = stack.enter_context(contextlib.closing(Addresses(scenario)))
+        loop = stack.enter_context(asyncio.Runner(loop_factory=asyncio.new_event_loop)).get_loop()
+        if threading.current_thread() is threading.main_thread():
+            for number in (signal.SIGTERM, signal.SIGHUP):
+                loop.add_signal_handler(number, sys.exit, 128 + number)
+        run = RealRun(scenario, seed, setup, trace, loop, addresses)
+        stack.callback(run.close)
+        for name in scenario.machines:
+            process = run.add(name, Path(folder, name), setup.programs.get(name, OWN_SERVER))
+            stack.callback(process.close)
+        outcome = run.run()
+    outcome.trace_hash = trace.digest()
+    return outcome
+
+
+class RealRun(Servers):
+    """The servers of a scenario with its steps and its clients. A ``Lab``."""
 
     def __init__(
         self,
         scenario: Scenario,
         seed: int,
-        trace: Trace | None = None,
-        servers: Mapping[str, Sequence[str]] | None = None,
-        keep: Path | None = None,
+        setup: Setup,
+        trace: Trace,
+        loop: asyncio.AbstractEventLoop,
+        addresses: Addresses,
     ) -> None:
-        """``servers`` has the commands of some nodes; their files stay in the folder ``keep``.
-
-        Raises CannotBeReal.
-        """
-        self.scenario = draw_faults(scenario, seed)
-        if scenario.is_cluster:
-            raise CannotBeReal("clusters run in the simulator only")
-        if scenario.sentinels:
-            raise CannotBeReal("Sentinels run in the simulator only")
-        for words in self.scenario.network:
-            _check_network(words, "network")
-        for step in self.scenario.steps:
-            if step.words[0] in IMPOSSIBLE:
-                raise CannotBeReal(f"line {step.line}: real machines have no {step.words[0]!r}")
-            if step.words[0] == "network":
-                _check_network(step.words[1:], f"line {step.line}: network")
-        self.trace = trace or Trace()
-        self._seed = seed
-        self._servers = servers or {}
-        self._keep = keep
-        self._outcome = Outcome(seed, self.scenario)
+        super().__init__(scenario, RealNetwork(loop, addresses, seed, self._note))
+        self.world = RealWorld(loop, seed)
+        self.setup = setup
+        self._trace = trace
+        self._outcome = Outcome(seed, scenario)
+        self._clients: list[Client] = []
         self._replies: dict[str, Reply] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
-        self._over = asyncio.Event()
-        self._answers = _Answers()
-        self._world: RealWorld
-        self._network: RealNetwork
-        self._nodes: dict[str, ServerProcess] = {}
-        self._clients: dict[str, Client] = {}
+        self._connections: dict[str, Connection] = {}  # those that have a name
+        self._commands: set[asyncio.Task[None]] = set()  # that wait for replies
+        self._operations: deque[Iterator[None]] = deque()
+        self._restarting: set[str] = set()  # are started as soon as they are down
+        self._undecided = [each for each in scenario.expectations if each.words[0] not in _UNKNOWN]
+        self._outcome.remarks += (
+            f"not known of real processes: {show_expectation(each)}"
+            for each in scenario.expectations
+            if each not in self._undecided
+        )
+        loop.set_exception_handler(
+            lambda _, context: self._fail_itself(context.get("exception") or context["message"])
+        )
 
-    async def run(self) -> Outcome:
-        """Start all servers, run the scenario, stop all servers."""
-        with tempfile.TemporaryDirectory(prefix="pyredis-lab-") as temporary:
-            folder = self._keep or Path(temporary)
-            try:
-                await self._start(folder)
-                await self._play()
-            finally:
-                for task in self._tasks:
-                    task.cancel()
-                await asyncio.gather(*self._tasks, return_exceptions=True)
-                self._network.stop()
-                for node in self._nodes.values():
-                    await node.close(self._keep is not None)
-        self._outcome.trace_hash = self.trace.digest()
+    def run(self) -> Outcome:
+        """Run the scenario to its end, or to the first violation. Raises StartError, OSError."""
+        with self.world.stopped():
+            self._show_progress()
+            self._start_servers()
+            self._start_clients()
+        try:
+            self._play()
+        except StartError as error:
+            self._report("start", str(error))
+        except Exception as error:
+            self._fail_itself(error)
+        with self.world.stopped():
+            self._sum_up()
         return self._outcome
 
-    async def _start(self, folder: Path) -> None:
+    def close(self) -> None:
+        """Close all connections."""
+        self.world.end()
+        self.network.close()
+        for connection in self._connections.values():
+            connection.close()
+
+    # The beginning
+
+    def _start_servers(self) -> None:
+        """Primaries first, Sentinels last: none is to be replaced because it starts slowly."""
         scenario = self.scenario
-        self._world = RealWorld(self._seed)
-        network = self._network = RealNetwork(self._world, self.trace)
-        network.world = None
         for words in scenario.network:
-            self._network.set(words[0], [int(word) for word in words[1:]])
-        for name in scenario.nodes:
-            command = self._servers.get(name, OWN_SERVER)
-            self._nodes[name] = ServerProcess(name, folder / name, command)
-        for source in (*scenario.nodes, *(load.name for load in scenario.loads)):
-            for target in scenario.nodes:
-                if source != target:
-                    await network.add(source, target, self._nodes[target].port)
-        for name, node in self._nodes.items():
-            node.configure(self.resolve(line, name) for line in scenario.directives(name))
-        await asyncio.gather(*(node.start() for node in self._nodes.values()))
-        self._world = network.world = RealWorld(self._seed)
-        for load in scenario.loads:
-            self._clients[load.name] = Client(
-                self._world,  # type: ignore[arg-type]
-                self._network,  # type: ignore[arg-type]
-                self.trace,
-                load,
-                0,
-                self,
+            self.network.settings.set(words)
+        for name in scenario.machines:
+            self._install(name, is_first=True)
+        members = [name for shard in scenario.shards for name in shard]
+        replicas = [name for shard in scenario.shards for name in shard[1:]] + [
+            each.node for each in scenario.config if each.text.split()[0] in _FOLLOWING
+        ]
+        for names in ([name for name in scenario.nodes if name not in replicas], replicas):
+            is_whole = self._start_together(names)
+            if members and is_whole and (why := self._await(lambda: disagreement(self, members))):
+                raise StartError(f"the cluster does not come together: {why}")
+        if scenario.sentinels:  # those of Redis look for new replicas only every ten seconds
+            self._await(lambda: self._unconnected(replicas), _HANDSHAKE_S)
+            self._start_together(scenario.sentinels)
+
+    def _install(self, name: str, is_first: bool) -> None:
+        kind = self.setup.kind
+        files = kind.first_files(self, name) if kind is not None and is_first else {}
+        self.processes[name].install({CONFIG_FILE: self.configuration(name), **files})
+
+    def _start_together(self, names: Sequence[str]) -> bool:
+        """Start those that are not killed at 0s; returns whether no server at all is."""
+        steps = (step.words for step in self.scenario.steps if not step.time_us)
+        absent = {words[1] for words in steps if words[0] in ("kill", "power-off")}
+        names = [name for name in names if name not in absent]
+        for name in names:
+            self.launch(name)
+        self.await_starts()
+        for name in itertools.filterfalse(self.is_up, names):
+            raise self.start_error(name)
+        return not absent
+
+    def _unconnected(self, replicas: Sequence[str]) -> str:
+        states = {name: self.info(name, "replication") for name in replicas}
+        return " ".join(
+            name for name, state in states.items() if state.get("master_link_status") == "down"
+        )
+
+    def _start_clients(self) -> None:
+        kind, world, network = self.setup.kind, cast(World, self.world), cast(Network, self.network)
+        for load in self.scenario.loads:
+            make = kind.client if kind is not None and load.finds_by_kind else Client
+            self._clients.append(make(world, network, self._trace, load, PORT, self))
+
+    # Time
+
+    def _play(self) -> None:
+        """Go from one moment that the scenario names to the next: steps first, then conditions."""
+        end_us = self.scenario.end_us
+        spans = [_span(each) for each in self._undecided if each.time_us is not None]
+        steps: dict[int, list[Step]] = {at: [] for at in itertools.chain([end_us], *spans)}
+        for step in self.scenario.steps:
+            steps.setdefault(step.time_us, []).append(step)
+        for time_us in sorted(steps):
+            if not self._go_to(time_us):
+                break
+            self._take_steps(steps[time_us])
+            self._check(time_us)
+        last, self._undecided = self._undecided, []
+        while last and self._outcome.succeeded:
+            each = last.pop(0)
+            self._await(lambda: self._why_not(each), (each.within_us or 0) / US_PER_S)  # noqa: B023
+            self._decide(each)
+        self._undecided = last
+
+    def _go_to(self, time_us: int) -> bool:
+        """Wait for a moment, and check conditions on the way; False if the run is over before."""
+        while self._outcome.succeeded:
+            is_open = any(each.time_us is not None for each in self._undecided)
+            if time_us > self.scenario.end_us and not is_open:
+                break
+            left_s = (time_us - self.world.now_us) / US_PER_S
+            self._pass(min(left_s, _POLL_S))
+            if self.world.now_us >= time_us:
+                return True
+            self._check(min(self.world.now_us, time_us - 1))
+        return False
+
+    def _pass(self, seconds: float) -> None:
+        """Let real time pass. Operators send their commands, and restarts are completed."""
+        end_s = self._loop.time() + seconds
+        while self._operations:
+            with contextlib.suppress(StopIteration):
+                operation = self._operations.popleft()
+                next(operation)
+                self._operations.append(operation)
+            if self._loop.time() >= end_s:
+                break
+        self.sleep(end_s - self._loop.time())
+        for name in list(itertools.filterfalse(self.is_up, self._restarting)):
+            self._restarting.remove(name)
+            self.launch(name)
+        with self.world.stopped():
+            self.await_starts()
+
+    def _await(self, why_not: Callable[[], str], seconds: float = START_S) -> str:
+        """Ask until there is no reason against something, or for so long; returns the last one."""
+        end_s = self._loop.time() + seconds
+        while (reason := why_not()) and self._loop.time() < end_s and self._outcome.succeeded:
+            self._pass(min(_POLL_S, end_s - self._loop.time()))
+        return reason
+
+    def _show_progress(self) -> None:
+        if self.setup.on_progress is not None:
+            self.setup.on_progress(
+                f"{self.world.now_us / US_PER_S:.0f} of {self.scenario.end_us / US_PER_S:g} s: "
+                f"{sum(map(self.is_up, self.processes))} of {len(self.processes)} servers run, "
+                f"{self.count('acked')} writes acknowledged"
             )
-
-    async def _play(self) -> None:
-        scenario = self.scenario
-        self._spawn(self._take_steps())
-        last = [each for each in scenario.expectations if each.time_us is None]
-        timed = [
-            self._spawn(self._expect_in_time(each))
-            for each in scenario.expectations
-            if each.time_us is not None
-        ]
-        ended = self._spawn(self._over.wait())
-        try:
-            await asyncio.wait([ended], timeout=scenario.end_us / US_PER_S)
-            decided = self._spawn(_all(timed))
-            await asyncio.wait([decided, ended], return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            ended.cancel()
-        for each in last:
-            if not self._outcome.violations:
-                await self._expect(each, self._world.now_us + (each.within_us or 0))
-        if self._outcome.succeeded:
-            self._check_ends()
-        lost = await self.find_lost(_REPLY_S)
-        self._outcome.lost = [_described(*each) for each in lost[:LOST_SHOWN]]
-        counts = [await node.count_syncs() for node in self._nodes.values()]
-        self._outcome.counters = {
-            "full-syncs": sum(full for full, _ in counts),
-            "partial-syncs": sum(partial for _, partial in counts),
-            "acked": sum(len(client.acknowledged) for client in self._clients.values()),
-            "lost-writes": len(lost),
-        }
-
-    def _check_ends(self) -> None:
-        """Check that no server has ended by itself, and that every client was served."""
-        complaints = [
-            *(("down", node.name, node.failure) for node in self._nodes.values()),
-            *(("client", client.name, client.problem()) for client in self._clients.values()),
-        ]
-        for kind, name, problem in complaints:
-            if problem and name not in self.scenario.judged_by_itself():
-                said = f"{name} has ended by itself: {problem}" if kind == "down" else problem
-                self._report(Violation(kind, said, self._world.now_us))
-
-    def _spawn(self, coroutine: Any) -> asyncio.Task[None]:
-        task: asyncio.Task[None] = asyncio.ensure_future(coroutine)
-        self._tasks.add(task)
-        task.add_done_callback(self._finished)
-        return task
-
-    def _finished(self, task: asyncio.Task[None]) -> None:
-        """A task of the lab has ended. If it failed, the run proves nothing."""
-        self._tasks.discard(task)
-        error = None if task.cancelled() else task.exception()
-        if error is not None:
-            self._report(Violation("lab", f"the lab itself failed: {error!r}", self._world.now_us))
+            self._loop.call_later(_PROGRESS_S, self._show_progress)
 
     # Steps
 
-    async def _take_steps(self) -> None:
-        for step in self.scenario.steps:
-            await self._world.until(step.time_us)
-            await self._take(step)
+    def _take_steps(self, steps: Sequence[Step]) -> None:
+        """Those of one moment. Starts in a row are made together; so are commands to one place."""
 
-    async def _take(self, step: Step) -> None:
-        verb, *args = step.words
-        network = self._network
-        network.note("fault", show_action(step.words))
-        if verb == "command":
-            self._spawn(self._command(*args))
-            await asyncio.sleep(0)
-        elif verb == "partition":
+        def batch(words: tuple[str, ...]) -> tuple[str, ...]:
+            return words[: 2 if words[0] == "command" else 1]
+
+        self.count_syncs(step.words[1] for step in steps if step.words[0] in _SILENCING)
+        for (verb, *place), group in itertools.groupby((step.words for step in steps), batch):
+            actions = list(group)
+            for words in actions:
+                self._note("fault", show_action(words))
+            with self.world.stopped():
+                if verb == "command":
+                    self._send(place[0], [(words[2], words[3:]) for words in actions])
+                    continue
+                for words in actions:
+                    self._take(*words)
+                self.await_starts()
+
+    def _take(self, verb: str, *args: str) -> None:
+        network = self.network
+        if verb in ("partition", "block"):
             network.block(args[0].split(","), args[1].split(","))
-            network.block(args[1].split(","), args[0].split(","))
-        elif verb == "block":
-            network.block(args[0].split(","), args[1].split(","))
+            if verb == "partition":
+                network.block(args[1].split(","), args[0].split(","))
         elif verb == "heal":
             network.heal()
         elif verb == "cut":
-            for other in args[1:] or [*self._nodes, *self._clients]:
-                network.cut(args[0], other)
+            network.cut(*args)
         elif verb == "network":
-            network.set(args[0], [int(word) for word in args[1:]])
+            network.settings.set(args)
+        elif verb in OPERATIONS:
+            assert self.setup.kind is not None
+            self._operations.append(self.setup.kind.operate_real(self, (verb, *args)))
         else:
-            await self._do_to_node(verb, self._nodes[args[0]])
+            self._do_to_server(verb, args[0])
 
-    async def _do_to_node(self, verb: str, node: ServerProcess) -> None:
+    def _do_to_server(self, verb: str, name: str) -> None:
+        process = self.processes[name]
         if verb in ("kill", "power-off"):
-            if verb == "power-off":  # bytes on their way are lost with the machine
-                for other in (*self._nodes, *self._clients):
-                    self._network.cut(node.name, other)
-            await node.kill()
+            if verb == "power-off":
+                self.network.unpowered.add(name)
+            process.kill()
+            self.network.refuse(name)
         elif verb == "start":
-            self._spawn(self._start_again(node))
-        elif verb == "stop":
-            self._spawn(self._stop(node))
-        elif verb == "restart":
-            self._spawn(self._restart(node))
-        elif verb == "pause":
-            node.pause()
-        elif verb == "resume":
-            node.resume()
-        else:
-            node.kill_child()
+            self.launch(name)
+        elif verb in ("stop", "restart"):
+            self._send(name, [("", ["SHUTDOWN"])])
+            if verb == "restart":
+                self._restarting.add(name)
+        elif verb in ("pause", "resume"):
+            process.pause(verb == "pause")
+        elif verb in ("fill-disk", "free-disk"):
+            process.fill_disk(verb == "fill-disk")
+        elif verb == "kill-child":
+            process.kill_child()
+        elif verb != "erase":
+            raise NotImplementedError(verb)
+        elif not process.is_up:
+            self._install(name, is_first=False)
 
-    async def _stop(self, node: ServerProcess) -> bool:
-        """Returns whether it has stopped: a server can refuse."""
-        reply = await node.stop()
-        if reply is not NO_ANSWER:
-            self._outcome.refused(self._world.now_us, node.name, ["SHUTDOWN"], show(reply))
-        return reply is NO_ANSWER
+    def _send(self, place: str, commands: Sequence[tuple[str, Sequence[str]]]) -> None:
+        """Send commands, and keep the replies under their labels.
 
-    async def _restart(self, node: ServerProcess) -> None:
-        if await self._stop(node):
-            await self._start_again(node)
+        The next step is to come after them. But they may block, so the wait is short.
+        """
+        name = place.partition("/")[0]
+        if not self.is_up(name):
+            for _, argv in commands:
+                self._outcome.refused(self.world.now_us, name, argv, f"{name} is down")
+            return
+        requests = [self.arguments(argv) for _, argv in commands]
+        connection = self.connect(name)
+        if place != name:
+            connection = self._connections.setdefault(place, connection)
 
-    async def _start_again(self, node: ServerProcess) -> None:
-        try:
-            await node.start()
-        except StartError as error:
-            self._report(Violation("start", str(error), self._world.now_us))
+        async def ask() -> None:
+            asked = iter(commands)
+            with contextlib.closing(connection) if place == name else contextlib.nullcontext():
+                async for reply in connection.ask(requests):
+                    self._on_reply(name, *next(asked), self.network.addresses.as_simulated(reply))
 
-    async def _command(self, place: str, label: str, *argv: str) -> None:
-        name, _, connection = place.partition("/")
-        words = [self.resolve(arg, name) for arg in argv]
-        if argv[0].upper() in _NAMING:
-            own = argv[0].upper() == "FAILOVER"  # it knows replicas by their own ports
-            words = " ".join(self._address(word, name, own) for word in words).split()
-        await self._nodes[name].started.wait()
-        reply = await self._nodes[name].ask(
-            [word.encode("utf-8", "surrogateescape") for word in words], _REPLY_S, connection
-        )
-        self._network.note("ask", name, " ".join(argv), show(reply))
-        if label and reply is not NO_ANSWER:
+        task = self._loop.create_task(ask())
+        self._commands.add(task)
+        task.add_done_callback(self._on_answered)
+        self._loop.run_until_complete(asyncio.wait([task], timeout=_POLL_S))
+
+    def _on_answered(self, task: asyncio.Task[None]) -> None:
+        self._commands.remove(task)
+        if not task.cancelled() and task.exception():
+            self._fail_itself(task.exception())
+
+    def _on_reply(self, name: str, label: str, argv: Sequence[str], reply: Reply) -> None:
+        if reply is NO_ANSWER:
+            return
+        self._note("ask", name, " ".join(argv), show(reply))
+        if label:
             self._replies[label] = reply
-        elif isinstance(reply, Failure) and not label:
-            self._outcome.refused(self._world.now_us, name, argv, reply)
+        elif isinstance(reply, Failure):
+            self._outcome.refused(self.world.now_us, name, argv, reply)
 
-    def _address(self, word: str, source: str, own: bool) -> str:
-        if word not in self._nodes or word == source:
-            return word
-        port = self._nodes[word].port if own else self._network.port(source, word)
-        return f"127.0.0.1 {port}"
+    # Conditions
 
-    def resolve(self, line: str, source: str) -> str:
-        """The text with addresses as ``source`` reaches them in place of ``{node}``."""
-        for name in self.scenario.nodes:
-            if "{" in line and name != source:
-                port = self._network.port(source, name)
-                line = line.replace(f"{{{name}}}", f"127.0.0.1 {port}")
-                line = line.replace(f"{{{name}.host}}", "127.0.0.1")
-                line = line.replace(f"{{{name}.port}}", str(port))
-        return line
+    def _check(self, time_us: int) -> None:
+        """Look at the conditions whose time has begun."""
+        for each in list(self._undecided):
+            if each.time_us is None or each.time_us > time_us or not self._outcome.succeeded:
+                continue
+            is_decided = time_us >= _span(each)[1]
+            if each.until_us is not None:
+                if reason := self._why_not(each):
+                    self._fail(each, reason)
+                    is_decided = True
+            elif is_decided:
+                self._decide(each)
+            else:
+                is_decided = not self._why_not(each)
+            if is_decided:
+                self._undecided.remove(each)
+
+    def _why_not(self, each: Expectation) -> str:
+        return check_condition(each.words, self)
+
+    def _decide(self, each: Expectation) -> None:
+        """Its time is over: a condition holds now, or is late, or has failed."""
+        due_s, reason = self._loop.time(), self._why_not(each)
+        if reason and self.setup.patience_s:
+            with self.world.stopped():
+                reason = self._await(lambda: self._why_not(each), self.setup.patience_s)
+            if not reason:
+                late = f"late by {self._loop.time() - due_s:.2f} s: {show_expectation(each)}"
+                self._outcome.remarks.append(late)
+        if reason:
+            self._fail(each, reason)
+
+    def count(self, what: str, name: str = "") -> int | str:
+        """A counter, of all clients or of one; a text if there is nothing to count."""
+        if what not in OF_CLIENTS:
+            return self.count_syncs(self.scenario.nodes)[what]
+        clients = [each for each in self._clients if name in ("", each.name)]
+        acked = sum(len(client.acknowledged) for client in clients)
+        if what == "acked":
+            return acked
+        total = 0
+        for client in clients:
+            lost = lost_writes(self, client)
+            if lost is None:
+                return _NO_PRIMARY.format(client.name)
+            total += len(lost)
+        return total if acked else NOTHING_ACKED
+
+    def labelled(self, label: str) -> Reply:
+        """The reply to a command given before. Raises KeyError if there is none."""
+        return self._replies[label]
 
     # The observer of the clients
 
     def mark(self, side: Any) -> Mark:
         """The server and the time. Its history cannot be seen."""
-        return Mark(side.owner, self._world.now_us, "", 0)
+        return Mark(side.host.name, self.world.now_us, "", 0)
 
     def on_wait(self, client: Client, node: str, number: int, count: int) -> None:
         """The data of the replicas cannot be seen at this moment, so nothing is checked."""
 
-    # Checks and expectations
+    # The result
 
-    async def _expect_in_time(self, each: Expectation) -> None:
-        assert each.time_us is not None
-        await self._world.until(each.time_us)
-        if each.until_us is None:
-            await self._expect(each, each.time_us + (each.within_us or 0))
-            return
-        while self._world.now_us <= each.until_us and not self._over.is_set():
-            await self._expect(each, 0)
-            await asyncio.sleep(_POLL_S)
+    def remark(self, text: str) -> None:
+        """Have the result say something that a user should know."""
+        self._outcome.remarks.append(f"at {self.world.now_us / US_PER_S:.3f}s {text}")
 
-    async def _expect(self, each: Expectation, until_us: int) -> None:
-        """Ask until the condition holds or the time is over."""
-        if each.words[0] in UNKNOWN:
-            self._outcome.remarks.append(f"not known of real processes: {show_expectation(each)}")
-            return
-        while True:
-            await self._answers.gather(each.words, self)
-            reason = check_condition(each.words, self._answers)
-            if not reason or self._over.is_set():
-                return
-            if self._world.now_us >= until_us:
-                said = f"{show_expectation(each)}: {reason}"
-                self._report(Violation("expectation", said, self._world.now_us, each.line))
-                return
-            await asyncio.sleep(_POLL_S)
+    def _note(self, *what: Any) -> None:
+        self._trace.add(self.world.now_us, *what)
 
-    def _report(self, violation: Violation) -> None:
-        self._outcome.violations.append(violation)
-        self._network.note("fail", violation.kind, violation.text)
-        self._over.set()
+    def _report(self, kind: str, text: str, line: int = 0) -> None:
+        self._outcome.violations.append(Violation(kind, text, self.world.now_us, line))
+        self._note("fail", kind, text)
 
-    async def find_lost(self, patience_s: float = 1.0) -> list[tuple[Client, int]]:
-        """The acknowledged writes that no primary has, among the targets of the client or all.
+    def _fail(self, each: Expectation, reason: str) -> None:
+        self._report("expectation", f"{show_expectation(each)}: {reason}", each.line)
 
-        Nothing is said of writes for which no primary can be asked.
-        """
-        up = {name: node for name, node in self._nodes.items() if node.can_answer}
-        roles = {name: await node.ask([b"ROLE"], patience_s) for name, node in up.items()}
-        primaries = [
-            name for name, role in roles.items() if isinstance(role, list) and role[0] == b"master"
-        ]
-        lost: list[tuple[Client, int]] = []
-        for client in self._clients.values():
-            missing = list(client.acknowledged)
-            own = [name for name in client.load.targets if name in primaries] or primaries
-            if not own:
-                said = f"nobody can be asked for the writes of {client.name}: no primary is there"
-                self._outcome.remarks += [] if said in self._outcome.remarks else [said]
-                continue
-            for name in own:
-                bitmap = await self._nodes[name].ask([b"GET", client.ledger], patience_s)
-                missing = missing_writes(bitmap if isinstance(bitmap, bytes) else b"", missing)
-            lost += ((client, number) for number in missing)
-        return lost
+    def _fail_itself(self, error: object) -> None:
+        self._report("lab", f"the lab itself failed: {error!r}")
 
-    async def fetch(self, node: str, argv: list[str]) -> Reply:
-        """The reply to a command, or NO_ANSWER."""
-        words = [self.resolve(arg, node) for arg in argv]
-        return await self._nodes[node].ask(
-            [word.encode("utf-8", "surrogateescape") for word in words]
+    def _sum_up(self) -> None:
+        """Make the last checks and collect all results, also after a violation."""
+        outcome = self._outcome
+        outcome.remarks += (
+            f"not checked, since the run was stopped: {show_expectation(each)}"
+            for each in self._undecided
         )
+        excused = self.scenario.judged_by_itself()
+        for client in self._clients if outcome.succeeded else ():
+            if client.problem() and client.name not in excused:
+                self._report("client", client.problem())
+        for name, process in self.processes.items():
+            if process.failure and name not in excused:
+                self._report("down", f"{name} has ended by itself: {process.failure}")
+            if defects := [line for line in process.log() if "BUG REPORT:" in line]:
+                self._report("defect", f"{name}: {defects[0]}")
+        lost = []
+        for client in self._clients:
+            found = lost_writes(self, client)
+            lost += found or []
+            if found is None:
+                outcome.remarks.append(_NO_PRIMARY.format(client.name))
+        outcome.lost = lost[:LOST_SHOWN]
+        outcome.counters = {
+            **self.count_syncs(self.scenario.nodes),
+            "acked": int(self.count("acked")),
+            "lost-writes": len(lost),
+        }
 
 
-def _check_network(words: Sequence[str], place: str) -> None:
-    """Only the kernel could change losses and timeouts of TCP. Raises CannotBeReal."""
-    if words[0] not in ("delay", "rate", "buffer"):
-        raise CannotBeReal(
-            f"{place} {words[0]}: between real processes there are delay, rate and buffer"
-        )
-
-
-def _described(client: Client, number: int) -> LostWrite:
-    """A lost write with the facts that the client knows."""
-    mark = client.acknowledged[number]
-    return LostWrite(
-        client.name,
-        number,
-        client.ledger.decode(),
-        mark.time_us,
-        mark.node,
-        client.wait_result(number),
-        "no primary has it now",
-    )
-
-
-async def _all(tasks: Sequence[asyncio.Task[None]]) -> None:
-    """Wait for all of them. Raises what any has failed with."""
-    await asyncio.gather(*tasks)
-
-
-class _Answers:
-    """The replies that a condition needs, fetched before it is checked. A ``Lab``."""
-
-    def __init__(self) -> None:
-        self._run: RealRun
-        self._replies: dict[tuple[str, ...], Reply] = {}
-        self._counts: dict[str, int | str] = {}
-
-    async def gather(self, words: tuple[str, ...], run: RealRun) -> None:
-        """Fetch all replies that the condition needs."""
-        self._run = run
-        kind, *args = words
-        wanted: list[tuple[str, ...]] = []
-        if kind == "equal":
-            wanted = [(name, "DEBUG", "DIGEST") for name in args]
-        elif kind == "offsets":
-            wanted = [(name, "INFO", "replication") for name in args]
-        elif kind == "command":
-            wanted = [(args[0], *args[3:])]
-        elif kind == "info":
-            wanted = [(args[0], "INFO", args[1])]
-        elif kind in ("full-syncs", "partial-syncs"):
-            counts = [await node.count_syncs() for node in run._nodes.values()]
-            self._counts["full-syncs"] = sum(full for full, _ in counts)
-            self._counts["partial-syncs"] = sum(partial for _, partial in counts)
-        elif kind in OF_CLIENTS:
-            await self._count_writes(kind, run, args[1] if args[0] == "of" else "")
-        for name, *argv in wanted:
-            self._replies[(name, *argv)] = await run.fetch(name, argv)
-
-    async def _count_writes(self, kind: str, run: RealRun, name: str) -> None:
-        clients = [each for each in run._clients.values() if name in ("", each.name)]
-        acked = sum(len(client.acknowledged) for client in clients)
-        if kind == "acked":
-            self._counts[kind] = acked
-        elif not acked:
-            self._counts[kind] = NOTHING_ACKED
-        else:
-            lost = [client for client, _ in await run.find_lost() if client in clients]
-            self._counts[kind] = len(lost)
-
-    def ask(self, node: str, argv: list[str]) -> Reply:
-        """The reply to a command, fetched before."""
-        return self._replies.get((node, *argv), NO_ANSWER)
-
-    def digest(self, node: str) -> str:
-        """The digest from DEBUG DIGEST."""
-        reply = self.ask(node, ["DEBUG", "DIGEST"])
-        return text(reply) if isinstance(reply, Status) else ""
-
-    def position(self, node: str) -> tuple[str, int] | None:
-        """Replication id and offset."""
-        reply = self.ask(node, ["INFO", "replication"])
-        if not isinstance(reply, bytes):
-            return None
-        fields = dict(line.split(":", 1) for line in reply.decode().splitlines() if ":" in line)
-        offset = fields.get("slave_repl_offset", fields["master_repl_offset"])
-        return fields["master_replid"], int(offset)
-
-    def count(self, what: str, name: str = "") -> int | str:
-        """A counter, or a text if there is nothing to count."""
-        return self._counts.get(what, "real processes cannot be asked for that")
-
-    def log(self, node: str) -> list[str]:
-        """All lines of the log."""
-        return self._run._nodes[node].log_text().splitlines()
-
-    def labelled(self, label: str) -> Reply:
-        """The reply to a command given before."""
-        return self._run._replies[label]
-
-    def is_up(self, node: str) -> bool:
-        """Whether its process runs."""
-        return self._run._nodes[node].is_up
-
-    def watchers(self) -> list[str]:
-        """There are none."""
-        return []
-
-    def node_at(self, host: str, port: str) -> str:
-        """The address as it is."""
-        return f"{host}:{port}"
-
-
-def run_real(
-    scenario: Scenario,
-    seed: int,
-    trace: Trace | None = None,
-    servers: Mapping[str, Sequence[str]] | None = None,
-    keep: Path | None = None,
-) -> Outcome:
-    """Run a scenario on real processes. Raises CannotBeReal or StartError."""
-
-    async def go() -> Outcome:
-        return await RealRun(scenario, seed, trace, servers, keep).run()
-
-    return asyncio.run(go())
+def _span(each: Expectation) -> tuple[int, int]:
+    """The first and the last moment at which a condition with a time is looked at."""
+    assert each.time_us is not None
+    return each.time_us, each.until_us or each.time_us + (each.within_us or 0)

@@ -1,200 +1,163 @@
-"""Real time and real connections, in the form that simulated clients expect.
+"""Real connections, in the form that the clients and the steps of a scenario expect. Shell.
 
-A ``Client`` (``pyredis/sim/clients.py``) needs a world with a clock and timers, and a network that
-connects it to a server. Here both are real: ``RealWorld`` takes its time from the event loop, and
-``RealNetwork`` has a proxy for each pair of hosts (``proxy.py``).
+All bytes between two hosts go through a proxy (``proxy.py``). Delay, loss and rate are computed by
+the routes of the simulator. There is no delay unless the scenario asks for one.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
-from random import Random
-from typing import Any
+import itertools
+from collections.abc import Callable, Iterable
+from typing import Any, cast
 
-from pyredis.sim.clients import Client
-from pyredis.sim.real.proxy import Proxy, RealRoute
-from pyredis.sim.trace import Trace
-from pyredis.sim.world import US_PER_S, World
-
-
-class RealWorld:
-    """Real time. Takes the place of ``World`` for clients."""
-
-    def __init__(self, seed: int) -> None:
-        self._random = World(seed)
-        self._loop = asyncio.get_running_loop()
-        self._start_s = self._loop.time()
-
-    @property
-    def now_us(self) -> int:
-        """Microseconds since the start."""
-        return round((self._loop.time() - self._start_s) * US_PER_S)
-
-    def at(self, time_us: int, call: Callable[..., None], *args: Any) -> None:
-        """Make a call at that time."""
-        self._loop.call_at(self._start_s + time_us / US_PER_S, call, *args)
-
-    def after(self, delay_us: int, call: Callable[..., None], *args: Any) -> None:
-        """Make a call after a delay."""
-        self._loop.call_later(delay_us / US_PER_S, call, *args)
-
-    def stream(self, concern: str) -> Random:
-        """A source of random numbers, the same as in the simulator."""
-        return self._random.stream(concern)
-
-    async def until(self, time_us: int) -> None:
-        """Wait for a time."""
-        await asyncio.sleep(max(0, time_us - self.now_us) / US_PER_S)
+from pyredis.sim.network import Route, Settings
+from pyredis.sim.real.addresses import PORT, Addresses, RealHost
+from pyredis.sim.real.proxy import Link, Proxy
+from pyredis.sim.real.world import RealWorld
+from pyredis.sim.world import World
 
 
-class RealSide:
-    """A client's end of a real connection. Takes the place of ``Side``."""
+class RealNetwork:
+    """All proxies and their connections. Takes the place of ``Network``."""
 
-    def __init__(self, network: RealNetwork, owner: Client, target: str) -> None:
-        self.owner: Any = target  # the name of the server
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        addresses: Addresses,
+        seed: int,
+        note: Callable[..., None],
+    ) -> None:
+        """``note`` adds a record to the trace."""
+        self.loop = loop
+        self.addresses = addresses
+        self.note = note
+        self.settings = Settings()
+        self.settings.delay_min_us = self.settings.delay_max_us = 0
+        self.links: set[Link] = set()
+        self.sides: set[RealSide] = set()
+        self.numbers = itertools.count(1)  # of links
+        self.unpowered: set[str] = set()  # nothing reaches these hosts, or comes from them
+        self._world = cast(World, RealWorld(loop, seed))  # its time is never stopped
+        self._routes: dict[tuple[str, str], Route] = {}
+        self._proxies: dict[str, list[Proxy]] = {}
+
+    def listen(self, name: str, ports: Iterable[int]) -> None:
+        """A server has started: others can reach it. Raises OSError."""
+        self.refuse(name)
+        for port in ports:
+            self._proxies.setdefault(name, []).append(Proxy(self, self.host(name), port))
+
+    def refuse(self, name: str) -> None:
+        """A server has ended. Without power its machine does not even refuse connections."""
+        if name not in self.unpowered:
+            for proxy in self._proxies.pop(name, ()):
+                proxy.close()
+
+    def power_on(self, name: str) -> None:
+        """If a machine was without power, it answers its old connections with a reset now."""
+        if name in self.unpowered:
+            self.unpowered.remove(name)
+            self.refuse(name)
+            self.cut(name)
+
+    def route(self, source: str, target: str) -> Route:
+        """One way between two hosts."""
+        if (source, target) not in self._routes:
+            self._routes[source, target] = Route(self._world, self.settings, source, target)
+        return self._routes[source, target]
+
+    def block(self, sources: Iterable[str], targets: Iterable[str]) -> None:
+        """Block all routes from the first hosts to the others."""
+        for source, target in itertools.product(sources, targets):
+            self.route(source, target).blocked = source != target
+
+    def heal(self) -> None:
+        """Open all routes."""
+        for route in self._routes.values():
+            route.blocked = False
+
+    def cut(self, *names: str) -> None:
+        """Reset the connections that have all of these hosts as their ends."""
+        for link in self.links:
+            if set(names) <= set(link.ends):
+                link.reset()
+
+    def close(self) -> None:
+        """Close everything."""
+        self.unpowered.clear()
+        for name in list(self._proxies):
+            self.refuse(name)
+        self.cut()
+        for side in list(self.sides):
+            side.close()
+
+    # What clients use
+
+    def host(self, name: str) -> RealHost:
+        """The machine of that name."""
+        return self.addresses[name]
+
+    def connect(self, client: Any, source: RealHost, target: str, port: int) -> RealSide:
+        """Open a connection: to a name of the scenario, or to an address that a server has told."""
+        host = self.addresses.find(target)
+        return RealSide(self, client, source, host, PORT if host and host.name == target else port)
+
+
+class RealSide(asyncio.Protocol):
+    """A client's connection. Takes the place of ``Side``, for both ends."""
+
+    def __init__(
+        self, network: RealNetwork, client: Any, source: RealHost, host: RealHost | None, port: int
+    ) -> None:
+        self.host = host  # of the server
         self.peer = self
         self.on_send: Callable[[Any, bytes], None] | None = None
-        self._client = owner
+        self._network = network
+        self._client = client
         self._transport: asyncio.Transport | None = None
-        self._undecided = True
-        port = network.port(owner.name, target)
-        self._task = asyncio.ensure_future(self._connect(port))
+        self._task = network.loop.create_task(self._connect(source, port))
+        network.sides.add(self)
 
-    async def _connect(self, port: int) -> None:
+    async def _connect(self, source: RealHost, port: int) -> None:
+        if self.host is None:
+            self.connection_lost(None)
+            return
         try:
-            await asyncio.get_running_loop().create_connection(
-                lambda: _Protocol(self), "127.0.0.1", port
+            await self._network.loop.create_connection(
+                lambda: self, self.host.address, port, local_addr=(source.address, 0)
             )
         except OSError as error:
-            self.lost(error.strerror or "")
+            self.connection_lost(error)
 
-    def opened(self, transport: asyncio.Transport) -> None:
-        """The connection is established."""
-        self._transport = transport
-        if self._undecided:
-            self._client.opened(self)  # type: ignore[arg-type]
-        else:
-            transport.close()
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Tell the client, unless it has given up."""
+        self._transport = cast(asyncio.Transport, transport)
+        if self in self._network.sides:
+            self._client.opened(self)
 
-    def received(self, data: bytes) -> None:
-        """Bytes have come."""
-        if self._undecided:
-            if self.on_send is not None:
-                self.on_send(self, data)
-            self._client.received(self, data)  # type: ignore[arg-type]
+    def data_received(self, data: bytes) -> None:
+        """Tell the client."""
+        if self.on_send is not None:
+            self.on_send(self, data)
+        self._client.received(self, data)
 
-    def lost(self, reason: str) -> None:
-        """The connection is lost."""
-        if self._undecided:
-            self._undecided = False
-            self._client.lost(self, reason)  # type: ignore[arg-type]
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Tell the client."""
+        self._network.sides.discard(self)
+        self._client.lost(self, str(exc or "closed"))
 
     def send(self, data: bytes) -> None:
         """Send bytes."""
-        if self._transport is not None and self._undecided:
-            self._transport.write(data)
+        assert self._transport is not None
+        self._transport.write(data)
 
     def acknowledge(self, size: int) -> None:
         """The kernel has done that."""
 
     def close(self) -> None:
-        """Close the connection."""
-        self._undecided = False
+        """Close the connection, or stop opening it."""
+        self._network.sides.discard(self)
+        self._task.cancel()
         if self._transport is not None:
-            self._transport.close()
-
-
-class _Protocol(asyncio.Protocol):
-    def __init__(self, side: RealSide) -> None:
-        self._side = side
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._side.opened(transport)  # type: ignore[arg-type]
-
-    def data_received(self, data: bytes) -> None:
-        self._side.received(data)
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._side.lost(str(exc or "closed"))
-
-
-class RealNetwork:
-    """All proxies. Takes the place of ``Network`` for clients."""
-
-    def __init__(self, world: RealWorld, trace: Trace) -> None:
-        self.delay_us = (0, 0)
-        self.rate_bytes_s = 0
-        self.buffer_bytes = 0  # 0: the default of the system
-        self.world: RealWorld | None = world  # None before the run begins
-        self._trace = trace
-        self._routes: dict[tuple[str, str], RealRoute] = {}
-        self._proxies: dict[tuple[str, str], Proxy] = {}
-        self._rng = world.stream("routes")
-
-    def note(self, *what: Any) -> None:
-        """Add a record to the trace."""
-        if self.world is not None:
-            self._trace.add(self.world.now_us, *what)
-
-    async def add(self, source: str, target: str, port: int) -> None:
-        """Start the proxy between a host and a server."""
-        proxy = self._proxies[source, target] = Proxy(self, source, target, port)
-        await proxy.start()
-
-    def port(self, source: str, target: str) -> int:
-        """The port at which ``source`` reaches ``target``."""
-        return self._proxies[source, target].port
-
-    def route(self, source: str, target: str) -> RealRoute:
-        """One way between two hosts."""
-        return self._routes.setdefault((source, target), RealRoute())
-
-    def delay_s(self, size: int) -> float:
-        """How long a piece of so many bytes is delayed."""
-        low, high = self.delay_us
-        delay_s = self._rng.randrange(low, high + 1) / US_PER_S
-        return delay_s + (size / self.rate_bytes_s if self.rate_bytes_s else 0.0)
-
-    def set(self, what: str, values: Sequence[int]) -> None:
-        """Apply a ``network`` line of a scenario: delay, rate or buffer."""
-        if what == "delay":
-            self.delay_us = values[0], values[1]
-        elif what == "rate":
-            self.rate_bytes_s = values[0]
-        else:
-            self.buffer_bytes = values[0]
-
-    def block(self, sources: Sequence[str], targets: Sequence[str]) -> None:
-        """Block all routes from the first hosts to the others."""
-        for source in sources:
-            for target in targets:
-                if source != target:
-                    self.route(source, target).open.clear()
-
-    def heal(self) -> None:
-        """Open all routes."""
-        for route in self._routes.values():
-            route.open.set()
-
-    def cut(self, one: str, other: str) -> None:
-        """Reset all connections between two hosts."""
-        for pair in ((one, other), (other, one)):
-            if pair in self._proxies:
-                self._proxies[pair].reset()
-
-    def stop(self) -> None:
-        """Close everything."""
-        self.heal()
-        for proxy in self._proxies.values():
-            proxy.stop()
-
-    # What clients use
-
-    def host(self, name: str) -> str:
-        """The machine of that name."""
-        return name
-
-    def connect(self, owner: Client, source: str, target: str, port: int) -> RealSide:
-        """Open a connection."""
-        return RealSide(self, owner, target)
+            self._transport.abort()

@@ -1,24 +1,34 @@
-"""The servers of a scenario as real processes. Shell."""
+"""The servers of a scenario as real processes, and the lab's connections to them. Shell.
+
+No server outlives the lab. Each is a process group with its children, which is killed as a whole;
+and the kernel kills the server if the lab dies without having done so.
+
+The log comes through a pipe. So it goes on while the disk is "full", which is a limit of 0 bytes
+for the files of the process.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import ctypes
 import os
+import resource
 import shutil
 import signal
+import subprocess
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from pathlib import Path
+from typing import Final
 
+from pyredis.config.kinds import encode
 from pyredis.protocol.replies import NO_ANSWER, Push, Reply, ReplyReader
 from pyredis.protocol.resp import encode_command
-from pyredis.sim.real.ports import free_port
-from pyredis.sim.simulation import LAB_DIRECTIVES
+from pyredis.sim.real.addresses import PORT
 
-OWN_SERVER = (sys.executable, "-m", "pyredis")
-_START_S = 20.0
-_STOP_S = 60.0
+OWN_SERVER: Final = (sys.executable, "-m", "pyredis")
+_PR_SET_PDEATHSIG: Final = 1
 
 
 class StartError(Exception):
@@ -26,207 +36,163 @@ class StartError(Exception):
 
 
 class ServerProcess:
-    """One server with its folder and port. Any program with redis-server's arguments will do."""
+    """One server with its folder, through all its lives."""
 
-    def __init__(self, name: str, folder: Path, command: Sequence[str]) -> None:
-        self.name = name
-        self.folder = folder
-        self.port = free_port()
-        self.full_syncs = self.partial_syncs = 0  # of processes that have ended
-        self._command = list(command)
-        self._process: asyncio.subprocess.Process | None = None
-        self._log = folder / "log"
-        self._is_paused = False
-        self._connections: dict[str, Connection] = {}
-        self.started = asyncio.Event()  # cleared while it starts
-        self.started.set()
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        folder: Path,
+        command: Sequence[str],
+        on_line: Callable[[str], None],
+    ) -> None:
+        """``on_line`` is told each line of the log. Makes the folder; raises OSError."""
+        self.is_paused = False
+        self._loop = loop
+        self._folder = folder
+        self._command = command
+        self._on_line = on_line
+        self._process: subprocess.Popen[bytes] | None = None
+        self._is_disk_full = False
+        self._was_killed = False
+        self._log = bytearray()
         folder.mkdir(parents=True)
+        self._log_reader, self._log_writer = os.pipe()
+        os.set_blocking(self._log_reader, False)
+        loop.add_reader(self._log_reader, self._read_log)
 
-    def configure(self, directives: Iterable[str]) -> None:
-        """Write its configuration file."""
-        lines = [
-            *directives,
-            f"port {self.port}",
-            "bind 127.0.0.1",
-            f"dir {self.folder}",
-            *LAB_DIRECTIVES,
-            'logfile ""',
-        ]
-        (self.folder / "node.conf").write_text("\n".join(lines) + "\n")
+    def install(self, files: Mapping[str, str]) -> None:
+        """Leave only these files in its folder."""
+        shutil.rmtree(self._folder)
+        self._folder.mkdir()
+        for name, content in files.items():
+            (self._folder / name).write_bytes(encode(content))
 
     @property
     def is_up(self) -> bool:
         """Whether the process runs."""
-        return self._process is not None and self._process.returncode is None
+        return self._process is not None and self._process.poll() is None
 
     @property
     def can_answer(self) -> bool:
         """Whether it runs, and has not been paused."""
-        return self.is_up and not self._is_paused
+        return self.is_up and not self.is_paused
 
     @property
     def failure(self) -> str:
         """The exit status of a process that failed; "" if it runs, was killed or was stopped."""
-        code = self._process.returncode if self._process is not None else None
-        return "" if code in (None, 0, -signal.SIGKILL) else f"exit {code}"
+        code = self._process.poll() if self._process is not None else None
+        return f"exit {code}" if code and not self._was_killed else ""
 
-    async def start(self) -> None:
-        """Start it if it does not run, and wait until it answers. Raises StartError."""
-        if self.is_up:
-            return
-        self.started.clear()
+    def launch(self) -> None:
+        """Start the process; it does not answer yet. Raises StartError."""
+        self.kill()  # children that a crash has left
+        prctl = ctypes.CDLL(None).prctl
+        paths = os.pathsep.join(map(os.path.abspath, sys.path))
+        program, *arguments = self._command
         try:
-            await self._start()
-        finally:
-            self.started.set()
+            self._process = subprocess.Popen(
+                [os.path.abspath(program) if os.sep in program else program, *arguments],
+                cwd=self._folder,
+                stdin=subprocess.DEVNULL,
+                stdout=self._log_writer,
+                stderr=self._log_writer,
+                env={**os.environ, "PYTHONPATH": paths},
+                start_new_session=True,
+                restore_signals=False,  # SIGXFSZ stays ignored: a full disk is an error of write
+                preexec_fn=lambda: prctl(_PR_SET_PDEATHSIG, signal.SIGKILL),
+            )
+        except OSError as error:
+            raise StartError(f"cannot run {program}: {error.strerror}") from error
+        self.is_paused = self._was_killed = False
+        self.fill_disk(self._is_disk_full)
 
-    async def _start(self) -> None:
-        with self._log.open("ab") as log:
-            try:
-                self._process = await asyncio.create_subprocess_exec(
-                    *self._command,
-                    str(self.folder / "node.conf"),
-                    stdout=log,
-                    stderr=log,
-                    stdin=asyncio.subprocess.DEVNULL,
-                    env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
-                )
-            except OSError as error:
-                raise StartError(f"cannot run {self._command[0]}: {error.strerror}") from error
-        self._is_paused = False
-        deadline_s = asyncio.get_running_loop().time() + _START_S
-        while await self.ask([b"PING"], 1.0) is NO_ANSWER:
-            if self._process.returncode in (-signal.SIGKILL, 0):
-                return  # a fault or a stop of the scenario came before the first reply
-            if not self.is_up or asyncio.get_running_loop().time() > deadline_s:
-                raise StartError(f"{self.name} does not start:\n{self.log_text()[-2000:]}")
-            await asyncio.sleep(0.02)
-
-    async def ask(self, argv: list[bytes], timeout_s: float = 1.0, connection: str = "") -> Reply:
-        """The reply to a command from the lab; NO_ANSWER if none comes in time."""
-        link = self._connections.get(connection)
-        if link is None or link.broken:
-            link = Connection(self.port)
-            if connection:
-                self._connections[connection] = link
-        try:
-            return await asyncio.wait_for(link.ask(argv), timeout_s)
-        except (TimeoutError, OSError, ValueError):
-            link.close()
-            return NO_ANSWER
-        finally:
-            if not connection:
-                link.close()
-
-    async def count_syncs(self) -> tuple[int, int]:
-        """Full and partial synchronisations granted, as far as INFO could be read."""
-        full, partial = self.full_syncs, self.partial_syncs
-        reply = await self.ask([b"INFO", b"stats"]) if self.can_answer else None
-        if isinstance(reply, bytes):
-            for line in reply.decode().splitlines():
-                field, _, value = line.partition(":")
-                full += int(value) if field == "sync_full" else 0
-                partial += int(value) if field == "sync_partial_ok" else 0
-        return full, partial
-
-    async def kill(self) -> None:
-        """SIGKILL, and wait for the end."""
-        self.full_syncs, self.partial_syncs = await self.count_syncs()
-        if self._process is not None and self.is_up:
-            self._process.kill()
-            await self._process.wait()
-        self._ended()
-
-    async def stop(self) -> Reply:
-        """SHUTDOWN, and wait for the end. The reply is an error, or NO_ANSWER if it has ended."""
-        counts = await self.count_syncs()
-        reply = await self.ask([b"SHUTDOWN"], _STOP_S)
-        if reply is NO_ANSWER and self._process is not None:
-            await self._process.wait()
-            self.full_syncs, self.partial_syncs = counts
-            self._ended()
-        return reply
-
-    def _ended(self) -> None:
-        for link in self._connections.values():
-            link.close()
-        self._connections.clear()
-
-    def pause(self) -> None:
-        """SIGSTOP."""
-        self._signal(signal.SIGSTOP)
-        self._is_paused = True
-
-    def resume(self) -> None:
-        """SIGCONT."""
-        self._signal(signal.SIGCONT)
-        self._is_paused = False
-
-    def _signal(self, number: int) -> None:
-        if self._process is not None and self.is_up:
+    def kill(self) -> None:
+        """SIGKILL for it and its children; waits for its end."""
+        if self._process is not None and not self._was_killed:
+            self._was_killed = self.is_up
             with contextlib.suppress(ProcessLookupError):
-                os.kill(self._process.pid, number)
+                os.killpg(self._process.pid, signal.SIGKILL)
+            self._process.wait()
+
+    def pause(self, is_paused: bool) -> None:
+        """SIGSTOP, or SIGCONT."""
+        self.is_paused = is_paused
+        if self._process is not None:
+            self._process.send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)
 
     def kill_child(self) -> None:
         """SIGKILL for the child, if it has one."""
-        if self._process is None:
-            return
-        for pid in _children(self._process.pid):
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-
-    def log_text(self) -> str:
-        """All of its log."""
-        return self._log.read_text("utf-8", "replace") if self._log.exists() else ""
-
-    async def close(self, keep: bool) -> None:
-        """Kill it, and remove its folder unless ``keep``."""
         if self._process is not None and self.is_up:
-            self._process.kill()
-            await self._process.wait()
-        self._ended()
-        if not keep:
-            shutil.rmtree(self.folder, ignore_errors=True)
+            for path in Path(f"/proc/{self._process.pid}/task").glob("*/children"):
+                with contextlib.suppress(OSError):
+                    for pid in path.read_text().split():
+                        os.kill(int(pid), signal.SIGKILL)
+
+    def fill_disk(self, is_full: bool) -> None:
+        """Make all writes to files fail, also after a restart; or let them succeed again."""
+        self._is_disk_full = is_full
+        soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
+        if self._process is not None and self.is_up:
+            limits = 0 if is_full else soft, hard
+            resource.prlimit(self._process.pid, resource.RLIMIT_FSIZE, limits)
+
+    def log(self) -> list[str]:
+        """All lines of its log."""
+        self._read_log()
+        return self._log.decode("utf-8", "replace").splitlines()
+
+    def _read_log(self) -> None:
+        told = self._log.rfind(b"\n") + 1
+        with contextlib.suppress(BlockingIOError):
+            self._log += os.read(self._log_reader, 1 << 20)
+        for line in self._log[told:].split(b"\n")[:-1]:
+            self._on_line(line.decode("utf-8", "replace"))
+
+    def close(self) -> None:
+        """Kill it, and put its log into its folder."""
+        self.kill()
+        self._read_log()
+        self._loop.remove_reader(self._log_reader)
+        os.close(self._log_reader)
+        os.close(self._log_writer)
+        (self._folder / "log").write_bytes(self._log)
 
 
 class Connection:
-    """A connection to a server, for one command at a time."""
+    """A connection of the lab to the private address of a server. It is opened when needed."""
 
-    def __init__(self, port: int) -> None:
-        self.broken = False
-        self._port = port
-        self._reader: asyncio.StreamReader | None = None
-        self._writer: asyncio.StreamWriter | None = None
+    def __init__(self, address: str) -> None:
+        self._address = address
+        self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
         self._replies = ReplyReader()
-        self._run_batch = asyncio.Lock()
+        self._turn = asyncio.Lock()
 
-    async def ask(self, argv: list[bytes]) -> Reply:
-        """The reply. Raises OSError when the connection ends."""
-        async with self._run_batch:
-            if self._writer is None or self._reader is None:
-                self._reader, self._writer = await asyncio.open_connection("127.0.0.1", self._port)
-            self._writer.write(encode_command(argv))
-            while True:
-                for reply in self._replies.replies():
-                    if not isinstance(reply, Push):
-                        return reply
-                data = await self._reader.read(1 << 16)
-                if not data:
-                    self.broken = True
-                    raise ConnectionResetError
-                self._replies.receive(data)
+    async def ask(self, requests: Sequence[Sequence[str]]) -> AsyncIterator[Reply]:
+        """Send requests in one piece; yields their replies, NO_ANSWER if the connection ends."""
+        async with self._turn:
+            left = len(requests)
+            try:
+                reader, writer = await self._open()
+                writer.write(b"".join(encode_command(list(map(encode, each))) for each in requests))
+                while left and (data := await reader.read(1 << 16)):
+                    self._replies.receive(data)
+                    for reply in self._replies.replies():
+                        if left and not isinstance(reply, Push):
+                            left -= 1
+                            yield reply
+            except ConnectionError:
+                self.close()
+            for _ in range(left):
+                yield NO_ANSWER
+
+    async def _open(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        if self._streams is None or self._streams[0].at_eof() or self._streams[1].is_closing():
+            self.close()
+            self._streams = await asyncio.open_connection(self._address, PORT)
+            self._replies = ReplyReader()
+        return self._streams
 
     def close(self) -> None:
         """Close the connection."""
-        self.broken = True
-        if self._writer is not None:
-            self._writer.close()
-
-
-def _children(pid: int) -> list[int]:
-    """The processes that a process has started (Linux)."""
-    found: list[int] = []
-    for path in Path(f"/proc/{pid}/task").glob("*/children"):
-        with contextlib.suppress(OSError):
-            found += map(int, path.read_text().split())
-    return found
+        if self._streams is not None:
+            self._streams[1].close()

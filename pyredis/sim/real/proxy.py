@@ -1,11 +1,11 @@
-"""Routes between real processes: TCP proxies that can block, delay and reset. Shell.
+"""The proxy before a port of a server, which can block, delay and reset connections. Shell.
 
-Each pair of hosts has its own proxy, so the lab knows who connects to whom. While a route is
-blocked, bytes wait in the proxy, and nothing is lost: TCP does the same when packets are lost. A
-reset ends both halves of a connection at once (SO_LINGER 0).
+It listens on the public address of the server (``addresses.py``), and connects to the private one
+from the address of whoever has called. So both ends see each other as if nothing were between them.
+While the server is down the proxy does not listen, and connections are refused.
 
-One thing differs from a real partition: the proxy accepts a new connection, which then gets no
-bytes. In a real partition the connection would not be established.
+On a blocked route bytes wait, and are tried again after timeouts that double, as TCP does. One
+thing differs from a real partition: a new connection is accepted, and then gets no bytes.
 """
 
 from __future__ import annotations
@@ -13,149 +13,133 @@ from __future__ import annotations
 import asyncio
 import socket
 import struct
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
+
+from pyredis.sim.world import US_PER_S
 
 if TYPE_CHECKING:
+    from pyredis.sim.real.addresses import RealHost
     from pyredis.sim.real.network import RealNetwork
 
-_CHUNK_BYTES = 1 << 16
-_BUFFER_MAX_BYTES = 1 << 30
-_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
-
-
-class RealRoute:
-    """One way between two hosts."""
-
-    def __init__(self) -> None:
-        self.open = asyncio.Event()
-        self.open.set()
-
-    @property
-    def blocked(self) -> bool:
-        """Whether no bytes pass."""
-        return not self.open.is_set()
+_CHUNK_BYTES: Final = 1 << 16
+_SEGMENT_BYTES: Final = 536
+_FIRST_RETRY_S: Final = 0.2
+_RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
 
 class Proxy:
-    """The way from ``source`` to the port of ``target``, and back."""
+    """Listens for one port of one server."""
 
-    def __init__(self, network: RealNetwork, source: str, target: str, port: int) -> None:
-        self.port = 0
+    def __init__(self, network: RealNetwork, host: RealHost, port: int) -> None:
+        """Raises OSError."""
+        self.host = host
+        self.port = port
         self._network = network
-        self._source = source
-        self._target = target
-        self._target_port = port
-        self._server: asyncio.Server | None = None
-        self._links: dict[int, Link] = {}
-        self._number = 0
+        self._listener = socket.create_server((host.address, port))
+        self._listener.setblocking(False)
+        self.limit(self._listener)
+        network.loop.add_reader(self._listener, self._accept)
 
-    async def start(self) -> None:
-        """Listen on a free port."""
-        self._server = await asyncio.start_server(self._accept, "127.0.0.1", 0)
-        self.port = self._server.sockets[0].getsockname()[1]
+    def close(self) -> None:
+        """Refuse new connections."""
+        self._network.loop.remove_reader(self._listener)
+        self._listener.close()
 
-    def stop(self) -> None:
-        """Close everything."""
-        if self._server is not None:
-            self._server.close()
-        self.reset()
+    def limit(self, sock: socket.socket) -> None:
+        """Have the kernel keep few bytes for a new socket, if the network's buffer is small.
 
-    def reset(self) -> int:
-        """Reset all connections; returns how many there were."""
-        links, self._links = self._links, {}
-        for link in links.values():
-            link.reset()
-        return len(links)
+        The sender's buffer is not ours to set. It follows the size of segments, and would take
+        megabytes with those of the loopback interface.
+        """
+        size = self._network.settings.window_bytes
+        if size <= _CHUNK_BYTES:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, _SEGMENT_BYTES)
+            for way in (socket.SO_SNDBUF, socket.SO_RCVBUF):
+                sock.setsockopt(socket.SOL_SOCKET, way, size // 4)
 
-    async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._number += 1
-        number = self._number
-        network = self._network
-        name = f"{self._source}-{self._target}#{number}"
-        there = network.route(self._source, self._target)
-        back = network.route(self._target, self._source)
-        link = self._links[number] = Link(writer)
+    def _accept(self) -> None:
         try:
-            await there.open.wait()
-            await back.open.wait()
-            try:
-                far_reader, far_writer = await asyncio.open_connection(
-                    "127.0.0.1", self._target_port
-                )
-            except OSError:
-                network.note("refused", name)
-                link.reset()
-                return
-            link.add(far_writer)
-            link.limit(network.buffer_bytes)
-            network.note("open", name, self._source, self._target)
-            await asyncio.gather(
-                self._pump(reader, far_writer, there, name, self._target),
-                self._pump(far_reader, writer, back, name, self._source),
-            )
-        except (OSError, asyncio.CancelledError):
-            pass
-        finally:
-            self._links.pop(number, None)
-            link.close()
-            network.note("close", name, self._source)
-
-    async def _pump(
-        self,
-        reader: asyncio.StreamReader,
-        writer: asyncio.StreamWriter,
-        route: RealRoute,
-        name: str,
-        to: str,
-    ) -> None:
-        """Copy bytes in one direction until the end."""
-        network = self._network
-        try:
-            while data := await reader.read(_CHUNK_BYTES):
-                await asyncio.sleep(network.delay_s(len(data)))
-                await route.open.wait()
-                if not writer.is_closing():
-                    network.note("data", name, to, data)
-                    writer.write(data)
-                    await writer.drain()
-            await route.open.wait()
-        finally:
-            if not writer.is_closing():
-                writer.close()
+            sock, (address, _) = self._listener.accept()
+        except (BlockingIOError, ConnectionError):
+            return
+        self._network.links.add(Link(self._network, self, sock, address))
 
 
 class Link:
-    """The two halves of one connection through a proxy."""
+    """One connection through a proxy."""
 
-    def __init__(self, writer: asyncio.StreamWriter) -> None:
-        self._writers = [writer]
-        self._closed = False
-
-    def add(self, writer: asyncio.StreamWriter) -> None:
-        """The connection to the target is established."""
-        self._writers.append(writer)
-        if self._closed:
-            self.reset()
-
-    def limit(self, size: int) -> None:
-        """Limit the unread bytes in each direction to about ``size``; 0 is the default."""
-        for writer in self._writers if size else ():
-            sock = writer.get_extra_info("socket")
-            for way in (socket.SO_SNDBUF, socket.SO_RCVBUF):
-                sock.setsockopt(socket.SOL_SOCKET, way, min(size, _BUFFER_MAX_BYTES))
-            writer.transport.set_write_buffer_limits(high=size)
+    def __init__(
+        self, network: RealNetwork, proxy: Proxy, near: socket.socket, address: str
+    ) -> None:
+        caller = network.addresses.find(address)
+        self.ends = (caller.name if caller else address, proxy.host.name)
+        self._name = f"{'-'.join(self.ends)}#{next(network.numbers)}"
+        self._network = network
+        self._sockets = near, socket.socket()
+        for sock in self._sockets:
+            sock.setblocking(False)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._task = network.loop.create_task(self._serve(proxy, address))
+        self._task.add_done_callback(self._close)
 
     def reset(self) -> None:
-        """Reset both halves."""
-        self._closed = True
-        for writer in self._writers:
-            sock = writer.get_extra_info("socket")
-            if sock is not None and not writer.is_closing():
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
-            writer.transport.abort()
+        """End it at once, with a reset for both ends."""
+        for sock in self._sockets:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+        self._task.cancel()
 
-    def close(self) -> None:
-        """Close both halves."""
-        for writer in self._writers:
-            if not writer.is_closing():
-                writer.close()
+    def _close(self, task: asyncio.Task[None]) -> None:
+        self._network.links.discard(self)
+        self._network.note("close", self._name, self.ends[0])
+        for sock in self._sockets:
+            sock.close()
+        if not task.cancelled():
+            task.result()  # a defect of the lab goes to the handler of the loop
+
+    async def _serve(self, proxy: Proxy, address: str) -> None:
+        (near, far), (source, target) = self._sockets, self.ends
+        proxy.limit(far)
+        far.bind((address, 0))
+        try:
+            await self._pass(source, target, 0)
+            await self._pass(target, source, 0)
+            await self._network.loop.sock_connect(far, (proxy.host.private_address, proxy.port))
+            self._network.note("open", self._name, source, target)
+            async with asyncio.TaskGroup() as both:
+                both.create_task(self._copy(near, far, source, target))
+                both.create_task(self._copy(far, near, target, source))
+        except* (ConnectionError, TimeoutError):
+            self.reset()
+
+    async def _copy(
+        self, reader: socket.socket, writer: socket.socket, source: str, target: str
+    ) -> None:
+        """Copy one direction. Its end travels behind the last byte, and ends the connection."""
+        network = self._network
+        size = min(_CHUNK_BYTES, network.settings.window_bytes)
+        while True:
+            try:
+                data = await network.loop.sock_recv(reader, size)
+            except ConnectionError:
+                data = b""
+            await self._pass(source, target, len(data))
+            if not data:
+                self._task.cancel()
+                return
+            network.note("data", self._name, target, data)
+            try:
+                await network.loop.sock_sendall(writer, data)
+            except ConnectionError:
+                return  # the other direction ends when it has delivered what was sent before
+
+    async def _pass(self, source: str, target: str, size: int) -> None:
+        """Wait until so many bytes have come over a route. Raises TimeoutError."""
+        network = self._network
+        route = network.route(source, target)
+        retry_s, left_s = _FIRST_RETRY_S, network.settings.give_up_us / US_PER_S
+        while route.blocked or not network.unpowered.isdisjoint(self.ends):
+            if left_s <= 0:
+                raise TimeoutError
+            await asyncio.sleep(min(retry_s, left_s))
+            retry_s, left_s = 2 * retry_s, left_s - retry_s
+        await asyncio.sleep(route.delay_us(route.draw(), size) / US_PER_S)

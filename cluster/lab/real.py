@@ -1,0 +1,66 @@
+"""A cluster on real processes: the files that it begins with, and its operator.
+
+The work of the operator is that of ``operator.py``. Here he cannot look into the nodes, and asks
+them by commands that Redis has, too.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from functools import partial
+from typing import TYPE_CHECKING
+
+from cluster.lab import forming, operator
+from pyredis.protocol.replies import Failure, Reply, show, text
+from pyredis.sim.real.addresses import PORT
+from pyredis.sim.shards import slot_ranges
+
+if TYPE_CHECKING:
+    from pyredis.sim.real.lab import RealRun
+
+
+def first_files(run: RealRun, name: str) -> dict[str, str]:
+    """The ``nodes.conf`` of a node, if it is one of the first."""
+    content = forming.first_nodes_conf(run, name, PORT)
+    if name in run.setup.programs:  # Redis 7.0 would take the id of a shard for a host name
+        content = re.sub(r",,shard-id=\w+", "", content)
+    return {"nodes.conf": content} if content else {}
+
+
+def perform(run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
+    """Do what a step of a scenario says; yields after each command."""
+    work = operator.plan(operator.Site(run, PORT, partial(_views, run)), words)
+    reply: Reply = None
+    while True:
+        try:
+            node, command = work.send(reply)
+        except StopIteration:
+            return
+        (reply,) = run.ask_all(node, [operator.arguments(command)])
+        if isinstance(reply, Failure):
+            run.remark(f"{' '.join(words)}: stopped at {node}: {command}: {show(reply)}")
+            return
+        yield
+
+
+def _views(run: RealRun) -> dict[str, operator.View]:
+    """What the primaries that answer say of themselves."""
+    views = {}
+    for name in run.scenario.nodes:
+        for line in text(run.ask(name, ["CLUSTER", "NODES"])).splitlines():
+            if " myself,master" in line:
+                row = line.split()
+                views[name] = operator.View(
+                    row[0],
+                    sum((2 << last) - (1 << first) for first, last in slot_ranges(row)),
+                    list(map(int, re.findall(r"\[(\d+)->-", line))),
+                    list(map(int, re.findall(r"\[(\d+)-<-", line))),
+                    partial(_count_keys, run, name),
+                )
+    return views
+
+
+def _count_keys(run: RealRun, name: str, slot: int) -> int:
+    reply = run.ask(name, ["CLUSTER", "COUNTKEYSINSLOT", str(slot)])
+    return reply if isinstance(reply, int) else 0

@@ -1,0 +1,76 @@
+"""``python -m tests.real``: the scenarios of the tests, and the shipped ones, on real processes.
+
+    python -m tests.real                         all; they mostly wait, so several run at once
+    python -m tests.real --only 'row0*' 'cut-*'  those with these names
+    python -m tests.real --kind sentinels -- --server sentinels=redis-sentinel --patience 60
+
+What follows ``--`` is for ``pyredis lab run --real``. A scenario holds, holds late (within the
+patience), fails, or is refused with a reason. The exit status is 1 if one fails.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import subprocess
+import sys
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from fnmatch import fnmatch
+from functools import partial
+from pathlib import Path
+
+from pyredis.sim.cli import SHIPPED
+from pyredis.sim.parser import parse_scenario
+from pyredis.sim.real.lab import CannotBeReal, check_possible
+from tests.support import ROOT
+
+FOLDERS = (SHIPPED, ROOT / "tests" / "scenarios", ROOT / "tests" / "cluster" / "scenarios")
+
+
+def judge(options: list[str], path: Path) -> tuple[str, list[str]]:
+    """Run a scenario; returns the verdict and its reasons."""
+    try:
+        check_possible(parse_scenario(path.read_text()))
+    except CannotBeReal as error:
+        return "refused", [str(error)]
+    command = [Path(sys.executable).with_name("pyredis"), "lab", "run", path, "--real"]
+    done = subprocess.run([*command, "--quiet", "--json", *options], capture_output=True, text=True)
+    if not done.stdout or done.stderr:
+        return "FAILS", done.stderr.splitlines()
+    result = json.loads(done.stdout)
+    late = [each for each in result["remarks"] if each.startswith("late by")]
+    if not result["succeeded"]:
+        return "FAILS", late + [each["text"] for each in result["violations"]]
+    return "late" if late else "holds", late
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser("python -m tests.real", description=__doc__)
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.add_argument("--only", nargs="+", default=["*"], metavar="PATTERN")
+    parser.add_argument("--kind", choices=("plain", "sentinels", "cluster"))
+    parser.add_argument("--jobs", type=int, default=3, help="runs at the same time (3)")
+    parser.add_argument("rest", nargs="*")
+    options = parser.parse_args()
+    paths = [
+        path
+        for folder in FOLDERS
+        for path in sorted(folder.glob("*.txt"))
+        if any(fnmatch(path.stem, pattern) for pattern in options.only)
+        and options.kind in (None, parse_scenario(path.read_text()).kind or "plain")
+    ]
+    if not paths:
+        parser.error("there is no such scenario")
+    counts: Counter[str] = Counter()
+    with ThreadPoolExecutor(options.jobs) as pool:
+        results = pool.map(partial(judge, options.rest), paths)
+        for path, (verdict, reasons) in zip(paths, results, strict=True):
+            counts[verdict] += 1
+            print(f"{verdict:8}{path.stem}", *reasons, sep="\n          ", flush=True)
+    print(", ".join(f"{verdict} {count}" for verdict, count in counts.items()))
+    return 1 if counts["FAILS"] else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
