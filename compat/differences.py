@@ -59,6 +59,10 @@ def _encoding(argv: list[bytes], expected: Any, got: Any) -> bool:
     )
 
 
+def _embedded(argv: list[bytes], expected: Any, got: Any) -> bool:
+    return name(argv) == b"OBJECT ENCODING" and (expected, got) == (b"raw", b"embstr")
+
+
 def _stale_range(argv: list[bytes], expected: Any, got: Any) -> bool:
     error = ("-", b"ERR One or more scores can't be converted into double")
     return name(argv) in (b"SORT", b"SORT_RO") and expected == error and not is_error(got)
@@ -279,6 +283,8 @@ def sent(
         (argv[:1] and argv[0].upper() == b"AUTH") or b"AUTH" in map(bytes.upper, argv)
     ):
         return False  # 8.0.2 may keep the refusal back for good
+    if version >= (8, 2) and (_trims_nothing(argv) or _reads_ahead(argv, {} if queued else data)):
+        return False
     if version >= (7, 2):
         return not _from_the_end(argv)
     if _newer_arity(argv) or _refused_later(argv):
@@ -314,6 +320,21 @@ _STORING: Final = frozenset(
     b"SORT ZUNIONSTORE ZINTERSTORE ZDIFFSTORE ZRANGESTORE GEOSEARCHSTORE GEORADIUS "
     b"GEORADIUSBYMEMBER".split()
 )
+
+
+def _trims_nothing(argv: list[bytes]) -> bool:
+    """With ``~`` and DELREF or ACKED 8.2.3 keeps even whole nodes, which we remove."""
+    return b"~" in argv and not {b"DELREF", b"ACKED"}.isdisjoint(map(bytes.upper, argv))
+
+
+def _reads_ahead(argv: list[bytes], data: dict[bytes, Any]) -> bool:
+    """A group that is to have read more entries than were ever added: 8.2 lowers the number."""
+    return any(
+        word.upper() == b"ENTRIESREAD"
+        and count.isdigit()
+        and float(count) > getattr(data.get(argv[2]), "entries_added", 0)
+        for word, count in itertools.pairwise(argv[3:])
+    )
 
 
 def _from_the_end(argv: list[bytes]) -> bool:
@@ -479,6 +500,12 @@ ROWS: Final = (
         _other_streams,
         ends=True,
         before=(7, 2),
+    ),
+    Row(
+        "encoding of short strings",
+        "8.2 keeps the key and its time in one allocation with the value, which leaves less room",
+        _embedded,
+        since=(8, 2),
     ),
     Row(
         "text of coordinates",

@@ -125,12 +125,17 @@ class Allowed(NamedTuple):
 
     bare: bool = False
     """7.0 propagates a SET without its GET and its condition, and its time only once."""
+    keeps_ttl: bool = False
+    """8.0 propagates each HINCRBYFLOAT as HSETEX. We send the HSET that older replicas know, unless
+    the field has a TTL."""
 
     def at(self, version: tuple[int, int]) -> Allowed:
         """The same for a reference of that version."""
         lazily = self.lazily if version < (7, 2) else version >= (8, 0)
         groups = self.groups and version < (7, 4)
-        return self._replace(lazily=lazily, groups=groups, bare=version < (7, 2))
+        return self._replace(
+            lazily=lazily, groups=groups, bare=version < (7, 2), keeps_ttl=version >= (8, 0)
+        )
 
 
 def difference(
@@ -148,6 +153,8 @@ def difference(
     if allowed.groups:
         expected, got = _placeless(expected), _placeless(got)
     for one, other in zip_longest(expected, got):
+        if allowed.keeps_ttl and one is not None and _as_hset(one) == other:
+            continue
         if one != other and (one is None or other is None or not _alike(one, other)):
             return one, other
     return None
@@ -193,6 +200,13 @@ def _bare(stream: list[Propagated]) -> list[Propagated]:
         else each
         for each in stream
     ]
+
+
+def _as_hset(each: Propagated) -> Propagated:
+    argv = each.argv
+    if argv[:1] + argv[2:5] == [b"HSETEX", b"KEEPTTL", b"FIELDS", b"1"]:
+        return Propagated(each.db, [b"HSET", argv[1], *argv[5:]])
+    return each
 
 
 def _placeless(stream: list[Propagated]) -> list[Propagated]:

@@ -61,6 +61,14 @@ def test_arguments(two_groups: EngineClient, name: str) -> None:
     assert client(*request, "IDS", 1, "1-0").startswith(b"WRONGTYPE")
 
 
+@pytest.mark.parametrize("name", ["XDELEX s", "XACKDEL s g"])
+def test_the_key_is_looked_at_first_and_the_ids_last(client: EngineClient, name: str) -> None:
+    assert client(*name.split(), "IDS", 2, "x", "1-0") == [-1, -1]
+    assert (b"keyspace_misses:1\r" in client("INFO", "stats")) == name.startswith("XACKDEL")
+    client("SET", "s", 1)
+    assert client(*name.split(), "WHAT", "IDS", 1, "1-0").startswith(b"WRONGTYPE")
+
+
 def test_what_is_not_there(client: EngineClient) -> None:
     assert client("XDELEX", "s", "IDS", 2, "1-1", "2-2") == [-1, -1]
     assert client("XACKDEL", "s", "g", "IDS", 2, "1-1", "2-2") == [-1, -1]
@@ -205,7 +213,7 @@ def test_add_and_trim(client: EngineClient) -> None:
     client("XACK", "s", "g", "1-0")
     tell = Observer(client).after
     assert tell("XADD", "s", "MAXLEN", "=", 1, "ACKED", "7-0", "f", "v")[1] == [
-        "0:XADD s MAXLEN = 6 ACKED 7-0 f v"
+        "0:XADD s MAXLEN = 1 ACKED 7-0 f v"
     ]
     assert len(ids(client)) == 6
     client("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")

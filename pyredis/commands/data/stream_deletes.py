@@ -48,13 +48,13 @@ _STILL_NEEDED: Final = 2
 )
 def xdelex(ctx: Context, key: bytes, *args: bytes) -> Reply:
     """Removes entries by their IDs, perhaps only those that no group needs any more."""
-    policy, ids = _parse(args)
     stream = ctx.db.write_as(key, Stream)
+    policy, ids = _parse(args)
     if stream is None:
         return [_NOTHING] * len(ids)
     replies: list[Reply] = []
     forgotten = 0
-    for entry_id in ids:
+    for entry_id in list(map(exact_id, ids)):  # all are read before one is deleted
         if policy == DELETE_REFERENCES:
             forgotten += stream.forget(entry_id)
         replies.append(_delete(stream, entry_id, policy) if entry_id in stream else _NOTHING)
@@ -73,14 +73,14 @@ def xdelex(ctx: Context, key: bytes, *args: bytes) -> Reply:
 )
 def xackdel(ctx: Context, key: bytes, name: bytes, *args: bytes) -> Reply:
     """Acknowledges entries for a group and removes them, perhaps only if no group needs them."""
+    stream = ctx.db.read_as(key, Stream)
     policy, ids = _parse(args)
-    stream = ctx.db.write_as(key, Stream)
     group = None if stream is None else stream.groups.get(name)
     if stream is None or group is None:
         return [_NOTHING] * len(ids)
     replies: list[Reply] = []
     deleted = forgotten = 0
-    for entry_id in ids:
+    for entry_id in list(map(exact_id, ids)):  # all are read before one is deleted
         pending = group.forget(entry_id)
         forgotten += pending
         if policy == DELETE_REFERENCES and (pending or entry_id not in stream):
@@ -95,8 +95,8 @@ def xackdel(ctx: Context, key: bytes, name: bytes, *args: bytes) -> Reply:
     return replies
 
 
-def _parse(args: Sequence[bytes]) -> tuple[bytes, list[int]]:
-    """The policy and the IDs; raises the error for arguments that make no sense."""
+def _parse(args: Sequence[bytes]) -> tuple[bytes, Sequence[bytes]]:
+    """The policy and the IDs as text; raises the error for arguments that make no sense."""
     policy = b""
     ids: Sequence[bytes] = ()
     at = 0
@@ -117,7 +117,7 @@ def _parse(args: Sequence[bytes]) -> tuple[bytes, list[int]]:
         at += 1
     if not ids:
         raise Error("ERR IDS option is required")
-    return policy or KEEP_REFERENCES, list(map(exact_id, ids))
+    return policy or KEEP_REFERENCES, ids
 
 
 def _delete(stream: Stream, entry_id: int, policy: bytes) -> int:

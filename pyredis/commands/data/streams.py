@@ -269,9 +269,9 @@ class _Trim:
 
     def exact_argv(self, stream: Stream) -> Sequence[bytes]:
         """The options with which the stream becomes what it is now, wherever nodes begin."""
-        has_gaps = self.references == ACKNOWLEDGED and bool(stream.groups)
-        if self.by is None or not (self.whole_nodes or has_gaps):
+        if self.by is None or not self.whole_nodes:
             return self.args[: self.end]
+        has_gaps = self.references == ACKNOWLEDGED and bool(stream.groups)
         start, stop = self.span
         by = b"MAXLEN" if has_gaps else self.args[start]
         if by.upper() == b"MAXLEN":
