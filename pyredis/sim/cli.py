@@ -238,6 +238,7 @@ def _read(name: str) -> tuple[str, Scenario]:
 def _warnings(scenario: Scenario) -> Iterator[str]:
     """Probable mistakes: unknown commands, and steps after the end."""
     known = {entry.spec.name.split()[0] for entry in command_table().all()}
+    known |= {"SENTINEL"} if scenario.sentinels else set()
     printed = set()
     for step in scenario.steps:
         if step.words[0] == "command" and step.words[3].upper() not in known:

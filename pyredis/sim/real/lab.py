@@ -21,6 +21,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, cast
 
@@ -239,7 +240,7 @@ class RealRun(Servers):
         last, self._undecided = self._undecided, []
         while last and self._outcome.succeeded:
             each = last.pop(0)
-            self._await(lambda: self._why_not(each), (each.within_us or 0) / US_PER_S)  # noqa: B023
+            self._await(partial(self._why_not, each), (each.within_us or 0) / US_PER_S)
             self._decide(each)
         self._undecided = last
 
@@ -417,14 +418,15 @@ class RealRun(Servers):
     def _decide(self, each: Expectation) -> None:
         """Its time is over: a condition holds now, or is late, or has failed."""
         due_s, reason = self._loop.time(), self._why_not(each)
-        if reason and self.setup.patience_s:
-            with self.world.stopped():
-                reason = self._await(lambda: self._why_not(each), self.setup.patience_s)
-            if not reason:
-                late = f"late by {self._loop.time() - due_s:.2f} s: {show_expectation(each)}"
-                self._outcome.remarks.append(late)
-        if reason:
-            self._fail(each, reason)
+        if not reason:
+            return
+        with self.world.stopped():
+            patience_s = self.setup.patience_s
+            if not patience_s or self._await(partial(self._why_not, each), patience_s):
+                self._fail(each, reason)
+            else:
+                late_s = self._loop.time() - due_s
+                self._outcome.remarks.append(f"late by {late_s:.2f} s: {show_expectation(each)}")
 
     def count(self, what: str, name: str = "") -> int | str:
         """A counter, of all clients or of one; a text if there is nothing to count."""
@@ -490,6 +492,8 @@ class RealRun(Servers):
                 self._report("down", f"{name} has ended by itself: {process.failure}")
             if defects := [line for line in process.log() if "BUG REPORT:" in line]:
                 self._report("defect", f"{name}: {defects[0]}")
+        self.world.end()
+        self.network.dismiss_clients()  # no write is acknowledged while the others are counted
         lost = []
         for client in self._clients:
             found = lost_writes(self, client)
