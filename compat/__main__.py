@@ -4,6 +4,7 @@ python -m compat --seconds 60 --seed 7     corpus, then sequences for a minute
 python -m compat --commands 2000000        until that many commands were compared
 python -m compat --wire                    our server as a process too, over connections
 python -m compat --reference PATH          beside another version of redis-server
+python -m compat --reference 8.2           beside that version, which is installed for it
 python -m compat --only ZADD --only ZRANGE sequences of a few commands
 python -m compat.commands                  COMMAND, DOCS and CONFIG entry by entry
 """
@@ -22,6 +23,7 @@ from compat.replies import show
 from compat.sequences import Step, corpus, text
 from compat.servers import Follower, Silence
 from compat.shrink import shrink
+from compat.workshop import redis_8_2
 from pyredis.commands.table import command_table
 from pyredis.tools.console import exit_on_signals
 
@@ -63,7 +65,8 @@ class Run:
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
         self.node: Follower | None = None
-        self.reference = Follower.reference(options.reference)
+        program = redis_8_2() if options.reference == "8.2" else options.reference
+        self.reference = Follower.reference(program)
         try:
             self.node = None if options.no_wire else Follower.node()
             self.judge = Judge(options.seed, [self.reference])

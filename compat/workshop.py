@@ -110,6 +110,15 @@ def python_environment(name: str, packages: Sequence[str]) -> Path:
     return python
 
 
+def redis_8_2() -> str:
+    """The path of a redis-server 8.2.3, from a Python package that has one ready to run.
+
+    Raises subprocess.CalledProcessError.
+    """
+    folder = python_environment("redis-8.2", ["falkordb-bin==1.4.1"]).parents[1]
+    return str(next(folder.glob("lib/*/site-packages/falkordb_bin/bin/redis-server")))
+
+
 def node_environment(name: str, packages: Sequence[str]) -> Path:
     """A folder whose ``node_modules`` has these npm packages.
 

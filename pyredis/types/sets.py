@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container, Iterable, Sequence
-from itertools import filterfalse
+from itertools import filterfalse, islice
 from random import Random
 from typing import ClassVar, Final
 
@@ -69,6 +69,16 @@ class Set(Keyed):
         longest = max(map(len, held), default=0)
         fits = size <= limits.set_max_listpack_entries and longest <= limits.set_max_listpack_value
         made.form = LISTPACK if fits else HASHTABLE
+        return made
+
+    @classmethod
+    def grown(cls, members: Iterable[bytes], limits: Limits) -> Set:
+        """As `of`, but as if they were added one by one: a full intset becomes no listpack."""
+        made = cls.of(members, limits)
+        count = limits.set_max_intset_entries + 1
+        is_beyond = made.form == LISTPACK and len(made.members) >= count
+        if is_beyond and all(map(is_integer, islice(made.members, count))):
+            made.form = HASHTABLE
         return made
 
     def copy(self) -> Set:

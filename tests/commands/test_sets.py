@@ -499,3 +499,12 @@ def test_a_million_sets_are_no_danger() -> None:
     members = [b"a", b"b"]
     assert list(sifted(members, [{b"a", b"c"}] * 1_000_000)) == [b"a"]
     assert list(sifted(members, [{b"a", b"c"}] * 1_000_000, wanted=False)) == [b"b"]
+
+
+@pytest.mark.parametrize("name", ["SUNIONSTORE", "SDIFFSTORE"])
+def test_too_many_integers_are_stored_as_a_hash_table(client: EngineClient, name: str) -> None:
+    client("SADD", "s", 1, 2, 3)
+    for limit, encoding in ((3, b"intset"), (2, b"hashtable")):
+        client("CONFIG", "SET", "set-max-intset-entries", limit)
+        client(name, "stored", "s")
+        assert client("OBJECT", "ENCODING", "stored") == encoding

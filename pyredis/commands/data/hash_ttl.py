@@ -375,11 +375,11 @@ def hgetex(ctx: Context, key: bytes, *args: bytes) -> Reply:
             elif option == b"PERSIST":
                 outcome.persist(field)
     if outcome.updated:
-        changed = (b"FIELDS", b"%d" % len(outcome.updated), *outcome.updated)
+        named = (b"FIELDS", b"%d" % len(fields), *fields)
         if when_ms is None:
-            ctx.propagate(b"HPERSIST", key, *changed)
+            ctx.propagate(b"HPERSIST", key, *named)
         else:
-            ctx.propagate(b"HPEXPIREAT", key, b"%d" % when_ms, *changed)
+            ctx.propagate(b"HPEXPIREAT", key, b"%d" % when_ms, *named)
     outcome.notify("hpersist" if when_ms is None else "hexpire")
     return replies
 

@@ -354,7 +354,7 @@ def sunion(ctx: Context, *keys: bytes) -> Reply:
 )
 def sunionstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
     """Stores the members that any of several sets has, and returns their number."""
-    result = Set.of(union(_sets(ctx, keys)), ctx.config)
+    result = Set.grown(union(_sets(ctx, keys)), ctx.config)
     return _store(ctx, destination, result, "sunionstore")
 
 
@@ -386,7 +386,7 @@ def sdiff(ctx: Context, *keys: bytes) -> Reply:
 def sdiffstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
     """Stores the members of the first set that none of the others has; returns their number."""
     minuend, *others = _sets(ctx, keys)
-    result = Set.of(difference(minuend, others), ctx.config)
+    result = Set.grown(difference(minuend, others), ctx.config)
     return _store(ctx, destination, result, "sdiffstore")
 
 
