@@ -109,7 +109,6 @@ class Process:
         self.path = folder / "server.conf"
         self.become(command)
         self.is_frozen = False
-        self.login: list[str] = []  # user and password, or the password alone
         self._process: subprocess.Popen[bytes] | None = None
         self._client: WireClient | None = None
         folder.mkdir(parents=True)
@@ -127,11 +126,6 @@ class Process:
     @property
     def address(self) -> tuple[str, int]:
         return self.host, self.port
-
-    @property
-    def process_id(self) -> int:
-        assert self._process is not None
-        return self._process.pid
 
     @property
     def is_up(self) -> bool:
@@ -177,8 +171,6 @@ class Process:
         try:
             if self._client is None:
                 self._client = WireClient(self.port, 5, self.host)
-                if self.login:
-                    self._client("AUTH", *self.login)
             return self._client(*argv)
         except OSError:
             self.hang_up()

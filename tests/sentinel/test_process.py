@@ -21,6 +21,7 @@ from tests.sentinel.groups import (
     REDIS,
     REDIS_SENTINEL,
     SENTINELS,
+    Group,
     Process,
     fields,
     quiet_port,
@@ -235,6 +236,18 @@ def test_tls_on_all_links(tmp_path: Path) -> None:
     finally:
         for each in processes:
             each.close()
+
+
+def test_a_primary_that_is_known_by_name_is_replaced() -> None:
+    options = ("resolve-hostnames yes",)
+    with Group((OURS, OURS), (OURS,), quorum=1, options=options, called="localhost") as group:
+        (sentinel,) = group.sentinels
+        for is_announced, host in (("yes", "localhost"), ("no", HOST)):
+            sentinel("SENTINEL", "CONFIG", "SET", "announce-hostnames", is_announced)
+            assert group.knows(sentinel)[0] == host
+        old = group.primary()
+        old.kill()
+        group.wait_for_switch(old)
 
 
 def test_names_are_resolved() -> None:

@@ -337,8 +337,11 @@ class RealRun(Servers):
             process.kill()
             self.network.refuse(name)
         elif verb == "start":
+            if process.is_up and process.is_stopping:
+                self._restarting.add(name)
             self.launch(name)
         elif verb in ("stop", "restart"):
+            process.is_stopping = True
             self._send(name, [("", ["SHUTDOWN"])])
             if verb == "restart":
                 self._restarting.add(name)
@@ -388,6 +391,9 @@ class RealRun(Servers):
         if reply is NO_ANSWER:
             return
         self._note("ask", name, " ".join(argv), show(reply))
+        if argv[0] == "SHUTDOWN":  # it has refused
+            self.processes[name].is_stopping = False
+            self._restarting.discard(name)
         if label:
             self._replies[label] = reply
         elif isinstance(reply, Failure):

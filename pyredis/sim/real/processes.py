@@ -47,6 +47,7 @@ class ServerProcess:
     ) -> None:
         """``on_line`` is told each line of the log. Makes the folder; raises OSError."""
         self.is_paused = False
+        self.is_stopping = False  # it has been sent SHUTDOWN
         self._loop = loop
         self._folder = folder
         self._command = command
@@ -85,7 +86,6 @@ class ServerProcess:
 
     def launch(self) -> None:
         """Start the process; it does not answer yet. Raises StartError."""
-        self.kill()  # children that a crash has left
         prctl = ctypes.CDLL(None).prctl
         paths = os.pathsep.join(map(os.path.abspath, sys.path))
         program, *arguments = self._command
@@ -103,15 +103,14 @@ class ServerProcess:
             )
         except OSError as error:
             raise StartError(f"cannot run {program}: {error.strerror}") from error
-        self.is_paused = self._was_killed = False
+        self.is_paused = self.is_stopping = self._was_killed = False
         self.fill_disk(self._is_disk_full)
 
     def kill(self) -> None:
         """SIGKILL for it and its children; waits for its end."""
-        if self._process is not None and not self._was_killed:
-            self._was_killed = self.is_up
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(self._process.pid, signal.SIGKILL)
+        if self._process is not None and self.is_up:
+            self._was_killed = True
+            os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait()
 
     def pause(self, is_paused: bool) -> None:
