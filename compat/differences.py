@@ -92,7 +92,8 @@ def _unchecked_key(argv: list[bytes], expected: Any, got: Any) -> bool:
         name(argv) == b"PFMERGE"
         and len(argv) == 2
         and is_error(got)
-        and got[1].startswith(b"NOPERM ")
+        and got[1].startswith((b"NOPERM ", b"ERR ACL failure in script: "))
+        and _refused(got[1]) == b"key"
         and not is_error(expected)
     )
 
