@@ -136,6 +136,7 @@ def await_pong(process: "subprocess.Popen[bytes]", port: int) -> None:
             status = process.poll()
             if status is not None:
                 raise ReplyError(f"{process.args!r} ended with status {status}") from None
+        time.sleep(0.001)  # each try takes a local port, and may take that of the server
     raise ReplyError(f"{process.args!r} gave no PONG within {READY_TIMEOUT_S} s")
 
 

@@ -16,7 +16,7 @@ leaves these bounds it is cut anew, a short one together with its neighbour.
 Ranks need the number of entries before a block. A binary indexed tree (Fenwick) over the lengths
 of the blocks gives it in O(log n), and follows each write in O(log n). It is built when a rank is
 wanted that lies neither in the first nor in the last block, so a queue or a top ten never pays for
-it. Cutting drops it; building it takes a step for each block, 0.3 ms for a million entries. A block
+it. Cutting drops it; building it takes a step for each block, 0.7 ms for a million entries. A block
 that was cut takes at least an eighth of `block_max` single writes until it is cut again.
 
 Words: `block` is the number of a block, `at` a place inside it. Rank intervals are half-open.
@@ -155,8 +155,8 @@ class Blocks:
         return zip(chain.from_iterable(self.scores), chain.from_iterable(self.members), strict=True)
 
     def __getitem__(self, rank: int) -> Entry:
-        """Returns the entry of a rank within 0 .. len - 1."""
-        block, at = self._place(rank)
+        """Returns the entry of a rank that exists; negative ones count from the end."""
+        block, at = self._place(rank if rank >= 0 else rank + self.size)
         return self.scores[block][at], self.members[block][at]
 
     def entries(self, start: int, stop: int) -> list[Entry]:

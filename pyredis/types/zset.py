@@ -319,7 +319,7 @@ class ZSet:
             return len(order) if bound.edge > 0 else 0
         member = bound.member + b"\0" if after else bound.member
         lowest = order[0][0]
-        if lowest == order[len(order) - 1][0]:
+        if lowest == order[-1][0]:
             return self._place(lowest, member)
         return bisect_left(order, member, key=itemgetter(1))
 

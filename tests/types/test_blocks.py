@@ -27,7 +27,7 @@ def test_beside_a_list(block_max: int, different_scores: int) -> None:
             blocks.add(*entry)
             insort(twin, entry)
         elif growing or rng.random() < 0.8:
-            assert blocks[start] == twin[start]
+            assert blocks[start] == blocks[start - len(twin)] == twin[start]
             assert blocks.remove(*blocks[start]) is twin.pop(start)[1]
         else:
             blocks.remove_range(start, min(stop, len(twin)))
