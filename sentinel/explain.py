@@ -25,7 +25,7 @@ STEP_MS = 10  # of an election or a promotion, in a network where answers take a
 def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
     """Text, or lists of texts, by topic."""
     answers: dict[str, str | list[str]] = {
-        "failover": _failover(group, tilt, now_ms) + _ping_error(group),
+        "failover": _failover(group, tilt, now_ms) + _trouble(group),
         "expected-time": _expected(group),
         "replicas": ranking(group, now_ms),
         "last-choice": group.failover.ranking,
@@ -70,10 +70,14 @@ def _failover(group: Group, tilt: Tilt, now_ms: int) -> str:
     return _start(group, now_ms)
 
 
-def _ping_error(group: Group) -> str:
-    """What a primary that is there says to us, if that makes it count as silent."""
-    answer = group.primary.link.ping_error
-    return f"; the primary answers PING with: {answer}" if answer else ""
+def _trouble(group: Group) -> str:
+    """Why the primary counts as silent, if more is known than that."""
+    primary, link = group.primary, group.primary.link
+    if link.ping_error:
+        return f"; the primary answers PING with: {link.ping_error}"
+    if primary.is_down and primary.info_ms is None:
+        return f"; {primary.name} has not answered since this Sentinel began to watch it"
+    return ""
 
 
 def _start(group: Group, now_ms: int) -> str:
@@ -83,7 +87,7 @@ def _start(group: Group, now_ms: int) -> str:
     if living < needed:
         return f"{living} of {len(group.peers) + 1} Sentinels can vote, {needed} votes are needed"
     if group.waits_for_replica:
-        return "no replica can be promoted: see below"
+        return f"no replica can be promoted: {'see below' if group.replicas else 'none is known'}"
     wait_ms = election.patience_ends_ms(group) - now_ms
     if wait_ms > 0:
         leader = group.ballot.leader

@@ -162,6 +162,7 @@ class Failover:
         self._end_offset = None
         self._move(now_ms, "started")
         group.attempt_ms = now_ms + shared.rng.randrange(election.DESYNC_MS)
+        group.waits_for_replica = False
         self._advance_epoch(1)
         group.event("warning", "+try-failover", group.primary)
         self._tell_vote()

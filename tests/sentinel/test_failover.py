@@ -479,3 +479,16 @@ def test_writes_wait_no_more_when_a_switch_is_forgotten(command: str) -> None:
     (reset if command == "RESET" else remove)(machine, world.now_ms, NAME)
     assert not node.holds_writes  # or it would never get a hello again
     assert any(b"UNPAUSE" in getattr(action, "data", b"") for action in machine.take())
+
+
+def test_who_has_waited_for_a_replica_is_patient_again_after_the_next_attempt() -> None:
+    world = ready(sentinels=1, quorum=1, replicas=1)
+    (watcher,), (primary, replica) = world.watchers, world.data
+    replica.priority = 0
+    world.kill(primary)
+    assert world.run(3000, lambda: "-failover-abort-no-good-slave" in names(watcher))
+    replica.priority = 100
+    replica.follow = lambda primary: None  # type: ignore[method-assign]
+    assert world.run(25_000, lambda: "-failover-abort-slave-timeout" in names(watcher))
+    world.run(10_000)
+    assert names(watcher).count("+try-failover") == 2

@@ -326,6 +326,16 @@ def test_why_nothing_happens_after_a_vote() -> None:
     assert found == b"earliest retry in 37.2 s = 2 x failover-timeout after the vote for x"
 
 
+def test_why_tells_of_an_address_at_which_nobody_has_ever_answered() -> None:
+    world = World(sentinels=1, quorum=1)
+    world.kill(world.data[0])
+    world.run(3000)
+    assert asked_why(world.watchers[0])[b"failover"] == (
+        b"no replica can be promoted: none is known; "
+        b"10.0.0.1:7000 has not answered since this Sentinel began to watch it"
+    )
+
+
 def test_why_tells_the_cause_and_the_end_of_tilt() -> None:
     world = ready()
     frozen, misled, _ = world.watchers
