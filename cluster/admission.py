@@ -6,15 +6,25 @@
     READONLY    holds until READWRITE or RESET
     ASKING      holds for the next command, or for the whole of a transaction that is next
 
-What a script calls passes the same gate, for its client. A client that waits for keys has passed
-it; it is looked at again when slots change hands (``service.py``).
+What a script calls passes the same gate, for its client. Functions, and scripts with a shebang,
+keep to one slot unless they have the flag ``allow-cross-slot-keys``. A client that waits for keys
+has passed the gate; it is looked at again when slots change hands (``service.py``).
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.redirects import Request, redirect, settled
+from cluster.redirects import (
+    CROSSSLOT,
+    DOWN,
+    READS_ONLY,
+    TRYAGAIN,
+    UNOWNED,
+    Request,
+    redirect,
+    settled,
+)
 from cluster.routes import Routes, key_places
 from cluster.slots import slot_of
 from pyredis.engine.gates import POSTPONED, flags_of, read_only, requests_of
@@ -33,7 +43,16 @@ SHARDED: Final = frozenset(("SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH"))
 _WRITING: Final = frozenset(("write", "may_replicate"))
 _FOREIGN: Final = "ERR Script attempted to access a non local key in a cluster node"
 _APART: Final = "ERR Script attempted to access keys that do not hash to the same slot"
-_SCRIPT_DOWN: Final = "ERR Script attempted to execute a command while the cluster is down"
+_FOR_SCRIPTS: Final = {  # they cannot be sent elsewhere
+    DOWN: "ERR Script attempted to execute a command while the cluster is down",
+    READS_ONLY: "ERR Script attempted to execute a write command while the cluster is down "
+    "and readonly",
+    UNOWNED: "ERR Script attempted to access a slot not served",
+    CROSSSLOT: "ERR Command '{}' in script attempted to access keys that don't hash to the same "
+    "slot",
+    TRYAGAIN: "ERR Unable to execute command '{}' in script because undeclared keys were accessed "
+    "during rehashing of the slot",
+}
 
 
 class Admission:
@@ -91,9 +110,20 @@ class Admission:
         """None to let a command pass; else the reply that it gets."""
         if session.blocked is not None:
             return None
-        client = session
-        if session.in_script and (run := self._service.node.scripting.run) is not None:
-            client = run.caller
+        run = self._service.node.scripting.run if session.in_script else None
+        if run is None:
+            return self._judge(session, session, entry, argv)
+        error = self._judge(session, run.caller, entry, argv)
+        if error is None and run.one_slot and (keys := self._keys(session, entry, argv)):
+            if run.first_key is None:
+                run.first_key = keys[0]
+            if slot_of(keys[0]) != slot_of(run.first_key):
+                return Error(_APART)
+        return error
+
+    def _judge(self, session: Session, client: Session, entry: Entry, argv: list[bytes]) -> Any:
+        """The same for one command alone. ``client`` has sent it, or the script that calls it."""
+        engine = self._service.engine
         routes = self._screen_for(client)
         if routes is not None and routes.passes(argv[0], argv[1:]):
             return None
@@ -124,7 +154,9 @@ class Admission:
         if error is None:
             return None
         if session.in_script:
-            return _for_script(error)
+            return Error(
+                _FOR_SCRIPTS.get(error.text.decode("latin-1"), _FOREIGN).format(name.lower())
+            )
         if name == "EXEC":  # the transaction is over, and the client learns where to repeat it
             entry.rejected += 1
             engine.stats.count_error(error)
@@ -186,10 +218,3 @@ def _must_wait(
     if not keys or any(each.write and not each.spec.keys for each, _ in requests):
         return "write" in flags  # it may be to any slot
     return bool(held >> slot_of(keys[0]) & 1) and not flags.isdisjoint(_WRITING)
-
-
-def _for_script(error: Error) -> Error:
-    """A script cannot be sent elsewhere."""
-    if error.code == "CROSSSLOT":
-        return Error(_APART)
-    return Error(_SCRIPT_DOWN if error.code == "CLUSTERDOWN" else _FOREIGN)

@@ -26,8 +26,12 @@ class Agenda:
 
     def add(self, contact: Contact) -> None:
         """Look at somebody new at once."""
+        self.move(0, contact)
+
+    def move(self, at_ms: int, contact: Contact) -> None:
+        """Look at somebody at that time, whatever was planned."""
         contact.tend_ms = NEVER
-        self.put(0, contact)
+        self.put(at_ms, contact)
 
     def remove(self, contact: Contact) -> None:
         """Never look at somebody again."""

@@ -8,6 +8,7 @@ and always those that it suspects. That serves three ends:
 - suspicions add up: each voter's opinion counts, and a majority makes a failure (``health.py``),
 - pings are saved: who has answered somebody else just now need not be asked by us. Times are sent
   in calendar seconds, so this works between nodes whose calendars agree, and is ignored elsewhere.
+  We tell no such time of a node that owes us an answer: others would notice its death later.
 
 A node that nobody knows is only believed in if a member of the cluster mentions it, or somebody who
 says MEET, which takes an operator to bring about.
@@ -19,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster import health, members, messages
 from cluster.messages import Gossip
-from cluster.nodes import LONG_AGO, Health, Node
+from cluster.nodes import Health, Node
 
 if TYPE_CHECKING:
     from cluster.view import Cluster
@@ -28,15 +29,15 @@ WANTED_MIN: Final = 3
 WANTED_MAX: Final = 30
 FUTURE_MAX_MS: Final = 500
 _BAD: Final = messages.PFAIL | messages.FAILED
+_OK: Final = Health.OK  # to look them up in their class takes long
+_PFAIL: Final = Health.PFAIL
 
 
 def flags(node: Node) -> int:
     """The flags of a node as the bus has them."""
     found = messages.REPLICA if node.is_replica else messages.PRIMARY
-    if node.health is Health.PFAIL:
-        found |= messages.PFAIL
-    elif node.health is Health.FAIL:
-        found |= messages.FAILED
+    if node.health is not _OK:
+        found |= messages.PFAIL if node.health is _PFAIL else messages.FAILED
     if node.never_leads:
         found |= messages.NOFAILOVER
     return found if node.host else found | messages.NOADDR
@@ -56,12 +57,12 @@ def collect(cluster: Cluster, receiver: str) -> tuple[Gossip, ...]:
         for node in dict.fromkeys(about)
         if node.host
         and node.id != receiver
-        and node.health is not Health.PFAIL
+        and node.health is not _PFAIL
         and (node.slots or node.is_connected)
     ]
     chosen[wanted:] = [node for node in cluster.suspects if node.host]
     shift_ms = cluster.calendar_shift_ms()
-    return tuple(_entry(node, shift_ms) for node in chosen)
+    return tuple([_entry(node, shift_ms) for node in chosen])
 
 
 def _news(cluster: Cluster, wanted: int) -> list[Node]:
@@ -86,16 +87,17 @@ def _next_in_turn(cluster: Cluster, count: int) -> list[Node]:
 
 def _entry(node: Node, shift_ms: int) -> Gossip:
     owes_ms, pong_ms = node.owes_since_ms, node.pong_ms
-    return Gossip(
+    fields = (
         node.raw_id,
-        0 if owes_ms is None else max(0, owes_ms + shift_ms) // 1000,
-        0 if pong_ms == LONG_AGO else max(0, pong_ms + shift_ms) // 1000,
+        0 if owes_ms is None or owes_ms < -shift_ms else (owes_ms + shift_ms) // 1000,
+        0 if owes_ms is not None or pong_ms < -shift_ms else (pong_ms + shift_ms) // 1000,
         node.host.encode("latin-1"),
         node.port,
         node.bus_port,
         flags(node),
         node.other_port,
     )
+    return messages.gossip_of(fields)
 
 
 def hear(cluster: Cluster, sender: Node | None, gossip: tuple[Gossip, ...]) -> None:
@@ -113,7 +115,7 @@ def hear(cluster: Cluster, sender: Node | None, gossip: tuple[Gossip, ...]) -> N
         else:
             if node.reports and sender is not None:
                 node.reports.pop(sender.id, None)
-            if node.health is not Health.OK or not node.host:
+            if node.health is not _OK or not node.host:
                 _find_again(cluster, node, entry)
             elif entry.pong_received_s and node.owes_since_ms is None and not node.reports:
                 pong_ms = entry.pong_received_s * 1000 - shift_ms

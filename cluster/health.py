@@ -101,10 +101,13 @@ def report(cluster: Cluster, node: Node, voter: Node) -> None:
 
 
 def suspecting(cluster: Cluster, node: Node) -> int:
-    """How many voters suspect a node, ourselves included."""
+    """How many voters suspect a node, ourselves included.
+
+    The word of one that was replaced since counts no more, or its shard would count twice.
+    """
     oldest_ms = cluster.now_ms - 2 * cluster.node_timeout_ms
     for voter_id, since_ms in list(node.reports.items()):
-        if since_ms < oldest_ms:
+        if since_ms < oldest_ms or not cluster.nodes[voter_id].is_voter:
             del node.reports[voter_id]
     return len(node.reports) + (cluster.myself.is_voter and node.health is not Health.OK)
 

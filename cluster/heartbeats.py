@@ -238,7 +238,9 @@ def hear(cluster: Cluster, link: Link, sender: Node | None, message: Message) ->
     if contact is not None and message.type == messages.PONG:
         assert isinstance(contact, Node)
         contact.pong_ms, contact.owes_since_ms = cluster.now_ms, None
-        if contact.health is not Health.OK:
+        if contact.health is Health.OK:  # nothing is due before the next PING
+            cluster.agenda.move(cluster.now_ms + cluster.node_timeout_ms // 2, contact)
+        else:
             cluster.wake_for(contact)
     if sender is None:
         if message.type == messages.MEET:

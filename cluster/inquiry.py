@@ -9,7 +9,8 @@ they are the ones who have to act. If nothing is decided after a tenth of a seco
 nodes: the voters may all be Redis' nodes, which do not ask.
 
 Departure from Redis, whose nodes send suspicions with their next regular ping only. They
-understand ours all the same, and answer.
+understand ours all the same, and answer. But they begin to count at their next ping, not when the
+link breaks, and so suspect up to half a node timeout later. For so long the pauses stay short.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 
 WITNESSES: Final = 8
 PATIENCE_MS: Final = 100  # of those whom it does not concern
+PAUSE_BY_NODE_MS: Final = 10  # so a witness gets as many questions in a cluster of any size
 
 
 def ask_about_suspects(cluster: Cluster) -> int:
@@ -35,17 +37,23 @@ def ask_about_suspects(cluster: Cluster) -> int:
             is_ours = myself.is_voter or myself.primary is suspect
             at_ms = 0 if is_ours else suspect.health_since_ms + PATIENCE_MS
             if suspect.asked_ms:
-                longest_ms = cluster.node_timeout_ms // 2
-                at_ms = next_try(suspect.health_since_ms, suspect.asked_ms, longest_ms)
+                at_ms = _again_ms(cluster, suspect)
             if at_ms <= cluster.now_ms:
                 is_due = True
                 suspect.asked_ms = cluster.now_ms
-                at_ms = next_try(suspect.health_since_ms, cluster.now_ms, NEVER)
+                at_ms = _again_ms(cluster, suspect)
             next_ms = min(next_ms, at_ms)
     if is_due:
         for witness in witnesses(cluster):
             heartbeats.ping(cluster, witness)
     return next_ms
+
+
+def _again_ms(cluster: Cluster, suspect: Node) -> int:
+    longest_ms = cluster.node_timeout_ms // 2
+    if suspect.asked_ms - suspect.health_since_ms <= longest_ms:
+        longest_ms = min(longest_ms, PAUSE_BY_NODE_MS * len(cluster.nodes))
+    return next_try(suspect.health_since_ms, suspect.asked_ms, longest_ms)
 
 
 def witnesses(cluster: Cluster) -> list[Node]:

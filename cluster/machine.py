@@ -92,7 +92,7 @@ class Machine:
         actions = list(cluster.actions)
         cluster.actions.clear()
         now_ms = cluster.now_ms
-        if min(cluster.save_at_ms, cluster.sync_at_ms) <= now_ms:
+        if cluster.save_at_ms <= now_ms or cluster.sync_at_ms <= now_ms:
             votes = tuple(cluster.after_save.values())
             is_synced = cluster.must_sync or cluster.sync_at_ms <= now_ms
             actions.insert(0, Persist(configuration.write(cluster), votes, is_synced))

@@ -128,6 +128,7 @@ def identify(cluster: Cluster, handshake: Handshake, profile: Profile) -> Node |
     end_handshake(cluster, handshake)
     cluster.forgotten.pop(node.id, None)
     add(cluster, node)
+    cluster.save(is_urgent=True)  # nobody would say MEET again after a crash
     return node
 
 

@@ -8,6 +8,8 @@ each of them keeps the receiver informed, whatever it is about.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
+from functools import partial
 from typing import Final, NamedTuple
 
 _ID: Final = re.compile(r"[0-9a-f]{40}")
@@ -86,6 +88,10 @@ class Gossip(NamedTuple):
     def host(self) -> str:
         """The address."""
         return text(self.raw_host)
+
+
+gossip_of: Final[Callable[[tuple[object, ...]], Gossip]] = partial(tuple.__new__, Gossip)
+"""As ``Gossip._make``, without a call of Python code."""
 
 
 class Extension(NamedTuple):

@@ -28,6 +28,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 from functools import lru_cache
+from itertools import starmap
 from typing import Final
 
 from cluster.messages import (
@@ -44,12 +45,12 @@ from cluster.messages import (
     Body,
     Extension,
     Failure,
-    Gossip,
     Heartbeat,
     Message,
     Profile,
     Publication,
     Update,
+    gossip_of,
     is_id,
     is_word,
     text,
@@ -112,7 +113,7 @@ class PacketReader:
             yield data[start : start + length]
             start += length
         rest = data[start:]
-        self._chunks, self._size = [rest], len(rest)
+        self._chunks, self._size = [rest] if rest else [], len(rest)
 
 
 def _length(data: bytes, start: int) -> int:
@@ -177,7 +178,7 @@ def _heartbeat(data: bytes, count: int, extensions: int) -> Heartbeat:
     position = HEADER_BYTES + count * _GOSSIP.size
     if position > len(data):
         raise PacketError("gossip is missing")
-    gossip = tuple(map(Gossip._make, _GOSSIP.iter_unpack(data[HEADER_BYTES:position])))
+    gossip = tuple(map(gossip_of, _GOSSIP.iter_unpack(data[HEADER_BYTES:position])))
     found = []
     for _ in range(extensions):
         if len(data) - position < _EXTENSION.size:
@@ -221,8 +222,7 @@ def encode(message: Message) -> bytes:
     tail: list[bytes] = []
     if type(body) is Heartbeat:
         count, extensions = len(body.gossip), len(body.extensions)
-        tail = [_GOSSIP.pack(*entry) for entry in body.gossip]
-        tail += [_extension(*each) for each in body.extensions]
+        tail = [*starmap(_GOSSIP.pack, body.gossip), *starmap(_extension, body.extensions)]
     elif type(body) is Failure:
         tail = [body.node_id.encode()]
     elif type(body) is Update:

@@ -6,6 +6,7 @@ import fcntl
 import os
 from collections.abc import Iterable
 from contextlib import suppress
+from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from cluster import configuration
@@ -25,6 +26,11 @@ if TYPE_CHECKING:
 
 PORT_MAX = 65535
 PAGE_BYTES = 4096
+
+
+def is_exposed(bus: Listener) -> bool:
+    """Whether other machines can connect there without a certificate."""
+    return not bus.tls and not ip_address(bus.sock.getsockname()[0]).is_loopback
 
 
 class InUseError(Exception):
@@ -167,9 +173,12 @@ class ClusterServer(DataServer):
                 "or cluster-port. With tls-cluster that for clients is tls-port.",
             )
             return False
+        if config.cluster_bus_port_protected_mode and not config.tls_cluster:
+            self.log("warning", "cluster-bus-port-protected-mode needs tls-cluster yes, aborting.")
+            return False
         try:
             if config.tls_cluster:
-                server_context(config)
+                server_context(config, for_nodes=True)
             self._bus = listen_tcp(
                 config.bind,
                 port,
@@ -182,6 +191,12 @@ class ClusterServer(DataServer):
             self.log("warning", str(error))
             self.log("warning", f"Failed listening on port {port} (cluster), aborting.")
             return False
+        if any(map(is_exposed, self._bus)):
+            self.log(
+                "warning",
+                f"WARNING: Whoever reaches port {port} can join this cluster and take its slots: "
+                "the bus has no passwords. Set tls-cluster yes, or keep others out by a firewall.",
+            )
         return True
 
     def connect(self) -> None:

@@ -46,12 +46,12 @@ def key_places(table: Table, reads_only: bool = False) -> dict[bytes, Place]:
     As clients write them: all capitals, or all small.
     """
     return {
-        spelling: _place(entry.spec)
+        spelling: place
         for name, entry in table.names()
-        for spelling in (name, name.lower())
         if entry.spec.name not in _JUDGED
         and (entry.spec.keys or not entry.write)  # FLUSHALL changes all slots
         and not (reads_only and (entry.write or "scripting" in entry.spec.categories))
+        for spelling, place in zip((name, name.lower()), repeat(_place(entry.spec)))
     }
 
 

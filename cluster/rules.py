@@ -11,7 +11,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from cluster import election, handover, heartbeats, inquiry, spares, state
-from pyredis.pace import NEVER
 
 if TYPE_CHECKING:
     from cluster.view import Cluster
@@ -46,5 +45,4 @@ def tend(cluster: Cluster) -> None:
 
 def deadline(cluster: Cluster) -> int:
     """When somebody or something is due next."""
-    saved_ms = min(cluster.save_at_ms, cluster.sync_at_ms)
-    return min(cluster.agenda.next_ms(), cluster.tend_ms, saved_ms, NEVER)
+    return min(cluster.agenda.next_ms(), cluster.tend_ms, cluster.save_at_ms, cluster.sync_at_ms)

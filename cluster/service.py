@@ -155,7 +155,7 @@ class Service(MachinePart):
     # What the machine asks for
 
     def _carry_out(self, actions: list[Action]) -> None:
-        if self.engine.role == "master":
+        if DropKeys in map(type, actions) and self.engine.role == "master":
             actions = self._foresee(actions)
         for action in actions:
             job = _JOBS.get(type(action))
@@ -170,11 +170,9 @@ class Service(MachinePart):
 
         Else a node that dies in between would not know later what these keys are.
         """
-        dropped = [action for action in actions if type(action) is DropKeys]
-        if not dropped:
-            return actions
-        for action in dropped:
-            self._drop_keys(action)
+        for action in actions:
+            if type(action) is DropKeys:
+                self._drop_keys(action)
         self.node.flush()
         return [action for action in actions if type(action) is not DropKeys]
 

@@ -21,7 +21,9 @@ from functools import cache
 from itertools import count
 from typing import Final
 
-SLOTS: Final = 16384
+from pyredis.protocol import nodes
+
+SLOTS: Final = nodes.SLOTS
 ALL: Final = (1 << SLOTS) - 1
 BITMAP_BYTES: Final = SLOTS // 8
 
@@ -74,10 +76,7 @@ def parse(text: str) -> int:
     """The set that ``describe`` has written. Raises ValueError for anything else."""
     found = 0
     for part in text.split():
-        first, _, last = part.partition("-")
-        if not 0 <= int(first) <= int(last or first) < SLOTS:
-            raise ValueError(part)
-        found |= span(int(first), int(last or first))
+        found |= nodes.read_range(part)
     return found
 
 

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.actions import RoutesChanged
 from cluster.health import has_majority, living_voters
 from cluster.slots import ALL
 from pyredis.pace import NEVER
@@ -66,6 +65,6 @@ def update(cluster: Cluster) -> int:
         return ready_ms(cluster)
     cluster.is_ok = reason is None
     cluster.version += 1
-    cluster.actions.append(RoutesChanged())
+    cluster.tell_routes()
     cluster.log("warning", "Cluster state changed: " + ("ok" if reason is None else "fail"))
     return NEVER

@@ -141,7 +141,7 @@ class Cluster:
     @property
     def node_timeout_ms(self) -> int:
         """For how long a node may owe an answer."""
-        return max(1, self.settings.cluster_node_timeout)
+        return self.settings.cluster_node_timeout or 1
 
     def wake(self) -> None:
         """Have the rules looked at before this step ends."""
@@ -190,16 +190,21 @@ class Cluster:
         for slot in [slot for slot in self.migrating if not myself.slots >> slot & 1]:
             del self.migrating[slot]
         if shard.slots != before:
-            self.actions.append(RoutesChanged())
+            self.tell_routes()
             if not myself.is_replica:
                 self.save_at_ms = self.now_ms
         self.changed()
 
     def reroute(self) -> None:
         """Other slots are open, or our role has changed: clients may have to go elsewhere."""
-        self.actions.append(RoutesChanged())
+        self.tell_routes()
         self.save_at_ms = self.now_ms
         self.changed()
+
+    def tell_routes(self) -> None:
+        """Have the routes of clients built again; once, if nothing else happens in between."""
+        if not self.actions or type(self.actions[-1]) is not RoutesChanged:
+            self.actions.append(RoutesChanged())
 
     # Who is there
 

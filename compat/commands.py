@@ -32,6 +32,7 @@ NEW_SETTINGS: Final = {
     "max-new-connections-per-cycle": "7.4",
     "max-new-tls-connections-per-cycle": "7.4",
     "aof-load-corrupt-tail-max-size": "8.x",
+    "cluster-bus-port-protected-mode": "8.10",
     "rdb-version": "pyredis",
     "startup-guard": "pyredis",
     "auto-failover-on-shutdown": "valkey 9",

@@ -56,7 +56,7 @@ REQUIREMENTS: Final = (
 KINDS: Final = ("sync", "asyncio", "cluster", "cluster-asyncio")
 PROTOCOLS: Final = ("2", "3")
 TEST_S: Final = 20
-RUN_S: Final = 900
+RUN_S: Final = 3600
 MARKS: Final = "not redismod and not ssl and not cp_integration and not"
 ALONE: Final = f"{MARKS} onlycluster and not replica"
 CLUSTERED: Final = f"{MARKS} onlynoncluster"
@@ -151,7 +151,8 @@ class Suite:
                     env={**os.environ, "PYTHONPATH": str(ROOT), "COMPAT_RECORD": str(record)},
                 )  # fmt: skip
             except subprocess.TimeoutExpired:
-                print(f"  cut off after {RUN_S} s", flush=True)
+                record.unlink(missing_ok=True)  # or a part would be kept as the whole
+                raise SystemExit(f"cut off after {RUN_S} s, see {output.name}") from None
             else:
                 if ended.returncode not in (0, 1):
                     print(f"  pytest ended with {ended.returncode}, see {output.name}", flush=True)

@@ -70,8 +70,10 @@ class _Draw(Crises):
 
     def _config(self) -> Iterator[Directive]:
         has_files, has_full_coverage = self.one_of(True, False), self.one_of(True, True, False)
+        validity = self.one_of(10, 10, 1)
         for node in self.nodes:
             yield Directive(node, f"cluster-node-timeout {self.timeout_ms}")
+            yield Directive(node, f"cluster-replica-validity-factor {validity}")
             yield Directive(node, "repl-timeout 5")
             yield Directive(node, "repl-ping-replica-period 1")
             if not has_full_coverage:
@@ -110,6 +112,7 @@ class _Draw(Crises):
         causes = (
             *(self._lose, self._lose, self._lose_several, self._cut_off, self._cut_off),
             *(self._switch, self._reshard, self._reshard, self._freeze),
+            *(self._isolate, self._hang, self._rivals, self._lag, self._lose_source, self._import),
         )
         while time_us < self.end_us:
             cause: Callable[[int], Iterator[Step]] = self.one_of(*causes)
@@ -138,6 +141,59 @@ class _Draw(Crises):
     def _cut_off(self, time_us: int) -> Iterator[Step]:
         """One cannot be reached by some, or cannot reach them; its client stays with it."""
         yield from self.cut_off(self._likely_primary(), time_us, (3000, 8000))
+
+    def _replaced_us(self, time_us: int) -> int:
+        """When a primary that is silent from then on has long been replaced."""
+        lasts_ms = 3 * self.timeout_ms + self.rng.randrange(700, 1500)
+        return int(min(self.end_us, time_us + lasts_ms * US_PER_MS))
+
+    def _isolate(self, time_us: int) -> Iterator[Step]:
+        """One is cut off from all until it is replaced; from its shard perhaps for longer."""
+        primary, *replicas = self.one_of(*self.shards)
+        others = [node for node in self.nodes if node != primary]
+        back_us = self._replaced_us(time_us)
+        yield Step(time_us, ("partition", primary, ",".join(others)))
+        yield Step(back_us, ("heal",))
+        if self.one_of(True, False):
+            yield Step(back_us + 1, ("partition", primary, ",".join(replicas)))
+
+    def _hang(self, time_us: int) -> Iterator[Step]:
+        """One stands still until it is replaced."""
+        primary = self._likely_primary()
+        yield Step(time_us, ("pause", primary))
+        yield Step(self._replaced_us(time_us), ("resume", primary))
+
+    def _rivals(self, time_us: int) -> Iterator[Step]:
+        """Two replicas take the same epoch, and a voter may crash between their requests."""
+        mode = self.one_of("FORCE", "FORCE", "TAKEOVER")
+        for node in self.rng.sample([node for shard in self.shards for node in shard[1:]], 2):
+            yield Step(time_us, ("command", node, "", "CLUSTER", "FAILOVER", mode))
+        if self.one_of(True, False):
+            yield from self._hurt_voter(time_us + self.rng.randrange(30) * US_PER_MS)
+
+    def _lag(self, time_us: int) -> Iterator[Step]:
+        """A replica misses the last writes of a primary that loses power."""
+        primary, *replicas = self.one_of(*self.shards)
+        lag_us = self.rng.randrange(150, self.timeout_ms) * US_PER_MS
+        yield Step(time_us - lag_us, ("block", primary, self.one_of(*replicas)))
+        yield Step(time_us - 1, ("heal",))
+        yield Step(time_us, ("power-off", primary))
+        yield Step(self._replaced_us(time_us), ("start", primary))
+
+    def _lose_source(self, time_us: int) -> Iterator[Step]:
+        """One dies when keys of its client have left, and the slot has not."""
+        source, target = self.rng.sample(range(len(self.shards)), 2)
+        slot, primary = self.slots[source], self.shards[source][0]
+        yield Step(time_us, ("reshard", f"{slot}-{slot}", self.shards[target][0], "4"))
+        yield from self.hurt(primary, "kill", time_us + 100 * US_PER_MS, 8000)
+
+    def _import(self, time_us: int) -> Iterator[Step]:
+        """The slot of a client moves as a whole."""
+        slot = str(self.one_of(*self.slots))
+        words = "CLUSTER", "MIGRATION", "IMPORT", slot, slot
+        yield Step(time_us, ("command", self._likely_primary(), "", *words))
+        if self.one_of(True, False):
+            yield from self._lose(time_us + self.rng.randrange(20) * US_PER_MS)
 
     def _switch(self, time_us: int) -> Iterator[Step]:
         """Somebody wants another primary; perhaps two want it at once."""

@@ -1,20 +1,23 @@
 """What must be true of any cluster, whatever the scenario: checked in every run with one.
 
-    vote           A voter has one vote in an epoch, also if it was started again in between.
+    vote           A voter has one vote in an epoch, and knows of it when it was started again.
     winner         An epoch has one winner at most.
     epoch          The current epoch of a node never decreases and is as large as any config epoch
                    that it knows; a restart forgets no vote and no claim of its own.
     minority       A primary that is cut off from the majority soon acknowledges no write.
-    replaced       Nor does one whose place somebody else has taken.
-    false-alarm    Nobody asks for votes while its primary is healthy.
-    choice         No replica is elected that has ``cluster-replica-no-failover``.
+    replaced       Nor does one whose place somebody else has taken, or is ready to.
+    false-alarm    Nobody is declared failed whom a majority of the voters reaches, and no replica
+                   asks for votes whose primary is well.
+    choice         No replica is elected that has ``cluster-replica-no-failover``, and none asks
+                   for votes with data older than ``cluster-replica-validity-factor`` allows.
     kept-write     Who takes over from a dead primary has all acknowledged writes that any other
                    replica has.
     handover       Who takes over from a primary that hands over has all that it acknowledged.
     failover-time  A primary that dies in a cluster that was well is replaced right after
                    cluster-node-timeout.
     agreement      A while after the last fault all nodes tell the same: one owner for each slot,
-                   whose claim is the largest; and no two primaries have the same config epoch.
+                   whose claim is the largest. Two primaries that reach each other soon have
+                   different config epochs.
     moved-write    Slots that move lose nothing, as long as nothing else goes wrong.
 
 The first three are what makes an election safe; failover-time and agreement say that something
@@ -65,6 +68,7 @@ class ClusterChecks:
         self._nodes = cast(dict[str, ClusterNode], run.nodes)
         self._read: dict[str, int] = {}  # lines of the log, by node
         self._votes: dict[tuple[str, int], str] = {}  # by voter and epoch
+        self._voted: dict[str, int] = {}  # the epoch of the last one, by voter
         self._winners: dict[int, str] = {}  # by epoch
         self._epochs: dict[str, tuple[int, int]] = {}  # life and current epoch, by node
         self._told: dict[str, int] = {}  # the largest epoch that a vote or claim has told, by id
@@ -72,9 +76,13 @@ class ClusterChecks:
         self._handed: dict[str, bool] = {}  # replicas that want to lead: if they have all data
         self._alone_us: dict[str, int] = {}  # since when a node reaches no majority
         self._replaced_us: dict[str, int] = {}  # since when another has its slots
+        self._failed: set[str] = set()  # who was ever declared failed
+        self._collided_us: dict[tuple[str, str], int] = {}  # since when two have one config epoch
         self._agreed_us = self._well_us = -1  # when all was last found in order, and since when
         self._events: dict[str, Callable[[ClusterNode, str], None]] = {
             r"Starting a failover election": self._on_attempt,
+            r"Marking node (\w+) as failing": self._on_failure,
+            r"Manual failover timed out": self._on_given_up,
             r"Forced failover user request accepted": self._on_forced,
             r"Taking over the master": self._on_takeover,
             r"All master replication stream processed": self._on_complete,
@@ -100,15 +108,20 @@ class ClusterChecks:
                     react(node, found[found.lastindex or 0])
         self._check_vote(node)
         self._check_epoch(node)
+        self._check_replaced(node)
         primary = node.cluster.myself.primary
         if primary is not None:
             self._followed[node.name] = self._name_of(primary)
 
     def _check_vote(self, node: ClusterNode) -> None:
         epoch, candidate = node.vote
-        if not candidate:
+        own_id = node.cluster.myself.id
+        if node.cluster.vote_epoch < (last := self._voted.get(own_id, 0)):
+            self._fail("vote", f"{node.name} has forgotten its vote in epoch {last}")
+        if not candidate or epoch > node.cluster.vote_epoch:
             return
-        key = node.cluster.myself.id, epoch
+        self._voted[own_id] = epoch
+        key = own_id, epoch
         if key not in self._votes:
             self._looked["vote"] += 1
         given = self._votes.setdefault(key, candidate)
@@ -146,21 +159,59 @@ class ClusterChecks:
     def _on_complete(self, node: ClusterNode, _: str) -> None:
         self._handed[node.name] = True
 
+    def _on_given_up(self, node: ClusterNode, _: str) -> None:
+        self._handed.pop(node.name, None)
+
+    def _on_failure(self, node: ClusterNode, failed_id: str) -> None:
+        member = node.cluster.nodes.get(failed_id)
+        failed = None if member is None else self._nodes.get(self._name_of(member))
+        if failed is not None:
+            if self._is_well(failed, node):
+                self._fail("false-alarm", f"{node.name} gives up {failed.name}, which is well")
+            self._failed.add(failed.name)
+
     def _on_attempt(self, node: ClusterNode, _: str) -> None:
         primary = self._nodes.get(self._followed.get(node.name, ""))
-        if node.name in self._handed or primary is None or self._calm.is_lossy:
+        if node.name in self._handed or primary is None:
             return
-        self._looked["false-alarm"] += 1
-        timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
-        since_us = self._world.now_us - 3 * timeout_us - _SLACK_US
-        voters = [self._nodes.get(self._name_of(voter)) for voter in node.cluster.voters()]
-        reached = sum(
-            voter is not None
-            and max(self._calm.since_us(voter, [primary]), primary.commanded_us) <= since_us
-            for voter in voters
-        )
-        if self._calm.since_us(primary, []) <= since_us and reached >= majority(len(voters)):
+        if self._is_well(primary, node):
             self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
+        config, age_ms = node.engine.config, node.cluster.server.silence_ms()
+        factor, ping_ms = (
+            config.cluster_replica_validity_factor,
+            config.repl_ping_replica_period * 1000,
+        )
+        if factor and age_ms > (1 + factor) * config.cluster_node_timeout + ping_ms:
+            self._fail("choice", f"{node.name} asks for votes, and its data are too old")
+
+    def _is_well(self, node: ClusterNode, judge: ClusterNode) -> bool:
+        """Whether a node runs, and a majority of those whom another takes for voters reach it.
+
+        Once it was declared failed, the other has to reach it too: only its answer ends that.
+        """
+        if self._calm.is_lossy:
+            return False
+        self._looked["false-alarm"] += 1
+        since_us = self._world.now_us - 3 * _timeout_us(judge) - _SLACK_US
+        calm_us = self._calm.since_us(node, [judge] if node.name in self._failed else [])
+        voters = [self._nodes.get(self._name_of(voter)) for voter in judge.cluster.voters()]
+        reached = sum(
+            voter is not None and self._calm.since_us(voter, [node]) <= since_us for voter in voters
+        )
+        return max(calm_us, node.commanded_us) <= since_us and reached >= majority(len(voters))
+
+    def _check_replaced(self, node: ClusterNode) -> None:
+        """Would it take a write now, though another has been in its place for long?"""
+        since_us, cluster = self._replaced_us.get(node.name), node.cluster
+        node.is_watched = since_us is not None and cluster.myself.is_voter
+        if since_us is None or not node.is_watched:
+            return
+        self._looked["replaced"] += 1
+        spent_us = self._world.now_us - since_us
+        is_ready = cluster.is_ok and not cluster.handover.is_pausing
+        if is_ready and spent_us > _timeout_us(node) * 3 // 2 + _SLACK_US:
+            said = f"{seconds(spent_us)} after another node was elected in its place"
+            self._fail("replaced", f"{node.name} takes writes {said}")
 
     def _on_win(self, node: ClusterNode, text: str) -> None:
         epoch, own_id = int(text), node.cluster.myself.id
@@ -173,7 +224,7 @@ class ClusterChecks:
         self._replaced_us.pop(node.name, None)
         if old is None or not old.life:
             return
-        self._replaced_us[old.name] = self._world.now_us
+        self._replaced_us[old.name], old.is_watched = self._world.now_us, True
         if is_complete is None:
             self._looked["choice"] += 1
             if node.engine.config.cluster_replica_no_failover:
@@ -223,7 +274,7 @@ class ClusterChecks:
 
     def _check_time(self, old: ClusterNode, new: ClusterNode) -> None:
         """It was dead, and that was all that ailed the cluster: how long did it take?"""
-        timeout_us = new.engine.config.cluster_node_timeout * US_PER_MS
+        timeout_us = _timeout_us(new)
         since_us = old.ended_us - 2 * timeout_us - _SLACK_US
         others = [each for each in self._nodes.values() if each is not old]
         if self._calm.is_lossy or not 0 <= self._well_us <= since_us:
@@ -269,14 +320,30 @@ class ClusterChecks:
                     self._alone_us.pop(node.name, None)
                 else:
                     self._alone_us.setdefault(node.name, self._world.now_us)
+        self._check_collisions()
         self._check_order()
+
+    def _check_collisions(self) -> None:
+        now_us, before, self._collided_us = self._world.now_us, self._collided_us, {}
+        first: dict[int, ClusterNode] = {}
+        for node in self._nodes.values():
+            if node.state is not State.UP or (myself := node.cluster.myself).is_replica:
+                continue
+            other = first.setdefault(myself.config_epoch, node)
+            if other is node or myself.id not in other.cluster.nodes or self._calm.is_lossy:
+                continue
+            pair = other.name, node.name
+            calm_us = max(self._calm.since_us(node, [other]), other.calm_us)
+            self._collided_us[pair] = max(calm_us, before.get(pair, now_us))
+            if now_us - self._collided_us[pair] > 2 * _timeout_us(node) + 2 * US_PER_S:
+                self._fail("agreement", f"{other.name} and {node.name} keep the same config epoch")
 
     def _on_served(self, client: ClusterClient, mark: Mark) -> None:
         """A write was acknowledged: by somebody who still may do that?"""
         node = self._nodes[mark.node]
         if mark.node not in self._alone_us and mark.node not in self._replaced_us:
             return
-        timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
+        timeout_us = _timeout_us(node)
         for kind, since, factor, what in (
             ("minority", self._alone_us, 5, "it was cut off from the majority"),
             ("replaced", self._replaced_us, 3, "another node was elected in its place"),
@@ -376,6 +443,10 @@ def _owners(node: ClusterNode) -> list[tuple[str, int]]:
 def _part(node: Member) -> str:
     """The id of the primary that it follows; "" for a primary."""
     return "" if node.primary is None else node.primary.id
+
+
+def _timeout_us(node: ClusterNode) -> int:
+    return node.engine.config.cluster_node_timeout * US_PER_MS
 
 
 def _bound_us(node: ClusterNode) -> int:

@@ -33,6 +33,7 @@ class ClusterNode(DataNode):
 
     server: ClusterServer
     on_news: Callable[[ClusterNode], None] | None = None  # it believes or has logged something new
+    is_watched = False  # ``on_news`` is called after every batch
     vote: tuple[int, str] = (0, "")  # the epoch of the last vote that is on disk, and for whom
 
     def make_server(self, tables: Tables) -> ClusterServer:
@@ -100,7 +101,7 @@ class ClusterServer(Server):
         super().perform_actions()
         node = self._host_node
         news = len(node.lines), self.parts.service.cluster.version
-        if news != (self._lines_seen, self._version_seen):
+        if node.is_watched or news != (self._lines_seen, self._version_seen):
             self._lines_seen, self._version_seen = news
             if node.on_news is not None:
                 node.on_news(node)

@@ -12,9 +12,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from cluster.lab import forming, operator
+from pyredis.protocol.nodes import read_line
 from pyredis.protocol.replies import Failure, Reply, show, text
 from pyredis.sim.real.addresses import PORT
-from pyredis.sim.shards import slot_ranges
 
 if TYPE_CHECKING:
     from pyredis.sim.real.lab import RealRun
@@ -50,12 +50,12 @@ def _views(run: RealRun) -> dict[str, operator.View]:
     for name in run.scenario.nodes:
         for line in text(run.ask(name, ["CLUSTER", "NODES"])).splitlines():
             if " myself,master" in line:
-                row = line.split()
+                own = read_line(line)
                 views[name] = operator.View(
-                    row[0],
-                    sum((2 << last) - (1 << first) for first, last in slot_ranges(row)),
-                    list(map(int, re.findall(r"\[(\d+)->-", line))),
-                    list(map(int, re.findall(r"\[(\d+)-<-", line))),
+                    own.id,
+                    own.slots,
+                    list(own.migrating),
+                    list(own.importing),
                     partial(_count_keys, run, name),
                 )
     return views

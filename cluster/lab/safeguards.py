@@ -155,7 +155,7 @@ SAFEGUARDS: Final = (
         *(state, "ready_ms", at_once),
     ),
     Safeguard(
-        "was_suspended",
+        "suspension",
         "A process that was stopped asks for a majority before it serves anybody.",
         *(heartbeats, "was_suspended", as_if_awake),
     ),

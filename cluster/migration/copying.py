@@ -24,8 +24,9 @@ from cluster import keys
 from cluster.migration.wire import chunk
 from cluster.routes import FIRST, key_places
 from cluster.slots import SLOTS, slot_of
+from pyredis.engine.hotpath import LENGTHS, LINES
 from pyredis.persistence.rdb import payload
-from pyredis.protocol.resp import RequestReader, encode_command
+from pyredis.protocol.resp import CRLF, RequestReader, encode_command
 from pyredis.specs.keys import find_keys
 
 if TYPE_CHECKING:
@@ -38,9 +39,6 @@ PIECE_BYTES: Final = 16384  # commands that are sent, and run there, in one go
 SLICE_NS: Final = 2_000_000
 _EMPTYING: Final = frozenset(("FLUSHALL", "FLUSHDB"))
 _ANY_SIZE: Final = 1 << 62
-_CRLF: Final = b"\r\n"
-_COUNTS: Final = {b"*%d" % count: count for count in range(1, 129)}
-_LENGTHS: Final = tuple(b"$%d" % length for length in range(1025))
 
 
 class Copy:
@@ -142,19 +140,19 @@ class Copy:
 
 def _requests(wire: bytes) -> Iterator[list[bytes]]:
     """The commands in some bytes. Small ones are taken apart by one split, as in the hot path."""
-    parts = wire.split(_CRLF)
+    parts = wire.split(CRLF)
     at, end = 0, len(parts) - 1
     while at < end:
-        size = 2 * _COUNTS.get(parts[at], end) + 1
+        size = LINES.get(parts[at], end + 1)
         argv = parts[at + 2 : at + size : 2]
-        if at + size > end or max(map(len, argv)) >= len(_LENGTHS):
+        if at + size > end or max(map(len, argv)) >= len(LENGTHS):
             break
-        if parts[at + 1 : at + size : 2] != [_LENGTHS[len(each)] for each in argv]:
+        if parts[at + 1 : at + size : 2] != [LENGTHS[len(each)] for each in argv]:
             break
         yield argv
         at += size
     if at < end:
         reader = RequestReader()
-        reader.receive(_CRLF.join(parts[at:]))
+        reader.receive(CRLF.join(parts[at:]))
         while (request := reader.next(_ANY_SIZE)) is not None:
             yield request

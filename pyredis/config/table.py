@@ -393,6 +393,7 @@ class Settings:
     cluster_config_file: str = text("nodes.conf", change=AT_START)
     cluster_node_timeout: int = number(15000, 0, LONG_MAX)
     cluster_port: int = tcp_port(change=AT_START)
+    cluster_bus_port_protected_mode: bool = yes_no(False, change=AT_START)
     cluster_replica_validity_factor: int = number(10, aliases=("cluster-slave-validity-factor",))
     cluster_replica_no_failover: bool = yes_no(False, aliases=("cluster-slave-no-failover",))
     cluster_migration_barrier: int = number(1)

@@ -110,7 +110,7 @@ class Driver:
             self._accepted -= 1
             action = Connect(self._accepted, "", 0, listener.tls)
             try:  # the settings are read anew for each, so a new certificate counts at once
-                context = server_context(self.config) if listener.tls else None
+                context = server_context(self.config, for_nodes=True) if listener.tls else None
             except TLSError as error:
                 self._not_accepted(str(error))
                 sock.close()

@@ -34,11 +34,15 @@ _CA_MISSING = (
 )
 
 
-def server_context(config: Config) -> ssl.SSLContext:
-    """The context for ``tls-port``. Raises TLSError naming the setting that is at fault."""
+def server_context(config: Config, for_nodes: bool = False) -> ssl.SSLContext:
+    """The context for ``tls-port``. Raises TLSError naming the setting that is at fault.
+
+    ``for_nodes`` is for the bus of a cluster. That has no passwords, so a certificate is required
+    there whatever ``tls-auth-clients`` says.
+    """
     if not config.tls_cert_file:
         raise TLSError("No tls-cert-file configured!")
-    asks_clients = config.tls_auth_clients != "no"
+    asks_clients = for_nodes or config.tls_auth_clients != "no"
     if asks_clients and not (config.tls_ca_cert_file or config.tls_ca_cert_dir):
         raise TLSError(_CA_MISSING)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -50,7 +54,7 @@ def server_context(config: Config) -> ssl.SSLContext:
             context.load_verify_locations(
                 config.tls_ca_cert_file or None, config.tls_ca_cert_dir or None
             )
-            required = config.tls_auth_clients == "yes"
+            required = for_nodes or config.tls_auth_clients == "yes"
             context.verify_mode = ssl.CERT_REQUIRED if required else ssl.CERT_OPTIONAL
         if not config.tls_prefer_server_ciphers:
             context.options &= ~ssl.OP_CIPHER_SERVER_PREFERENCE

@@ -494,10 +494,10 @@ def _cluster(node: DataNode) -> Pairs:
 def _keyspace(node: DataNode) -> Pairs:
     engine = node.engine
     for db in engine.ks.dbs:
-        if db.data:
+        if count := db.count():
             yield (
                 f"db{db.index}",
-                f"keys={len(db.data)},expires={len(db.expires)},avg_ttl={int(db.ttl_mean_ms)},"
+                f"keys={count},expires={len(db.expires)},avg_ttl={int(db.ttl_mean_ms)},"
                 f"subexpiry={count_volatile(db)}",
             )
 

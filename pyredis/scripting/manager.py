@@ -23,7 +23,16 @@ from pyredis.engine.gates import MASTERDOWN, MISCONF, NOREPLICAS, READONLY, Plac
 from pyredis.memory.eviction import OOM
 from pyredis.ports.machine import Address
 from pyredis.protocol.resp import Error, Reply, Wire
-from pyredis.scripting.run import HOOK_INTERVAL, NO_MEMORY, PLAIN, REPLICATE_AOF, REPLIED, WIRE, Run
+from pyredis.scripting.run import (
+    HOOK_INTERVAL,
+    NO_MEMORY,
+    PLAIN,
+    REPLICATE_AOF,
+    REPLIED,
+    WIRE,
+    Run,
+    allows_oom,
+)
 from pyredis.scripting.shebang import read_script
 
 if TYPE_CHECKING:
@@ -207,9 +216,7 @@ class Scripting:
             read_only = read_only or "no-writes" in flags
         elif Place.LINK in self.engine.gates and not ctx.session.trusted:
             raise Error(MASTERDOWN)
-        run = Run(
-            script.sha, ctx.session, False, read_only, _allows_oom(flags), self.engine.clock_ns()
-        )
+        run = Run(script.sha, ctx.session, False, read_only, flags, self.engine.clock_ns())
         return self._perform(ctx, run, self._eval_sandbox(), script.chunk, keys, args)
 
     def call_function(
@@ -229,7 +236,7 @@ class Scripting:
             ctx.session,
             True,
             read_only or "no-writes" in flags,
-            _allows_oom(flags),
+            flags,
             self.engine.clock_ns(),
             argv,
             self.engine.input,
@@ -249,7 +256,7 @@ class Scripting:
             flags |= {"write"}
         if "allow-stale" in declared:
             flags |= {"stale"}
-        return flags if _allows_oom(declared) else flags | {"denyoom"}
+        return flags if allows_oom(declared) else flags | {"denyoom"}
 
     def _declared(self, name: str, argv: list[bytes]) -> frozenset[str] | None:
         """The flags of the script or function that a request is to run, None without any."""
@@ -285,7 +292,7 @@ class Scripting:
                 raise Error(READONLY)
             if self._saver.denies_writes:
                 raise Error(MISCONF)
-            if self._evictor.full and not _allows_oom(flags):
+            if self._evictor.full and not flags:
                 raise Error(OOM)
         if "allow-stale" not in flags and Place.LINK in engine.gates:
             raise Error(MASTERDOWN)
@@ -309,6 +316,8 @@ class Scripting:
         session.gates = () if caller.trusted else self._gates()
         self.screened_calls = not (session.restricted or engine.monitors)
         self.fast_calls = self.screened_calls and not (caller.gates or session.gates)
+        if run.one_slot and engine.config.cluster_enabled:  # the gate has to see every key
+            run.first_key, self.screened_calls = args[0] if keys else None, False
         ctx.session = session
         limit_ms = engine.config.busy_reply_threshold
         self.deadline_ns = (
@@ -555,8 +564,3 @@ class Scripting:
 def _busy_text(run: Run) -> str:
     """What other clients are answered while a script keeps the server busy."""
     return BUSY_FUNCTION if run.is_function else BUSY_SCRIPT
-
-
-def _allows_oom(flags: frozenset[str] | None) -> bool:
-    """Whether a script may go on though memory is short."""
-    return flags is not None and not flags.isdisjoint(("allow-oom", "no-writes"))

@@ -25,6 +25,11 @@ HOOK_INTERVAL = 20_000
 """Instructions between two looks at the clock: about a tenth of a millisecond."""
 
 
+def allows_oom(flags: frozenset[str] | None) -> bool:
+    """Whether a script may go on though memory is short."""
+    return flags is not None and not flags.isdisjoint(("allow-oom", "no-writes"))
+
+
 class Run:
     """State of a script from its first instruction to its last.
 
@@ -38,9 +43,11 @@ class Run:
         "argv",
         "caller",
         "errors",
+        "first_key",
         "input",
         "is_function",
         "name",
+        "one_slot",
         "read_only",
         "replicate",
         "started_ns",
@@ -53,7 +60,7 @@ class Run:
         caller: Session,
         is_function: bool,
         read_only: bool,
-        allow_oom: bool,
+        flags: frozenset[str] | None,
         started_ns: int,
         argv: tuple[bytes, ...] = (),
         input: bytes = b"",
@@ -62,7 +69,9 @@ class Run:
         self.caller = caller
         self.is_function = is_function
         self.read_only = read_only
-        self.allow_oom = allow_oom
+        self.allow_oom = allows_oom(flags)
+        self.one_slot = flags is not None and "allow-cross-slot-keys" not in flags  # in a cluster
+        self.first_key: bytes | None = None  # declared or used: it tells which slot that is
         self.started_ns = started_ns
         self.argv = argv
         self.input = input

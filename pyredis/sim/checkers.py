@@ -70,6 +70,7 @@ class Checkers:
         self._streamed: dict[str, tuple[str, int]] = {}
         self._known: dict[str, tuple[int, str, int]] = {}  # life, replid, offset
         self._before: dict[str, dict[str, bytes]] = {}  # ledgers at the end of a life
+        self._failing: dict[str, bool] = {}  # its append-only file could not be written at its end
         self._delayed: dict[str, bool] = {}  # some writes were not in the append-only file then
         self._copied: dict[str, int] = {}  # the life in which a server got a full copy
         self._on_disk: dict[str, bool] = {}  # whether the files belonged to the data then
@@ -147,6 +148,7 @@ class Checkers:
         self._before[node.name] = ledgers(node.engine)
         aof = node.parts.aof
         self._delayed[node.name] = aof.feed.buffered_bytes > 0
+        self._failing[node.name] = bool(aof.feed.error)
         # After a full sync the files are still those of the old data, until the next base file is
         # written. A restart before that brings the old data back, perhaps of another history.
         self._on_disk[node.name] = (
@@ -204,6 +206,8 @@ class Checkers:
         config = node.engine.config
         if not config.appendonly or (config.appendfsync == "no" and power):
             return
+        if self._failing[node.name] and config.appendfsync != "always":
+            return  # as in Redis, the write that finds the disk full is acknowledged
         limit_us = node.ended_us
         if config.appendfsync == "everysec" and (power or self._delayed[node.name]):
             limit_us -= EVERYSEC_US + node.sync_us

@@ -13,6 +13,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, NoReturn
 
+from pyredis.protocol.nodes import SLOTS
 from pyredis.protocol.quoting import parse_memory, split_args
 from pyredis.sim.clients import NEVER_US, Load
 from pyredis.sim.groups import OF_GROUPS, monitored
@@ -33,7 +34,6 @@ from pyredis.sim.scenario import (
     ScenarioError,
     Step,
 )
-from pyredis.sim.shards import SLOTS
 from pyredis.sim.words import Words, split_words
 from pyredis.sim.workload import CLUSTER_MIX, DEFAULT_MIX, FAMILIES
 from pyredis.sim.world import US_PER_MS, US_PER_S

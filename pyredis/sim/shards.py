@@ -6,13 +6,11 @@ and does not answer fulfils no condition.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
+from pyredis.protocol.nodes import SLOTS, read_line
 from pyredis.protocol.replies import Failure, Reply, text
 from pyredis.sim.groups import Asked
-
-SLOTS: Final = 16384
 
 
 class Member(NamedTuple):
@@ -21,46 +19,38 @@ class Member(NamedTuple):
     name: str
     flags: tuple[str, ...]
     primary: str  # the name of the one it follows, or ""
-    slots: tuple[tuple[int, int], ...]
+    slots: int
+    ranges: tuple[str, ...]
 
 
 def members(lab: Asked, node: str) -> list[Member]:
     """Who is in the cluster as a node sees it; nobody if it does not answer."""
     reply = lab.ask(node, ["CLUSTER", "NODES"])
-    rows = [] if isinstance(reply, Failure) else [line.split() for line in text(reply).splitlines()]
-    names = {row[0]: lab.node_at(*_address(row[1])) for row in rows}
+    lines = [] if isinstance(reply, Failure) else list(map(read_line, text(reply).splitlines()))
+    names = {line.id: lab.node_at(line.host, str(line.port)) for line in lines}
     return [
         Member(
-            names[row[0]], tuple(row[2].split(",")), names.get(row[3], ""), tuple(slot_ranges(row))
+            names[line.id],
+            tuple(sorted(line.flags)),
+            names.get(line.primary_id, ""),
+            line.slots,
+            line.ranges,
         )
-        for row in rows
+        for line in lines
     ]
-
-
-def _address(field: str) -> tuple[str, str]:
-    host, _, port = field.split("@")[0].rpartition(":")
-    return host, port
-
-
-def slot_ranges(row: list[str]) -> Iterator[tuple[int, int]]:
-    """The first and the last slot of each range in the words of a line of CLUSTER NODES."""
-    for word in row[8:]:
-        if not word.startswith("["):  # else it is a slot on its way
-            first, _, last = word.partition("-")
-            yield int(first), int(last or first)
 
 
 def unserved(lab: Asked, nodes: list[str]) -> str:
     """Which slots take no writes; "" if all do."""
-    missing = set(range(SLOTS))
+    missing = (1 << SLOTS) - 1
     for node in filter(lab.is_up, nodes):
         if not _is_ok(lab.ask(node, ["CLUSTER", "INFO"])):
             continue
         for member in members(lab, node):
             if "myself" in member.flags and "master" in member.flags:
-                for first, last in member.slots:
-                    missing.difference_update(range(first, last + 1))
-    return f"{len(missing)} slots are not served, from {min(missing)} on" if missing else ""
+                missing &= ~member.slots
+    first = (missing & -missing).bit_length() - 1
+    return f"{missing.bit_count()} slots are not served, from {first} on" if missing else ""
 
 
 def _is_ok(reply: Reply) -> bool:
@@ -91,7 +81,7 @@ def disagreement(lab: Asked, nodes: list[str]) -> str:
 
 
 def _shown(member: Member) -> str:
-    slots = " ".join(f"{first}-{last}" for first, last in member.slots)
+    slots = " ".join(member.ranges)
     return " ".join(filter(None, (member.name, ",".join(member.flags), member.primary, slots)))
 
 
@@ -99,11 +89,7 @@ def owner(lab: Asked, nodes: list[str], slot: int) -> tuple[str, str]:
     """Who has a slot, as all nodes that run say; or "" and why that cannot be said."""
     said: dict[str, str] = {}
     for node in filter(lab.is_up, nodes):
-        found = [
-            member.name
-            for member in members(lab, node)
-            if any(first <= slot <= last for first, last in member.slots)
-        ]
+        found = [member.name for member in members(lab, node) if member.slots >> slot & 1]
         said[node] = found[0] if found else "nobody"
     if len(set(said.values())) == 1:
         return next(iter(said.values())), ""

@@ -29,6 +29,7 @@ Usage: pyredis <command> [arguments]
   rdb         print an RDB file: its keys, as JSON, or by memory
   backup      copy the data of a running node to a folder, and restore them
   cluster     find out what is wrong with a cluster, and finish moves of slots that were cut off
+  why         ask a cluster or Sentinels why there is no failover, and how the last one went
   lab         run scenarios with failing servers and networks in a simulator
 
 For help on a command: pyredis <command> --help
@@ -83,6 +84,12 @@ def _cluster(arguments: list[str], program: str) -> int:
     return main(arguments, program)
 
 
+def _why(arguments: list[str], program: str) -> int:
+    from pyredis.tools.why import main
+
+    return main(arguments, program)
+
+
 def _up(arguments: list[str], program: str) -> int:
     from pyredis.tools.up.command import main
 
@@ -107,6 +114,7 @@ COMMANDS: Final[dict[str, Main]] = {
     "rdb": _rdb,
     "backup": _backup,
     "cluster": _cluster,
+    "why": _why,
     "lab": _lab,
 }
 NAMES: Final[dict[str, Main]] = {

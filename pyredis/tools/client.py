@@ -51,6 +51,14 @@ def add_login(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--insecure", action="store_true", help="do not verify the certificate")
 
 
+def target_at(options: argparse.Namespace, address: str) -> Target:
+    """The node at ``host:port``, with the options of ``add_login``. Raises ToolError."""
+    host, _, port = address.rpartition(":")
+    if not port.isdecimal() or not 0 < int(port[:6]) < 1 << 16:
+        raise ToolError(f"{address}: expected host:port")
+    return target_of(options, host.strip("[]") or "127.0.0.1", int(port))
+
+
 def target_of(options: argparse.Namespace, host: str, port: int, unix_path: str = "") -> Target:
     """The node at an address, with the options of ``add_login``."""
     return Target(

@@ -13,9 +13,10 @@ from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
 from cluster.slots import describe, of
+from pyredis.protocol.nodes import Line
 from pyredis.quorum import majority
-from pyredis.tools.client import Client, Refused, Target, add_login, target_of
-from pyredis.tools.cluster_views import Line, View, disputed, read_view, uncovered
+from pyredis.tools.client import Client, Refused, Target, add_login, target_at
+from pyredis.tools.cluster_views import View, disputed, read_view, uncovered
 from pyredis.tools.console import Arguments, ToolError
 from pyredis.tools.open_slots import STAGES, Diagnosis, Step, diagnose, opened
 
@@ -237,11 +238,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
 def main(arguments: list[str], program: str = "pyredis cluster") -> int:
     """Entry point; returns the exit status: 0 if all is well."""
     options = _parser(program).parse_args(arguments)
-    host, _, port = options.address.rpartition(":")
-    if not port.isdecimal() or not 0 < int(port[:6]) < 1 << 16:
-        raise ToolError(f"{options.address}: expected host:port")
-    target = target_of(options, host.strip("[]") or "127.0.0.1", int(port))
-    patient = Patient(target)
+    patient = Patient(target_at(options, options.address))
     try:
         diagnoses = patient.diagnose()
         if options.repair:

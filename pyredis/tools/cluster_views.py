@@ -7,62 +7,10 @@ those that it serves.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-from cluster.slots import ALL, parse
-
-
-@dataclass
-class Line:
-    """One node, as another one or itself describes it."""
-
-    id: str
-    host: str
-    port: int
-    flags: frozenset[str]
-    primary_id: str
-    config_epoch: int
-    is_linked: bool
-    slots: int = 0
-    migrating: dict[int, str] = field(default_factory=dict)  # open slots: the node at the other end
-    importing: dict[int, str] = field(default_factory=dict)
-
-    @property
-    def address(self) -> str:
-        """Where clients reach it."""
-        return f"{self.host}:{self.port}"
-
-    @property
-    def is_primary(self) -> bool:
-        """Whether it has, or could have, slots."""
-        return "master" in self.flags
-
-    @property
-    def is_member(self) -> bool:
-        """Whether it can be asked: it has been met, and has an address."""
-        return not self.flags & {"handshake", "noaddr"} and self.port > 0
-
-
-def read_line(text: str) -> Line:
-    """A line of CLUSTER NODES. Raises ValueError."""
-    node_id, address, flags, primary_id, _, _, epoch, link, *places = text.split()
-    host, _, port = address.split(",")[0].partition("@")[0].rpartition(":")
-    line = Line(
-        node_id,
-        host.strip("[]"),
-        int(port),
-        frozenset(flags.split(",")),
-        "" if primary_id == "-" else primary_id,
-        int(epoch),
-        link == "connected",
-    )
-    for place in places:
-        if not place.startswith("["):
-            line.slots |= parse(place)
-            continue
-        slot, arrow, other = place.strip("[]").partition("->-" if "->-" in place else "-<-")
-        (line.migrating if arrow == "->-" else line.importing)[int(slot)] = other
-    return line
+from cluster.slots import ALL
+from pyredis.protocol.nodes import Line, read_line
 
 
 @dataclass

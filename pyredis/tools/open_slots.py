@@ -25,7 +25,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from pyredis.tools.cluster_views import Line, View
+    from pyredis.protocol.nodes import Line
+    from pyredis.tools.cluster_views import View
 
 
 class Step(NamedTuple):

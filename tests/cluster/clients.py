@@ -33,7 +33,7 @@ from redis.cluster import ClusterNode, RedisCluster
 from compat.programs import NODE
 from compat.workshop import node_environment
 from pyredis.tools.console import exit_on_signals
-from tests.cluster.groups import Shard, cli, is_agreed, my_id, place, shards
+from tests.cluster.groups import Shard, cli, is_agreed, my_id, place, settle, shards
 from tests.sentinel.groups import HOST, OURS, REDIS, until
 
 KEYS: Final = 50
@@ -208,6 +208,7 @@ def reshard(group: list[Shard], number: int) -> None:
 def switch(group: list[Shard], number: int) -> None:
     """Have a primary hand over to its replica."""
     shard = group[number % 3]
+    settle([node for each in group for node in (each.primary, each.replica)])
     assert shard.replica("CLUSTER", "FAILOVER") == b"OK"
     until(lambda: shard.replica("ROLE")[0] == b"master", 30, "it has taken over")
     shard.primary, shard.replica = shard.replica, shard.primary

@@ -16,14 +16,16 @@ import contextlib
 import shutil
 import socket
 import subprocess
+import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from cluster.slots import tag_of
+from pyredis.tools.cluster_views import read_view
 from tests.sentinel.groups import DATA, HOST, Process, TookTooLongError, quiet_port, until
 from tests.support import WireClient
 
@@ -94,6 +96,29 @@ def cli(*words: str) -> str:
 def create(group: Sequence[Process], replicas: int = 0) -> None:
     """Make a cluster of these, and return when it is served and all replicas have their data."""
     cli("create", *map(place, group), "--cluster-replicas", str(replicas), "--cluster-yes")
+    settle(group)
+
+
+def settle(group: Sequence[Process]) -> None:
+    """Return when nothing is going on any more between these, which are all nodes of a cluster.
+
+    All serve clients, reach each other and believe the same; replicas have their data; and no
+    primary is about to take another config epoch.
+    """
+
+    def belief(node: Process) -> frozenset[tuple[str, str, int, int]] | None:
+        lines = read_view(node("CLUSTER", "NODES").decode()).lines.values()
+        well = [e for e in lines if e.is_linked and e.is_member and not e.flags & {"fail", "fail?"}]
+        epochs = {each.id: each.config_epoch for each in lines if each.is_primary}
+        if not len(well) == len(lines) == len(group) or len(set(epochs.values())) < len(epochs):
+            return None
+        return frozenset((e.id, e.primary_id, e.slots, epochs.get(e.id, 0)) for e in lines)
+
+    def all_believe_the_same() -> bool:
+        first, *others = set(map(belief, group))
+        return first is not None and not others
+
+    until(all_believe_the_same, 60)
     until(lambda: all(map(is_served, group)), 30, "the cluster is served")
     until(lambda: all(map(is_in_place, group)), 30, "all replicas have their data")
 
@@ -172,19 +197,30 @@ def shards(folder: Path, kinds: Sequence[tuple[str, str]], *lines: str) -> Itera
             assert shard.replica("CLUSTER", "REPLICATE", my_id(shard.primary)) == b"OK"
         for shard in found:
             shard.wait_until_whole()
-        until(lambda: all(count_replicas(each) == size for each in group), 60, "all know it")
+        settle(group)
         yield found
+
+
+def try_out(
+    job: Callable[[list[Shard]], None], kinds: Sequence[tuple[str, str]], *lines: str
+) -> int:
+    """Run a job on a cluster of its own; returns the exit status. Shows the logs if it fails."""
+    with tempfile.TemporaryDirectory(prefix="pyredis-cluster-") as folder:
+        try:
+            with shards(Path(folder), kinds, *lines) as group:
+                job(group)
+        except (AssertionError, subprocess.TimeoutExpired) as error:
+            print(f"FAILS: {str(error)[:2000]}")
+            for path in sorted(Path(folder).glob("*/log")):
+                last = path.read_text("utf-8", "replace").splitlines()[-60:]
+                print(f"--- {path}", *last, sep="\n")
+            return 1
+    return 0
 
 
 def key_in(slot: int) -> str:
     """A key of a slot."""
     return tag_of(slot).decode()
-
-
-def count_replicas(node: Process) -> int:
-    """How many replicas a node knows."""
-    told: bytes = node("CLUSTER", "NODES")
-    return told.count(b"slave ")
 
 
 def knows(node: Process, ids: Sequence[str]) -> bool:

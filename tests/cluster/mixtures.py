@@ -14,18 +14,15 @@ combinations, which alternate.
 from __future__ import annotations
 
 import argparse
-import shutil
 import sys
-import tempfile
 from collections import defaultdict
 from collections.abc import Sequence
-from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
 from cluster.slots import slot_of
 from pyredis.tools.console import exit_on_signals
-from tests.cluster.groups import Shard, is_served, key_in, my_id, shards
+from tests.cluster.groups import Shard, is_served, key_in, my_id, try_out
 from tests.sentinel.groups import OURS, REDIS, Process, until
 
 KINDS: Final = ((OURS, OURS), (OURS, REDIS), (REDIS, REDIS))
@@ -136,19 +133,12 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--kills", type=int, default=20, help="in each combination (20)")
     parser.add_argument("--moves", type=int, default=20, help="in each direction (20)")
     options = parser.parse_args(arguments)
-    folder = Path(tempfile.mkdtemp(prefix="pyredis-cluster-"))
-    try:
-        with shards(folder / "nodes", KINDS, *LINES) as group:
-            run_moves(group, options.moves)
-            run_kills(group, options.kills)
-    except AssertionError as error:
-        print(f"FAILS: {error}")
-        for path in sorted(folder.glob("nodes/*/log")):
-            print(f"--- {path}", *path.read_text("utf-8", "replace").splitlines()[-25:], sep="\n")
-        return 1
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
-    return 0
+
+    def run(group: list[Shard]) -> None:
+        run_moves(group, options.moves)
+        run_kills(group, options.kills)
+
+    return try_out(run, KINDS, *LINES)
 
 
 if __name__ == "__main__":

@@ -17,16 +17,12 @@ from __future__ import annotations
 import argparse
 import contextlib
 import random
-import shutil
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from functools import partial
-from pathlib import Path
 from typing import Any, Final
 
 from cluster.slots import members, slot_of
@@ -35,7 +31,7 @@ from pyredis.tools.client import Target
 from pyredis.tools.cluster_doctor import Patient, examine
 from pyredis.tools.console import ToolError, exit_on_signals
 from pyredis.tools.open_slots import Step, diagnose
-from tests.cluster.groups import Shard, is_in_place, is_served, shards
+from tests.cluster.groups import Shard, is_in_place, is_served, try_out
 from tests.sentinel.groups import HOST, OURS, Process, TookTooLongError, until
 from tests.support import ReplyError, WireClient
 
@@ -350,18 +346,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--way", choices=["hand", "whole", "both"], default="both")
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args(arguments)
-    folder = Path(tempfile.mkdtemp(prefix="pyredis-reshard-"))
-    try:
-        with shards(folder / "nodes", [(OURS, OURS)] * 3, *LINES) as group:
-            run(group, options)
-    except (AssertionError, subprocess.TimeoutExpired) as error:
-        print(f"FAILS: {str(error)[:2000]}")
-        for path in sorted(folder.glob("nodes/*/log")):
-            print(f"--- {path}", *path.read_text("utf-8", "replace").splitlines()[-60:], sep="\n")
-        return 1
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
-    return 0
+    return try_out(lambda group: run(group, options), [(OURS, OURS)] * 3, *LINES)
 
 
 if __name__ == "__main__":

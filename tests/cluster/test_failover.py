@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster import changes, election, handover, inquiry, roles, votes
+from cluster import changes, election, handover, health, inquiry, roles, votes
 from cluster.nodes import Node
 from cluster.view import Cluster
 from tests.cluster.world import Member, World
@@ -294,3 +294,36 @@ def test_the_world_notices_voters_that_vote_twice(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(votes, "objection", forgetful)
     with pytest.raises(AssertionError, match="two votes"):
         list(map(rivals, range(20)))
+
+
+def test_the_suspicion_of_a_voter_ends_with_its_vote() -> None:
+    world = formed()
+    cluster = world.members[0].cluster
+    suspect, voter, heir = (cluster.nodes[world.members[at].id] for at in (1, 2, 5))
+    health.report(cluster, suspect, voter)
+    cluster.assign(voter.slots, heir)
+    health.report(cluster, suspect, heir)
+    assert health.suspecting(cluster, suspect) == 1
+
+
+def test_a_newcomer_that_crashes_at_once_is_still_a_member() -> None:
+    world = World(primaries=2, replicas=0)
+    one, other = world.members
+    one.command(lambda: changes.set_config_epoch(one.cluster, b"1"))
+    one.command(lambda: changes.meet(one.cluster, other.host.encode(), b"%d" % other.port))
+    assert world.run(100, world.is_known)
+    world.kill(other)
+    other.start()
+    assert world.run(5000, world.is_known)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_old_packets_that_come_again_undo_no_failover(seed: int) -> None:
+    world = formed(seed=seed)
+    world.repeat = 0.5
+    for heir in (world.members[3], world.members[0], world.members[3]):
+        heir.command(lambda heir=heir: changes.failover(heir.cluster, b"FORCE"))
+        world.run(5000)
+        assert heir.is_primary
+        assert world.is_settled()
+    world.check_settled()

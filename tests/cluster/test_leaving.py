@@ -10,7 +10,7 @@ import pytest
 import redis
 from redis.cluster import ClusterNode, RedisCluster
 
-from tests.cluster.groups import my_id, shards
+from tests.cluster.groups import my_id, settle, shards
 from tests.sentinel.groups import OURS, REDIS, until
 from tests.support import REDIS_SERVER, WireClient
 
@@ -40,7 +40,8 @@ def test_a_primary_that_ends_hands_over_first(tmp_path: Path, heir: str) -> None
 
 
 def test_clients_are_told_of_slots_that_leave(tmp_path: Path) -> None:
-    with shards(tmp_path, [(OURS, OURS)] * 3) as (shard, other, _):
+    with shards(tmp_path, [(OURS, OURS)] * 3) as group:
+        shard, other, _ = group
         client = WireClient(shard.primary.port)
         client("HELLO", 3)
         assert client("CLIENT", "MAINT_NOTIFICATIONS", "ON") == b"OK"
@@ -50,6 +51,7 @@ def test_clients_are_told_of_slots_that_leave(tmp_path: Path) -> None:
             assert node("CLUSTER", "SETSLOT", 7, "NODE", my_id(other.primary)) == b"OK"
         name, _, moves = client.read()
         assert (name, moves) == (b"SMIGRATED", [[source, target, b"7"]])
+        settle([node for each in group for node in (each.primary, each.replica)])
         assert shard.replica("CLUSTER", "FAILOVER") == b"OK"
         told = {notice[0]: notice for notice in (client.read() for _ in range(3))}
         assert told.keys() == {b"FAILING_OVER", b"SMIGRATED", b"FAILED_OVER"}

@@ -17,7 +17,7 @@ from cluster.service import ClusterNode
 from cluster.slots import slot_of, span
 from pyredis.ports.machine import Connected, Lost, Received
 from pyredis.protocol.resp import encode_command
-from tests.cluster.groups import is_served, nodes
+from tests.cluster.groups import nodes, settle
 from tests.cluster.test_service import know
 from tests.cluster.test_trimming import serving, turn
 from tests.sentinel.groups import HOST, OURS, Process, until
@@ -92,6 +92,7 @@ def test_keys_on_their_way_are_hidden_and_do_not_expire() -> None:
     node.engine.cron()
     assert b"a" in db.data
     assert client("DBSIZE") == 1
+    assert b"db0:keys=1," in client("INFO", "keyspace")
     assert client("KEYS", "*") == client("SCAN", 0)[1] == [b"b"]
     assert client("RANDOMKEY") == b"b"
     assert client("GET", "a").startswith(b"MOVED")
@@ -143,7 +144,7 @@ def test_an_end_that_dies_takes_no_key_along(tmp_path: Path, victim: int) -> Non
         source, target = pair
         source("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         source("CLUSTER", "MEET", HOST, target.port)
-        until(lambda: all(map(is_served, pair)), 30)
+        settle(pair)
         pipeline = redis.Redis(HOST, source.port).pipeline(transaction=False)
         for number in range(KEYS):
             pipeline.set(f"key:{number}", f"{number:300}")
@@ -152,10 +153,11 @@ def test_an_end_that_dies_takes_no_key_along(tmp_path: Path, victim: int) -> Non
         until(lambda: status(target)[b"state"] in (b"streaming-buffer", b"completed"), 20)
         pair[victim].kill()
         pair[victim].start()
-        until(lambda: all(map(is_served, pair)), 30)
-        if victim:
+        settle(pair)
+        if victim:  # it has forgotten the task, and refuses if the slots had come before its end
             target("CLUSTER", "MIGRATION", "IMPORT", 0, 9999)
-        until(lambda: status(target)[b"state"] == b"completed", 60)
+        until(lambda: min(source("CLUSTER", "SLOTS"))[2][1] == target.port, 60, "they have moved")
+        settle(pair)
         until(lambda: source("DBSIZE") + target("DBSIZE") == KEYS, 30)
         client = redis.RedisCluster(startup_nodes=[redis.cluster.ClusterNode(HOST, source.port)])
         pipeline = client.pipeline()

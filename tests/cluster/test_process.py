@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import socket
+import ssl
 import threading
 from pathlib import Path
 from typing import Any
@@ -14,9 +16,11 @@ import redis
 import trustme
 from redis.cluster import ClusterNode, RedisCluster
 
-from cluster.process import InUseError, NodesFile
+from cluster.process import InUseError, NodesFile, is_exposed
+from pyredis.net.listeners import Listener
 from pyredis.tools.cli import main
 from tests.cluster.groups import (
+    BUS,
     REDIS_CLI,
     cli,
     create,
@@ -25,6 +29,7 @@ from tests.cluster.groups import (
     my_id,
     nodes,
     port_with_bus,
+    settle,
 )
 from tests.sentinel.groups import HOST, OURS, REDIS, Process, until
 from tests.support import REDIS_SERVER, WireClient
@@ -43,6 +48,16 @@ EVAL return(redis.call('get','b')) 1 a | EVAL return(1) 2 a b | CLUSTER COUNTKEY
 CLUSTER GETKEYSINSLOT 3300 10 | DEL a | CLUSTER COUNTKEYSINSLOT 15495 | CLUSTER FLUSHSLOTS
 SPUBLISH a b | PUBLISH a b | CLUSTER DELSLOTS 3300 | GET b | GET a | CLUSTER NOPE | CLUSTER MEET x 1
 """
+BOTH = "redis.call('get', 'a') return redis.call('get', 'b')"
+SCRIPTS = [
+    ("EVAL", BOTH, 0),
+    ("EVAL", f"#!lua\n{BOTH}", 0),
+    ("EVAL", f"#!lua flags=allow-cross-slot-keys\n{BOTH}", 1, "c"),
+    ("EVAL", "#!lua\nreturn redis.call('get', 'b')", 1, "a"),
+    ("EVAL", "#!lua\nredis.call('ping') return redis.call('get', '{a}b')", 1, "a"),
+    ("FUNCTION", "LOAD", f"#!lua name=l\nredis.register_function('f', function() {BOTH} end)"),
+    ("FCALL", "f", 0),
+]
 
 
 @needs_redis
@@ -51,6 +66,9 @@ def test_a_node_alone_answers_as_redis_does(tmp_path: Path) -> None:
         for each in both:
             each("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         until(lambda: all(map(is_served, both)), 20)
+        for request in SCRIPTS:
+            ours, theirs = (each(*request) for each in both)
+            assert ours == theirs, request
         for line in ALONE.replace("\n", " | ").strip(" |").split(" | "):
             ours, theirs = (each(*line.split()) for each in both)
             assert ours == theirs, line
@@ -68,11 +86,8 @@ def move_a_slot(folder: Path, kind: str) -> list[Any]:
     with nodes(folder, [kind, kind]) as (one, other):
         one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         one("CLUSTER", "MEET", HOST, other.port)
-        until(lambda: is_served(one) and is_served(other), 20)
+        settle([one, other])
         one_id, other_id = one("CLUSTER", "MYID"), other("CLUSTER", "MYID")
-        until(
-            lambda: other_id in one("CLUSTER", "NODES") and one_id in other("CLUSTER", "NODES"), 9
-        )
         waits, listens, client = (WireClient(each.port) for each in (one, one, other))
         found = [one("SET", "{a}1", 1), listens("SSUBSCRIBE", "a")]
         waits.send("BLPOP", "a", 0)
@@ -155,6 +170,7 @@ def test_a_cluster_lives_through_a_reshard_a_crash_and_a_switch(
                 "--cluster-slots", "100", "--cluster-yes")  # fmt: skip
             job.go_on()
             assert job.errors == 0
+            settle(group)
             heir = next(each for each in group[3:] if first_id.encode() in each("CLUSTER", "NODES")
                         .split(b"myself")[1].split(b"\n")[0])  # fmt: skip
             synced = first.info("replication")["master_repl_offset"]
@@ -164,7 +180,7 @@ def test_a_cluster_lives_through_a_reshard_a_crash_and_a_switch(
             until(lambda: is_served(second), 20)
             job.go_on()
             first.start()
-            until(lambda: first.info("replication").get("master_link_status") == "up", 30, "back")
+            settle(group)
             assert first("CLUSTER", "FAILOVER") == b"OK"
             until(lambda: first("ROLE")[0] == b"master", 20, "it gets its part back")
             job.go_on()
@@ -176,8 +192,7 @@ def test_messages_reach_subscribers_at_other_nodes(tmp_path: Path) -> None:
     with nodes(tmp_path, [OURS, OURS]) as (one, other):
         one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         one("CLUSTER", "MEET", HOST, other.port)
-        until(lambda: is_served(one) and is_served(other), 20)
-        until(lambda: b"disconnected" not in one("CLUSTER", "NODES"), 20)
+        settle([one, other])
         listener = redis.Redis(HOST, other.port).pubsub(ignore_subscribe_messages=True)
         listener.subscribe("news")
         listener.get_message(timeout=5)
@@ -194,6 +209,8 @@ def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
     authority.issue_cert(HOST).private_key_and_cert_chain_pem.write_to_path(tmp_path / "node.pem")
     lines = [
         "tls-cluster yes",
+        "tls-auth-clients no",
+        "cluster-bus-port-protected-mode yes",
         f"tls-ca-cert-file {tmp_path}/ca.pem",
         f"tls-cert-file {tmp_path}/node.pem",
         f"tls-key-file {tmp_path}/node.pem",
@@ -206,20 +223,40 @@ def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
         )
         one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         one("CLUSTER", "MEET", HOST, ports[1])
-        until(lambda: is_served(one) and is_served(other), 20)
+        settle([one, other])
         other("CLUSTER", "REPLICATE", one("CLUSTER", "MYID"))
         until(lambda: other.info("replication")["master_link_status"] == "up", 20)
         files = {"--cacert": "ca.pem", "--cert": "node.pem", "--key": "node.pem"}
         login = [word for name, file in files.items() for word in (name, f"{tmp_path}/{file}")]
         doctor = ["cluster", "doctor", f"{HOST}:{ports[1]}", "--tls", *login]
         until(lambda: main(doctor, "pyredis") == 0, 20, "both nodes can be asked")
+        stranger = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+        with (
+            socket.create_connection((HOST, ports[0] + BUS), 20) as plain,
+            contextlib.suppress(ssl.SSLError, ConnectionError),
+            stranger.wrap_socket(plain, server_hostname=HOST) as link,
+        ):
+            assert link.recv(1) == b"", "without a certificate the link ends"
+
+
+def test_a_bus_without_tls_is_warned_of_or_refused(tmp_path: Path) -> None:
+    with socket.socket() as sock:  # so far its address is that of all interfaces
+        assert is_exposed(Listener(sock))
+        assert not is_exposed(Listener(sock, tls=True))
+        sock.bind((HOST, 0))
+        assert not is_exposed(Listener(sock))
+    with (
+        pytest.raises(AssertionError, match="protected-mode needs tls-cluster"),
+        nodes(tmp_path, [OURS], "cluster-bus-port-protected-mode yes"),
+    ):
+        pass
 
 
 def test_all_nodes_go_on_after_a_restart(tmp_path: Path) -> None:
     with nodes(tmp_path, [OURS, OURS], "save 900 1") as (one, other):
         one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         one("CLUSTER", "MEET", HOST, other.port)
-        until(lambda: is_served(one) and is_served(other), 20)
+        settle([one, other])
         other("CLUSTER", "REPLICATE", one("CLUSTER", "MYID"))
         until(lambda: other.info("replication")["master_link_status"] == "up", 20)
         one("SET", "a", 1)

@@ -8,9 +8,7 @@ from __future__ import annotations
 import pytest
 
 from cluster.lab.kind import CLUSTERS
-from cluster.lab.safeguards import SAFEGUARDS
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.runner import Runner
+from tests.safeguards import assert_complete, assert_needed
 
 pytestmark = pytest.mark.timeout(600)  # some have to try many seeds
 
@@ -48,14 +46,17 @@ end 5s
         f"{SMALL}at 4s kill b1\nat 4100ms start b1\nend 5s\n",
     ),
     "one-vote": ("vote", f"{RIVALS}end 7s\n"),
-    "majority": ("winner", f"{RIVALS}end 7s\n"),
+    "majority": (
+        "winner",
+        f"{SMALL}at 1s a2: CLUSTER FAILOVER FORCE\nat 1s b2: CLUSTER FAILOVER FORCE\nend 2s\n",
+    ),
     "quorum": (
         "false-alarm",
         f"{SMALL}at 8s partition a1 from b1\nend 12s\n",
     ),
     "minority-stops": ("minority", f"{CUT_OFF}end 12s\n"),
     "rejoin-delay": ("replaced", f"{CUT_OFF}end 12s\n"),
-    "was_suspended": (  # a write that came while it slept is acknowledged after its replacement
+    "suspension": (  # a write that came while it slept is acknowledged after its replacement
         "expectation",
         """\
 cluster 3 x 2
@@ -79,7 +80,7 @@ end 8s
 """,
     ),
     "validity": (
-        "expectation",
+        "choice",
         f"""\
 {SMALL}config *: cluster-replica-validity-factor 2
 config *: repl-ping-replica-period 1
@@ -130,18 +131,8 @@ end 10s
 
 @pytest.mark.parametrize("name", CASES)
 def test_without_it_something_goes_wrong(name: str) -> None:
-    kind, text = CASES[name]
-    scenario = parse_scenario(text)
-    outcome = Runner(CLUSTERS).run(scenario, 1)
-    assert outcome.succeeded, outcome.violations[0]
-    outcomes = Runner(CLUSTERS, (name,)).run_seeds(scenario, SEEDS)
-    violation = next((each.violations[0] for each in outcomes if not each.succeeded), None)
-    assert violation is not None, "nobody has noticed"
-    assert violation.kind == kind, str(violation)
+    assert_needed(CLUSTERS, name, *CASES[name], SEEDS)
 
 
 def test_each_has_a_name_a_purpose_and_a_case() -> None:
-    names = [each.name for each in SAFEGUARDS]
-    assert len(names) >= 12
-    assert sorted(names) == sorted(CASES)
-    assert all(each.purpose.endswith(".") and each.unprotected.__doc__ for each in SAFEGUARDS)
+    assert_complete(CLUSTERS, CASES)

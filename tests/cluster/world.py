@@ -232,6 +232,7 @@ class World:
         self.packets = self.bytes = 0
         self.cuts: set[tuple[int, int]] = set()
         self.drop = 0.0  # the part of all packets that is lost
+        self.repeat = 0.0  # ... and that comes once more, up to two seconds later
         self.delays_ms = (0, 1, 1, 2)
         self.votes: dict[tuple[str, int], str] = {}
         self.winners: dict[int, str] = {}
@@ -274,6 +275,8 @@ class World:
         self.bytes += len(data)
         wire.arrives_ms = max(wire.arrives_ms, self.now_ms + self.rng.choice(self.delays_ms))
         self.at(wire.arrives_ms, self.arrive, wire.other, data)
+        if self.repeat and self.rng.random() < self.repeat:
+            self.at(wire.arrives_ms + self.rng.randrange(2000), self.arrive, wire.other, data)
 
     def arrive(self, wire: Wire, data: bytes) -> None:
         if wire.is_open:

@@ -222,6 +222,7 @@ def test_names_defaults_and_ranges_as_on_a_real_server(real_redis: RealRedis) ->
     ours = {"rdb-version", "startup-guard", "auto-failover-on-shutdown"}
     newer = {"locale-collate", "cluster-announce-human-nodename", "hide-user-data-from-log"} | {
         "aof-load-corrupt-tail-max-size",
+        "cluster-bus-port-protected-mode",
         "cluster-slot-migration-handoff-max-lag-bytes",
         "cluster-slot-migration-write-pause-timeout",
         *(f"{part}-cpulist" for part in ("server", "bio", "aof-rewrite", "bgsave")),

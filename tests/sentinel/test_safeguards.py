@@ -11,12 +11,11 @@ import re
 import pytest
 
 from pyredis.sim.cli import main
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.runner import Runner
 from pyredis.sim.safeguards import Safeguard
 from sentinel import election
 from sentinel.lab.kind import SENTINELS, SentinelKind
 from sentinel.lab.safeguards import SAFEGUARDS
+from tests.safeguards import assert_complete, assert_needed
 
 SEEDS = range(1, 11)
 GROUP = """\
@@ -148,20 +147,11 @@ eventually from 8s within 10s agree mymaster
 
 @pytest.mark.parametrize("name", CASES)
 def test_without_it_something_goes_wrong(name: str) -> None:
-    kind, text = CASES[name]
-    scenario = parse_scenario(text)
-    assert Runner(SENTINELS).run(scenario, 1).succeeded
-    outcomes = Runner(SENTINELS, (name,)).run_seeds(scenario, SEEDS)
-    violation = next((each.violations[0] for each in outcomes if not each.succeeded), None)
-    assert violation is not None, "nobody has noticed"
-    assert violation.kind == kind, str(violation)
+    assert_needed(SENTINELS, name, *CASES[name], SEEDS)
 
 
 def test_each_has_a_name_a_purpose_and_a_case() -> None:
-    names = [each.name for each in SAFEGUARDS]
-    assert len(names) >= 12
-    assert sorted(names) == sorted(CASES)
-    assert all(each.purpose.endswith(".") and each.unprotected.__doc__ for each in SAFEGUARDS)
+    assert_complete(SENTINELS, CASES)
 
 
 class Two(SentinelKind):

@@ -7,11 +7,12 @@ from typing import Any, cast
 
 import pytest
 
+from pyredis.protocol.nodes import Line
 from pyredis.tools.cli import main
 from pyredis.tools.cluster_doctor import Patient, repair
-from pyredis.tools.cluster_views import Line, View, disputed, read_view, uncovered
+from pyredis.tools.cluster_views import View, disputed, read_view, uncovered
 from pyredis.tools.open_slots import Diagnosis, diagnose
-from tests.cluster.groups import cli, is_served, nodes
+from tests.cluster.groups import cli, is_agreed, nodes, settle
 from tests.cluster.test_process import needs_redis
 from tests.sentinel.groups import HOST, OURS, REDIS, Process, until
 
@@ -119,9 +120,9 @@ def test_cut_moves_are_repaired(
         one("CLUSTER", "ADDSLOTSRANGE", 0, 8000)
         other("CLUSTER", "ADDSLOTSRANGE", 8001, 16383)
         one("CLUSTER", "MEET", HOST, other.port)
-        until(lambda: is_served(one) and is_served(other), 20)
-        until(lambda: len(one("CLUSTER", "SLOTS")) == len(other("CLUSTER", "SLOTS")) == 2, 20)
+        settle([one, other])
         leave_open(one, other)
+        settle([one, other])
         place = f"{HOST}:{one.port}"
         if tool == "doctor":
             other("ASKING")  # the source has died before it could delete what it had sent
@@ -136,7 +137,7 @@ def test_cut_moves_are_repaired(
         if tool == "doctor":
             until(lambda: main(["cluster", "doctor", place], "pyredis") == 0, 20)
         else:
-            until(lambda: "[OK] All 16384 slots covered" in cli("check", place), 20)
+            until(lambda: is_agreed(one), 20)
         found: dict[str, Any] = {}
         for node in (one, other):
             for key in node("KEYS", "*"):

@@ -1,0 +1,98 @@
+"""``pyredis why``: what the members of a running group say about failovers.
+
+Each node of a cluster, and each Sentinel, knows only its own reasons: a replica why it asks for no
+votes, a voter why it has refused one. So all are asked, by CLUSTER WHY or SENTINEL WHY, and those
+that say the same are shown together. Nothing is judged here.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any, Final, NamedTuple
+
+from pyredis.tools.client import Client, Target, add_login, target_at
+from pyredis.tools.cluster_views import read_view
+from pyredis.tools.console import Arguments, ToolError
+
+_PATIENCE_S: Final = 5.0
+_DESCRIPTION: Final = """\
+Ask all nodes of a cluster, or all Sentinels of a group: what keeps a failover from starting or
+ending, which replica would take over, who has voted for whom, and what must not be lost.
+
+  pyredis why 127.0.0.1:7000
+  pyredis why 127.0.0.1:26379
+"""
+
+
+class Question(NamedTuple):
+    """A command, and who is to answer it beside the one that was named."""
+
+    title: str
+    words: tuple[str, ...]
+    others: list[tuple[str, int]]
+
+
+def questions(client: Client) -> Iterator[Question]:
+    """One for a cluster, or one for each group that a Sentinel watches. Raises ToolError."""
+    info = client("INFO", "server")
+    if b"redis_mode:cluster" in info:
+        view = read_view(_text(client("CLUSTER", "NODES")))
+        lines = [each for each in view.lines.values() if each.is_member and each is not view.myself]
+        yield Question("Cluster", ("CLUSTER", "WHY"), [(each.host, each.port) for each in lines])
+    elif b"redis_mode:sentinel" in info:
+        for group in client("SENTINEL", "MASTERS"):
+            name = _text(_fields(group)["name"])
+            peers = map(_fields, client("SENTINEL", "SENTINELS", name))
+            others = [(_text(peer["ip"]), int(peer["port"])) for peer in peers]
+            yield Question(f"Group {name}", ("SENTINEL", "WHY", name), others)
+
+
+def show(question: Question, first: Target) -> bool:
+    """Ask everybody and print the answers by topic; returns whether there was any."""
+    places = sorted([(first.host, first.port), *question.others])
+    topics: dict[str, dict[tuple[str, ...], list[str]]] = {}
+    print(question.title)
+    for host, port in places:
+        try:
+            with closing(Client(first._replace(host=host, port=port), _PATIENCE_S)) as client:
+                answers = _fields(client(*question.words))
+        except ToolError as error:
+            print(f"  {host}:{port} does not tell: {error}")
+            continue
+        for topic, answer in answers.items():
+            if lines := tuple(map(_text, answer if isinstance(answer, list) else [answer])):
+                topics.setdefault(topic, {}).setdefault(lines, []).append(f"{host}:{port}")
+    for topic, said in topics.items():
+        print(f"\n{topic}")
+        for lines, who in said.items():
+            print(
+                f"  {'all' if len(who) == len(places) else ', '.join(who)}:", *lines, sep="\n    "
+            )
+    return bool(topics)
+
+
+def _fields(reply: list[Any]) -> dict[str, Any]:
+    return dict(zip(map(_text, reply[::2]), reply[1::2], strict=True))
+
+
+def _text(data: bytes) -> str:
+    return data.decode("utf-8", "replace")
+
+
+def main(arguments: list[str], program: str = "pyredis why") -> int:
+    """Entry point; returns the exit status: 1 if nobody of a group tells. Raises ToolError."""
+    parser = Arguments(
+        program, description=_DESCRIPTION, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("address", help="host:port of any node of a cluster, or of a Sentinel")
+    add_login(parser)
+    options = parser.parse_args(arguments)
+    target = target_at(options, options.address)
+    with closing(Client(target, _PATIENCE_S)) as client:
+        found = list(questions(client))
+    if not found:
+        raise ToolError(f"{options.address} is neither in a cluster nor a Sentinel with a group")
+    answered = [show(question, target) for question in found]
+    return int(not all(answered))

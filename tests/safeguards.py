@@ -1,0 +1,28 @@
+"""What the tests of safeguards share, of Sentinels and of clusters."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from pyredis.sim.kinds import Kind
+from pyredis.sim.parser import parse_scenario
+from pyredis.sim.runner import Runner
+
+
+def assert_needed(kind: Kind, name: str, check: str, text: str, seeds: Sequence[int]) -> None:
+    """A scenario goes well with a safeguard; without it, that check fails for one of the seeds."""
+    scenario = parse_scenario(text)
+    outcome = Runner(kind).run(scenario, 1)
+    assert outcome.succeeded, outcome.violations[0]
+    outcomes = Runner(kind, (name,)).run_seeds(scenario, seeds)
+    violation = next((each.violations[0] for each in outcomes if not each.succeeded), None)
+    assert violation is not None, "nobody has noticed"
+    assert violation.kind == check, str(violation)
+
+
+def assert_complete(kind: Kind, tested: Iterable[str]) -> None:
+    """All safeguards are tested and explained."""
+    names = [each.name for each in kind.safeguards]
+    assert len(names) >= 12
+    assert sorted(names) == sorted(tested), names
+    assert all(each.purpose.endswith(".") and each.unprotected.__doc__ for each in kind.safeguards)

@@ -1,0 +1,42 @@
+"""``pyredis why`` asks all members of a running group, of either kind."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from pyredis.tools.cli import main
+from tests.cluster.groups import knows, my_id, nodes, place
+from tests.sentinel.groups import HOST, OURS, SENTINELS, Process, quiet_port, until
+
+
+def test_a_cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    with nodes(tmp_path, [OURS, OURS]) as (one, other):
+        one("CLUSTER", "MEET", HOST, other.port)
+        until(lambda: knows(one, [my_id(other)]), 30)
+        assert main(["why", place(one)], "pyredis") == 0
+        assert "state\n  all:\n    no clients are served: " in capsys.readouterr().out
+        other.kill()
+        assert main(["why", place(one)], "pyredis") == 0
+        told = capsys.readouterr().out
+        assert f"{place(other)} does not tell" in told
+        assert f"state\n  {place(one)}:\n" in told
+
+
+def test_sentinels(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    gone = quiet_port()
+    lines = [
+        f"sentinel monitor shop {HOST} {quiet_port()} 2",
+        f"sentinel known-sentinel shop {HOST} {gone} {'a' * 40}",
+    ]
+    with closing(Process(SENTINELS[OURS], tmp_path / "one", HOST, quiet_port(), lines)) as one:
+        one.start()
+        assert main(["why", place(one)], "pyredis") == 0
+        told = capsys.readouterr().out
+        assert told.startswith(f"Group shop\n  {HOST}:{gone} does not tell")
+        assert f"failover\n  {place(one)}:\n" in told
+        one("SENTINEL", "REMOVE", "shop")
+        assert main(["why", place(one)], "pyredis") == 1
+        assert "nor a Sentinel with a group" in capsys.readouterr().err
