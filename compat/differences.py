@@ -10,12 +10,14 @@ from __future__ import annotations
 
 import itertools
 import re
+from collections import deque
 from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
 from compat.replies import is_error, items
 from compat.undefined import name, same
+from pyredis.types.lists import List
 
 Version = tuple[int, int]
 
@@ -287,7 +289,7 @@ def sent(
     if version >= (8, 2) and (_trims_nothing(argv) or _reads_ahead(argv, {} if queued else data)):
         return False
     if version >= (7, 2):
-        return not _from_the_end(argv)
+        return not (_from_the_end(argv) or _refills_lists(argv, data))
     if _newer_arity(argv) or _refused_later(argv):
         return False
     word = argv[0].upper() if argv else b""
@@ -335,6 +337,13 @@ def _reads_ahead(argv: list[bytes], data: dict[bytes, Any]) -> bool:
         and count.isdigit()
         and float(count) > getattr(data.get(argv[2]), "entries_added", 0)
         for word, count in itertools.pairwise(argv[3:])
+    )
+
+
+def _refills_lists(argv: list[bytes], data: dict[bytes, Any]) -> bool:
+    """A new limit while there is a quicklist: in Redis its old nodes keep it one, we have none."""
+    return b"list-max-listpack-size" in map(bytes.lower, argv) and any(
+        isinstance(value, List) and isinstance(value.items, deque) for value in data.values()
     )
 
 
