@@ -117,8 +117,8 @@ def test_a_cluster_of_both_kinds_is_repaired(tmp_path: Path) -> None:
     text = """
         cluster 2 x 1
         load w to slot 0 rate 20 from 0s mix none
-        at 0s a1: SET {3560}k v
-        at 0s reshard 0 to b1 steps 2
+        expect at 0s a1: SET {3560}k v == OK
+        at 10ms reshard 0 to b1 steps 2
         expect at 100ms a1: CLUSTER NODES contains "[0->-"
         at 200ms repair
         expect owner 0 == b1
@@ -135,8 +135,7 @@ def test_lost_writes_are_those_that_the_primary_lacks() -> None:
     scenario = """
         nodes a b
         load w to a rate 100 from 0s mix none
-        at 0s b: SET ledger:w x
-        at 0s b: BITFIELD ledger:w SET u8 0 224
+        expect at 0s b: BITFIELD ledger:w SET u8 0 224 == 0
         eventually within 30s acked > 9
         end 1ms
     """

@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import Any, Final, cast
 
 from pyredis.protocol.replies import NO_ANSWER, Failure, Reply, show
-from pyredis.sim.clients import Client, Mark
+from pyredis.sim.clients import NEVER_US, Client, Mark
 from pyredis.sim.expect import NOTHING_ACKED, check_condition
 from pyredis.sim.faults import draw_faults
 from pyredis.sim.kinds import Kind
@@ -59,6 +59,7 @@ _SILENCING: Final = ("kill", "power-off", "stop", "restart", "pause")
 _POLL_S: Final = 0.1
 _PROGRESS_S: Final = 5.0
 _HANDSHAKE_S: Final = 10.0
+_OPERATION_S: Final = 10.0
 _NO_PRIMARY: Final = "no primary can be asked for the writes of {}"
 
 
@@ -233,10 +234,13 @@ class RealRun(Servers):
         for step in self.scenario.steps:
             steps.setdefault(step.time_us, []).append(step)
         for time_us in sorted(steps):
+            coming = (at for at in steps if at >= time_us and steps[at])
+            self.world.next_step_us = min(coming, default=NEVER_US)
             if not self._go_to(time_us):
                 break
             self._take_steps(steps[time_us])
             self._check(time_us)
+        self.world.next_step_us = NEVER_US
         last, self._undecided = self._undecided, []
         while last and self._outcome.succeeded:
             each = last.pop(0)
@@ -293,7 +297,7 @@ class RealRun(Servers):
     # Steps
 
     def _take_steps(self, steps: Sequence[Step]) -> None:
-        """Those of one moment. Starts in a row are made together; so are commands to one place."""
+        """Those of one moment. Starts in a row are made together, as are commands to ``a/me``."""
 
         def batch(words: tuple[str, ...]) -> tuple[str, ...]:
             return words[: 2 if words[0] == "command" else 1]
@@ -304,16 +308,20 @@ class RealRun(Servers):
             for words in actions:
                 self._note("fault", show_action(words))
             with self.world.stopped():
-                if verb == "command":
+                if place and "/" in place[0]:
                     self._send(place[0], [(words[2], words[3:]) for words in actions])
                     continue
+                if verb in OPERATIONS:  # in the simulator those before are over by now
+                    self._await(lambda: "at work" if self._operations else "", _OPERATION_S)
                 for words in actions:
                     self._take(*words)
                 self.await_starts()
 
     def _take(self, verb: str, *args: str) -> None:
         network = self.network
-        if verb in ("partition", "block"):
+        if verb == "command":
+            self._send(args[0], [(args[1], args[2:])])
+        elif verb in ("partition", "block"):
             network.block(args[0].split(","), args[1].split(","))
             if verb == "partition":
                 network.block(args[1].split(","), args[0].split(","))

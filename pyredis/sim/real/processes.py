@@ -97,7 +97,7 @@ class ServerProcess:
                 stdout=self._log_writer,
                 stderr=self._log_writer,
                 env={**os.environ, "PYTHONPATH": paths},
-                start_new_session=True,
+                process_group=0,
                 restore_signals=False,  # SIGXFSZ stays ignored: a full disk is an error of write
                 preexec_fn=lambda: prctl(_PR_SET_PDEATHSIG, signal.SIGKILL),
             )

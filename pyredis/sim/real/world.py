@@ -2,7 +2,8 @@
 
 In the simulator a server starts in no time. A process needs a second, and more on a busy machine.
 So the time of a scenario can be stopped: its later steps and its clients wait then, while the
-servers and the network go on.
+servers and the network go on. And it does not pass the next step before that is taken, so that the
+time from one step to the next is never shorter than the scenario says.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from pyredis.sim.clients import NEVER_US
 from pyredis.sim.world import US_PER_MS, US_PER_S, World
 
 
@@ -20,6 +22,7 @@ class RealWorld:
 
     def __init__(self, loop: asyncio.AbstractEventLoop, seed: int) -> None:
         self.stream = World(seed).stream  # the same random numbers as in the simulator
+        self.next_step_us = NEVER_US
         self._loop = loop
         self._start_s = loop.time()
         self._stopped_us: int | None = None
@@ -30,7 +33,7 @@ class RealWorld:
         """Microseconds since the start, without those in which the time was stopped."""
         if self._stopped_us is not None:
             return self._stopped_us
-        return round((self._loop.time() - self._start_s) * US_PER_S)
+        return min(round((self._loop.time() - self._start_s) * US_PER_S), self.next_step_us)
 
     @contextlib.contextmanager
     def stopped(self) -> Iterator[None]:
