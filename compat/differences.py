@@ -78,6 +78,8 @@ def _far_timeout(argv: list[bytes], expected: Any, got: Any) -> bool:
 def _misled(argv: list[bytes], expected: Any, got: Any) -> bool:
     if name(argv) in (b"XREAD", b"XREADGROUP") and is_error(expected) and is_error(got):
         return expected[1].startswith(b"NOPERM ") and got[1].startswith(b"ERR Unbalanced ")
+    if name(argv) == b"COMMAND GETKEYSANDFLAGS" and _lacks_flags(expected, got):
+        return True
     return name(argv) in (b"COMMAND GETKEYS", b"COMMAND GETKEYSANDFLAGS") and argv[2].upper() in (
         b"PFMERGE",
         b"XREAD",
@@ -87,15 +89,30 @@ def _misled(argv: list[bytes], expected: Any, got: Any) -> bool:
     )
 
 
+def _lacks_flags(expected: Any, got: Any) -> bool:
+    """The same keys, and in the reference none of them has a flag."""
+    return (
+        type(expected) is type(got) is list
+        and not any(items(flags) for _, flags in expected)
+        and sorted(key for key, _ in expected) == sorted(key for key, _ in got)
+    )
+
+
+def _is_key_refused(reply: Any) -> bool:
+    starts = (b"NOPERM ", b"ERR ACL failure in script: ", b"ERR The user executing ")
+    return is_error(reply) and reply[1].startswith(starts) and _refused(reply[1]) == b"key"
+
+
 def _unchecked_key(argv: list[bytes], expected: Any, got: Any) -> bool:
+    if name(argv) in (b"GEORADIUS", b"GEORADIUSBYMEMBER"):
+        stores = sum(arg.upper() in (b"STORE", b"STOREDIST") for arg in argv)
+        return stores > 1 and _is_key_refused(expected) != _is_key_refused(got)
     if name(argv) == b"ACL DRYRUN":
         return expected == ("+", b"OK") and [arg.upper() for arg in argv[3:-1]] == [b"PFMERGE"]
     return (
         name(argv) == b"PFMERGE"
         and len(argv) == 2
-        and is_error(got)
-        and got[1].startswith((b"NOPERM ", b"ERR ACL failure in script: "))
-        and _refused(got[1]) == b"key"
+        and _is_key_refused(got)
         and not is_error(expected)
     )
 
@@ -440,12 +457,13 @@ ROWS: Final = (
     Row(
         "keys of requests with the word STREAMS or STORE where it is no option",
         "Redis searches for the first one, so it finds keys that the command does not use; and it "
-        "forgets the destination of a PFMERGE without sources",
+        "forgets the destination of a PFMERGE without sources, and all flags if numkeys is like 01",
         _misled,
     ),
     Row(
-        "rights to the destination of a PFMERGE without sources",
-        "Redis finds no key in such a request, so it does not check the rights",
+        "rights to the destination of a PFMERGE without sources, and to one of several",
+        "Redis finds no key in such a request, so it does not check the rights; of several STORE "
+        "options it checks the first and uses the last",
         _unchecked_key,
         ends=True,
     ),

@@ -130,6 +130,10 @@ def test_rules() -> None:
     assert not undefined.same([b"SRANDMEMBER", b"s", b"2"], [b"a", b"b"], [b"a", b"a"])
     assert differences.explain([b"ZSCORE", b"z", b"a"], b"0.10000000000000001", b"0.1")
     assert differences.explain([b"GET", b"a"], b"0.10000000000000001", b"0.1") is None
+    asked, flagged = b"COMMAND GETKEYSANDFLAGS ZINTER 01 k".split(), [[b"k", [("+", b"RO")]]]
+    assert differences.explain(asked, [[b"k", []]], flagged)
+    assert not differences.explain(asked, [[b"other", []]], flagged)
+    assert not differences.explain(asked, flagged, [[b"k", []]])
     for version, rows_max in (((7, 0), 19), ((8, 2), 6)):
         assert sum(row.since <= version < row.before for row in differences.ROWS) <= rows_max
 
