@@ -26,6 +26,7 @@ class RealWorld:
         self._loop = loop
         self._start_s = loop.time()
         self._stopped_us: int | None = None
+        self._due_us = 0  # of the last call
         self._is_over = False
 
     @property
@@ -58,6 +59,7 @@ class RealWorld:
                 return
             left_us = time_us - self.now_us
             if left_us <= 0:
+                self._due_us = time_us
                 call(*args)
             else:
                 least_us = 0 if self._stopped_us is None else 20 * US_PER_MS
@@ -66,5 +68,5 @@ class RealWorld:
         self._loop.call_soon(look)
 
     def after(self, delay_us: int, call: Callable[..., None], *args: Any) -> None:
-        """The same after a delay."""
-        self.at(self.now_us + delay_us, call, *args)
+        """From such a call: the next one. The delay begins when it was due, so rates are kept."""
+        self.at(max(self._due_us + delay_us, self.now_us), call, *args)
