@@ -3,7 +3,8 @@
 A run has a few *crises*, as with Sentinels (``sentinel/lab/campaign.py``): one primary is lost or
 seems to be, or several at once, or an operator has slots moved or a replica take over. Right then
 other things go wrong as well: the network falls into two parts, a voter crashes while it writes
-down its vote, a replica has missed the last writes.
+down its vote, a replica has missed the last writes. For each safeguard there is a crisis that needs
+it; those are aimed by the roles that the nodes begin with.
 
 In the end all is repaired, open slots included, and the cluster has to come to order.
 """
@@ -35,6 +36,8 @@ def random_scenario(seed: int) -> Scenario:
 class _Draw(Crises):
     """One cluster being drawn."""
 
+    network: tuple[tuple[str, ...], ...]  # its lines; the first has the delays
+
     def __init__(self, rng: Random) -> None:
         super().__init__(rng)
         count, size = self.one_of(3, 3, 3, 3, 5), self.one_of(2, 2, 2, 3)
@@ -50,12 +53,13 @@ class _Draw(Crises):
 
     def scenario(self, seed: int) -> Scenario:
         """All of it."""
+        config, self.network = tuple(self._config()), tuple(self._network())
         scenario = Scenario(
             source=f"cluster, seed {seed}",
             title=f"cluster {seed}",
             nodes=self.nodes,
-            config=tuple(self._config()),
-            network=tuple(self._network()),
+            config=config,
+            network=self.network,
             loads=tuple(self._loads()),
             expectations=(
                 Expectation(("agree",), within_us=_SETTLE_US, line=1),
@@ -134,7 +138,13 @@ class _Draw(Crises):
         yield from self.lose(self._likely_primary(), time_us)
 
     def _lose_several(self, time_us: int) -> Iterator[Step]:
-        """Several go down at the same instant."""
+        """Several go down at once: primaries, or a shard whose replicas return first."""
+        if self.one_of(True, False, False):
+            primary, *replicas = self.one_of(*self.shards)
+            yield from self.hurt(primary, "kill", time_us, 8000)
+            for replica in replicas:
+                yield from self.hurt(replica, "kill", time_us, 500)
+            return
         for primary in {self._likely_primary(): None for _ in range(self.one_of(2, 2, 3))}:
             yield from self.hurt(primary, "kill", time_us, 3000, 8000)
 
@@ -158,10 +168,14 @@ class _Draw(Crises):
             yield Step(back_us + 1, ("partition", primary, ",".join(replicas)))
 
     def _hang(self, time_us: int) -> Iterator[Step]:
-        """One stands still until it is replaced."""
-        primary = self._likely_primary()
+        """One stands still until it is replaced; perhaps no news wait for it then."""
+        primary, back_us = self._likely_primary(), self._replaced_us(time_us)
         yield Step(time_us, ("pause", primary))
-        yield Step(self._replaced_us(time_us), ("resume", primary))
+        yield Step(back_us, ("resume", primary))
+        if self.one_of(True, False):
+            others = [node for node in self.nodes if node != primary]
+            yield Step(time_us, ("partition", primary, ",".join(others)))
+            yield Step(self.until(back_us, 1000), ("heal",))
 
     def _rivals(self, time_us: int) -> Iterator[Step]:
         """Two replicas take the same epoch, and a voter may crash between their requests."""
@@ -197,6 +211,9 @@ class _Draw(Crises):
 
     def _switch(self, time_us: int) -> Iterator[Step]:
         """Somebody wants another primary; perhaps two want it at once."""
+        if self.one_of(True, False) and time_us + US_PER_S < self.end_us:
+            yield Step(time_us, ("network", "delay", "30000", "45000"))  # writes come in between
+            yield Step(time_us + US_PER_S // 2, ("network", *self.network[0]))
         for _ in range(self.one_of(1, 1, 2)):
             mode = self.one_of((), (), (), ("FORCE",), ("TAKEOVER",))
             words = ("command", self.one_of(*self.nodes), "", "CLUSTER", "FAILOVER", *mode)

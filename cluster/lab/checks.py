@@ -258,6 +258,8 @@ class ClusterChecks:
                 for number, mark in client.places.items()
                 if mark.node == old.name and mark.time_us > old.booted_us
             ]
+            if other is old and owed:  # the reply to one more may be on its way
+                owed.append(max(owed) + 1)
             held = others.get(client.name)
             if held is None or not new.cluster.myself.slots >> slot_of(client.ledger) & 1:
                 continue  # another shard has the slot by now
@@ -326,6 +328,7 @@ class ClusterChecks:
     def _check_collisions(self) -> None:
         now_us, before, self._collided_us = self._world.now_us, self._collided_us, {}
         first: dict[int, ClusterNode] = {}
+        self._looked["agreement"] += 1
         for node in self._nodes.values():
             if node.state is not State.UP or (myself := node.cluster.myself).is_replica:
                 continue
