@@ -6,7 +6,9 @@ A replica is eligible if
 2. it has answered a PING within the last five ping periods;
 3. its INFO is fresh: five ping periods if the primary is down, else three INFO periods;
 4. its priority is not 0, which means *never*;
-5. it has not been without its primary for much longer than we have: ten times down-after more.
+5. it has not been without its primary for much longer than we have: ten times down-after more. A
+   primary that says it is a replica counts as down much later than its replicas may lose it, so
+   then our time counts from the last INFO before. Redis' Sentinel may find no replica in this case.
 
 Of those, the best has the smallest key:
 
@@ -40,6 +42,8 @@ def objection(group: Group, now_ms: int, replica: Node) -> str | None:
     """Why a replica cannot be promoted; None if it can."""
     periods, primary = group.shared.periods, group.primary
     down_ms = 0 if primary.down_since_ms is None else now_ms - primary.down_since_ms
+    if not primary.report.is_primary:
+        down_ms = max(down_ms, now_ms - primary.role_since_ms + periods.info_ms)
     info_ms = 5 * periods.ping_ms if primary.is_down else 3 * periods.info_ms
     without_primary_ms = down_ms + 10 * group.settings.down_after_ms
     if replica.is_down:
