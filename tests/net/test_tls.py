@@ -231,15 +231,23 @@ def test_suites_are_those_of_openssl(tls_node: TLSNode) -> None:
     assert "AES128-SHA256" in names
     for name in [*names, "AES128-SHA", "ECDHE-RSA-AES256-SHA"]:
         assert _negotiated(tls_node, name, ssl.TLSVersion.TLSv1_2) == name
-    assert not _negotiated(tls_node, "ADH-AES128-SHA256:@SECLEVEL=0", ssl.TLSVersion.TLSv1_2)
+
+
+def _skip_without(ciphers: str) -> None:
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).set_ciphers(ciphers)
+    except ssl.SSLError:
+        pytest.skip(f"this OpenSSL does not have {ciphers}")
+
+
+def test_anonymous_suites_are_refused(tls_node: TLSNode) -> None:
+    _skip_without("aNULL:@SECLEVEL=0")
+    assert not _negotiated(tls_node, "aNULL:@SECLEVEL=0", ssl.TLSVersion.TLSv1_2)
 
 
 def test_dhe_needs_no_file_of_parameters(tls_node: TLSNode) -> None:
     name = "DHE-RSA-AES128-GCM-SHA256"
-    try:
-        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).set_ciphers(name)
-    except ssl.SSLError:
-        pytest.skip("this OpenSSL has no DHE suites")
+    _skip_without(name)
     assert _negotiated(tls_node, name, ssl.TLSVersion.TLSv1_2) == name
 
 
