@@ -7,10 +7,12 @@ VENV := .venv
 BIN := $(VENV)/bin
 DATA := data/$(PORT)
 SOURCES := $(wildcard pyredis sentinel cluster tests bench compat)
+COMPILED := build/compiled
+IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 
 .DEFAULT_GOAL := help
 .PHONY: help run up test style check bench bench-failover bench-cluster profile compat suites \
-    programs today campaign coverage clean
+    programs today campaign coverage compiled test-compiled bench-compiled clean
 
 help:  ## show this
 	@echo "make TARGET, where TARGET is one of"
@@ -58,8 +60,8 @@ test: $(VENV)/.dev  ## run the tests
 	$(BIN)/python -m pytest -n 2 tests
 
 style: $(VENV)/.dev  ## check style, types and import contracts
-	$(BIN)/ruff check $(SOURCES)
-	$(BIN)/ruff format --check $(SOURCES)
+	$(BIN)/ruff check $(SOURCES) setup.py
+	$(BIN)/ruff format --check $(SOURCES) setup.py
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
@@ -94,6 +96,21 @@ campaign: $(VENV)/.dev  ## groups under random faults, simulated: ARGS="--seeds 
 
 coverage: $(VENV)/.dev  ## write compat/COVERAGE.md, the state of every command
 	$(BIN)/python -m compat.coverage $(ARGS)
+
+compiled: $(VENV)/.dev  ## a copy of the checkout with compiled modules, in build/compiled
+	rm -rf build
+	PYREDIS_COMPILE=1 $(BIN)/python -m pip install --quiet --disable-pip-version-check \
+	    --no-deps --target $(COMPILED) .
+	cp -R $(SOURCES) examples *.md LICENSE Makefile pyproject.toml setup.py $(COMPILED)
+	$(IN_COMPILED) -m pyredis --version | grep build=compiled
+
+test-compiled: compiled  ## compare the simulator's traces of both builds, and run the tests there
+	$(BIN)/python -m tests.traces > build/traces.txt
+	$(IN_COMPILED) -m tests.traces | diff ../traces.txt -
+	$(IN_COMPILED) -m pytest -n 2 tests
+
+bench-compiled: compiled  ## its speed, side by side with redis-server
+	$(IN_COMPILED) -m bench --results ../../bench/results $(ARGS)
 
 clean:  ## remove what was made here: the environment, caches, and the data of all nodes
 	rm -rf $(VENV) data build *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis

@@ -2,16 +2,26 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Iterator
 
 import pytest
 from hypothesis import settings
 
+from pyredis.compiling import is_compiled
 from tests.support import REDIS_SERVER, EngineClient, Node, RealRedis, Twin, new_client
 
 # Machines differ and are busy: no example fails for being slow.
 settings.register_profile("patient", deadline=None)
 settings.load_profile("patient")
+
+# A job in the background of a script ignores Ctrl-C, and so would the programs that tests start.
+signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.get_closest_marker("pure") and is_compiled():
+        pytest.skip("compiled code cannot be replaced or traced")
 
 
 @pytest.fixture

@@ -10,9 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from sys import getsizeof
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol
 
+from mypy_extensions import mypyc_attr
+
+from pyredis.compiling import size_of
 from pyredis.ports.machine import Address
 from pyredis.protocol.resp import RequestReader
 from pyredis.types.weight import OBJECT_BYTES, request_weight
@@ -113,6 +115,7 @@ class Screen(Protocol):
         ...
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class Session:
     """State of one client. Created and owned by the engine."""
 
@@ -248,7 +251,7 @@ class Session:
         if blocked is not None and blocked.weight < 0:
             blocked.weight = request_weight(blocked.argv) + _QUEUE_BYTES * len(blocked.block.keys)
         return (
-            sum(map(getsizeof, (self, self.reader, self.out)))
+            sum(map(size_of, (self, self.reader, self.out)))
             + self.names_bytes
             + sum(map(len, (self.name, self.lib_name, self.lib_ver)))
             + (blocked.weight if blocked is not None else 0)

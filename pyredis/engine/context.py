@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from mypy_extensions import mypyc_attr
+
 from pyredis.clients.description import client_line
 
 if TYPE_CHECKING:
@@ -15,6 +17,7 @@ if TYPE_CHECKING:
     from pyredis.ports.system import Rng
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class Context:
     """One a server, pointed at the running session by the engine.
 

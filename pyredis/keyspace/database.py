@@ -32,6 +32,8 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
+from mypy_extensions import mypyc_attr
+
 from pyredis.protocol.resp import Error
 from pyredis.types.deadlines import Deadlines
 from pyredis.types.hashes import Hash
@@ -47,6 +49,7 @@ T = TypeVar("T")
 WRONGTYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
 
+@mypyc_attr(native_class=False)
 class Printed(bytes):
     """A string that looks like an integer, and whose encoding is that of other texts."""
 

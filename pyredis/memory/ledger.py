@@ -35,11 +35,11 @@ collections it is nothing: they enter whole, when settled or when walked over, w
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.compiling import size_of
 from pyredis.keyspace.database import STRING_TYPES, Database
 from pyredis.types.hashes import Hash
 from pyredis.types.lists import List
@@ -68,7 +68,7 @@ _PLAIN: Final = frozenset((bytes, int, type(None)))  # weighed where they are pu
 
 def object_bytes(thing: object) -> int:
     """The size of one object without what it refers to."""
-    return -(-sys.getsizeof(thing) // UNIT_BYTES) * UNIT_BYTES
+    return -(-size_of(thing) // UNIT_BYTES) * UNIT_BYTES
 
 
 def string_bytes(value: bytes | bytearray | int) -> int:

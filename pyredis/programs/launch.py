@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from pyredis.acl.users import check_config_user
+from pyredis.compiling import build_name
 from pyredis.config.config import Config, ConfigError, LineError, encode
 from pyredis.config.file import (
     DiskFiles,
@@ -85,7 +86,8 @@ def version_line() -> str:
     """What ``--version`` prints; tools read the part after ``v=``."""
     bits = 64 if sys.maxsize > 2**32 else 32
     return (
-        f"Redis server v={REDIS_VERSION} sha=00000000:0 malloc=libc bits={bits} pyredis={VERSION}"
+        f"Redis server v={REDIS_VERSION} sha=00000000:0 malloc=libc bits={bits} "
+        f"build={build_name()} pyredis={VERSION}"
     )
 
 

@@ -38,6 +38,8 @@ import re
 from itertools import chain
 from typing import Any, Final
 
+from mypy_extensions import mypyc_attr
+
 from pyredis.protocol.doubles import format_double
 from pyredis.protocol.quoting import split_args
 
@@ -90,24 +92,28 @@ class Error(Exception):
         return self.text.split(b" ", 1)[0].decode("latin-1")
 
 
+@mypyc_attr(native_class=False)
 class SetReply(list[Any]):
     """An unordered collection: a RESP3 set, a RESP2 array."""
 
     __slots__ = ()
 
 
+@mypyc_attr(native_class=False)
 class PushReply(list[Any]):
     """Out-of-band data: a RESP3 push, a RESP2 array."""
 
     __slots__ = ()
 
 
+@mypyc_attr(native_class=False)
 class Replies(list[Any]):
     """Several top-level replies to one command."""
 
     __slots__ = ()
 
 
+@mypyc_attr(native_class=False)
 class Wire(list[bytes]):
     """A reply that is encoded already, in pieces (EXEC encodes as it goes)."""
 

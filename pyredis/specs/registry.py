@@ -5,7 +5,7 @@ A handler is a function of a context and the arguments after the command's name:
     @command("LPOP", arity=-2, flags="write fast", keys=first("RW access delete"), ...)
     def lpop(ctx: Context, key: bytes, count: bytes | None = None) -> Reply: ...
 
-The decorator only attaches a :class:`Spec`. ``Table.of(module, ...)`` collects the
+The decorator only keeps a :class:`Spec`. ``Table.of(module, ...)`` collects the
 handlers of several modules into a table of :class:`Entry` objects, one set of them a
 server, so that two servers in one process count their own calls. The same key specs
 serve COMMAND GETKEYS, ACL, client tracking and cluster redirects.
@@ -17,12 +17,12 @@ with a space (``"CONFIG GET"``) and named ``config|get`` on the wire.
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from types import ModuleType
 from typing import Any, Final
 
+from pyredis.compiling import docstring
 from pyredis.specs.secrets import Secrets
 
 Handler = Callable[..., Any]
@@ -90,13 +90,18 @@ class Spec:
     since: str
     complexity: str
     usage: str
-    summary: str
+    handler: Handler
     history: tuple[tuple[str, str], ...]
     doc_flags: tuple[str, ...] = ()
     replaced_by: str = ""
     deprecated_since: str = ""
     secrets: Secrets | None = None
     at_once: AtOnce | None = None
+
+    @property
+    def summary(self) -> str:
+        """What the command does: the first paragraph of its handler's docstring."""
+        return " ".join(docstring(self.handler).split("\n\n")[0].split())
 
     @property
     def wire_name(self) -> str:
@@ -129,6 +134,7 @@ class CommandGroup:
     def __init__(self, name: str, acl: str = "") -> None:
         self.name = name
         self.acl = acl
+        self.specs: list[Spec] = []
 
     def __call__(
         self,
@@ -150,7 +156,7 @@ class CommandGroup:
         secrets: Secrets | None = None,
         at_once: AtOnce | None = None,
     ) -> Callable[[Handler], Handler]:
-        """Attach a spec. ``deprecated`` names the replacement; ``acl`` replaces the module's.
+        """Keep a spec. ``deprecated`` names the replacement; ``acl`` replaces the module's.
 
         ``internal`` commands are for servers and tests (``syscmd`` in COMMAND DOCS). ``secrets``
         finds arguments that nobody else may see.
@@ -158,7 +164,6 @@ class CommandGroup:
 
         def attach(handler: Handler) -> Handler:
             flag_set = frozenset(flags.split())
-            doc = inspect.cleandoc(handler.__doc__ or "")
             spec = Spec(
                 name=name,
                 arity=arity,
@@ -170,7 +175,7 @@ class CommandGroup:
                 since=since,
                 complexity=complexity,
                 usage=usage,
-                summary=" ".join(doc.split("\n\n")[0].split()),
+                handler=handler,
                 history=tuple(history),
                 doc_flags=("deprecated",) * bool(deprecated) + ("syscmd",) * internal,
                 replaced_by=deprecated,
@@ -178,8 +183,7 @@ class CommandGroup:
                 secrets=secrets,
                 at_once=at_once,
             )
-            specs: list[Spec] = getattr(handler, "specs", [])
-            handler.specs = [*specs, spec]  # type: ignore[attr-defined]
+            self.specs.append(spec)
             return handler
 
         return attach
@@ -234,12 +238,12 @@ def _is_constant_time(spec: Spec) -> bool:
     return (fast and spec.name not in _SLOW_AT_TIMES) or spec.name in ("SET", "MSET")
 
 
-def _entry(spec: Spec, handler: Handler) -> Entry:
+def _entry(spec: Spec) -> Entry:
     short = spec.name.split(" ")[0]
     low, high = (spec.arity, spec.arity) if spec.arity > 0 else (-spec.arity, _ARITY_MAX)
     return Entry(
         spec=spec,
-        handler=handler,
+        handler=spec.handler,
         header=b"$%d" % len(short),
         arity_min=low,
         arity_max=high,
@@ -250,7 +254,7 @@ def _entry(spec: Spec, handler: Handler) -> Entry:
 
 
 NO_ENTRY: Final = Entry(
-    spec=Spec("", 0, frozenset(), (), frozenset(), (), "", "", "", "", "", ()),
+    spec=Spec("", 0, frozenset(), (), frozenset(), (), "", "", "", "", lambda: None, ()),
     handler=lambda *arguments: None,
     header=b"\r\n",
     arity_min=0,
@@ -327,14 +331,14 @@ class Table:
     def of(cls, *modules: ModuleType) -> Table:
         """The table of all handlers that these modules define."""
         found = [
-            (spec, handler)
+            spec
             for module in modules
-            for handler in vars(module).values()
-            if inspect.isfunction(handler) and handler.__module__ == module.__name__
-            for spec in getattr(handler, "specs", ())
+            for group in vars(module).values()
+            if isinstance(group, CommandGroup)
+            for spec in group.specs
         ]
-        found.sort(key=lambda pair: pair[0].name.count(" "))
-        return cls(_entry(spec, handler) for spec, handler in found)
+        found.sort(key=lambda spec: spec.name.count(" "))
+        return cls(map(_entry, found))
 
     def find(self, argv: Sequence[bytes]) -> Entry | None:
         """The entry for a request, the subcommand's where there is one.

@@ -56,10 +56,13 @@ from collections.abc import Iterable, Sequence
 from collections.abc import Set as AbstractSet
 from random import Random
 
+from mypy_extensions import mypyc_attr
+
 SLACK = 64
 SWEEP = 4
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class KeyIndex:
     """The index of one collection; the owner reports every key that enters or leaves."""
 

@@ -28,6 +28,8 @@ from itertools import islice
 from operator import indexOf
 from typing import TYPE_CHECKING, Final
 
+from mypy_extensions import mypyc_attr
+
 from pyredis.types.weight import weights
 
 if TYPE_CHECKING:
@@ -79,6 +81,7 @@ def entries_bytes(values: Sequence[bytes]) -> int:
     return sum(map(measure(len(values)), values))
 
 
+@mypyc_attr(native_class=False)
 class _Sizes(dict[bytes, int]):
     """What entries take, found out once for equal ones."""
 

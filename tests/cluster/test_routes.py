@@ -157,6 +157,7 @@ def test_both_ways_say_and_keep_the_same(
 
 
 @pytest.mark.parametrize("is_replica", [False, True])
+@pytest.mark.pure
 def test_served_requests_are_not_judged(is_replica: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     client = start(is_replica)
     if is_replica:

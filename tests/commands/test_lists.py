@@ -392,6 +392,7 @@ def observed(client: EngineClient) -> tuple[list[Any], list[Any]]:
     return events, commands
 
 
+@pytest.mark.pure
 def test_events_and_dirty_counts(client: EngineClient) -> None:
     events, _ = observed(client)
     for args, expected, dirty in (
@@ -419,6 +420,7 @@ def test_events_and_dirty_counts(client: EngineClient) -> None:
         assert client.engine.ks.dirty - before == dirty, args
 
 
+@pytest.mark.pure
 def test_propagation(client: EngineClient) -> None:
     _, commands = observed(client)
     for args, expected in (

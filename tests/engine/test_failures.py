@@ -196,6 +196,7 @@ def places(story: Callable[[Callable[[Callable[[], None]], None]], list[str]]) -
 
 
 @pytest.mark.parametrize("name", SETTINGS)
+@pytest.mark.pure
 def test_whatever_fails_costs_one_client(name: str) -> None:
     table = command_table()
 
@@ -278,6 +279,7 @@ class Shell:
         return found
 
 
+@pytest.mark.pure
 def test_whatever_fails_in_the_shell_costs_one_client() -> None:
     table = command_table()
     found = [each for each in places(lambda during: Shell(table).story(during)) if "/net/" in each]

@@ -16,7 +16,6 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pyredis.clients.session import Session
 from pyredis.net.connection import Connection
 from pyredis.net.listeners import listen_tcp, listen_unix
 from pyredis.net.poller import READABLE, WRITABLE
@@ -109,14 +108,7 @@ def test_a_defect_costs_one_client_only() -> None:
     loop, lines = asyncio.new_event_loop(), []
     engine.log = lambda level, text: lines.append(text)
     server = Server(node, engine.config, loop, engine.log)
-    feed = engine.feed
-
-    def failing_feed(session: Session, data: bytes) -> None:
-        if data == b"FAIL":
-            raise RuntimeError("a defect")
-        feed(session, data)
-
-    engine.feed = failing_feed  # type: ignore[method-assign]
+    engine.table.entries["ECHO"].handler = lambda ctx, text: "a defect"  # which is no reply
     server.start()
 
     async def talk(data: bytes) -> bytes:
@@ -127,9 +119,9 @@ def test_a_defect_costs_one_client_only() -> None:
         return reply
 
     try:
-        assert loop.run_until_complete(talk(b"FAIL")) == b""
+        assert loop.run_until_complete(talk(b"*2\r\n$4\r\nECHO\r\n$1\r\nx\r\n")) == b""
         assert loop.run_until_complete(talk(b"PING\r\n")) == b"+PONG\r\n"
-        assert "RuntimeError: a defect" in lines
+        assert "TypeError: not a reply: 'a defect'" in lines
     finally:
         server.close()
         loop.close()
@@ -338,6 +330,7 @@ def test_a_taken_port_is_refused() -> None:
             second.close()
 
 
+@pytest.mark.pure
 def test_protected_mode_turns_strangers_away(monkeypatch: pytest.MonkeyPatch) -> None:
     """A socket pair stands in for a client from another machine."""
     import asyncio

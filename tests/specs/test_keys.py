@@ -33,7 +33,7 @@ def spec_of(info: list[Any]) -> Spec:
         since="",
         complexity="",
         usage="",
-        summary="",
+        handler=lambda: None,
         history=(),
     )
 

@@ -616,7 +616,7 @@ def lcs(ctx: Context, key1: bytes, key2: bytes, *words: bytes) -> Reply:
     the same inputs are refused. See ``pyredis.types.lcs`` for what is done instead.
     """
     values = ctx.db.read(key1), ctx.db.read(key2)
-    a, b = map(_lcs_operand, values)
+    a, b = [_lcs_operand(value) for value in values]
     only_length = indices = with_sizes = False
     size_min = 0
     rest = iter(words)

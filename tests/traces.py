@@ -1,0 +1,28 @@
+"""``python -m tests.traces``: the trace hashes of the shipped scenarios and of some random ones.
+
+Two builds, or the trees before and after a change that is to mean nothing, must print the same.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pyredis.sim
+from pyredis.sim.runner import Runner
+from pyredis.sim.trace import Trace
+from pyredis.tools.cli import main as pyredis_main
+
+SEEDS = range(1, 101)
+
+
+def main() -> None:
+    """Print them."""
+    for path in sorted(Path(pyredis.sim.__file__).with_name("scenarios").glob("*.txt")):
+        pyredis_main(["lab", "run", path.stem])
+    runner = Runner()
+    for seed in SEEDS:
+        print(f"seed {seed}: trace {runner.run(runner.draw(seed), seed, Trace()).trace_hash}")
+
+
+if __name__ == "__main__":
+    main()
