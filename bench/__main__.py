@@ -20,9 +20,11 @@ from bench import (
     startup,
 )
 from bench.client import ReplyError, info
-from bench.plan import SECTIONS
+from bench.plan import sections
 from bench.servers import OURS, REDIS, Target, cores, pinned, running
+from pyredis.compiling import build_name, is_compiled
 
+SECTIONS = sections(is_compiled())
 RESULTS = Path(__file__).parent / "results"
 OTHERS = ("aof", "eviction", "latency", "long", "memory", "rdb", "replication", "startup")
 CHOICES = (*(section.key for section in SECTIONS), *OTHERS)
@@ -93,6 +95,7 @@ def main() -> int:
     facts = report.machine()
     core, load_core = cores()
     facts |= {target.name: version(target, core) for target in targets}
+    facts["build"] = options.ours or build_name()
     facts["cores used"] = f"servers {core}, load {load_core}"
     facts["run"] = f"{options.rounds} rounds{', quick' if options.quick else ''}"
     for name, value in facts.items():

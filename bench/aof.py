@@ -14,18 +14,17 @@ from statistics import median
 
 from bench.client import ReplyError
 from bench.compare import Sample, load
-from bench.plan import COUNTERS, Section
+from bench.plan import COUNTERS, KEYSPACE, Section
 from bench.report import Bound, Line, Table
 from bench.servers import Target, await_pong, running, spawned
 from pyredis.protocol.resp import encode_command
 
 LOAD_FLOOR = Bound(">=", 0.2)
 SET_FLOOR = Bound(">=", 0.85)
+SET = COUNTERS[:1]
 SECTIONS = (
-    Section("aof", "SET, 50 clients", 1, 50, 50_000, COUNTERS[:1], {}, 0.85, True),
-    Section(
-        "aof-16", "SET, 50 clients, 16 a pipeline", 16, 50, 200_000, COUNTERS[:1], {}, 0.85, True
-    ),
+    Section("aof", "SET, 50 clients", 1, 50, 50_000, SET, {}, 0.85, KEYSPACE),
+    Section("aof-16", "SET, 50 clients, 16 a pipeline", 16, 50, 200_000, SET, {}, 0.85, KEYSPACE),
 )
 _LOADED = re.compile(r"DB loaded from append only file: ([0-9.]+) seconds")
 

@@ -8,7 +8,9 @@ a pause (a collection of garbage, a resized table) shows in p99 and nowhere else
 from statistics import median
 
 from bench.compare import Samples
-from bench.report import Line, Table
+from bench.report import Bound, Line, Table
+
+CEILING = Bound("<=", 1.2)
 
 
 def table(title: str, results: list[Samples]) -> Table:
@@ -20,5 +22,7 @@ def table(title: str, results: list[Samples]) -> Table:
             for label, field in (("p50", "p50_ms"), ("p99", "p99_ms"))
             for name, side in (("redis", samples.redis), ("ours", samples.ours))
         }
-        lines.append(Line(samples.test.name, figures))
+        rounds = zip(samples.redis, samples.ours, strict=True)
+        figures["p99 ratio"] = median(ours.p99_ms / redis.p99_ms for redis, ours in rounds)
+        lines.append(Line(samples.test.name, figures, CEILING, "p99 ratio"))
     return Table(f"Latency: {title}", lines)

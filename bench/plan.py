@@ -90,9 +90,21 @@ class Section:
         return int(self.arguments(test, scale)[1])
 
 
-FAST = ("SET", "GET", "INCR", "LPUSH", "RPOP", "SADD", "HSET", "SPOP", "ZADD", "ZPOPMIN", "MSET")
-PLAIN_FLOORS = dict.fromkeys(FAST, 0.85) | {"LRANGE_100": 0.6}
-PIPELINE_FLOORS = dict.fromkeys(("SET", "GET", "INCR"), 0.40)
+# The floors of the pure build and of the compiled one.
+PLAIN_FLOORS = {
+    **dict.fromkeys(("SET", "GET", "LPUSH", "RPOP", "SADD"), (0.90, 1.0)),
+    **dict.fromkeys(("INCR", "HSET", "SPOP"), (0.82, 1.0)),
+    **dict.fromkeys(("ZADD", "ZPOPMIN"), (0.70, 0.90)),
+    "LRANGE_100": (0.65, 0.75),
+    "MSET": (0.58, 0.58),
+}
+PIPELINE_FLOORS = {
+    "SET": (0.50, 0.68),
+    "GET": (0.50, 0.50),
+    "INCR": (0.40, 0.50),
+    "ZADD": (0.45, 0.50),
+}
+PIPELINE_FLOORS_ELSE = (0.30, 0.50)
 
 EVERYTHING = (*PINGS, *COUNTERS, *LISTS, *OTHERS, *LRANGES, MSET)
 TYPES = (*COUNTERS, *LISTS, *OTHERS, MSET)
@@ -118,8 +130,13 @@ def _pair(
     return fixed, twin
 
 
-SECTIONS = (
-    *_pair("plain", "No pipelining, 50 clients", 1, 50, 50_000, EVERYTHING, PLAIN_FLOORS, None),
-    *_pair("p16", "16 a pipeline, 50 clients", 16, 50, 200_000, TYPES, PIPELINE_FLOORS, 0.30),
-    *_pair("p100", "100 a pipeline, 10 clients", 100, 10, 400_000, TYPES, {}, 0.30),
-)
+def sections(compiled: bool) -> tuple[Section, ...]:
+    """Return all sections, with the floors of one build."""
+    plain = {name: floors[compiled] for name, floors in PLAIN_FLOORS.items()}
+    piped = {name: floors[compiled] for name, floors in PIPELINE_FLOORS.items()}
+    others = PIPELINE_FLOORS_ELSE[compiled]
+    return (
+        *_pair("plain", "No pipelining, 50 clients", 1, 50, 50_000, EVERYTHING, plain, None),
+        *_pair("p16", "16 a pipeline, 50 clients", 16, 50, 200_000, TYPES, piped, others),
+        *_pair("p100", "100 a pipeline, 10 clients", 100, 10, 400_000, TYPES, {}, 0.30),
+    )

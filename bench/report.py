@@ -7,6 +7,7 @@ plain text too. The JSON beside it holds the same lines as numbers, for comparin
 import json
 import os
 import platform
+import sysconfig
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
@@ -92,6 +93,18 @@ def summary(tables: Sequence[Table]) -> str:
     return f"{text} Missed: {'; '.join(missed)}." if missed else text
 
 
+def interpreter_build() -> str:
+    """Return the compiler and the optimizations of this Python, which make a tenth of its speed."""
+    options = sysconfig.get_config_var("CONFIG_ARGS") or ""
+    flags = sysconfig.get_config_var("PY_CORE_CFLAGS") or ""
+    found = {
+        "profile-guided": "--enable-optimizations" in options or "-fprofile-use" in flags,
+        "link-time": "--with-lto" in options or "-flto" in flags,
+    }
+    used = " and ".join(name for name, is_used in found.items() if is_used)
+    return f"{platform.python_compiler()}, {used or 'no further'} optimization"
+
+
 def machine() -> dict[str, str]:
     """Return what the figures depend on: processor, cores, kernel, Python, and the load now."""
     text = Path("/proc/cpuinfo").read_text()
@@ -101,6 +114,7 @@ def machine() -> dict[str, str]:
         "cores": str(len(os.sched_getaffinity(0))),
         "kernel": platform.release(),
         "python": f"{platform.python_implementation()} {platform.python_version()}",
+        "python built with": interpreter_build(),
         "load at start": " ".join(f"{load:.2f}" for load in os.getloadavg()),
     }
 

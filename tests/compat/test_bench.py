@@ -11,7 +11,7 @@ from bench import aof, latency, memory, profile
 from bench.client import ReplyError
 from bench.compare import Sample, Samples, parse_csv, table
 from bench.inprocess import batches, filling
-from bench.plan import SECTIONS, Case, Section
+from bench.plan import Case, Section, sections
 from bench.report import Bound, Line, Table, align, number, summary, write
 from bench.servers import Target, parse_status
 from pyredis.protocol.resp import encode_command
@@ -20,6 +20,7 @@ HEADER = (
     '"test","rps","avg_latency_ms","min_latency_ms","p50_latency_ms",'
     '"p95_latency_ms","p99_latency_ms","max_latency_ms"\n'
 )
+SECTIONS = sections(compiled=False)
 PLAIN = SECTIONS[0]
 
 
@@ -62,7 +63,7 @@ def test_ratio_is_the_median_of_the_rounds_not_the_ratio_of_medians() -> None:
 
 def test_latency_names_both_percentiles_of_both_servers() -> None:
     line = latency.table("x", [samples("SET", [1.0], [1.0])]).lines[0]
-    assert list(line.figures.values()) == [0.2, 0.3, 0.4, 0.9]
+    assert list(line.figures.values()) == [0.2, 0.3, 0.4, 0.9, 2.25]
 
 
 def test_bounds() -> None:
@@ -74,11 +75,11 @@ def test_bounds() -> None:
 @pytest.mark.parametrize(
     ("key", "name", "floor"),
     [
-        ("plain", "SET", 0.85),
-        ("plain", "LRANGE_100", 0.6),
-        ("plain-r", "MSET", 0.85),
+        ("plain", "SET", 0.90),
+        ("plain", "LRANGE_100", 0.65),
+        ("plain-r", "MSET", 0.58),
         ("p16", "INCR", 0.40),
-        ("p16-r", "ZADD", 0.30),
+        ("p16-r", "ZADD", 0.45),
         ("p100", "GET", 0.30),
     ],
 )
