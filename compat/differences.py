@@ -89,6 +89,13 @@ def _misled(argv: list[bytes], expected: Any, got: Any) -> bool:
     )
 
 
+def _stores(argv: list[bytes]) -> int:
+    """How many words of a GEORADIUS look like an option that names a destination."""
+    if name(argv) not in (b"GEORADIUS", b"GEORADIUSBYMEMBER"):
+        return 0
+    return sum(arg.upper() in (b"STORE", b"STOREDIST") for arg in argv)
+
+
 def _lacks_flags(expected: Any, got: Any) -> bool:
     """The same keys, and in the reference none of them has a flag."""
     return (
@@ -104,9 +111,10 @@ def _is_key_refused(reply: Any) -> bool:
 
 
 def _unchecked_key(argv: list[bytes], expected: Any, got: Any) -> bool:
-    if name(argv) in (b"GEORADIUS", b"GEORADIUSBYMEMBER"):
-        stores = sum(arg.upper() in (b"STORE", b"STOREDIST") for arg in argv)
-        return stores > 1 and _is_key_refused(expected) != _is_key_refused(got)
+    if _stores(argv) > 1:
+        return _is_key_refused(expected) != _is_key_refused(got)
+    if _stores(argv) and _is_key_refused(expected):  # in a request that makes no sense
+        return is_error(got) and got[1].startswith(b"ERR ") and not _is_key_refused(got)
     if name(argv) == b"ACL DRYRUN":
         return expected == ("+", b"OK") and [arg.upper() for arg in argv[3:-1]] == [b"PFMERGE"]
     return (
