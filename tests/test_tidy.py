@@ -80,7 +80,7 @@ def test_files_that_are_named_exist() -> None:
     """Comments and documents say where things are; a file that has moved takes them along."""
     folders = ("pyredis", "sentinel", "cluster", "tests", "bench", "compat")
     paths = [path for folder in folders for path in (ROOT / folder).rglob("*.py")]
-    names = {path.name for path in paths}
+    names = {path.name for path in (*paths, *ROOT.glob("*.py"))}
     stale = [
         f"{path.relative_to(ROOT)}: {name}"
         for path in [*paths, *ROOT.glob("*.md"), *(ROOT / "pyredis").rglob("*.md")]
