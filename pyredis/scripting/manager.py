@@ -292,7 +292,7 @@ class Scripting:
                 raise Error(READONLY)
             if self._saver.denies_writes:
                 raise Error(MISCONF)
-            if self._evictor.full and not flags:
+            if self._evictor.full and not allows_oom(flags):
                 raise Error(OOM)
         if "allow-stale" not in flags and Place.LINK in engine.gates:
             raise Error(MASTERDOWN)

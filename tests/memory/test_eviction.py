@@ -396,6 +396,18 @@ def test_scripts(full: Twin) -> None:
     full("EVAL", "return redis.call('lpop','list')", 0)
 
 
+@pytest.mark.parametrize(("flag", "reply"), [("allow-stale", b"OOM"), ("allow-oom", b"ran")])
+def test_a_script_that_the_gate_did_not_know(client: EngineClient, flag: str, reply: bytes) -> None:
+    script = f"#!lua flags={flag}\nreturn 'ran'"
+    digest = client("SCRIPT", "LOAD", script)
+    client("SCRIPT", "FLUSH")
+    client("MULTI")
+    client("SCRIPT", "LOAD", script)
+    client("EVALSHA", digest, 0)
+    client.another()("CONFIG", "SET", "maxmemory", 1)
+    assert client("EXEC")[1].startswith(reply)
+
+
 def test_blocked_clients_are_judged_when_they_go_on() -> None:
     client = new_client()
     waiting = client.another()
