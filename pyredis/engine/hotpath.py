@@ -13,7 +13,7 @@ request pass.
 
 Pipelines are mostly *alike*: the same command with the same number of arguments, many
 times. ``_run_alike`` notices that by a few slices of the parts, and then a request costs
-little more than its handler. GET and SET can even take all of them at once (``Spec.at_once``).
+little more than its handler. GET, SET and MSET can even take all at once (``Spec.at_once``).
 
 Around a handler's run there is little more than the encoding of its reply. What else a
 command can cause is announced in one flag, ``ks.work_pending``. Durations are measured for

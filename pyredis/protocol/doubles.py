@@ -98,12 +98,14 @@ def _lay_out(text: str) -> str:
 
 def parse_double(text: bytes) -> float:
     """Returns the double that `text` spells; raises ValueError where Redis refuses it."""
+    if len(text) < 20 and text.isdigit():
+        return float(text)  # whole numbers are the most common, and none is refused
     try:
         x = float(text)
     except ValueError:
         return _parse_unusual(text)
     if x == 0.0 or x - x != 0.0 or text[0] <= 32 or text[-1] <= 32 or _UNDERSCORE in text:
-        return x if text == b"0" else _parse_unusual(text)
+        return _parse_unusual(text)
     return x
 
 

@@ -21,6 +21,7 @@ requests = st.one_of(
     st.tuples(st.sampled_from([b"SET", b"LPUSH", b"SADD", b"APPEND", b"INCRBY"]), keys, values),
     st.tuples(st.sampled_from([b"HSET", b"ZADD", b"SETRANGE"]), keys, values, values),
     st.tuples(st.just(b"MSET"), keys, values, keys, values),
+    st.tuples(st.just(b"MSET"), keys, values, keys),
     st.tuples(st.sampled_from([b"PING", b"MULTI", b"EXEC", b"GET"])),
     st.tuples(st.just(b"OBJECT"), st.just(b"ENCODING"), keys),
 )
@@ -86,6 +87,7 @@ inputs = st.one_of(
     st.lists(requests | modes, min_size=2, max_size=3),
     st.lists(st.tuples(st.just(b"GET"), st.sampled_from([b"a", b"b", b""])), min_size=4),
     st.lists(st.tuples(st.just(b"SET"), st.sampled_from([b"a", b"b", b""]), values), min_size=4),
+    requests.map(lambda request: [request] * 5),
 ).map(lambda found: b"".join(map(encode_command, found)))
 
 

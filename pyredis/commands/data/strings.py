@@ -17,6 +17,7 @@ Likewise a SET that compared with the old value is propagated without the compar
 from __future__ import annotations
 
 from itertools import islice
+from itertools import chain
 from typing import Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
@@ -77,6 +78,12 @@ def editable(db: Database, key: bytes, value: bytes | bytearray | None) -> bytea
 
 def _get_at_once(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
     return ctx.db.read_at_once(columns[0])
+
+
+def _mset_at_once(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
+    pairs = list(chain.from_iterable(zip(*columns, strict=True)))
+    is_done = len(columns) % 2 == 0 and ctx.db.store_at_once(pairs[::2], pairs[1::2])
+    return [OK] * len(columns[0]) if is_done else None
 
 
 def _set_at_once(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
@@ -448,6 +455,7 @@ def _string_or_none(value: Value | None) -> bytes | None:
     since="1.0.1",
     complexity="O(N) where N is the number of keys to set.",
     usage="key value [key value ...]",
+    at_once=_mset_at_once,
 )
 def mset(ctx: Context, *pairs: bytes) -> Reply:
     """Sets several strings at once."""
