@@ -154,7 +154,12 @@ class ClusterChecks:
         self._handed[node.name] = False
 
     def _on_takeover(self, node: ClusterNode, _: str) -> None:
+        """A voter that nobody has elected can give its side of a partition a second majority."""
         self._replaced_us.pop(node.name, None)
+        for name in list(self._replaced_us):
+            route = self._run.network.route(node.host, self._nodes[name].host)
+            if name in self._alone_us and not route.blocked:
+                del self._replaced_us[name]
 
     def _on_complete(self, node: ClusterNode, _: str) -> None:
         self._handed[node.name] = True

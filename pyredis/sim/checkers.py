@@ -211,6 +211,8 @@ class Checkers:
         limit_us = node.ended_us
         if config.appendfsync == "everysec" and (power or self._delayed[node.name]):
             limit_us -= EVERYSEC_US + node.sync_us
+            if node.resumed_us > limit_us:  # a process that stands still cannot sync
+                limit_us -= node.resumed_us - node.paused_us
         acknowledged = self._clients[client].acknowledged if client in self._clients else {}
         for number in missing:
             mark = acknowledged.get(number)

@@ -145,6 +145,7 @@ class Node:
         self.life = 0
         self.booted_us = 0  # when the last life began
         self.ended_us = 0  # when it ended
+        self.paused_us = self.resumed_us = 0  # when its last pause began, and ended
         self.end = "it was never started"  # and how
         self.commanded_us = -1  # when the scenario last gave it a command
         self.calm_us = 0  # since when no fault has been felt here; while one lasts, its beginning
@@ -234,6 +235,8 @@ class Node:
 
     def _stop(self, how: str, on_purpose: bool) -> None:
         self.end, self.ended_us, self.ended_by_itself = how, self.world.now_us, not on_purpose
+        if self.state is _PAUSED:
+            self.resumed_us = self.ended_us
         self.disturb()
         self.state = _DOWN
         self.trace.add(self.world.now_us, "down", self.name, how)
@@ -246,14 +249,14 @@ class Node:
     def pause(self) -> None:
         """SIGSTOP."""
         if self.state is _UP:
-            self.state = _PAUSED
+            self.state, self.paused_us = _PAUSED, self.world.now_us
             self.disturb()
             self.trace.add(self.world.now_us, "pause", self.name)
 
     def resume(self) -> None:
         """SIGCONT."""
         if self.state is _PAUSED:
-            self.state = _UP
+            self.state, self.resumed_us = _UP, self.world.now_us
             self.calm_us = recovered_us(self.calm_us, self.world.now_us)
             self.trace.add(self.world.now_us, "resume", self.name)
             self._run_inbox()
