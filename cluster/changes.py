@@ -9,7 +9,7 @@ from __future__ import annotations
 import ipaddress
 from typing import TYPE_CHECKING, Final
 
-from cluster import election, epochs, handover, heartbeats, members, roles, slots
+from cluster import claims, election, epochs, handover, heartbeats, members, roles, slots
 from cluster.nodes import Health, Node
 from pyredis.commands.args import c_string, integer, syntax_error
 from pyredis.protocol.resp import OK, Error, Reply, Simple
@@ -130,6 +130,8 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
         cluster.importing.pop(slot, None)
     elif word == b"MIGRATING" and len(arguments) == 1:
         cluster.migrating[slot] = _other_end(cluster, slot, arguments[0], is_ours=True)
+        # If a power cut took this mark, clients would write anew the keys that have left.
+        cluster.save(is_urgent=cluster.server.count_keys(slot) > 0)
     elif word == b"IMPORTING" and len(arguments) == 1:
         cluster.importing[slot] = _other_end(cluster, slot, arguments[0], is_ours=False)
     elif word == b"NODE" and len(arguments) == 1:
@@ -164,10 +166,10 @@ def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
             f"ERR Can't assign hashslot {slot} to a different node "
             "while I still hold keys for this hash slot."
         )
-    was_importing = cluster.importing.pop(slot, None) is not None and owner is myself
+    source = cluster.importing.pop(slot, None)
     cluster.assign(1 << slot, owner)
-    if was_importing:  # a claim that is newer than that of the old owner
-        epochs.bump(cluster)
+    if source is not None and owner is myself:
+        claims.claim_imported(cluster, slot, source)
     is_empty = was_mine and not myself.slots
     if is_empty and cluster.settings.cluster_allow_replica_migration:
         cluster.log("warning", f"Configuration change detected: following {owner.id} now")

@@ -12,16 +12,20 @@ Whoever claims slots that others have with a larger epoch is out of date: it was
 failover, for example. It gets an UPDATE with the claim of the new owner. So does a replica that
 does not know the last claim of its primary: it could not win an election.
 
-Whoever loses its last slot to somebody becomes a replica of that one: it is the old primary after a
-failover. Of a primary that loses some slots only, the keys in these are deleted, as others have the
-right ones.
+Whoever loses its last slot becomes a replica: of the new primary of its shard after a failover,
+else of the one that took the slot. Of a primary that loses some slots only, the keys in these are
+deleted, as others have the right ones.
+
+Departure from Redis. The old owner of a slot that we have just imported may still claim it, in a
+message that is on its way, and with an epoch that it has taken for another reason. To believe that
+would delete the only copy of the keys. So for one node timeout we answer with a larger epoch.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster import epochs, messages, open_slots, roles
+from cluster import epochs, messages, open_slots, roles, slots
 from cluster.actions import DropKeys
 
 if TYPE_CHECKING:
@@ -60,6 +64,8 @@ def accept(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) ->
     wanted = claimed & ~claimant.slots
     if not wanted:
         return
+    if wanted & _just_given(cluster, claimant) and config_epoch > myself.config_epoch:
+        epochs.bump(cluster)
     granted = wanted & ~cluster.table.owned
     for owner in cluster.voters():
         contested = owner.slots & wanted
@@ -73,12 +79,34 @@ def accept(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) ->
     left = myself.slots & granted
     cluster.assign(granted, claimant)
     if lost and not shard.slots and _may_join(cluster, claimant, lost):
-        cluster.log("warning", f"All our slots belong to {claimant.id} now: we become its replica")
-        roles.follow(cluster, claimant)
+        heir = _heir(cluster, claimant)
+        cluster.log("warning", f"All our slots belong to {heir.id} now: we become its replica")
+        roles.follow(cluster, heir)
     elif left:
         cluster.actions.append(DropKeys(left))
     elif myself.is_replica:
         cluster.lost |= lost
+
+
+def claim_imported(cluster: Cluster, slot: int, source: Node) -> None:
+    """A slot has come to us with its keys: have a claim that is newer than that of its source."""
+    source.given = _just_given(cluster, source) | 1 << slot
+    source.given_ms = cluster.now_ms
+    epochs.bump(cluster)
+
+
+def _just_given(cluster: Cluster, source: Node) -> int:
+    """Our slots that have just come from a node, and are not on their way again."""
+    if cluster.now_ms > source.given_ms + cluster.node_timeout_ms:
+        return 0
+    leaving = slots.of(cluster.migrating) | cluster.server.slots_in_migration()
+    return source.given & cluster.myself.slots & ~leaving
+
+
+def _heir(cluster: Cluster, claimant: Node) -> Node:
+    """The primary of our shard if it has one, else the claimant of its last slot."""
+    nodes = (claimant, *cluster.voters())
+    return next((node for node in nodes if node.shard_id == cluster.myself.shard_id), claimant)
 
 
 def _may_join(cluster: Cluster, claimant: Node, lost: int) -> bool:

@@ -80,6 +80,8 @@ class Node(Contact):
         self.config_epoch = 0
         self.slots = 0  # what it owns in our view
         self.released = 0  # those of them that it does not claim itself
+        self.given = 0  # slots that we have just imported from it: see claims.py
+        self.given_ms = LONG_AGO  # when the last of them came
         self.epoch = 0  # the largest epoch that it has sent
         self.offset = 0
         self.offset_ms = LONG_AGO  # when that came

@@ -141,8 +141,11 @@ def _views(run: Simulation) -> dict[str, View]:
 
 def _reshard(site: Site, slots: Iterable[int], target: str) -> Work:
     for slot in slots:
-        owners = [name for name, view in site.views().items() if view.slots >> slot & 1]
-        if owners and owners != [target]:
+        views = site.views()
+        owners = [name for name, view in views.items() if view.slots >> slot & 1]
+        if any(slot in view.importing for name, view in views.items() if name != target):
+            site.run.remark(f"reshard: slot {slot} is on its way to another node, and is left out")
+        elif owners and owners != [target]:
             yield from _open(site, slot, owners[0], target)
             yield from _move(site, slot, owners[0], target)
 

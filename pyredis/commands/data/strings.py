@@ -16,8 +16,7 @@ Likewise a SET that compared with the old value is propagated without the compar
 
 from __future__ import annotations
 
-from itertools import islice
-from itertools import chain
+from itertools import chain, islice
 from typing import Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX, integer, syntax_error

@@ -1,0 +1,86 @@
+"""What random campaigns have found, each as the smallest scenario that shows it."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cluster.test_lab import run
+
+WRITERS = """
+load x to slot 0 rate 20 from 2s until 7s mix none
+load y to slot 5461 rate 20 from 2s until 7s mix none
+"""
+
+
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_a_late_claim_of_the_old_owner_takes_no_keys(seed: int) -> None:
+    text = """
+        network delay 10ms..20ms
+        at 3s reshard 0 to b1 steps 4
+        at 3500ms reshard 5461 to c1 steps 4
+        at 4s repair
+        expect owner 0 == b1
+        expect owner 5461 == c1
+        expect lost-writes == 0
+        end 7s
+    """
+    run(WRITERS + text, seed)
+
+
+def test_a_slot_can_go_back_at_once() -> None:
+    text = """
+        at 3s reshard 0 to b1
+        at 3100ms reshard 0 to a1
+        expect owner 0 == a1
+        expect lost-writes == 0
+        end 5s
+    """
+    run(WRITERS + text)
+
+
+def test_a_power_cut_does_not_hide_that_keys_have_left() -> None:
+    text = """
+        at 4s reshard 0 to b1 steps 4
+        at 4050ms power-off a1
+        at 4100ms start a1
+        expect a1: CLUSTER NODES contains "[0->-"
+        end 5s
+    """
+    for seed in range(1, 4):
+        run(WRITERS + text, seed)
+
+
+def test_a_slot_on_its_way_is_not_sent_to_a_third_node() -> None:
+    text = """
+        at 3s reshard 0 to b1 steps 4
+        at 3500ms reshard 0 to c1
+        at 4s repair
+        expect owner 0 == b1
+        expect lost-writes == 0
+        end 5s
+    """
+    run(WRITERS + text)
+
+
+def test_an_old_primary_joins_its_own_shard_whoever_takes_its_last_slot() -> None:
+    text = """
+        at 3s kill a1
+        at 5s reshard 0 to b1
+        at 6s partition {a1} from {b1,b2,c1,c2}
+        at 6100ms start a1
+        at 6500ms heal
+        expect a2: INFO replication contains "connected_slaves:1"
+        end 10s
+    """
+    run(text)
+
+
+def test_a_process_that_stands_still_owes_no_sync() -> None:
+    text = """
+        config *: appendonly yes
+        at 3900ms pause a1
+        at 7s power-off a1
+        at 7100ms start a1
+        end 8s
+    """
+    run(WRITERS + text)
