@@ -190,7 +190,8 @@ class GroupChecks:
 
     def _on_choice(self, node: SentinelNode, group: Group, words: list[str]) -> None:
         chosen = self._run.nodes.get(self._run.node_at(words[2], words[3]))
-        if chosen is not None and chosen.life:
+        # The INFO of a server that takes itself for a primary does not tell its priority.
+        if chosen is not None and chosen.life and not group.replicas[words[1]].report.is_primary:
             self._looked["choice"] += 1
             if chosen.engine.config.replica_priority == 0:
                 self._fail("choice", f"{node.name} promotes {chosen.name}, whose priority is 0")
