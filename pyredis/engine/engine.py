@@ -95,6 +95,7 @@ class Engine(Moments):
         log: LogFn = lambda level, text: None,
         host: Host | None = None,
     ) -> None:
+        """Long, since it lists all state of an engine in one place."""
         super().__init__()
         self.config = config
         self.clock = clock

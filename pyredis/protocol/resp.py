@@ -197,7 +197,10 @@ def encode(value: Reply, resp3: bool = False) -> bytes:
 
 
 def encode_into(out: list[bytes], value: Reply, resp3: bool) -> None:
-    """Append the wire form of ``value`` to ``out``, in pieces."""
+    """Append the wire form of ``value`` to ``out``, in pieces.
+
+    This is long since it has one case for each row of the table above, the common ones first.
+    """
     kind = type(value)
     if kind is bytes or kind is bytearray:
         size = len(value)

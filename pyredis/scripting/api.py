@@ -35,7 +35,7 @@ def version_number(version: str) -> int:
 
 
 def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, Callable[..., Any]]:
-    """The callables by the names that the Lua side knows."""
+    """The callables by the names that the Lua side knows. Long, since it holds all of them."""
     engine = scripting.engine
     started_ns = engine.clock_ns()
 

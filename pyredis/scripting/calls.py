@@ -53,7 +53,10 @@ def arguments(args: tuple[Any, ...]) -> tuple[bytes, ...] | None:
 def make_call(
     scripting: Scripting, sandbox: Sandbox
 ) -> tuple[Callable[..., Any], Callable[[Any, int], Any]]:
-    """The callable for one Lua state, and one that takes its arguments as a table."""
+    """The callable for one Lua state, and one that takes its arguments as a table.
+
+    This is long since it holds several functions, which find their names fastest in a closure.
+    """
     engine = scripting.engine
     ctx, ks, stats = engine.ctx, engine.ks, engine.stats
     unit = ks.unit

@@ -341,9 +341,11 @@ class Scripting:
             unit.begin_command(engine.ks.dirty)
             if engine.busy:
                 self._calm_down()
+        return outcome[1] if outcome[0] == PLAIN else self._reply(run, outcome)
+
+    def _reply(self, run: Run, outcome: Any) -> Reply:
+        """The reply of a script that has returned no plain value. Raises its error."""
         mark = outcome[0]
-        if mark == PLAIN:
-            return outcome[1]
         if mark == WIRE:
             if run.errors:
                 self.failures = sum(run.errors) + (False in run.errors)
