@@ -30,6 +30,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster import heartbeats, messages, open_slots, roles
+from cluster.attempts import Election
 from cluster.health import has_majority, living_voters
 from cluster.messages import Failure
 from cluster.nodes import LONG_AGO, Health, Node
@@ -43,20 +44,6 @@ if TYPE_CHECKING:
 BASE_MAX_MS: Final = 500
 NO_DATA_MS: Final = 500
 PATIENCE_MIN_MS: Final = 200  # for the votes: they are written to disk first
-
-
-class Election:
-    """The attempt of one replica, until its primary is alive again or another."""
-
-    def __init__(self, primary: Node | None = None) -> None:
-        self.primary = primary  # whose place it is about
-        self.since_ms = 0
-        self.random_part = 0.0  # of a base
-        self.epoch = 0  # the one in which we ask for votes; 0 as long as we do not
-        self.asked_ms = 0
-        self.again_ms = 0  # the last time that we asked those who had not answered
-        self.attempts = 0
-        self.votes: dict[int, set[str]] = {}  # by epoch: a late one counts as well
 
 
 def base_ms(cluster: Cluster) -> int:

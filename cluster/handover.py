@@ -15,11 +15,11 @@ The votes are those of an ordinary election, which does not wait for its turn.
 
 from __future__ import annotations
 
-from enum import Enum
 from typing import TYPE_CHECKING, Final
 
 from cluster import heartbeats, messages
-from cluster.actions import PauseWrites, ResumeWrites
+from cluster.actions import PauseWrites
+from cluster.attempts import Handover, State
 from pyredis.pace import NEVER, next_try
 
 if TYPE_CHECKING:
@@ -29,55 +29,6 @@ if TYPE_CHECKING:
 
 LIMIT_MS: Final = 5000
 PAUSE_MS: Final = 2 * LIMIT_MS  # the replica may win at the last moment, and has to inform us
-
-
-class State(Enum):
-    """How far a handover is."""
-
-    IDLE = "idle"
-    ASKED = "asked"
-    CATCHING_UP = "catching_up"
-    ELECTION = "election"
-    PAUSING = "pausing"
-
-
-TRANSITIONS: Final = {
-    State.IDLE: (State.ASKED, State.ELECTION, State.PAUSING),
-    State.ASKED: (State.CATCHING_UP, State.IDLE),
-    State.CATCHING_UP: (State.ELECTION, State.IDLE),
-    State.ELECTION: (State.IDLE,),
-    State.PAUSING: (State.IDLE,),
-}
-
-
-class Handover:
-    """The handover that this node takes part in, if any."""
-
-    def __init__(self) -> None:
-        self.state = State.IDLE
-        self.other: Node | None = None  # our primary or our replica
-        self.since_ms = 0
-        self.tried_ms = 0
-        self.offset = -1  # the last one that the primary has written
-        self.next: Node | None = None  # a replica that has to wait until it can begin
-
-    @property
-    def is_electing(self) -> bool:
-        """Whether we want votes though the primary is alive."""
-        return self.state is State.ELECTION
-
-    @property
-    def is_pausing(self) -> bool:
-        """Whether we have stopped writing."""
-        return self.state is State.PAUSING
-
-    def become(self, cluster: Cluster, state: State) -> None:
-        """The one place where the state changes."""
-        assert state in TRANSITIONS[self.state], (self.state, state)
-        if self.state is State.PAUSING:
-            cluster.actions.append(ResumeWrites())
-        self.state = state
-        cluster.wake()
 
 
 def begin(cluster: Cluster, state: State, other: Node) -> Handover:

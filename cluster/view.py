@@ -16,9 +16,8 @@ from typing import TYPE_CHECKING, Protocol
 
 from cluster.actions import Action, RoutesChanged
 from cluster.agenda import Agenda
+from cluster.attempts import Election, Handover
 from cluster.bus import Bus
-from cluster.election import Election
-from cluster.handover import Handover
 from cluster.members import BUS_PORT_OFFSET
 from cluster.messages import (
     EXT_DATA,

@@ -16,7 +16,6 @@ from sentinel.settings import Periods, Settings
 if TYPE_CHECKING:
     from pyredis.ports.system import Rng
     from sentinel.group import Group
-    from sentinel.machine import Sentinel
 
 
 class Surroundings(Protocol):
@@ -29,12 +28,20 @@ class Surroundings(Protocol):
         """Whether that is a program that we may start."""
 
 
+class Owner(Protocol):
+    """The Sentinel as a whole, for what concerns more than one group."""
+
+    def configuration(self) -> list[tuple[str, str]]:
+        """The lines of its file."""
+
+    def hello(self, now_ms: int, payload: bytes) -> object:
+        """Take a hello, whichever group it is about."""
+
+
 class Shared:
     """Passed to every group."""
 
-    def __init__(
-        self, sentinel: Sentinel, settings: Settings, rng: Rng, around: Surroundings
-    ) -> None:
+    def __init__(self, sentinel: Owner, settings: Settings, rng: Rng, around: Surroundings) -> None:
         self.settings = settings
         self.periods = Periods()
         self.rng = rng

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+import grimp
 import pytest
 
 from pyredis.commands.table import module_names
@@ -63,6 +64,13 @@ def test_file(path: Path) -> None:
 def test_no_file_of_tests_is_too_long() -> None:
     lengths = {path: path.read_text().count("\n") for path in (ROOT / "tests").rglob("*.py")}
     assert not {path.name: length for path, length in lengths.items() if length > 700}
+
+
+def test_circles_of_type_imports_are_small() -> None:
+    graph = grimp.build_graph(*(package.name for package in PACKAGES), cache_dir=None)
+    for module in graph.modules:
+        circle = graph.find_upstream_modules(module) & graph.find_downstream_modules(module)
+        assert len(circle | {module}) <= 10, sorted(circle)
 
 
 def test_no_module_is_dead() -> None:

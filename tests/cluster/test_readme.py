@@ -6,7 +6,7 @@ from enum import Enum
 from pathlib import Path
 
 import cluster
-from cluster import handover, health
+from cluster import attempts, health
 
 README = Path(cluster.__file__).with_name("README.md").read_text()
 
@@ -21,7 +21,7 @@ def diagram(name: str, table: dict[Enum, tuple[Enum, ...]]) -> list[str]:
 
 def test_states() -> None:
     lines = diagram("health", dict(health.TRANSITIONS))
-    lines += diagram("handover", dict(handover.TRANSITIONS))
+    lines += diagram("handover", dict(attempts.TRANSITIONS))
     assert "\n".join(lines) in README
 
 
