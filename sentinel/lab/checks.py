@@ -190,8 +190,9 @@ class GroupChecks:
 
     def _on_choice(self, node: SentinelNode, group: Group, words: list[str]) -> None:
         chosen = self._run.nodes.get(self._run.node_at(words[2], words[3]))
+        known = group.replicas.get(words[1], group.primary)  # the switch may be done already
         # The INFO of a server that takes itself for a primary does not tell its priority.
-        if chosen is not None and chosen.life and not group.replicas[words[1]].report.is_primary:
+        if chosen is not None and chosen.life and not known.report.is_primary:
             self._looked["choice"] += 1
             if chosen.engine.config.replica_priority == 0:
                 self._fail("choice", f"{node.name} promotes {chosen.name}, whose priority is 0")
@@ -210,7 +211,7 @@ class GroupChecks:
             each for each in self._members(group.name) if each not in (old, new) and each.life
         ]
         priority = new.engine.config.replica_priority
-        good = [each for each in others if each.engine.config.replica_priority == priority]
+        good = [each for each in others if each.engine.config.replica_priority == priority > 0]
         if group.failover.is_coordinated:
             good.append(old)
         elif old.state is not State.DOWN:
