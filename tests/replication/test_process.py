@@ -319,9 +319,11 @@ def test_redis_cli_listens(world: World) -> None:
 
 @PAIRS
 def test_kill_and_stop(world: World, kinds: tuple[str, str]) -> None:
-    primary, replica = (world.start(kind, "--save", "3600 1") for kind in kinds)
+    # A PING or an expiry between SAVE and the kill would put the replica ahead of the file.
+    settings = "--save", "3600 1", "--repl-ping-replica-period", "3600"
+    primary, replica = (world.start(kind, *settings) for kind in kinds)
     replica.follow(primary)
-    load = Load(primary)
+    load = Load(primary, expires=False)
     load.some(200)
     world.wait_in_sync(primary, replica)
     with replica.stopped():
