@@ -28,6 +28,7 @@ from pyredis.config.kinds import PrimaryAddress
 from pyredis.engine.gates import Place, link_down, loading_aside, read_only
 from pyredis.engine.machine_part import MachinePart
 from pyredis.engine.moments import Last
+from pyredis.engine.reads import Reads
 from pyredis.ports.machine import Address, Close, Connect, Hold, Resume, Send, Tick
 from pyredis.protocol.resp import RequestReader
 from pyredis.replication.downstream import Phase
@@ -78,6 +79,8 @@ class Replication(MachinePart):
 
     def __init__(self, engine: Engine, saver: Saver) -> None:
         super().__init__(engine)
+        reads = Reads(engine.table)
+        engine.screen_for = lambda session: reads
         self.saver = saver
         self.history = History(engine.rng)
         self.primary = Primary(engine, saver, self.history)
@@ -293,7 +296,7 @@ class Replication(MachinePart):
             kind = type(each)
             if kind is Stream:
                 self._apply(each.data)  # type: ignore[union-attr]
-            elif isinstance(each, Connect | Send | Hold | Resume | Close):
+            elif isinstance(each, (Connect, Send, Hold, Resume, Close)):
                 self.link_actions.append(each)
             elif isinstance(each, Log):
                 self.engine.log(each.level, each.text)

@@ -1,0 +1,37 @@
+"""The screen of a read-only replica: what cannot write takes the hot path (see ``gates.py``)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pyredis.engine.gates import read_only
+from pyredis.engine.hotpath import LINES
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from pyredis.clients.session import Gate
+    from pyredis.specs.registry import Table
+
+
+class Reads:
+    """A ``Screen`` for the gate ``read_only``."""
+
+    def __init__(self, table: Table) -> None:
+        self.gates: tuple[Gate, ...] = (read_only,)
+        self._entries = table.by_token
+
+    def passes(self, name: bytes, arguments: Sequence[bytes] = ()) -> bool:
+        """Whether a command never writes. For a script that depends on what it declares."""
+        entry = self._entries.get(name)
+        return entry is not None and not entry.write and "scripting" not in entry.spec.categories
+
+    def passes_all(self, name: bytes, columns: Sequence[Sequence[bytes]], data: bytes) -> bool:
+        """The same for many requests of one command."""
+        return self.passes(name)
+
+    def reach(self, parts: list[bytes], at: int, end: int) -> int:
+        """How far the requests pass that begin at ``at``, in input split at line ends."""
+        while at + 2 < end and parts[at] in LINES and self.passes(parts[at + 2]):
+            at += LINES[parts[at]]
+        return min(at, end)
