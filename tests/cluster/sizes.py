@@ -17,7 +17,6 @@ INTRODUCED_MAX = 100
 SETTLE_MS = 10_000
 WATCHED_MS = 10_000
 LIMIT_MS = 120_000
-BAR_BYTES = 2000
 
 
 def formed(size: int, timeout_ms: int) -> World:
@@ -40,13 +39,34 @@ def formed_at_once(world: World) -> None:
         member.start()
 
 
+def draw(rates: dict[int, float], timeout_ms: int, path: str) -> None:
+    """Write a chart of the bytes that a node sends in a second, by the number of nodes."""
+    from matplotlib import rc_context
+    from matplotlib.figure import Figure
+
+    figure = Figure(figsize=(6, 3.5), layout="constrained")
+    axes = figure.subplots()
+    axes.loglog(list(rates), [rate / 1000 for rate in rates.values()], marker="o")
+    for size, rate in rates.items():
+        point = size, rate / 1000
+        axes.annotate(f"{point[1]:.1f}", point, (-14, 7), textcoords="offset points")
+    axes.set_xticks(list(rates), list(map(str, rates)))
+    axes.margins(0.1)
+    axes.set(xlabel="nodes", ylabel="kB a second, sent by each node")
+    axes.set_title(f"The bus of a healthy cluster, cluster-node-timeout {timeout_ms}")
+    with rc_context({"svg.fonttype": "none"}):
+        figure.savefig(path, metadata={"Date": None})
+
+
 def main() -> None:
     """Print a line for each size."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("sizes", type=int, nargs="+", help="numbers of nodes, all even")
     parser.add_argument("--node-timeout", type=int, default=15_000, help="milliseconds (15000)")
     parser.add_argument("--only-watch", action="store_true", help="kill nobody: that takes long")
+    parser.add_argument("--chart", metavar="FILE", help="draw the bytes; needs the extra [chart]")
     options = parser.parse_args()
+    rates: dict[int, float] = {}
     print("nodes  messages/s  bytes/s by each node  all slots served  CPU seconds", flush=True)
     for size in options.sizes:
         start_s = time.process_time()
@@ -63,7 +83,10 @@ def main() -> None:
         lost = f"after {(world.now_ms - lost_ms) / 1000:.1f} s"
         spent_s = time.process_time() - start_s
         line = f"{size:5} {messages:11.1f} {rate:21.0f} {lost:>17} {spent_s:12.0f}"
-        print(line, "#" * round(rate / BAR_BYTES), flush=True)
+        print(line, flush=True)
+        rates[size] = rate
+    if options.chart:
+        draw(rates, options.node_timeout, options.chart)
 
 
 if __name__ == "__main__":
