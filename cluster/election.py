@@ -221,7 +221,8 @@ def hear_vote(cluster: Cluster, voter: Node, message: Message) -> None:
 def _win(cluster: Cluster, epoch: int) -> None:
     cluster.log("warning", "Failover election won: I'm the new master.")
     cluster.log("warning", f"configEpoch set to {epoch} after successful failover")
-    cluster.started_ms = cluster.minority_ms = LONG_AGO  # nobody has a newer claim to our slots
+    # Nobody has a newer claim to our slots, so there is nothing to wait for.
+    cluster.started_ms = cluster.answered_ms = cluster.minority_ms = LONG_AGO
     take_over(cluster, epoch)
 
 

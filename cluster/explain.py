@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster import election, health, slots, state
 from cluster.nodes import Health, Node
+from pyredis.pace import NEVER
 from pyredis.quorum import majority
 
 if TYPE_CHECKING:
@@ -62,6 +63,8 @@ def _state(cluster: Cluster) -> str:
         return "clients are served"
     if reason is not None:
         return f"no clients are served: {reason}"
+    if state.ready_ms(cluster) == NEVER:
+        return "no clients are served: no majority of the voters has answered since our start"
     wait_ms = max(0, state.ready_ms(cluster) - cluster.now_ms)
     return f"clients are served in {seconds(wait_ms)}: somebody may have taken our place"
 

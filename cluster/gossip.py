@@ -1,7 +1,7 @@
 """What nodes say to each other about other nodes.
 
 Each PING, PONG and MEET carries a tenth of the nodes that its sender knows, from 3 to 30: first
-those that it has learned of lately, then the others, in random order until all have had their turn;
+those that it has learned of lately, then the others in turn, beginning with a random one;
 and always those that it suspects. That serves three ends:
 
 - a node that is known to one is soon known to all,
@@ -76,11 +76,12 @@ def _news(cluster: Cluster, wanted: int) -> list[Node]:
 
 
 def _next_in_turn(cluster: Cluster, count: int) -> list[Node]:
-    """The next of all nodes, in random order until all have had their turn."""
+    """The next of all nodes. When all have had their turn, a random one is the first."""
     if len(cluster.gossip_queue) < count:
-        cluster.gossip_queue = list(cluster.nodes.values())
-        cluster.gossip_queue.remove(cluster.myself)
-        cluster.rng.shuffle(cluster.gossip_queue)
+        others = list(cluster.nodes.values())
+        others.remove(cluster.myself)
+        first = cluster.rng.getrandbits(32) % len(others)
+        cluster.gossip_queue = others[first:] + others[:first]
     dealt, cluster.gossip_queue = cluster.gossip_queue[:count], cluster.gossip_queue[count:]
     return dealt
 

@@ -4,7 +4,8 @@ Every node keeps a link to every other, and pings it when it has had no good ans
 node timeout; one that answers somebody else counts as well (``gossip.py``). So in a healthy cluster
 next to nothing is sent, and still a node that dies owes an answer to all others within that time.
 If its link breaks, as when its process ends, it owes one from that instant on, and is suspected
-exactly one node timeout later.
+exactly one node timeout later. Pings that are due about the same time leave in one *round*, a
+little early, so that the node wakes once for all of them.
 
 Once a second, whatever their times, one node more is pinged: of five at random, the one that we
 have not heard of for longest. By this, news get around; as long as there are any, it happens ten
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 
 RANDOM_PING_MS: Final = 1000
 NEWS_MS: Final = 100  # the same while there is a new member to mention
+ROUND_MAX_MS: Final = 100
 RANDOM_CHOICE: Final = 5
 STABLE_MS: Final = 1000  # a link that was open for less counts as never open
 GREET_AGAIN_MS: Final = 250  # a handshake repeats itself until it is answered
@@ -47,12 +49,23 @@ def tend(cluster: Cluster, contact: Contact) -> int:
     assert isinstance(contact, Node)
     at_ms = _keep_link(cluster, contact)
     if contact.is_connected and contact.owes_since_ms is None:
-        ping_ms = contact.pong_ms + cluster.node_timeout_ms // 2
+        ping_ms = _ping_ms(cluster, contact)
         if ping_ms <= cluster.now_ms:
             ping(cluster, contact)
             ping_ms = NEVER
         at_ms = min(at_ms, ping_ms)
     return min(at_ms, health.judge(cluster, contact))
+
+
+def _ping_ms(cluster: Cluster, node: Node) -> int:
+    """When the next PING is due for a node that owes no answer."""
+    return _round_before(cluster, node.pong_ms + cluster.node_timeout_ms // 2)
+
+
+def _round_before(cluster: Cluster, at_ms: int) -> int:
+    """When the last round of pings begins that is not later. Each node has its own times."""
+    round_ms = min(ROUND_MAX_MS, cluster.node_timeout_ms // 10) or 1
+    return at_ms - (at_ms + cluster.phase_ms) % round_ms
 
 
 def _keep_link(cluster: Cluster, contact: Contact) -> int:
@@ -108,7 +121,8 @@ def _greet(cluster: Cluster, handshake: Handshake) -> int:
 def ping_at_random(cluster: Cluster) -> int:
     """Ping one more node; returns when to do so again."""
     if cluster.now_ms >= cluster.next_random_ping_ms:
-        cluster.next_random_ping_ms = cluster.now_ms + (NEWS_MS if cluster.news else RANDOM_PING_MS)
+        pause_ms = NEWS_MS if cluster.news else RANDOM_PING_MS
+        cluster.next_random_ping_ms = _round_before(cluster, cluster.now_ms + pause_ms)
         nodes = list(cluster.nodes.values())
         some = [cluster.rng.choice(nodes) for _ in range(RANDOM_CHOICE)]
         able = [node for node in some if node.is_connected and node.owes_since_ms is None]
@@ -238,8 +252,10 @@ def hear(cluster: Cluster, link: Link, sender: Node | None, message: Message) ->
     if contact is not None and message.type == messages.PONG:
         assert isinstance(contact, Node)
         contact.pong_ms, contact.owes_since_ms = cluster.now_ms, None
+        if cluster.answered_ms == NEVER:
+            cluster.wake()
         if contact.health is Health.OK:  # nothing is due before the next PING
-            cluster.agenda.move(cluster.now_ms + cluster.node_timeout_ms // 2, contact)
+            cluster.agenda.move(_ping_ms(cluster, contact), contact)
         else:
             cluster.wake_for(contact)
     if sender is None:

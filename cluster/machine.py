@@ -39,6 +39,7 @@ class Machine:
     def __init__(self, settings: Config, rng: Random, server: Server, nodes_conf: str = "") -> None:
         """``nodes_conf`` is the file as the last run has left it. Raises ConfigurationError."""
         self.cluster = Cluster(settings, rng, server)
+        self._due_ms = NEVER  # nothing is due before the start
         if nodes_conf:
             configuration.read(self.cluster, nodes_conf)
 
@@ -75,15 +76,15 @@ class Machine:
     def at(self, now_ms: int) -> Cluster:
         """The cluster at that time, for a command or a look."""
         cluster = self.cluster
-        due_ms, cluster.now_ms = rules.deadline(cluster), now_ms
-        if now_ms - due_ms >= cluster.node_timeout_ms:
-            heartbeats.was_suspended(cluster, due_ms)
+        cluster.now_ms = now_ms
+        if now_ms - self._due_ms >= cluster.node_timeout_ms:
+            heartbeats.was_suspended(cluster, self._due_ms)
+            self._due_ms = now_ms
         return cluster
 
     def deadline(self) -> int | None:
         """When the next ``Tick`` is wanted."""
-        at_ms = rules.deadline(self.cluster)
-        return None if at_ms == NEVER else at_ms
+        return None if self._due_ms == NEVER else self._due_ms
 
     def finish(self) -> list[Action]:
         """Apply the rules; returns what is to be done now, in that order."""
@@ -100,6 +101,7 @@ class Machine:
             cluster.sync_at_ms = NEVER if is_synced else later_ms
             cluster.save_at_ms, cluster.must_sync = NEVER, False
             cluster.after_save.clear()
+        self._due_ms = rules.deadline(cluster)
         return actions
 
     def not_saved(self, action: Persist) -> None:
@@ -108,6 +110,7 @@ class Machine:
         cluster.after_save = {send.link: send for send in action.then} | cluster.after_save
         cluster.save_at_ms = min(cluster.save_at_ms, cluster.now_ms + SAVE_AGAIN_MS)
         cluster.must_sync = cluster.must_sync or action.is_synced
+        self._due_ms = rules.deadline(cluster)
 
     def _received(self, event: Received) -> None:
         cluster = self.cluster

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from binascii import crc_hqx
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from itertools import repeat
 from typing import TYPE_CHECKING, Final
 
@@ -77,6 +78,15 @@ def _place(spec: Spec) -> Place:
     return slice(first - 1, last if last >= 0 else last + 1 or None, step)
 
 
+@lru_cache(8)  # routes are made anew far more often than slots change
+def _by_crc(slots: int) -> list[bool]:
+    """For each CRC16 of a key, whether its slot is one of these: the CRC modulo their number."""
+    served = [False] * SLOTS
+    for first, last in ranges(slots):
+        served[first : last + 1] = [True] * (last + 1 - first)
+    return served * (65536 // SLOTS)
+
+
 class Routes:
     """The slots that a kind of clients may use here whatever the keys. Never changes."""
 
@@ -87,11 +97,7 @@ class Routes:
         if slots == ALL:  # then it does not matter where a single key belongs
             places = {name: NOWHERE if at is FIRST else at for name, at in places.items()}
         self._places = places
-        served = [False] * SLOTS
-        for first, last in ranges(slots):
-            served[first : last + 1] = [True] * (last + 1 - first)
-        # A slot is the CRC16 of a key modulo their number: so often repeated, the table takes any.
-        self._is_served = (served * (65536 // SLOTS)).__getitem__
+        self._is_served = _by_crc(slots).__getitem__
 
     def serves(self, keys: Sequence[bytes]) -> bool:
         """Whether these keys, used by one request, are in one slot that is served."""

@@ -9,6 +9,10 @@ It does not if
 A primary that was among too few waits for one more node timeout, between half a second and five,
 before it serves again: it will hear in this time if somebody has taken its place. For the same
 reason it waits for two seconds after its start. Who has just been elected need not wait.
+
+Departure from Redis. A primary that starts while it is cut off suspects nobody for a node timeout,
+and there it takes writes for so long, though it may have been replaced long ago. Here it waits
+until a majority of the voters has answered, and half a second more.
 """
 
 from __future__ import annotations
@@ -16,6 +20,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.health import has_majority, living_voters
+from cluster.nodes import LONG_AGO
 from cluster.slots import ALL
 from pyredis.pace import NEVER
 from pyredis.quorum import majority
@@ -48,12 +53,22 @@ def ready_ms(cluster: Cluster) -> int:
     if cluster.myself.is_replica:
         return 0
     rejoin_ms = max(REJOIN_MIN_MS, min(REJOIN_MAX_MS, cluster.node_timeout_ms))
-    return max(cluster.started_ms + START_MS, cluster.minority_ms + rejoin_ms)
+    answered_ms = min(NEVER, cluster.answered_ms + REJOIN_MIN_MS)
+    return max(cluster.started_ms + START_MS, answered_ms, cluster.minority_ms + rejoin_ms)
+
+
+def _has_answers(cluster: Cluster) -> bool:
+    """Whether a majority of the voters has answered since our start, or there are none."""
+    voters = cluster.voters()
+    answers = sum(node is cluster.myself or node.pong_ms != LONG_AGO for node in voters)
+    return not voters or answers >= majority(len(voters))
 
 
 def update(cluster: Cluster) -> int:
     """Change the state when it is time; returns when to look again."""
     reason = objection(cluster)
+    if cluster.answered_ms == NEVER and _has_answers(cluster):
+        cluster.answered_ms = cluster.now_ms
     if cluster.voters() and not has_majority(cluster):
         cluster.is_minority = True
     elif cluster.is_minority:

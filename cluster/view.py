@@ -112,6 +112,7 @@ class Cluster:
         self.records: list[str] = []  # the last votes, for CLUSTER WHY
         self.is_ok = False  # whether clients are served: see state.py
         self.started_ms = 0
+        self.answered_ms = NEVER  # when a majority of the voters had answered since then
         self.is_minority = False  # we see too few voters alive to decide anything
         self.minority_ms = LONG_AGO  # when that ended
         self.election = Election()
@@ -119,8 +120,9 @@ class Cluster:
         self.suspects: list[Node] = []  # all whose health is PFAIL
         self.failed: list[Node] = []  # all whose health is FAIL
         self.news: dict[Node, int] = {}  # whom to mention first, and how many times more
-        self.gossip_queue: list[Node] = []  # ... and next, in random order
+        self.gossip_queue: list[Node] = []  # ... and next
         self.next_random_ping_ms = 0
+        self.phase_ms = rng.randrange(1000)  # so that not all nodes ping in the same instant
         self.announced: Profile | None = None  # what we have sent to everybody about ourselves
         self.version = 0
         self.is_awake = True  # the rules have to be looked at

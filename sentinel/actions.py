@@ -10,7 +10,7 @@ from it only when the file is safe, and the replies of a command leave after its
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from pyredis.ports.machine import Action as LinkAction
 from pyredis.ports.machine import Close, Connect, Send
@@ -90,10 +90,13 @@ class Outbox:
         self.actions: list[Action] = []
         self.connections: dict[int, Connection] = {}
         self._count = 0
+        self._sends: dict[int, int] = {}  # where the last row of Sends has that of a connection
+        self._sends_end = -1  # where that row ends
 
     def take(self) -> list[Action]:
         """What is to be done, in that order; it is forgotten here."""
         actions, self.actions = self.actions, []
+        self._sends_end = -1
         return actions
 
     def connect(self, connection: Connection, host: str, port: int) -> int:
@@ -104,12 +107,16 @@ class Outbox:
         return self._count
 
     def send(self, number: int, data: bytes) -> None:
-        """Send bytes, together with what is sent there already in this step."""
-        last = self.actions[-1] if self.actions else None
-        if type(last) is Send and last.link == number:
-            self.actions[-1] = Send(number, last.data + data)
+        """Send bytes, together with what is sent there already if only such actions follow that."""
+        actions = self.actions
+        if self._sends_end != len(actions):
+            self._sends.clear()
+        at = self._sends.setdefault(number, len(actions))
+        if at < len(actions):
+            actions[at] = Send(number, cast("Send", actions[at]).data + data)
         else:
-            self.actions.append(Send(number, data))
+            actions.append(Send(number, data))
+        self._sends_end = len(actions)
 
     def close(self, number: int) -> None:
         """End a connection; nothing is heard of it any more."""

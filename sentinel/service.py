@@ -65,8 +65,9 @@ class Service(MachinePart):
 
     def deliver(self, event: Event) -> None:
         """Something has happened."""
-        self.machine.hear(self.now_ms, event)
-        self._carry_out()
+        self.machine.hear(self.engine.ks.steady_ms, event)
+        if self.machine.shared.outbox.actions:
+            self._carry_out()
 
     def deadline(self) -> int | None:
         """When the machine wants the next ``Tick``; None if there is nothing to watch."""

@@ -13,7 +13,7 @@ import time
 from collections import Counter
 
 from cluster.lab.kind import CLUSTERS
-from pyredis.sim.runner import Runner
+from pyredis.sim.runner import Runner, few_collections
 from sentinel.lab.kind import SENTINELS
 
 _ENOUGH = 100
@@ -44,7 +44,6 @@ def main() -> int:
         if not outcome.succeeded:
             failed += 1
             print(f"seed {outcome.seed} FAILED at {outcome.violations[0]}", flush=True)
-            print("\n".join(outcome.lost_lines()))
         if done % 1000 == 0:
             print(f"{done} seeds, {failed} failed", flush=True)
     spent_s = time.perf_counter() - start_s
@@ -59,4 +58,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    with few_collections():
+        sys.exit(main())

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final
 
+from cluster.lab.checks import moves_slots
 from cluster.lab.forming import shares
 from cluster.slots import SLOTS
 from pyredis.sim.clients import Load
@@ -25,6 +26,7 @@ from pyredis.sim.workload import CLUSTER_MIX
 from pyredis.sim.world import US_PER_MS, US_PER_S, World
 
 _START_US: Final = 3 * US_PER_S  # clients are served by then
+_QUIET_EVERY: Final = 20  # of so many runs one has no fault: slots move, and nothing may be lost
 _SETTLE_US: Final = 90 * US_PER_S
 
 
@@ -70,7 +72,10 @@ class _Draw(Crises):
             shards=self.shards,
         )
         faults = [step for step in self._crises() if step.time_us < self.end_us]
-        return with_steps(scenario, [*faults, *self._repairs()])
+        steps = [*faults, *self._repairs()]
+        if seed % _QUIET_EVERY == 0:
+            steps = [step for step in (*self._moves(), *steps) if moves_slots(step)]
+        return with_steps(scenario, steps)
 
     def _config(self) -> Iterator[Directive]:
         has_files, has_full_coverage = self.one_of(True, False), self.one_of(True, True, False)
@@ -227,6 +232,11 @@ class _Draw(Crises):
         yield Step(time_us, ("reshard", slots, self._likely_primary(), *steps))
         if self.one_of(True, False):
             yield from self._lose(time_us + self.rng.randrange(20) * US_PER_MS)
+
+    def _moves(self) -> Iterator[Step]:
+        """Slots move again and again, in both ways."""
+        for time_us in range(self.start_us, self.end_us, 700 * US_PER_MS):
+            yield from self.one_of(self._reshard, self._import)(time_us)
 
     def _freeze(self, time_us: int) -> Iterator[Step]:
         """Some lose time, or are told another."""

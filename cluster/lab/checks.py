@@ -18,7 +18,8 @@
     agreement      A while after the last fault all nodes tell the same: one owner for each slot,
                    whose claim is the largest. Two primaries that reach each other soon have
                    different config epochs.
-    moved-write    Slots that move lose nothing, as long as nothing else goes wrong.
+    moved-write    Slots that move lose nothing, as long as nothing else goes wrong. Who takes over
+                   meanwhile sends clients to the keys that have left.
 
 The first three are what makes an election safe; failover-time and agreement say that something
 comes of it. As with Sentinels, most checks look only where one thing has gone wrong at a time
@@ -40,7 +41,7 @@ from pyredis.sim.calm import Calm
 from pyredis.sim.clients import LEDGER, Mark, missing_writes, writer_of
 from pyredis.sim.losses import ledgers, seconds
 from pyredis.sim.node import State
-from pyredis.sim.scenario import CLUSTER_CHECKS
+from pyredis.sim.scenario import CLUSTER_CHECKS, OPERATIONS, Step
 from pyredis.sim.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
@@ -52,6 +53,7 @@ if TYPE_CHECKING:
 
 _PERIOD_US: Final = 200 * US_PER_MS
 _SLACK_US: Final = 600 * US_PER_MS
+_NEWS_US: Final = 50 * US_PER_MS  # by then a replica has heard what its primary has told
 _AGREE_AGAIN_US: Final = 5 * US_PER_S  # a cluster in order is looked at again after so long
 
 
@@ -227,6 +229,7 @@ class ClusterChecks:
         is_complete = self._handed.pop(node.name, None)
         old = self._nodes.get(self._followed.get(node.name, ""))
         self._replaced_us.pop(node.name, None)
+        self._alone_us.pop(node.name, None)
         if old is None or not old.life:
             return
         self._replaced_us[old.name], old.is_watched = self._world.now_us, True
@@ -236,6 +239,7 @@ class ClusterChecks:
                 self._fail("choice", f"{node.name} is elected and was never to be")
             if old.state is State.DOWN:
                 self._check_siblings(old, node)
+                self._check_moved_keys(old, node)
                 self._check_time(old, node)
         elif is_complete and old.state is State.UP:
             self._check_writes("handover", old, node, old)
@@ -316,6 +320,37 @@ class ClusterChecks:
             lost = set(missing_writes(held[client.name], numbers))
             place = Mark(node.name, self._world.now_us, history.replid, history.offset)
             client.moved.update((number, place) for number in numbers if number not in lost)
+            self._note_overwritten(node, client, lost)
+
+    def _check_moved_keys(self, old: ClusterNode, new: ClusterNode) -> None:
+        """Would the new primary write a key anew that the old one had moved to another shard?"""
+        calm_us, cluster = self._calm.since_us(new, self._nodes.values()), new.cluster
+        for client in self._run.clients.values():
+            slot = slot_of(client.ledger)
+            if self._calm.is_lossy or slot not in old.cluster.migrating or not client.moved:
+                continue
+            place = max(client.moved.values(), key=lambda mark: mark.time_us)
+            if calm_us + _SLACK_US < place.time_us < old.ended_us - _NEWS_US:
+                self._looked["moved-write"] += 1
+                is_served = cluster.myself.slots >> slot & 1 and slot not in cluster.migrating
+                if is_served and client.name not in ledgers(new.engine):
+                    said = f"does not know that keys of {client.name} have moved to {place.node}"
+                    self._fail("moved-write", f"{new.name} takes over and {said}")
+
+    def _note_overwritten(self, node: ClusterNode, client: Client, lost: set[int]) -> None:
+        """A key that has come lacks these writes; it may have replaced one that had them.
+
+        A key is at both ends if its source has forgotten that it left, in a failover or a crash.
+        That is a loss by asynchronous replication. Without a fault it fails ``moved-write``.
+        """
+        losses, now_us = self._run.checkers.losses, self._world.now_us
+        replid, places = node.parts.replication.history.replid, client.places
+        here = [
+            number for number in sorted(lost) if losses.histories.contains(replid, places[number])
+        ]
+        if here:
+            losses.replaced(node, now_us, f"MIGRATE brought another copy at {seconds(now_us)}")
+            client.moved.update(dict.fromkeys(here, Mark(node.name, now_us, "", 0)))
 
     # From time to time
 
@@ -427,7 +462,7 @@ class ClusterChecks:
         if not complete:
             return
         self._check_order()
-        if self._calm.changed_us() == 0 and not self._winners:
+        if all(map(moves_slots, self._run.scenario.steps)) and not self._winners:
             lost, clients = self._run.checkers.lost, self._run.clients.values()
             self._looked["moved-write"] += sum(len(each.moved) for each in clients)
             if lost:
@@ -435,6 +470,11 @@ class ClusterChecks:
 
     def _name_of(self, member: Member) -> str:
         return self._run.node_at(member.host, str(member.port))
+
+
+def moves_slots(step: Step) -> bool:
+    """Whether that is all that a step does."""
+    return step.words[0] in OPERATIONS or step.words[3:5] == ("CLUSTER", "MIGRATION")
 
 
 def _is_owner(client: Client, node: DataNode) -> bool:

@@ -30,6 +30,7 @@ Work = Generator[tuple[str, str], Reply, None]
 """Yields a node and a command, and is sent the reply."""
 
 _KEYS_AT_ONCE: Final = 10
+_ALL_KEYS: Final = 1_000_000
 _PATIENCE_US: Final = 5 * US_PER_S
 
 
@@ -175,6 +176,16 @@ def _move_keys(site: Site, slot: int, source: str, target: str) -> Work:
         yield source, f'MIGRATE {host} {site.port} "" 0 1000 REPLACE KEYS {names}'
 
 
+def _drop_doubles(site: Site, slot: int, stranger: str, owner: str) -> Work:
+    """Of a key that both have, clients have used the copy of the owner: delete the other one."""
+    command = f"CLUSTER GETKEYSINSLOT {slot} {_ALL_KEYS}"
+    theirs: Any = yield stranger, command
+    used: Any = yield owner, command
+    for key in sorted(set(theirs) & set(used)):
+        yield stranger, "ASKING"
+        yield stranger, f"DEL {key.decode()}"
+
+
 def _cover(site: Site) -> Work:
     """Have owners for slots that nobody claims, after a power cut. Not while a node is away."""
     views = site.views()
@@ -213,6 +224,7 @@ def _repair(site: Site) -> Work:
             continue
         for name in strangers:  # what had arrived goes back
             yield name, f"CLUSTER SETSLOT {slot} IMPORTING {views[owner].id}"
+            yield from _drop_doubles(site, slot, name, owner)
             yield from _move_keys(site, slot, name, owner)
         for name in dict.fromkeys((*opened, *strangers)):
             yield name, f"CLUSTER SETSLOT {slot} STABLE"

@@ -96,9 +96,9 @@ class ClusterServer(Server):
         else:
             super().received(side, data)
 
-    def perform_actions(self) -> None:
-        """Send what the machine has said; tell the observer what is new."""
-        super().perform_actions()
+    def report(self) -> None:
+        """Tell the observers what is new."""
+        super().report()
         node = self._host_node
         news = len(node.lines), self.parts.service.cluster.version
         if node.is_watched or news != (self._lines_seen, self._version_seen):

@@ -32,12 +32,15 @@ def perform(run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
     """Do what a step of a scenario says; yields after each command."""
     work = operator.plan(operator.Site(run, PORT, partial(_views, run)), words)
     reply: Reply = None
+    asking: list[list[str]] = []
     while True:
         try:
             node, command = work.send(reply)
         except StopIteration:
             return
-        (reply,) = run.ask_all(node, [operator.arguments(command)])
+        # Each call has a connection of its own, and ASKING holds for one connection.
+        *_, reply = run.ask_all(node, [*asking, operator.arguments(command)])
+        asking = [[command]] if command == "ASKING" else []
         if isinstance(reply, Failure):
             run.remark(f"{' '.join(words)}: stopped at {node}: {command}: {show(reply)}")
             return

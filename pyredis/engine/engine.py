@@ -269,14 +269,13 @@ class Engine(Moments):
         blocked, serving = self.waiters.blocked, self.serving
         if serving.resumed or serving.turn_over or (blocked and self.lazyfree.awaited):
             return self.ks.steady_ms
-        ends = [deadline() for deadline in self.deadlines.now]
-        if self.pause.reasons:
-            ends.append(self.pause.end_ms())
-        if blocked:
-            ends.append(self.waiters.next_deadline_ms())
-        if len(ends) < 2:
-            return ends[0] if ends else None
-        return min([end for end in ends if end is not None], default=None)
+        first_ms = self.pause.end_ms() if self.pause.reasons else None
+        deadlines = self.deadlines.now
+        for deadline in (*deadlines, self.waiters.next_deadline_ms) if blocked else deadlines:
+            at_ms = deadline()
+            if first_ms is None or (at_ms is not None and at_ms < first_ms):
+                first_ms = at_ms
+        return first_ms
 
     @property
     def has_output(self) -> bool:

@@ -92,8 +92,10 @@ def plain_entry(table: Table, parts: list[bytes], at: int, after: int) -> Entry:
         parts[at + 1] != entry.header
         or entry.children
         or not entry.arity_min <= (after - at) // 2 <= entry.arity_max
-        or parts[at + 3 : after : 2] != [LENGTHS[len(arg)] for arg in parts[at + 4 : after : 2]]
     ):
+        return NO_ENTRY
+    args = parts[at + 4 : after : 2]
+    if args and parts[at + 3 : after : 2] != [LENGTHS[len(arg)] for arg in args]:
         return NO_ENTRY
     return entry
 

@@ -46,9 +46,8 @@ class Work:
 
         After the end nothing is done.
         """
-        return self.exit_status is None and self._try(job, *args)
-
-    def _try(self, job: Callable[..., object], *args: Any) -> bool:
+        if self.exit_status is not None:
+            return False
         try:
             job(*args)
         except Exception:
@@ -79,7 +78,10 @@ class Work:
             return
         self.exit_status = status
         for job in self.endings:
-            self._try(job)
+            try:
+                job()
+            except Exception:
+                self.defects.report(name_of(job))
         engine = self._engine
         for session in list(engine.sessions.values()):
             engine.waiters.release(session)

@@ -11,7 +11,7 @@ that expectations compare with.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 Reply = Any
 
@@ -38,6 +38,14 @@ class Push(list[Any]):
     """A RESP3 push message."""
 
 
+_FREQUENT: Final[dict[bytes, Reply]] = {
+    b"+PONG\r\n": Status("PONG"),
+    b"+OK\r\n": Status("OK"),
+    **{b":%d\r\n" % number: number for number in range(10)},
+}
+_FREQUENT_MAX_BYTES: Final = max(map(len, _FREQUENT))
+
+
 class _Short(Exception):
     """More bytes are needed."""
 
@@ -56,12 +64,15 @@ class ReplyReader:
 
     def replies(self) -> Iterator[Reply]:
         """All replies that are complete. Raises ValueError for bytes that are none."""
-        while self._buffer:
-            try:
-                reply, end = _parse(self._buffer, 0)
-            except _Short:
-                return
-            self._buffer = self._buffer[end:]
+        while data := self._buffer:
+            end = len(data)
+            reply = _FREQUENT.get(data) if end <= _FREQUENT_MAX_BYTES else None
+            if reply is None:
+                try:
+                    reply, end = _parse(data, 0)
+                except _Short:
+                    return
+            self._buffer = data[end:]
             yield reply
 
 
@@ -76,7 +87,7 @@ def _parse(data: bytes, at: int) -> tuple[Reply, int]:
         return int(line), after
     if kind == b"-":
         return Failure(line.decode("utf-8", "surrogateescape")), after
-    if kind in b"$=" and kind:
+    if kind in (b"$", b"="):
         size = int(line)
         if size < 0:
             return None, after
@@ -84,7 +95,7 @@ def _parse(data: bytes, at: int) -> tuple[Reply, int]:
             raise _Short
         skip = 4 if kind == b"=" else 0
         return data[after + skip : after + size], after + size + 2
-    if kind in b"*~>" and kind:
+    if kind in (b"*", b"~", b">"):
         size = int(line)
         if size < 0:
             return None, after

@@ -36,6 +36,7 @@ class Call:
 
     def _wait_in_vain(self) -> None:
         self._caller.hold(self._timeout_us)
+        self._caller.disturb(self._timeout_us)
         raise TimeoutError
 
     def _pass_through(self) -> None:

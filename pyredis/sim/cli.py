@@ -20,8 +20,6 @@ Exit status: 0 for success, 1 if a run has failed, 2 for mistakes in arguments a
 from __future__ import annotations
 
 import argparse
-import contextlib
-import gc
 import re
 import shlex
 import sys
@@ -36,7 +34,7 @@ from pyredis.sim.outcome import Outcome
 from pyredis.sim.parser import parse_scenario
 from pyredis.sim.program import Tables
 from pyredis.sim.render import render, show_time
-from pyredis.sim.runner import Runner
+from pyredis.sim.runner import Runner, few_collections
 from pyredis.sim.scenario import Scenario, ScenarioError
 from pyredis.sim.settings import check_config
 from pyredis.sim.shrink import Shrinker
@@ -62,7 +60,7 @@ def main(
     options = _parser(program).parse_args(arguments)
     options.kinds = kinds
     try:
-        with _few_collections():
+        with few_collections():
             status: int = options.run(options)
     except (LabError, ScenarioError) as error:
         print(f"{program}: {error}", file=sys.stderr)
@@ -81,19 +79,6 @@ def _runner(options: argparse.Namespace, name: str, without: str | None) -> Runn
         if each not in known:
             raise LabError(f"--without {each}: there are only {', '.join(known) or 'none'}")
     return runner
-
-
-@contextlib.contextmanager
-def _few_collections() -> Iterator[None]:
-    """Keep the garbage collector from visiting the command tables: saves a tenth of the time."""
-    thresholds = gc.get_threshold()
-    gc.freeze()
-    gc.set_threshold(50_000, 20, 100)
-    try:
-        yield
-    finally:
-        gc.set_threshold(*thresholds)
-        gc.unfreeze()
 
 
 def _parser(program: str) -> argparse.ArgumentParser:

@@ -30,6 +30,7 @@ machine is off. If the machine is up and no program listens, the connection is r
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from pyredis.sim.world import US_PER_MS, US_PER_S, World
@@ -119,7 +120,7 @@ class Host:
 class Route:
     """The way from a host to another."""
 
-    __slots__ = ("_bits", "_free_us", "blocked", "calm_us", "settings", "stalled", "world")
+    __slots__ = ("_bits", "_free_us", "blocked", "calm_us", "draw", "settings", "stalled", "world")
 
     def __init__(self, world: World, settings: Settings, source: str, target: str) -> None:
         self.world = world
@@ -128,11 +129,9 @@ class Route:
         self.calm_us = 0  # since when no fault has been felt on it
         self.stalled: dict[Side, None] = {}
         self._bits = world.stream(f"route {source} {target}").getrandbits
+        # 32 random bits: the lower half is for the delay, the upper half for other choices.
+        self.draw: Callable[[], int] = partial(self._bits, 32)
         self._free_us = 0  # when the rate allows the next bytes
-
-    def draw(self) -> int:
-        """32 random bits: the lower half is for the delay, the upper half for other choices."""
-        return self._bits(32)
 
     def delay_us(self, bits: int, size: int) -> int:
         """How long so many bytes take from now; ``bits`` come from ``draw``."""

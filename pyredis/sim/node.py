@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from pyredis.sim.trace import Trace
 
 _DEFECTS: Final = ("=== BUG REPORT", "== CRITICAL ==")
+_MOMENT_US: Final = US_PER_MS
 _SYNCING: Final = frozenset(("sync", "sync_folder"))
 
 OnReply = Callable[[Reply], None]
@@ -261,9 +262,9 @@ class Node:
             self.trace.add(self.world.now_us, "resume", self.name)
             self._run_inbox()
 
-    def disturb(self) -> None:
-        """A fault begins, or something that can look like one."""
-        self.calm_us = self.world.now_us
+    def disturb(self, duration_us: int = 0) -> None:
+        """A fault begins, or something that can look like one; perhaps its duration is known."""
+        self.calm_us = self.world.now_us + duration_us
 
     def release(self) -> None:
         """The run is over: give back shared objects."""
@@ -330,13 +331,20 @@ class Node:
             self._inbox.append((call, *args))
 
     def _run_batch(self, call: Callable[..., None], *args: Any) -> None:
+        """Make a call. Send the output, or keep it while the process is held."""
         program = self.program
         self._in_batch = True
         try:
             program.begin_batch()
             call(*args)
             program.end_batch()
-            self._end_batch()
+            if self.disk.pending:
+                self._schedule_syncs()
+            if self._held_until_us > self.world.now_us:
+                self._is_held = True
+                self.world.at(self._held_until_us, self._release_held, self.life)
+            else:
+                program.emit()
         except ProcessEnd as end:
             self._exit(end)
         except PowerCut:
@@ -359,16 +367,6 @@ class Node:
             call(*args)
         if missed:
             self.program.cron()
-
-    def _end_batch(self) -> None:
-        """Send the output of a batch, or keep it while the process is held."""
-        if self.disk.pending:
-            self._schedule_syncs()
-        if self._held_until_us > self.world.now_us:
-            self._is_held = True
-            self.world.at(self._held_until_us, self._release_held, self.life)
-        else:
-            self.program.emit()
 
     def _schedule_syncs(self) -> None:
         pending, self.disk.pending = self.disk.pending, []
@@ -450,9 +448,18 @@ class Node:
             self.program.command(argv, found.append, connection)
 
     def ask_now(self, *args: str | bytes) -> Reply:
-        """The reply to a command that does not block; NO_ANSWER if the program cannot reply now."""
+        """The reply to a command that does not block; NO_ANSWER if the program cannot reply now.
+
+        One that is held for a moment only, as by a sync of a fast disk, does reply.
+        """
         found: list[Reply] = []
-        if self.state is not _UP or self._is_held:
-            return NO_ANSWER
-        self.ask([encode(arg) if isinstance(arg, str) else arg for arg in args], found.append)
+        if self._can_reply():
+            argv = [encode(arg) if isinstance(arg, str) else arg for arg in args]
+            self._run_batch(self._take_requests, [argv], found, "")
+            if self._is_held and self._can_reply():
+                self.program.reply_now("")
         return found[0] if found else NO_ANSWER
+
+    def _can_reply(self) -> bool:
+        is_free = self._held_until_us <= self.world.now_us + _MOMENT_US
+        return self.state is _UP and is_free and not self._in_batch

@@ -18,6 +18,7 @@ from pyredis.acl.users import check_config_user
 from pyredis.clients.session import Session
 from pyredis.config.config import Config, ConfigError
 from pyredis.config.file import CommandLine, Loader
+from pyredis.engine import batch
 from pyredis.engine.engine import Engine
 from pyredis.engine.limits import check_output
 from pyredis.ports.machine import Address
@@ -132,17 +133,17 @@ class EngineProgram:
         """What the server consists of, around ``engine``."""
         raise NotImplementedError
 
+    def ending(self) -> None:
+        """The engine has ended; the process will in a moment."""
+
+    def report(self) -> None:
+        """A batch is over, and its output is sent: tell the observers what is new."""
+
     # Links
 
-    def perform_actions(self) -> None:
-        """Do what this batch has asked for with links."""
-        for user, links in self._links:
-            for action in user.take_actions():
-                links.perform(action)
-
     def _links_of(self, side: Side) -> Links:
-        """Those that a side belongs to; any for one that was closed a moment ago."""
-        for _, links in self._links:
+        """Those that a side belongs to; the first for one that was closed a moment ago."""
+        for _, links in self._links[1:]:
             if links.holds(side):
                 return links
         return self._links[0][1]
@@ -165,7 +166,7 @@ class EngineProgram:
         session = side.state
         if type(session) is Session:
             side.acknowledge(len(data))
-            self.engine.feed(session, data)
+            batch.serve(self.engine, ((session, data),), _raise_again)
         else:
             self._links_of(side).received(side, data)
 
@@ -192,15 +193,18 @@ class EngineProgram:
     def emit(self) -> None:
         """Send all output, close the sessions that are to be closed, and set the timer."""
         engine, node = self.engine, self._machine
-        for session in engine.take_output():
+        for session in engine.take_output() if engine.with_output else ():
             if session.closing != "now":  # its output may have been cleared in the middle
                 self._send(session)
         if engine.doomed:
             for session in engine.take_doomed():
                 self._close_when_sent(session)
-        self.perform_actions()
-        if engine.exit_status is not None and not self._exits:
+        for user, links in self._links:
+            for action in user.take_actions():
+                links.perform(action)
+        if engine.work.exit_status is not None and not self._exits:
             self._exits = True
+            self.ending()
             node.world.after(node.rng.randrange(node.exit_max_us), node.later, self._exit)
         deadline_ms = engine.deadline_ms()
         if deadline_ms != self._timer_ms:
@@ -209,6 +213,7 @@ class EngineProgram:
                 now_us = node.world.now_us
                 time_us = max(node.clock.until_us(deadline_ms), now_us + _RETRY_US)
                 node.world.at(time_us, self._on_timer, deadline_ms)
+        self.report()
 
     def _exit(self) -> None:
         if not self._has_ended:
@@ -283,11 +288,10 @@ class EngineProgram:
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
         """Run a command from the machine itself; see ``Node.ask``."""
         session = self._local.get(connection)
-        if session is None or session.closing:
+        if session is None or session.closing or not connection:
             session = self.engine.connect(Address("127.0.0.1:0", f"127.0.0.1:{self.config.port}"))
             session.wire = LocalConnection(bool(connection))
-            if connection:
-                self._local[connection] = session
+            self._local[connection] = session
         session.wire.waiting.append(on_reply)
         self.engine.feed(session, encode_command(argv))
 
@@ -305,6 +309,11 @@ class EngineProgram:
                 session.wire = None
                 self.engine.disconnect(session)
             on_reply(reply)
+
+
+def _raise_again(session: Session) -> None:
+    """A real server would close the client and go on. Here a defect ends the run."""
+    raise
 
 
 def _nothing() -> None:

@@ -181,21 +181,17 @@ class Server(EngineProgram):
         else:
             super().sleep(duration_us)
 
-    # Links and batches
+    # For the observers
 
-    def perform_actions(self) -> None:
-        """Do what replication has asked for."""
-        super().perform_actions()
-        engine, parts = self.engine, self.parts
-        if engine.exit_status is not None and not self._exits:
-            # Without save points nothing is saved, and a copy from a primary is no change.
-            snapshot = bool(self.config.save) and not parts.saver.changes
-            saved = parts.aof.on if self.config.appendonly else snapshot
-            self._node.saved_all = saved and not engine.exit_status
+    def ending(self) -> None:
+        """Note whether all data were saved."""
+        # Without save points nothing is saved, and a copy from a primary is no change.
+        snapshot = bool(self.config.save) and not self.parts.saver.changes
+        saved = self.parts.aof.on if self.config.appendonly else snapshot
+        self._node.saved_all = saved and not self.engine.exit_status
 
-    def emit(self) -> None:
-        """Send all output; report a new history to the observers."""
-        super().emit()
+    def report(self) -> None:
+        """Report a new history."""
         replication, node = self.parts.replication, self._node
         history = replication.history.replid, replication.primary.full_syncs
         if history != self._history:

@@ -86,6 +86,7 @@ class _Draw(Crises):
             "down-after-milliseconds": self.down_after_ms,
             "failover-timeout": self.rng.randrange(2, 8) * 1000,
             "parallel-syncs": self.one_of(1, 2),
+            "fast-fail": self.one_of("yes", "no", "no", "no"),
         }
         for sentinel in self.sentinels:
             if by_address:

@@ -87,9 +87,8 @@ class SentinelProgram(EngineProgram):
         self._has_news = True
         super().log(level, text)
 
-    def perform_actions(self) -> None:
-        """Send what the machine has said."""
-        super().perform_actions()
+    def report(self) -> None:
+        """Tell the observer that something was logged."""
         if self._has_news:
             self._has_news = False
             if self._node.on_news is not None:

@@ -6,12 +6,11 @@ clients that write sixty times a second.
 
 from __future__ import annotations
 
-import gc
 import time
 
 from cluster.lab.kind import CLUSTERS
 from pyredis.sim.parser import parse_scenario
-from pyredis.sim.runner import Runner
+from pyredis.sim.runner import Runner, few_collections
 
 STORY = """\
 cluster 3 x 2
@@ -27,8 +26,6 @@ CLIENTS = "load w to cluster rate 20 from 2s until 300s mix none\n"
 def main() -> None:
     """Run both, and print how long they took."""
     Runner(CLUSTERS).run(parse_scenario("cluster 3 x 2\nend 1s\n"), 1)  # imports, tables
-    gc.freeze()
-    gc.set_threshold(50_000, 20, 100)
     for name, text in (("without clients", STORY), ("with clients", STORY + CLIENTS)):
         scenario = parse_scenario(text)
         start_s = time.process_time()
@@ -40,4 +37,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    with few_collections():
+        main()

@@ -84,3 +84,40 @@ def test_a_process_that_stands_still_owes_no_sync() -> None:
         end 8s
     """
     run(WRITERS + text)
+
+
+def test_a_primary_that_starts_while_it_is_cut_off_serves_nobody() -> None:
+    text = """
+        config a1: cluster-node-timeout 15000
+        at 3s kill a1
+        at 5s partition a1 from {a2,b1,b2,c1,c2}
+        at 5s start a1
+        always from 6s until 10s a1: CLUSTER INFO contains "cluster_state:fail"
+        expect a1: CLUSTER WHY contains "has answered since our start"
+        end 10s
+    """
+    run(text)
+
+
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_a_power_cut_does_not_undo_the_import_of_a_whole_slot(seed: int) -> None:
+    text = """
+        at 4s b1: CLUSTER MIGRATION IMPORT 0 0
+        at 4050ms power-off b1
+        at 4100ms start b1
+        expect owner 0 == b1
+        end 8s
+    """
+    run(WRITERS + text, seed)
+
+
+def test_a_repair_keeps_the_copy_that_clients_have_used() -> None:
+    text = """
+        at 4s b1: CLUSTER SETSLOT 0 IMPORTING {a1.id}
+        at 4100ms a1: MIGRATE {b1} ledger:{3560}x 0 1000 COPY
+        at 5s repair
+        expect b1: CLUSTER COUNTKEYSINSLOT 0 == 0
+        expect a1: GETBIT ledger:{3560}x 50 == 1
+        end 7s
+    """
+    run(WRITERS + text)

@@ -117,7 +117,7 @@ end 5s
         "at 4s a2: CLUSTER FAILOVER\nend 5s\n",
     ),
     "open-slots": (  # the source of a move dies in the middle of it
-        "lost-write",
+        "moved-write",
         f"""\
 {SMALL}load w to slot 0 rate 20 from 2s until 9s mix none
 at 4s reshard 0 to b1 steps 4

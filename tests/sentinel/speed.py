@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 
 from pyredis.sim.parser import parse_scenario
-from pyredis.sim.runner import Runner
+from pyredis.sim.runner import Runner, few_collections
 from sentinel.lab.kind import SENTINELS
 
 STORY = """\
@@ -46,4 +46,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    with few_collections():
+        main()

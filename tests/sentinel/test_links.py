@@ -178,3 +178,12 @@ def test_messages() -> None:
     for byte in data:
         story.link.received(story.now_ms, messages, bytes((byte,)))
     assert story.heard == [b"hi"]
+
+
+def test_sends_are_joined_but_never_pass_another_action() -> None:
+    outbox = Outbox()
+    for number, data in ((1, b"a"), (2, b"b"), (1, b"c")):
+        outbox.send(number, data)
+    outbox.actions.append(Close(3))
+    outbox.send(1, b"d")
+    assert outbox.take() == [Send(1, b"ac"), Send(2, b"b"), Close(3), Send(1, b"d")]

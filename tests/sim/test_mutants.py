@@ -81,7 +81,7 @@ def a_promotion_forgets_ledgers(replication: Replication) -> None:
 
 def work_goes_on_after_the_end(work: Work, status: int, truthful: bool = True) -> None:
     work.exit_status = status
-    work._engine.run = work._try
+    work._engine.run = Work(work._engine).run
 
 
 def a_steady_clock_that_is_set_with_the_calendar(clock: SimClock) -> int:

@@ -237,7 +237,7 @@ def test_a_defect_of_the_engine_is_reported_and_may_end_the_process() -> None:
     machine.run_ms(200)
     assert "planted" in machine.defects[0]
     assert machine.node.state is State.UP
-    machine.node.engine.take_output = broken  # type: ignore[assignment, method-assign]
+    machine.node.engine.deadline_ms = broken  # type: ignore[method-assign]
     machine.run_ms(200)
     assert "planted" in machine.defects[1]
     assert machine.node.state is State.DOWN
