@@ -85,7 +85,7 @@ def few_collections() -> Iterator[None]:
     """Keep the garbage collector from visiting the command tables: saves a tenth of the time."""
     thresholds = gc.get_threshold()
     gc.freeze()
-    gc.set_threshold(50_000, 20, 100)
+    gc.set_threshold(50_000, 2, 2)  # each run leaves megabytes of cycles, so not fewer
     try:
         yield
     finally:
