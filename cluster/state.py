@@ -20,7 +20,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.health import has_majority, living_voters
-from cluster.nodes import LONG_AGO
 from cluster.slots import ALL
 from pyredis.pace import NEVER
 from pyredis.quorum import majority
@@ -60,7 +59,7 @@ def ready_ms(cluster: Cluster) -> int:
 def _has_answers(cluster: Cluster) -> bool:
     """Whether a majority of the voters has answered since our start, or there are none."""
     voters = cluster.voters()
-    answers = sum(node is cluster.myself or node.pong_ms != LONG_AGO for node in voters)
+    answers = sum(node is cluster.myself or node.pong_ms >= cluster.started_ms for node in voters)
     return not voters or answers >= majority(len(voters))
 
 

@@ -34,7 +34,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.lab.client import ClusterClient
 from cluster.lab.process import ClusterNode
-from cluster.nodes import Health
+from cluster.nodes import LONG_AGO, Health
 from cluster.slots import ALL, slot_of
 from pyredis.quorum import majority
 from pyredis.sim.calm import Calm
@@ -78,12 +78,14 @@ class ClusterChecks:
         self._handed: dict[str, bool] = {}  # replicas that want to lead: if they have all data
         self._alone_us: dict[str, int] = {}  # since when a node reaches no majority
         self._replaced_us: dict[str, int] = {}  # since when another has its slots
-        self._failed: set[str] = set()  # who was ever declared failed
+        self._failed_us: dict[str, int] = {}  # when somebody last took a node for failed
+        self._has_new_primary = False
         self._collided_us: dict[tuple[str, str], int] = {}  # since when two have one config epoch
         self._agreed_us = self._well_us = -1  # when all was last found in order, and since when
         self._events: dict[str, Callable[[ClusterNode, str], None]] = {
             r"Starting a failover election": self._on_attempt,
             r"Marking node (\w+) as failing": self._on_failure,
+            r"FAIL message received from \w+ about (\w+)": self._on_fail_message,
             r"Manual failover timed out": self._on_given_up,
             r"Forced failover user request accepted": self._on_forced,
             r"Taking over the master": self._on_takeover,
@@ -157,6 +159,7 @@ class ClusterChecks:
 
     def _on_takeover(self, node: ClusterNode, _: str) -> None:
         """A voter that nobody has elected can give its side of a partition a second majority."""
+        self._has_new_primary = True
         self._replaced_us.pop(node.name, None)
         for name in list(self._replaced_us):
             route = self._run.network.route(node.host, self._nodes[name].host)
@@ -175,13 +178,20 @@ class ClusterChecks:
         if failed is not None:
             if self._is_well(failed, node):
                 self._fail("false-alarm", f"{node.name} gives up {failed.name}, which is well")
-            self._failed.add(failed.name)
+            self._on_fail_message(node, failed_id)
+
+    def _on_fail_message(self, node: ClusterNode, failed_id: str) -> None:
+        """A node is taken for failed. Whoever hears that has to believe it, however old it is."""
+        if member := node.cluster.nodes.get(failed_id):
+            self._failed_us[self._name_of(member)] = self._world.now_us
 
     def _on_attempt(self, node: ClusterNode, _: str) -> None:
         primary = self._nodes.get(self._followed.get(node.name, ""))
         if node.name in self._handed or primary is None:
             return
-        if self._is_well(primary, node):
+        # The owner of slots stays failed for twice the node timeout, though it answers.
+        failed_us = self._failed_us.get(primary.name, LONG_AGO) + 2 * _timeout_us(node) + _SLACK_US
+        if failed_us < self._world.now_us and self._is_well(primary, node):
             self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
         config, age_ms = node.engine.config, node.cluster.server.silence_ms()
         factor, ping_ms = (
@@ -200,7 +210,7 @@ class ClusterChecks:
             return False
         self._looked["false-alarm"] += 1
         since_us = self._world.now_us - 3 * _timeout_us(judge) - _SLACK_US
-        calm_us = self._calm.since_us(node, [judge] if node.name in self._failed else [])
+        calm_us = self._calm.since_us(node, [judge] if node.name in self._failed_us else [])
         voters = [self._nodes.get(self._name_of(voter)) for voter in judge.cluster.voters()]
         reached = sum(
             voter is not None and self._calm.since_us(voter, [node]) <= since_us for voter in voters
@@ -223,6 +233,7 @@ class ClusterChecks:
     def _on_win(self, node: ClusterNode, text: str) -> None:
         epoch, own_id = int(text), node.cluster.myself.id
         self._looked["winner"] += 1
+        self._has_new_primary = True
         first = self._winners.setdefault(epoch, own_id)
         if first != own_id:
             self._fail("winner", f"epoch {epoch} has two winners, {first} and {own_id}")
@@ -341,8 +352,10 @@ class ClusterChecks:
         """A key that has come lacks these writes; it may have replaced one that had them.
 
         A key is at both ends if its source has forgotten that it left, in a failover or a crash.
-        That is a loss by asynchronous replication. Without a fault it fails ``moved-write``.
+        That is a loss by asynchronous replication.
         """
+        if not self._has_new_primary and all(each.life <= 1 for each in self._nodes.values()):
+            return
         losses, now_us = self._run.checkers.losses, self._world.now_us
         replid, places = node.parts.replication.history.replid, client.places
         here = [

@@ -48,7 +48,7 @@ def make() -> tuple[ClusterNode, ManualClock]:
 
 def know(node: ClusterNode, letter: str) -> Node:
     other = Node(letter * 40, "127.0.0.1", 1 + ord(letter), 1)
-    other.shard_id, other.pong_ms = letter * 40, 0
+    other.shard_id, other.pong_ms = letter * 40, node.engine.steady_ms
     node.service.cluster.nodes[other.id] = other
     return other
 
