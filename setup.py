@@ -28,7 +28,7 @@ COMPILED = {
     "persistence/rdb": "lzf",
     "commands": "args",
     "commands/data": "strings counters lists sets hashes zsets zset_pops",
-    "net": "connection server",
+    "net": "connection poller server",
 }
 
 

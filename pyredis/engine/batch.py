@@ -85,6 +85,9 @@ def serve(
                     and size == LENGTHS[len(last)]
                 )
             else:
+                if end == 1 and not parts[1] and parts[0].isalpha():  # one word inline: "PING"
+                    parts, end = [b"*1", LENGTHS[len(parts[0])], *parts], 3
+                    data = CRLF.join(parts)
                 entry, rest = plain_entry(table, parts, 0, end), parts[end]
                 is_plain = entry is not NO_ENTRY
             screen = session.screen

@@ -33,6 +33,7 @@ class Connection:
         self.session = session
         self.want_write = False  # the poller will tell when there is room
         self.broken = False
+        self.full_bytes = READ_BYTES  # a read that brings less has left nothing behind
         self.unsent: deque[bytes | memoryview] = deque()
         self._recv = sock.recv
         self._send = sock.send
@@ -125,6 +126,7 @@ class TLSConnection(Connection):
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._ready = False
         self.error = ""
+        self.full_bytes = 0  # what is decrypted does not tell how much was read
 
     def read(self) -> bytes | None:
         """Decrypted input; b"" at the end and after a failure, which ``error`` explains."""

@@ -189,13 +189,16 @@ class Driver:
             del self._watched[link.fd]
             self._poller.remove(link.fd)
 
-    def _on_ready(self, ready: Ready) -> None:
+    def _on_ready(self, ready: Ready) -> bool:
+        """Serve the links that are ready. Returns True: there are few, so take all at once."""
         for link, events in [(self._watched.get(fd), events) for fd, events in ready]:
             if link is not None and self._watched.get(link.fd) is link:
                 try:
                     link.on_ready(events)
+                    self._poller.again(link.fd)
                 except Exception as error:
                     self._failed(link.number, error)
+        return True
 
     def _failed(self, number: int, error: Exception) -> None:
         """A defect of ours costs the link that it was met at."""

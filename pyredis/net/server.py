@@ -25,7 +25,7 @@ from pyredis.engine.limits import check_output
 from pyredis.net.connection import Connection, TLSConnection, joined, keep_alive
 from pyredis.net.driver import Driver
 from pyredis.net.listeners import Listener, ListenError, listen_tcp, listen_unix
-from pyredis.net.poller import WRITABLE, Ready, best_poller
+from pyredis.net.poller import READABLE, WRITABLE, Ready, best_poller
 from pyredis.net.tls import TLSError, server_context
 from pyredis.ports.machine import Address
 
@@ -297,9 +297,15 @@ class Server:
 
     # The batch
 
-    def _on_ready(self, ready: Ready) -> None:
+    def _on_ready(self, ready: Ready) -> bool:
+        """Serve a batch. Returns whether its clients shared a cost.
+
+        That is a write to the log, to replicas or to other clients, or work of which each batch
+        does a slice.
+        """
         engine = self.engine
         stats = engine.stats
+        writes = stats.writes
         writable: list[Connection] = []
         start_ns = engine.clock_ns()
         engine.begin_batch()
@@ -310,6 +316,9 @@ class Server:
         stats.cycles_ns += spent_ns
         if spent_ns > stats.cycle_max_ns:
             stats.cycle_max_ns = spent_ns
+        is_due = self._timer_ms is not None and self._timer_ms <= engine.ks.steady_ms
+        has_slices = is_due or self._goes_on or engine.expire.pressed
+        return has_slices or engine.ks.has_feeds or stats.writes - writes > len(ready)
 
     def _inputs(self, ready: Ready, writable: list[Connection]) -> Iterator[tuple[Session, bytes]]:
         """Read the clients, each when it is asked for. Those with room are put in ``writable``."""
@@ -320,17 +329,24 @@ class Server:
             if connection is None:
                 continue
             session = connection.session
-            if events & WRITABLE:
-                writable.append(connection)
-            if events == WRITABLE or session.waits_turn:
-                continue
             try:
+                if events != READABLE or session.waits_turn:  # an end may be behind the input
+                    self._poller.again(fd)
+                    if events & WRITABLE:
+                        writable.append(connection)
+                    if events == WRITABLE or session.waits_turn:
+                        continue
                 data = connection.read()
                 if data:
+                    size = len(data)
                     reads += 1
-                    received += len(data)
+                    received += size
+                    if size >= connection.full_bytes:
+                        self._poller.again(fd)
                     yield session, data
-                elif data is not None:
+                elif data is None:
+                    self._poller.again(fd)  # TLS may have read a part of a record
+                else:
                     self._hung_up(connection)
             except Exception:
                 self._failed(session)

@@ -125,7 +125,7 @@ def zadd(ctx: Context, key: bytes, score: bytes, member: bytes, *more: bytes) ->
         if zset is not None:
             raise Error(WRONGTYPE)
         zset = _create(ctx, key, member, 1)
-    elif not zset.skiplist:
+    elif not (zset.skiplist or (member in zset.scores and ctx.config.zset_max_listpack_entries)):
         _outgrow(ctx, zset, member)
     done = zset.add(member, number)
     if done:

@@ -1,0 +1,82 @@
+"""Input is reported once: nothing may be left unread for that."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import select
+import signal
+import socket
+from collections.abc import Iterator
+
+import pytest
+
+from pyredis.net.connection import READ_BYTES
+from pyredis.net.poller import SMALL_BATCH, EpollPoller, Ready
+from tests.net.test_server import running, until_closed
+from tests.support import Node
+
+pytestmark = pytest.mark.skipif(not hasattr(select, "epoll"), reason="needs epoll")
+
+
+@contextlib.contextmanager
+def stopped(node: Node) -> Iterator[None]:
+    node.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        node.process.send_signal(signal.SIGCONT)
+
+
+@pytest.mark.parametrize("size", [8, READ_BYTES - 1, READ_BYTES, READ_BYTES + 1, 2 * READ_BYTES])
+def test_all_is_read_that_has_come_at_once(size: int) -> None:
+    with running() as node:
+        staying, leaving = node.client(), node.client()
+        assert staying("PING") == leaving("PING")
+        with stopped(node):
+            for client in (staying, leaving):
+                client.socket.sendall(b"ECHO a\r\n".rjust(size))
+            leaving.socket.shutdown(socket.SHUT_WR)
+        assert staying.read() == b"a"
+        assert until_closed(leaving) == b"$1\r\na\r\n"
+
+
+@pytest.fixture
+def sockets() -> Iterator[list[tuple[socket.socket, ...]]]:
+    with contextlib.ExitStack() as stack:
+        yield [tuple(map(stack.enter_context, socket.socketpair())) for _ in range(3 * SMALL_BATCH)]
+
+
+@pytest.mark.parametrize(("is_shared", "sizes"), [(False, [1, 1, 1]), (True, [1, 2])])
+def test_batches_are_in_the_order_of_arrival(
+    sockets: list[tuple[socket.socket, ...]], is_shared: bool, sizes: list[int]
+) -> None:
+    batches: list[Ready] = []
+
+    def on_ready(ready: Ready) -> bool:
+        batches.append(ready)
+        if sum(map(len, batches)) == len(sockets):
+            loop.stop()
+        return is_shared
+
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        poller = EpollPoller(loop, on_ready)
+        for ours, _ in reversed(sockets):
+            poller.add(ours.fileno())
+        for _, theirs in sockets:
+            theirs.send(b"x")
+        assert len(poller.ready()) == len(sockets)  # a look takes nothing away
+        loop.run_forever()
+        poller.close()
+    assert [fd for batch in batches for fd, _ in batch] == [ours.fileno() for ours, _ in sockets]
+    assert list(map(len, batches)) == [SMALL_BATCH * size for size in sizes]
+
+
+def test_what_is_behind_urgent_data_is_read() -> None:
+    with running() as node:
+        client = node.client()
+        pong = client("PING")
+        with stopped(node):
+            for data, flags in ((b"PING\r\n", 0), (b"!", socket.MSG_OOB), (b"ECHO a\r\n", 0)):
+                client.socket.sendall(data, flags)
+        assert [client.read(), client.read()] == [pong, b"a"]
