@@ -13,8 +13,8 @@ A replica is eligible if
 Of those, the best has the smallest key:
 
 1. one that has taken over already: it says that it is a primary, and our own one follows it, or it
-   has become one under our eyes since ours is down. A failover that lost its leader did that, or
-   an operator;
+   has become one under our eyes since ours is down, or with more of the data than any replica has.
+   A failover that lost its leader did that, or an operator;
 2. a replica. Any other that says it is a primary has data of its own, so it comes last;
 3. the lowest priority;
 4. the largest offset, so that as little as possible is lost;
@@ -63,7 +63,17 @@ def objection(group: Group, now_ms: int, replica: Node) -> str | None:
 
 def has_taken_over(group: Group, replica: Node) -> bool:
     """Whether a replica is the primary by now, though no failover that we know of made it so."""
-    return replica is group.successor or (replica.report.is_primary and replica.has_risen)
+    if replica is group.successor:
+        return True
+    return replica.report.is_primary and (replica.has_risen or _had_most(group, replica))
+
+
+def _had_most(group: Group, promoted: Node) -> bool:
+    """Whether it had the data of all other replicas when it became a primary, and more."""
+    replid, offset = promoted.report.copied
+    living = [each.report for each in group.replicas.values() if not each.is_down]
+    others = [each.copied for each in living if not each.is_primary]
+    return bool(others) and all(its_id == replid and end < offset for its_id, end in others)
 
 
 def sort_key(group: Group, replica: Node) -> tuple[bool, bool, int, int, bool, str]:

@@ -15,7 +15,8 @@ from sentinel.settings import PORT_MAX
 
 _FACT: Final = re.compile(
     rb"\n(run_id|role|slave\d+|slave_priority|slave_repl_offset|replica_announced|master_(?:host|port"
-    rb"|link_status|link_down_since_seconds|repl_offset|failover_state)):([^\r\n]*)"
+    rb"|link_status|link_down_since_seconds|repl_offset|failover_state|replid2?)|second_repl_offset)"
+    rb":([^\r\n]*)"
 )
 _SLAVE: Final = re.compile(r"slave\d+\Z")
 _HOST: Final = re.compile(r"[!-~]{1,255}")  # it goes into a file made of lines
@@ -35,6 +36,7 @@ class Report(NamedTuple):
     offset: int = 0  # how much of the stream it has
     is_announced: bool = True
     failover: str = ""  # master_failover_state; empty where FAILOVER is not known
+    copied: tuple[str, int] = ("", 0)  # replication id and offset of what it got as a replica
 
 
 def read(text: bytes) -> Report:
@@ -52,12 +54,14 @@ def read(text: bytes) -> Report:
         return common._replace(
             replicas=tuple(replica for replica in attached if replica is not None),
             offset=_number(facts, "master_repl_offset"),
+            copied=(facts.get("master_replid2", ""), _number(facts, "second_repl_offset", 1) - 1),
         )
     return common._replace(
         primary=(facts.get("master_host", ""), _number(facts, "master_port")),
         is_synced=facts.get("master_link_status", "").lower() == "up",
         priority=_number(facts, "slave_priority", 100),
         offset=_number(facts, "slave_repl_offset"),
+        copied=(facts.get("master_replid", ""), _number(facts, "slave_repl_offset")),
         is_announced=facts.get("replica_announced", "1") != "0",
     )
 
