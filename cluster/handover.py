@@ -76,9 +76,20 @@ def resume(cluster: Cluster) -> None:
 def hear(cluster: Cluster, primary: Node, message: Message) -> None:
     """Our primary has stopped writing, and sends its last offset."""
     handover = cluster.handover
-    if handover.state is State.ASKED and primary is handover.other:
-        handover.offset = message.offset
-        handover.become(cluster, State.CATCHING_UP)
+    if handover.state in (State.ASKED, State.CATCHING_UP) and primary is handover.other:
+        handover.offset = max(handover.offset, message.offset)
+        if handover.state is State.ASKED:
+            handover.become(cluster, State.CATCHING_UP)
+        cluster.wake()
+
+
+def _has_all(cluster: Cluster) -> bool:
+    """Whether we have all that our primary has written.
+
+    A larger offset is one of other data: the primary has restarted, and we have not copied it yet.
+    """
+    is_following = cluster.server.silence_ms() <= 1000 * cluster.settings.repl_timeout
+    return is_following and cluster.server.offset() == cluster.handover.offset
 
 
 def advance(cluster: Cluster) -> int:
@@ -93,8 +104,7 @@ def advance(cluster: Cluster) -> int:
             cluster.log("warning", "Manual failover timed out.")
         handover.become(cluster, State.IDLE)
         return NEVER
-    has_all = handover.offset <= cluster.server.offset()
-    if handover.state is State.CATCHING_UP and has_all:
+    if handover.state is State.CATCHING_UP and _has_all(cluster):
         cluster.log("warning", "All master replication stream processed, failover can start.")
         handover.become(cluster, State.ELECTION)
     if handover.state in (State.ELECTION, State.ASKED):

@@ -18,6 +18,7 @@ from typing import Final
 from cluster.lab.checks import moves_slots
 from cluster.lab.forming import shares
 from cluster.slots import SLOTS
+from cluster.state import REJOIN_MIN_MS, START_MS
 from pyredis.sim.clients import Load
 from pyredis.sim.crises import Crises
 from pyredis.sim.render import with_steps
@@ -52,6 +53,8 @@ class _Draw(Crises):
         self.slots = [first for first, _ in shares(count)]
         self.start_us = _START_US
         self.end_us = self.start_us + rng.randrange(4, 12) * US_PER_S
+        # So long after the last fault, restarted and failed primaries may serve clients again.
+        self.recovery_us = max(START_MS + REJOIN_MIN_MS, 2 * self.timeout_ms) * US_PER_MS
 
     def scenario(self, seed: int) -> Scenario:
         """All of it."""
@@ -67,7 +70,7 @@ class _Draw(Crises):
                 Expectation(("agree",), within_us=_SETTLE_US, line=1),
                 Expectation(("served",), within_us=_SETTLE_US, line=2),
             ),
-            end_us=self.end_us + 6 * US_PER_S,
+            end_us=self.end_us + self.recovery_us + self.timeout_ms * US_PER_MS,
             is_cluster=True,
             shards=self.shards,
         )
@@ -261,5 +264,5 @@ class _Draw(Crises):
         for each in self.nodes:
             yield Step(self.end_us, ("free-disk", each))
         yield from self.repairs()
-        for delay_us in (4 * US_PER_S, 12 * US_PER_S, 30 * US_PER_S):
+        for delay_us in (self.recovery_us, 12 * US_PER_S, 30 * US_PER_S):
             yield Step(self.end_us + delay_us, ("repair",))

@@ -78,6 +78,7 @@ class ClusterChecks:
         self._handed: dict[str, bool] = {}  # replicas that want to lead: if they have all data
         self._alone_us: dict[str, int] = {}  # since when a node reaches no majority
         self._replaced_us: dict[str, int] = {}  # since when another has its slots
+        self._claims: dict[str, tuple[int, int]] = {}  # ... with which epoch, and which slots
         self._failed_us: dict[str, int] = {}  # when somebody last took a node for failed
         self._has_new_primary = False
         self._collided_us: dict[tuple[str, str], int] = {}  # since when two have one config epoch
@@ -98,6 +99,8 @@ class ClusterChecks:
             node.on_call = self._on_call
         for client in run.clients.values():
             cast(ClusterClient, client).on_served = self._on_served
+        for time_us in sorted({step.time_us for step in run.scenario.steps}):
+            self._world.at(time_us + 1, self._find_minorities)  # the next look may be too late
         self._world.after(_PERIOD_US, self._look)
 
     # What the nodes say
@@ -223,6 +226,10 @@ class ClusterChecks:
         node.is_watched = since_us is not None and cluster.myself.is_voter
         if since_us is None or not node.is_watched:
             return
+        epoch, slots = self._claims[node.name]
+        if cluster.myself.config_epoch >= epoch or not cluster.myself.slots & slots:
+            del self._replaced_us[node.name]  # an operator has given it a new claim
+            return
         self._looked["replaced"] += 1
         spent_us = self._world.now_us - since_us
         is_ready = cluster.is_ok and not cluster.handover.is_pausing
@@ -244,6 +251,7 @@ class ClusterChecks:
         if old is None or not old.life:
             return
         self._replaced_us[old.name], old.is_watched = self._world.now_us, True
+        self._claims[old.name] = epoch, node.cluster.myself.slots
         if is_complete is None:
             self._looked["choice"] += 1
             if node.engine.config.cluster_replica_no_failover:
@@ -256,7 +264,12 @@ class ClusterChecks:
             self._check_writes("handover", old, node, old)
 
     def _check_siblings(self, old: ClusterNode, new: ClusterNode) -> None:
-        """Hold the data of the new primary against what others have that could have led."""
+        """Hold the data of the new primary against what others have that could have led.
+
+        Ranks order the first requests for votes. If voters were missing then, any replica may win.
+        """
+        if any(each.calm_us >= old.ended_us for each in self._nodes.values() if each is not old):
+            return
         for name, followed in self._followed.items():
             other = self._nodes[name]
             if (
@@ -369,14 +382,17 @@ class ClusterChecks:
 
     def _look(self) -> None:
         self._world.after(_PERIOD_US, self._look)
+        self._find_minorities()
+        self._check_collisions()
+        self._check_order()
+
+    def _find_minorities(self) -> None:
         if self._alone_us or not self._calm.is_whole:
             for node in self._nodes.values():
                 if node.state is State.DOWN or self._reaches_majority(node):
                     self._alone_us.pop(node.name, None)
                 else:
                     self._alone_us.setdefault(node.name, self._world.now_us)
-        self._check_collisions()
-        self._check_order()
 
     def _check_collisions(self) -> None:
         now_us, before, self._collided_us = self._world.now_us, self._collided_us, {}

@@ -121,3 +121,17 @@ def test_a_repair_keeps_the_copy_that_clients_have_used() -> None:
         end 7s
     """
     run(WRITERS + text)
+
+
+def test_no_handover_to_a_replica_that_has_not_noticed_a_restart() -> None:
+    text = """
+        config a1: repl-diskless-sync-delay 4
+        load x to slot 0 rate 20 from 2s until 12s mix none
+        at 7s kill a1
+        at 7100ms start a1
+        at 9500ms a2: CLUSTER FAILOVER
+        always from 9500ms until 11s owner 0 == a1
+        expect owner 0 == a2
+        end 14s
+    """
+    run(text)
