@@ -8,6 +8,9 @@ A suspicion is one node's opinion. Its only effect is that others hear of it. Fa
 agreement: the voters send their suspicions, each remembers who said what for twice the node
 timeout, and whoever counts a majority informs everybody. Those need not count any more.
 
+A process that was stopped suspects everybody, and the reports that have waited for it are old. So
+it declares nobody failed until all have had a node timeout to answer.
+
 **Coming back.** A replica, or a primary without slots, is OK as soon as it answers. The owner of
 slots remains failed for twice the node timeout, since somebody may be taking its place.
 """
@@ -53,14 +56,20 @@ def judge(cluster: Cluster, node: Node) -> int:
     if node.owes_since_ms is None:
         return _recover(cluster, node)
     if node.health is not Health.OK:
-        return NEVER  # its answer wakes us
+        agree(cluster, node)
+        return _trust_ms(cluster)  # its answer wakes us, too
     at_ms = max(node.owes_since_ms, node.heard_ms) + cluster.node_timeout_ms
     if cluster.now_ms < at_ms:
         return at_ms
     become(cluster, node, Health.PFAIL)
     cluster.log("debug", f"*** NODE {node.id} possibly failing")
     agree(cluster, node)
-    return NEVER
+    return _trust_ms(cluster)
+
+
+def _trust_ms(cluster: Cluster) -> int:
+    """When we will trust our suspicions again; ``NEVER`` if we do already."""
+    return cluster.unsure_until_ms if cluster.now_ms < cluster.unsure_until_ms else NEVER
 
 
 def _recover(cluster: Cluster, node: Node) -> int:
@@ -114,7 +123,7 @@ def suspecting(cluster: Cluster, node: Node) -> int:
 
 def agree(cluster: Cluster, node: Node) -> None:
     """Declare a node failed if we suspect it, and a majority does."""
-    if node.health is not Health.PFAIL:
+    if node.health is not Health.PFAIL or cluster.now_ms < cluster.unsure_until_ms:
         return
     if suspecting(cluster, node) >= majority(len(cluster.voters())):
         cluster.log("notice", f"Marking node {node.id} as failing (quorum reached).")

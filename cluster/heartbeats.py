@@ -161,6 +161,7 @@ def was_suspended(cluster: Cluster, since_ms: int) -> None:
     majority has given one, no clients are served (``state.py``).
     """
     cluster.log("warning", f"No time passed here for {cluster.now_ms - since_ms} milliseconds")
+    cluster.unsure_until_ms = cluster.now_ms + cluster.node_timeout_ms
     for node in cluster.nodes.values():
         if node is not cluster.myself:
             node.owes_since_ms = since_ms if node.owes_since_ms is None else node.owes_since_ms

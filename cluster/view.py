@@ -115,6 +115,7 @@ class Cluster:
         self.answered_ms = NEVER  # when a majority of the voters had answered since then
         self.is_minority = False  # we see too few voters alive to decide anything
         self.minority_ms = LONG_AGO  # when that ended
+        self.unsure_until_ms = LONG_AGO  # after a stop of this process: see health.py
         self.election = Election()
         self.handover = Handover()
         self.suspects: list[Node] = []  # all whose health is PFAIL

@@ -39,7 +39,7 @@ from cluster.slots import ALL, slot_of
 from pyredis.quorum import majority
 from pyredis.sim.calm import Calm
 from pyredis.sim.clients import LEDGER, Mark, missing_writes, writer_of
-from pyredis.sim.losses import ledgers, seconds
+from pyredis.sim.losses import has_copied, ledgers, seconds
 from pyredis.sim.node import State
 from pyredis.sim.scenario import CLUSTER_CHECKS, OPERATIONS, Step
 from pyredis.sim.world import US_PER_MS, US_PER_S
@@ -231,7 +231,7 @@ class ClusterChecks:
             del self._replaced_us[node.name]  # an operator has given it a new claim
             return
         self._looked["replaced"] += 1
-        spent_us = self._world.now_us - since_us
+        spent_us = self._world.now_us - since_us - _held_us(node)
         is_ready = cluster.is_ok and not cluster.handover.is_pausing
         if is_ready and spent_us > _timeout_us(node) * 3 // 2 + _SLACK_US:
             said = f"{seconds(spent_us)} after another node was elected in its place"
@@ -274,6 +274,7 @@ class ClusterChecks:
             other = self._nodes[name]
             if (
                 followed == old.name
+                and has_copied(new, old)
                 and other not in (old, new)
                 and other.state is State.UP
                 and not other.engine.config.cluster_replica_no_failover
@@ -520,6 +521,11 @@ def _owners(node: ClusterNode) -> list[tuple[str, int]]:
 def _part(node: Member) -> str:
     """The id of the primary that it follows; "" for a primary."""
     return "" if node.primary is None else node.primary.id
+
+
+def _held_us(node: ClusterNode) -> int:
+    """How long ago its last batch has run: it may have been stopped before the output left."""
+    return node.clock.steady_us() - node.engine.steady_ms * US_PER_MS
 
 
 def _timeout_us(node: ClusterNode) -> int:

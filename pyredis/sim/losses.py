@@ -304,6 +304,14 @@ def serves_as_primary(node: DataNode) -> bool:
     return node.engine.role == "master"
 
 
+def has_copied(new: DataNode, old: DataNode) -> bool:
+    """Whether a promoted replica has ever followed the last history of its primary.
+
+    After a restart of that one it may not have. Its offset cannot be compared with others then.
+    """
+    return new.parts.replication.history.replid2 == old.parts.replication.history.replid
+
+
 def ledgers(engine: Engine) -> dict[str, bytes]:
     """The ledgers that a server holds, by client."""
     return {

@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, Final, cast
 from pyredis.protocol.replies import text
 from pyredis.sim.calm import Calm
 from pyredis.sim.clients import missing_writes
-from pyredis.sim.losses import ledgers, seconds
+from pyredis.sim.losses import has_copied, ledgers, seconds
 from pyredis.sim.node import State
 from pyredis.sim.scenario import GROUP_CHECKS
 from pyredis.sim.world import US_PER_MS, US_PER_S
@@ -216,6 +216,8 @@ class GroupChecks:
             good.append(old)
         elif old.state is not State.DOWN:
             return  # it still takes writes, and some of them reach replicas
+        elif not has_copied(new, old):
+            return
         has = ledgers(new.engine)
         for other in good:
             if other is not old and self._calm.since_us(other, self._sentinels) > old.ended_us:

@@ -135,3 +135,17 @@ def test_no_handover_to_a_replica_that_has_not_noticed_a_restart() -> None:
         end 14s
     """
     run(text)
+
+
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_who_was_stopped_gives_nobody_up_by_old_reports(seed: int) -> None:
+    text = """
+        config *: cluster-replica-no-failover yes
+        at 3s partition b1 from c1
+        at 5s pause a1
+        at 6s heal
+        at 12s resume a1
+        expect log a1 lacks "as failing"
+        end 13s
+    """
+    run(text, seed)
