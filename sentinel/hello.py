@@ -137,6 +137,8 @@ def _adopt(group: Group, now_ms: int, hello: Hello, peer: Peer) -> None:
     if group.primary.is_at(hello.primary_host, hello.primary_port):
         group.config_epoch = hello.config_epoch
         group.shared.save()
+        if group.failover.epoch <= hello.config_epoch:  # its result would be the older one
+            group.failover.give_up(now_ms)
         return
     group.event("warning", "+config-update-from", peer)
     group.failover.give_up(now_ms)
