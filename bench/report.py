@@ -102,7 +102,8 @@ def interpreter_build() -> str:
         "link-time": "--with-lto" in options or "-flto" in flags,
     }
     used = " and ".join(name for name, is_used in found.items() if is_used)
-    return f"{platform.python_compiler()}, {used or 'no further'} optimization"
+    # Debian optimizes its Python, and records the options of another build.
+    return f"{platform.python_compiler()}, {used or 'no recorded'} optimization"
 
 
 def machine() -> dict[str, str]:
