@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 
 TURN_MS: Final = 50  # enough for a vote to be written to disk and sent
 SPLITS_MAX: Final = 5  # ... the random part of the delay grows no more after so many
+FORCED_STEPS: Final = 1000
 DESYNC_MS: Final = 1000  # Redis' random part of the time until the next attempt
 
 
@@ -122,6 +123,19 @@ def is_first_candidate(group: Group) -> bool:
     return group.shared.settings.my_id == min(
         each.leader for each in ballots if each.epoch == epoch
     )
+
+
+def forced_epoch(group: Group) -> int:
+    """The epoch for a forced failover that has no majority.
+
+    It is far ahead, as others may be voting in the next ones. Divided by the number of Sentinels it
+    leaves our place among their ids, so two that know the same Sentinels never take the same one.
+    For those that do not, the step is random.
+    """
+    shared = group.shared
+    ids = sorted([shared.settings.my_id, *group.peers])
+    epoch = shared.epoch + FORCED_STEPS + shared.rng.randrange(FORCED_STEPS)
+    return epoch + (ids.index(shared.settings.my_id) - epoch) % len(ids)
 
 
 # Asking

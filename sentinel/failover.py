@@ -21,8 +21,8 @@ failover goes on as an ordinary one.
 
 **Forced** (SENTINEL FAILOVER name): it takes place though there is no majority for it. Votes are
 asked for all the same, since two operators may ask two Sentinels at once, and an epoch must belong
-to one of them. Without a majority the epoch is a random step ahead, as others may be voting in the
-next. If the old primary is well it holds writes back until the replica has caught up.
+to one of them. Without a majority the epoch is one that no other would take (``forced_epoch``).
+If the old primary is well it holds writes back until the replica has caught up.
 
 Departures from Redis: the switch is published as soon as it is a fact, not when the last replica
 follows (its full sync may take minutes); the old primary is ordered at once to follow the new one,
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
 HAND_OVER_MS: Final = 5000  # clients cannot write meanwhile
 HELLO_MS: Final = 200  # so long others may take to learn of the new primary
 FORCED_MS: Final = 200  # so long a forced failover waits for votes that it can do without
-FORCED_STEPS: Final = 1000
 HOLD_MS: Final = 1000  # so long an old primary that is well holds writes back, at the most
 CRASH_STATUS: Final = 99
 
@@ -206,7 +205,7 @@ class Failover:
         if leader == shared.settings.my_id:
             self._elected(now_ms)
         elif self.is_forced and not leader and election.is_first_candidate(group):
-            self._advance_epoch(2 + shared.rng.randrange(FORCED_STEPS))
+            self._advance_epoch(election.forced_epoch(group) - shared.epoch)
             self._tell_vote()
             self._elected(now_ms)
         else:

@@ -370,3 +370,8 @@ def test_an_event_is_logged_and_published() -> None:
     find(one, NAME).event("warning", "+x", find(one, NAME).primary)
     text = "master mymaster 10.0.0.1 7000"
     assert one.take() == [Log("warning", f"+x {text}"), Publish("+x", text)]
+
+
+def test_no_two_sentinels_force_the_same_epoch() -> None:
+    drawn = [{election.forced_epoch(each.group) for _ in range(200)} for each in ready().watchers]
+    assert len(set().union(*drawn)) == sum(map(len, drawn))
