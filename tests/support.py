@@ -393,6 +393,13 @@ class Twin:
         assert got == expected, f"{args!r}: redis {expected!r}, ours {got!r}"
         return got
 
+    def block(self, other: Twin, *args: Any) -> None:
+        """Have another connection send a command that blocks; returns when it does."""
+        client_id = other.real("CLIENT", "ID")
+        other.messages(0, *args)
+        while b" flags=b " not in self.real("CLIENT", "LIST", "ID", client_id):
+            pass  # Redis reads its connections in any order
+
     def unordered(self, *args: Any) -> Any:
         """As a call, for replies whose order Redis leaves open."""
         expected, got = self.real(*args), self.ours(*args)

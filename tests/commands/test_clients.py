@@ -356,10 +356,10 @@ def test_unblock(twin: Twin) -> None:
 
     assert unblock() == 0
     for reason in ((), ("TIMEOUT",)):
-        waiting.messages(0, "BLPOP", "l", "0")
+        twin.block(waiting, "BLPOP", "l", "0")
         assert unblock(*reason) == 1
         assert waiting.messages(1) == [NullArray()]
-    waiting.messages(0, "BLPOP", "l", "0")
+    twin.block(waiting, "BLPOP", "l", "0")
     assert unblock("error") == 1
     assert waiting.messages(1) == [b"UNBLOCKED client unblocked via CLIENT UNBLOCK"]
     waiting("PING")

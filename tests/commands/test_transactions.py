@@ -167,7 +167,7 @@ def test_blocking_commands_do_not_block(twin: Twin) -> None:
 
 def test_waiting_clients_are_served_after_the_whole_unit(twin: Twin) -> None:
     waiting = twin.another()
-    waiting.messages(0, "BLPOP", "l", "0")
+    twin.block(waiting, "BLPOP", "l", "0")
     twin("MULTI")
     twin("LPUSH", "l", "a")
     twin("LPUSH", "l", "b")
