@@ -355,9 +355,13 @@ class Failover:
             self._group.shared.log("warning", f"The primary does not hand over: {failures[0]}")
             self._group.wake()
 
-    def _replace_target(self, now_ms: int) -> int:
-        if self.is_coordinated and self.state is State.WAIT_PROMOTION:
+    def _abort_hand_over(self) -> None:
+        """End the one that we have begun. A primary that has refused may be busy with another."""
+        if self.is_coordinated and self.state is State.WAIT_PROMOTION and not self._refusal:
             orders.abort_hand_over(self._group.primary)
+
+    def _replace_target(self, now_ms: int) -> int:
+        self._abort_hand_over()
         self._forget_target()
         self._move(now_ms, "replica lost")
         return NEVER
@@ -365,8 +369,7 @@ class Failover:
     def _too_late(self, now_ms: int) -> int:
         group = self._group
         who = "master" if self.is_coordinated else "slave"
-        if self.is_coordinated and self.state is State.WAIT_PROMOTION:
-            orders.abort_hand_over(group.primary)
+        self._abort_hand_over()
         self._move(now_ms, "too late")
         group.event("warning", f"-failover-abort-{who}-timeout", group.primary)
         return NEVER

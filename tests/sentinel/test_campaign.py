@@ -34,6 +34,24 @@ at 5s a: REPLICAOF b
 at 5s cut a
 eventually from 6s within 40s agree mymaster
 """,
+    # The primary refuses the second order. That must not end the first hand-over.
+    "two coordinated failovers at once": """\
+nodes a b c
+config {b,c}: replicaof {a}
+config *: repl-diskless-sync-delay 0
+sentinels s t u
+monitor mymaster a quorum 2 down-after 1s failover-timeout 4s
+at 5s pause c
+at 5s pause b
+at 5001ms a: SET key value
+at 5002ms s: SENTINEL FAILOVER mymaster COORDINATED
+at 5050ms t: SENTINEL FAILOVER mymaster COORDINATED
+at 5600ms resume c
+at 5600ms resume b
+expect events "The primary does not hand over:" == 1
+eventually from 6s within 1s primary mymaster != a
+eventually from 6s within 10s agree mymaster
+""",
 }
 
 
