@@ -28,12 +28,14 @@ from pyredis.sim.world import US_PER_MS, US_PER_S, World
 
 _START_US: Final = 3 * US_PER_S  # clients are served by then
 _QUIET_EVERY: Final = 20  # of so many runs one has no fault: slots move, and nothing may be lost
+_ONE_LOSS: Final = 10  # ... and this one of them has a single crisis, whose failover is judged
 _SETTLE_US: Final = 90 * US_PER_S
 
 
 def random_scenario(seed: int) -> Scenario:
     """The scenario of a seed. To be run under the same seed."""
-    return _Draw(World(seed).stream("cluster")).scenario(seed)
+    has_one_loss = seed % _QUIET_EVERY == _ONE_LOSS
+    return _Draw(World(seed).stream("cluster"), has_one_loss).scenario(seed)
 
 
 class _Draw(Crises):
@@ -41,9 +43,11 @@ class _Draw(Crises):
 
     network: tuple[tuple[str, ...], ...]  # its lines; the first has the delays
 
-    def __init__(self, rng: Random) -> None:
+    def __init__(self, rng: Random, has_one_loss: bool) -> None:
         super().__init__(rng)
-        count, size = self.one_of(3, 3, 3, 3, 5), self.one_of(2, 2, 2, 3)
+        self.has_one_loss = has_one_loss
+        count = self.one_of(3, 3, 3, 3, 5)
+        size = 3 if has_one_loss else self.one_of(2, 2, 2, 3)
         self.shards = tuple(
             tuple(f"{letter}{number}" for number in range(1, size + 1))
             for letter in "abcde"[:count]
@@ -53,6 +57,9 @@ class _Draw(Crises):
         self.slots = [first for first, _ in shares(count)]
         self.start_us = _START_US
         self.end_us = self.start_us + rng.randrange(4, 12) * US_PER_S
+        if has_one_loss:  # the checks want a cluster that has been well for a while
+            self.start_us += (2 * self.timeout_ms + 1000) * US_PER_MS
+            self.end_us = self.start_us + (2 * self.timeout_ms + 2000) * US_PER_MS
         # So long after the last fault, restarted and failed primaries may serve clients again.
         self.recovery_us = max(START_MS + REJOIN_MIN_MS, 2 * self.timeout_ms) * US_PER_MS
 
@@ -121,6 +128,9 @@ class _Draw(Crises):
 
     def _crises(self) -> Iterator[Step]:
         time_us = self.start_us + self.rng.randrange(1000) * US_PER_MS
+        if self.has_one_loss:
+            yield from self.one_of(self._lag, self._end)(time_us)
+            return
         causes = (
             *(self._lose, self._lose, self._lose_several, self._cut_off, self._cut_off),
             *(self._switch, self._reshard, self._reshard, self._freeze),
@@ -144,6 +154,10 @@ class _Draw(Crises):
     def _lose(self, time_us: int) -> Iterator[Step]:
         """One goes down."""
         yield from self.lose(self._likely_primary(), time_us)
+
+    def _end(self, time_us: int) -> Iterator[Step]:
+        """A primary goes down, and stays so until the repairs."""
+        yield Step(time_us, (self.one_of("kill", "power-off"), self.one_of(*self.shards)[0]))
 
     def _lose_several(self, time_us: int) -> Iterator[Step]:
         """Several go down at once: primaries, or a shard whose replicas return first."""
