@@ -341,11 +341,11 @@ class ClusterChecks:
             client = self._run.clients.get(writer_of(argv[1]))
             if client is None or client.name not in held:
                 continue
-            numbers = sorted(client.acknowledged)
+            numbers = range(client.attempted)  # the reply to the last one may be on its way
             lost = set(missing_writes(held[client.name], numbers))
             place = Mark(node.name, self._world.now_us, history.replid, history.offset)
             client.moved.update((number, place) for number in numbers if number not in lost)
-            self._note_overwritten(node, client, lost)
+            self._note_overwritten(node, client, lost.intersection(client.acknowledged))
 
     def _check_moved_keys(self, old: ClusterNode, new: ClusterNode) -> None:
         """Would the new primary write a key anew that the old one had moved to another shard?"""

@@ -266,7 +266,9 @@ class Client:
     @property
     def places(self) -> dict[int, Mark]:
         """The acknowledged writes, each with the place in a history where it should be."""
-        return {**self.acknowledged, **self.moved} if self.moved else self.acknowledged
+        if not self.moved:
+            return self.acknowledged
+        return {number: self.moved.get(number, mark) for number, mark in self.acknowledged.items()}
 
     def wait_result(self, number: int) -> str:
         """The reply to WAIT for a write, in words."""

@@ -149,3 +149,18 @@ def test_who_was_stopped_gives_nobody_up_by_old_reports(seed: int) -> None:
         end 13s
     """
     run(text, seed)
+
+
+def test_a_write_moves_with_its_key_while_its_reply_is_on_the_way() -> None:
+    """The target loses it in a crash. That is no defect of the source, which has the slot."""
+    text = """
+        load x to slot 0 rate 20 from 2s until 4100ms mix none
+        at 4s partition a1 -> x
+        at 4200ms reshard 0 to b1 steps 4
+        at 4300ms heal
+        at 4400ms kill b1
+        at 4500ms start b1
+        expect lost-writes > 0
+        end 8s
+    """
+    run(text)
