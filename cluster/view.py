@@ -178,9 +178,8 @@ class Cluster:
     def assign(self, slots: int, node: Node | None) -> None:
         """Have slots belong to a node, or to nobody: the one door for every change of an owner.
 
-        Our own slots are in the file before anybody hears of them. The file is not synced for that,
-        so that thousands of slots can be moved one by one: if the power fails in the next moment,
-        the last moves may be open again, and ``pyredis cluster doctor`` finds them.
+        Our own slots are in the file before anybody hears of them. For new ones it is synced, too:
+        a slot that we forgot in a power cut would go to any old claim, and its keys would be lost.
         """
         if not slots:
             return
@@ -195,7 +194,7 @@ class Cluster:
             self.tell_routes()
             if not myself.is_replica:
                 self.save_at_ms = self.now_ms
-        self.changed()
+        self.changed(is_urgent=node is myself)
 
     def reroute(self) -> None:
         """Other slots are open, or our role has changed: clients may have to go elsewhere."""

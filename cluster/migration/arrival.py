@@ -159,7 +159,6 @@ class Arrival:
         epochs.adopt(cluster, claim.epoch)
         cluster.myself.config_epoch = claim.epoch
         cluster.assign(claim.slots, cluster.myself)
-        cluster.save(is_urgent=True)  # the old owner deletes its keys when it hears of the claim
         self._service.finish()
 
     # What the importer asks
