@@ -12,6 +12,10 @@ The second rule makes the winner of an epoch unique: two majorities would share 
 is on disk before it is given; a voter that forgot it in a crash could vote twice. A vote that could
 not be written is not given at all.
 
+That holds as long as all count the same voters. A primary that was replaced and does not know it
+yet still votes, and so does its successor. Then an epoch can have two winners, as by Redis' rules,
+and one of them takes the next config epoch when it hears of the other (``epochs.py``).
+
 Who asks for votes has none to give in that epoch. If it wins it becomes a voter in the place of its
 primary, which may have voted already.
 

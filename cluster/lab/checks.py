@@ -1,7 +1,7 @@
 """What must be true of any cluster, whatever the scenario: checked in every run with one.
 
     vote           A voter has one vote in an epoch, and knows of it when it was started again.
-    winner         An epoch has one winner at most.
+    winner         An epoch has one winner at most, unless two primaries of one shard voted in it.
     epoch          The current epoch of a node never decreases and is as large as any config epoch
                    that it knows; a restart forgets no vote and no claim of its own.
     minority       A primary that is cut off from the majority soon acknowledges no write.
@@ -71,6 +71,7 @@ class ClusterChecks:
         self._read: dict[str, int] = {}  # lines of the log, by node
         self._votes: dict[tuple[str, int], str] = {}  # by voter and epoch
         self._voted: dict[str, int] = {}  # the epoch of the last one, by voter
+        self._voters: dict[tuple[int, str], dict[str, str]] = {}  # by epoch and candidate, by shard
         self._winners: dict[int, str] = {}  # by epoch
         self._epochs: dict[str, tuple[int, int]] = {}  # life and current epoch, by node
         self._told: dict[str, int] = {}  # the largest epoch that a vote or claim has told, by id
@@ -80,6 +81,7 @@ class ClusterChecks:
         self._replaced_us: dict[str, int] = {}  # since when another has its slots
         self._claims: dict[str, tuple[int, int]] = {}  # ... with which epoch, and which slots
         self._failed_us: dict[str, int] = {}  # when somebody last took a node for failed
+        self._unelected: set[str] = set()  # nodes that lead by TAKEOVER
         self._has_new_primary = False
         self._collided_us: dict[tuple[str, str], int] = {}  # since when two have one config epoch
         self._agreed_us = self._well_us = -1  # when all was last found in order, and since when
@@ -92,6 +94,7 @@ class ClusterChecks:
             r"Taking over the master": self._on_takeover,
             r"All master replication stream processed": self._on_complete,
             r"configEpoch set to (\d+) after successful failover": self._on_win,
+            r"Importing slots (.*) \(task \w+\) completed": self._on_import,
         }
         run.checkers.losses.is_served_by = _is_owner
         for node in self._nodes.values():
@@ -131,6 +134,9 @@ class ClusterChecks:
         key = own_id, epoch
         if key not in self._votes:
             self._looked["vote"] += 1
+            if candidate != own_id:
+                voters = self._voters.setdefault((epoch, candidate), {})
+                voters[node.cluster.myself.shard_id] = own_id
         given = self._votes.setdefault(key, candidate)
         if given != candidate:
             self._fail(
@@ -163,6 +169,7 @@ class ClusterChecks:
     def _on_takeover(self, node: ClusterNode, _: str) -> None:
         """A voter that nobody has elected can give its side of a partition a second majority."""
         self._has_new_primary = True
+        self._unelected.add(node.name)
         self._replaced_us.pop(node.name, None)
         for name in list(self._replaced_us):
             route = self._run.network.route(node.host, self._nodes[name].host)
@@ -196,6 +203,8 @@ class ClusterChecks:
         failed_us = self._failed_us.get(primary.name, LONG_AGO) + 2 * _timeout_us(node) + _SLACK_US
         if failed_us < self._world.now_us and self._is_well(primary, node):
             self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
+        if node.cluster.election.primary is None:
+            return  # it has ended in the same batch: the age of the data is not known any more
         config, age_ms = node.engine.config, node.cluster.server.silence_ms()
         factor, ping_ms = (
             config.cluster_replica_validity_factor,
@@ -242,7 +251,7 @@ class ClusterChecks:
         self._looked["winner"] += 1
         self._has_new_primary = True
         first = self._winners.setdefault(epoch, own_id)
-        if first != own_id:
+        if first != own_id and not self._has_shard_voted_for_both(epoch, first, own_id):
             self._fail("winner", f"epoch {epoch} has two winners, {first} and {own_id}")
         is_complete = self._handed.pop(node.name, None)
         old = self._nodes.get(self._followed.get(node.name, ""))
@@ -250,8 +259,9 @@ class ClusterChecks:
         self._alone_us.pop(node.name, None)
         if old is None or not old.life:
             return
-        self._replaced_us[old.name], old.is_watched = self._world.now_us, True
-        self._claims[old.name] = epoch, node.cluster.myself.slots
+        if not self._has_second_majority(node, epoch):
+            self._replaced_us[old.name], old.is_watched = self._world.now_us, True
+            self._claims[old.name] = epoch, node.cluster.myself.slots
         if is_complete is None:
             self._looked["choice"] += 1
             if node.engine.config.cluster_replica_no_failover:
@@ -262,6 +272,21 @@ class ClusterChecks:
                 self._check_time(old, node)
         elif is_complete and old.state is State.UP:
             self._check_writes("handover", old, node, old)
+
+    def _has_second_majority(self, winner: ClusterNode, epoch: int) -> bool:
+        """Whether one of its voters leads by TAKEOVER, and the old primary still is a voter."""
+        voters = self._voters.get((epoch, winner.cluster.myself.id), {}).values()
+        return any(
+            self._nodes[name].cluster.myself.id in voters
+            and (old := self._nodes.get(self._followed.get(name, ""))) is not None
+            and old.cluster.myself.is_voter
+            for name in self._unelected
+        )
+
+    def _has_shard_voted_for_both(self, epoch: int, one: str, other: str) -> bool:
+        """Whether a primary has voted for one candidate, and its successor for the other."""
+        ones, others = (self._voters.get((epoch, each), {}) for each in (one, other))
+        return any(others.get(shard, voter) != voter for shard, voter in ones.items())
 
     def _check_siblings(self, old: ClusterNode, new: ClusterNode) -> None:
         """Hold the data of the new primary against what others have that could have led.
@@ -331,21 +356,32 @@ class ClusterChecks:
     # Slots that move
 
     def _on_call(self, node: Node, requests: list[list[bytes]]) -> None:
-        """Keys have come to a node: from now on their writes belong to its history."""
+        """Another node has called, perhaps for MIGRATE."""
         assert isinstance(node, ClusterNode)
-        history = node.parts.replication.history
-        held = ledgers(node.engine)
         for argv in requests:
             if argv[0] != b"RESTORE-ASKING" or not argv[1].startswith(LEDGER):
                 continue
             client = self._run.clients.get(writer_of(argv[1]))
-            if client is None or client.name not in held:
-                continue
-            numbers = range(client.attempted)  # the reply to the last one may be on its way
-            lost = set(missing_writes(held[client.name], numbers))
-            place = Mark(node.name, self._world.now_us, history.replid, history.offset)
-            client.moved.update((number, place) for number in numbers if number not in lost)
-            self._note_overwritten(node, client, lost.intersection(client.acknowledged))
+            if client is not None:
+                self._note_arrival(node, client)
+
+    def _on_import(self, node: ClusterNode, ranges: str) -> None:
+        """Whole slots have come."""
+        for first, last in re.findall(r"(\d+)-?(\d*)", ranges):
+            for client in self._run.clients.values():
+                if int(first) <= slot_of(client.ledger) <= int(last or first):
+                    self._note_arrival(node, client)
+
+    def _note_arrival(self, node: ClusterNode, client: Client) -> None:
+        """The key of a client has come to a node: from now on its writes belong to that history."""
+        history, held = node.parts.replication.history, ledgers(node.engine).get(client.name)
+        if held is None:
+            return
+        numbers = range(client.attempted)  # the reply to the last one may be on its way
+        lost = set(missing_writes(held, numbers))
+        place = Mark(node.name, self._world.now_us, history.replid, history.offset)
+        client.moved.update((number, place) for number in numbers if number not in lost)
+        self._note_overwritten(node, client, lost.intersection(client.acknowledged))
 
     def _check_moved_keys(self, old: ClusterNode, new: ClusterNode) -> None:
         """Would the new primary write a key anew that the old one had moved to another shard?"""

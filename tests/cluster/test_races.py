@@ -164,3 +164,47 @@ def test_a_write_moves_with_its_key_while_its_reply_is_on_the_way() -> None:
         end 8s
     """
     run(text)
+
+
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_a_power_cut_does_not_undo_a_move_that_needed_no_new_epoch(seed: int) -> None:
+    """Else nobody claims the slot, and any old claim to it is believed."""
+    text = """
+        at 4s reshard 0-1 to b1
+        at 4050ms power-off b1
+        at 4100ms start b1
+        expect owner 1 == b1
+        expect agree
+        end 8s
+    """
+    run(text, seed)
+
+
+def test_writes_move_with_a_whole_slot() -> None:
+    """The slot comes back without them. That is no defect of its first owner."""
+    text = """
+        load x to slot 0 rate 20 from 2s until 3s mix none
+        at 4s b1: CLUSTER MIGRATION IMPORT 0 0
+        at 4400ms kill b1
+        at 4500ms start b1
+        at 7s reshard 0 to a1
+        expect owner 0 == a1
+        expect lost-writes > 0
+        end 8s
+    """
+    run(text)
+
+
+def test_a_takeover_gives_each_side_of_a_partition_a_majority() -> None:
+    text = """
+        config *: cluster-require-full-coverage no
+        at 3s kill c1
+        at 3s partition {a1,c1} from {a2,b1,b2,c2}
+        at 5s a2: CLUSTER FAILOVER TAKEOVER
+        at 7s start c1
+        expect at 10s c1: SET foo one == OK
+        expect at 10s c2: SET foo other == OK
+        at 11s heal
+        eventually from 11s within 20s agree
+    """
+    run(text)
