@@ -196,6 +196,8 @@ class ClusterChecks:
             self._failed_us[self._name_of(member)] = self._world.now_us
 
     def _on_attempt(self, node: ClusterNode, _: str) -> None:
+        if (member := node.cluster.election.primary) is not None:  # it may be new in this batch
+            self._followed[node.name] = self._name_of(member)
         primary = self._nodes.get(self._followed.get(node.name, ""))
         if node.name in self._handed or primary is None:
             return
@@ -203,7 +205,7 @@ class ClusterChecks:
         failed_us = self._failed_us.get(primary.name, LONG_AGO) + 2 * _timeout_us(node) + _SLACK_US
         if failed_us < self._world.now_us and self._is_well(primary, node):
             self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
-        if node.cluster.election.primary is None:
+        if member is None:
             return  # it has ended in the same batch: the age of the data is not known any more
         config, age_ms = node.engine.config, node.cluster.server.silence_ms()
         factor, ping_ms = (
