@@ -352,6 +352,8 @@ class Failover:
         failures = [str(each) for each in replies if isinstance(each, Failure)]
         if failures and self.is_coordinated:
             self._refusal = failures[0]
+            if "already in progress" in self._refusal:  # who has begun that one ends the pause
+                self._group.primary.holds_writes = False
             self._group.shared.log("warning", f"The primary does not hand over: {failures[0]}")
             self._group.wake()
 

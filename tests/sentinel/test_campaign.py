@@ -34,7 +34,7 @@ at 5s a: REPLICAOF b
 at 5s cut a
 eventually from 6s within 40s agree mymaster
 """,
-    # The primary refuses the second order. That must not end the first hand-over.
+    # The primary refuses the second order. That must not end the first hand-over, or its pause.
     "two coordinated failovers at once": """\
 nodes a b c
 config {b,c}: replicaof {a}
@@ -49,6 +49,7 @@ at 5050ms t: SENTINEL FAILOVER mymaster COORDINATED
 at 5600ms resume c
 at 5600ms resume b
 expect events "The primary does not hand over:" == 1
+expect at 5590ms a: INFO commandstats lacks unpause
 eventually from 6s within 1s primary mymaster != a
 eventually from 6s within 10s agree mymaster
 """,
