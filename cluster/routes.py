@@ -15,11 +15,12 @@ from __future__ import annotations
 from binascii import crc_hqx
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
-from itertools import repeat
+from itertools import chain, repeat
 from typing import TYPE_CHECKING, Final
 
 from cluster.slots import ALL, SLOTS, ranges, slot_of
 from pyredis.engine.hotpath import LINES
+from pyredis.protocol.resp import CRLF
 from pyredis.specs.keys import find_keys, legacy_range, movable
 from pyredis.specs.registry import Spec
 
@@ -36,6 +37,7 @@ NOWHERE: Final = slice(0, 0)
 FIRST: Final = slice(0, 1)
 
 _BRACE: Final = ord("{")  # ``in`` finds a number ten times as fast as a string of one byte
+_CR: Final = ord("\r")
 _DIGITS_MAX: Final = 9
 _JUDGED: Final = frozenset(("EXEC", "RESET"))
 """What these mean depends on what the client has sent before."""
@@ -56,12 +58,15 @@ def key_places(table: Table, reads_only: bool = False) -> dict[bytes, Place]:
     }
 
 
-def _is_tag(text: bytes) -> bool:
-    """Whether the beginning of a key, up to the first ``}``, is its hash tag in braces.
+def _shared_tag(keys: Sequence[bytes]) -> bytes:
+    """The hash tag with which all keys begin; empty if there is none. No key may contain CRLF.
 
-    Then all keys that begin so are in the same slot, which is told faster than by their CRCs.
+    One search finds that much faster than their CRCs would show that they are in one slot.
     """
-    return text.startswith(b"{") and text != b"{}"
+    head, brace, _ = keys[0].partition(b"}")
+    if brace and head[:1] == b"{" and CRLF.join(keys).count(CRLF + head + brace) == len(keys) - 1:
+        return head[1:]
+    return b""
 
 
 def _place(spec: Spec) -> Place:
@@ -101,12 +106,10 @@ class Routes:
 
     def serves(self, keys: Sequence[bytes]) -> bool:
         """Whether these keys, used by one request, are in one slot that is served."""
-        first = keys[0]
         if len(keys) == 1:
-            return self._is_served(slot_of(first))
-        tag = first[: first.find(b"}") + 1]
-        if _is_tag(tag) and False not in [key.startswith(tag) for key in keys]:
-            return self._is_served(crc_hqx(tag[1:-1], 0))
+            return self._is_served(slot_of(keys[0]))
+        if _CR not in b"".join(keys) and (tag := _shared_tag(keys)):
+            return self._is_served(crc_hqx(tag, 0))
         slots = set(map(slot_of, keys))
         return len(slots) == 1 and self._is_served(*slots)
 
@@ -135,16 +138,18 @@ class Routes:
         keys = columns[place]
         if not keys:
             return True
-        column, *others = keys
-        if not others:
-            has_tags = _BRACE in data and _BRACE in b"".join(column)
-            hashes = map(slot_of, column) if has_tags else map(crc_hqx, column, repeat(0))
-            return all(map(self._is_served, hashes))
+        column = keys[0]
+        if len(keys) == 1 and not (_BRACE in data and _BRACE in b"".join(column)):
+            return all(map(self._is_served, map(crc_hqx, column, repeat(0))))
+        if tag := _shared_tag(list(chain(*keys))):
+            return self._is_served(crc_hqx(tag, 0))
+        if len(keys) == 1:
+            return all(map(self._is_served, map(slot_of, column)))
         tags = [key[: key.find(b"}") + 1] for key in column]
         if (
             all(map(bytes.startswith, tags, repeat(b"{")))  # all begin with a hash tag
             and b"{}" not in tags
-            and all(all(map(bytes.startswith, other, tags)) for other in others)
+            and all(all(map(bytes.startswith, other, tags)) for other in keys[1:])
         ):
             return all(map(self._is_served, [crc_hqx(tag[1:-1], 0) for tag in tags]))
         return all(map(self.serves, zip(*keys, strict=True)))
@@ -161,8 +166,11 @@ class Routes:
                     key = parts[at + 4]
                     if not is_served(slot_of(key) if _BRACE in key else crc_hqx(key, 0)):
                         break
-                elif place is not NOWHERE and not self.passes(name, parts[at + 4 : after : 2]):
-                    break
+                elif place is not NOWHERE:
+                    arguments = parts[at + 4 : after : 2]
+                    tag = _shared_tag(arguments[place]) if type(place) is slice else b""
+                    if not (is_served(crc_hqx(tag, 0)) if tag else self.passes(name, arguments)):
+                        break
                 at = after
         except LookupError:
             pass  # what comes here is cut or odd

@@ -106,7 +106,8 @@ class Screen(Protocol):
     def passes_all(self, name: bytes, columns: Sequence[Sequence[bytes]], data: bytes) -> bool:
         """The same for many requests of one command: all first arguments, all second ones ...
 
-        ``data`` is the input that they are in: what is not in there is in none of them.
+        ``data`` is the input that they are in: what is not in there is in none of them. It was
+        split at line ends, so no argument contains one.
         """
         ...
 

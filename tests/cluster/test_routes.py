@@ -60,7 +60,7 @@ class Judging(Admission):
         self._service.engine.refresh_all()
 
 
-KEYS = ("a", "{a}1", "{a}{b}", "b", "c{a}", "}{a}", "{}", "{}a", "{b", "foo")
+KEYS = ("a", "{a}1", "{a}{b}", "b", "c{a}", "}{a}", "{}", "{}a", "{b", "foo", "{a}\r\n{a}")
 ONE, TWO = slot_of(b"a"), slot_of(b"b")
 key = st.sampled_from(KEYS)
 slot = st.sampled_from((ONE, ONE, TWO))
@@ -223,3 +223,11 @@ def test_places_of_keys() -> None:
             arguments = [b"%d" % at for at in range(count)]
             found = [(b"", *arguments)[each.at] for each in find_keys(spec, [name, *arguments])]
             assert arguments[place] == found, (name, arguments)
+
+
+@pytest.mark.parametrize("count", [1, 8])
+def test_a_tag_behind_a_line_break_does_not_stand_for_that_of_another_key(count: int) -> None:
+    client = start()
+    client("MGET", "a")
+    replies = client.raw(encode_command((b"MGET", b"{a}\r\n{a}", b"b")) * count)
+    assert replies.count(b"-CROSSSLOT") == count
