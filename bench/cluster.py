@@ -6,7 +6,9 @@
 **One node.** The same server with and without cluster mode, on one core, under redis-benchmark on
 another; the load alternates between them test by test (see `compare.py`). A node that has all slots
 need not look at the slot of a single key; one that lacks a slot must. So there are two cluster
-nodes: one has all slots, the other all but one, in which no key of the load falls.
+nodes: one has all slots, the other all but one, in which no key of the load falls. The keys
+of MSET and MGET share one hash tag. Rounds are many and short: the difference to be measured is
+smaller than what the speed of a machine varies by within seconds.
 
 **Three primaries.** They share two cores with the load, so no rate is three times another here.
 What the cores allow is seen from three servers that know nothing of each other: each gets a load of
@@ -61,8 +63,8 @@ CASES = (
 )
 """Those that read find what those before them have written."""
 SECTIONS = (
-    Section("plain", "no pipelining", 1, 50, 100_000, CASES, {}, FLOOR.value, KEYS),
-    Section("p16", "16 a pipeline", 16, 50, 400_000, CASES, {}, FLOOR.value, KEYS),
+    Section("plain", "no pipelining", 1, 50, 20_000, CASES, {}, FLOOR.value, KEYS),
+    Section("p16", "16 a pipeline", 16, 50, 64_000, CASES, {}, FLOOR.value, KEYS),
 )
 
 
@@ -170,7 +172,7 @@ def scaling(rounds: int, scale: float) -> Table:
         lone = [stack.enter_context(running(OURS, 0)) for _ in primaries]
         for server in lone:
             os.sched_setaffinity(server.pid, os.sched_getaffinity(0))
-        for pipeline, requests in ((1, 50_000), (16, 300_000)):
+        for pipeline, requests in ((1, 15_000), (16, 100_000)):
             samples = []
             for _ in range(rounds):
                 groups = lone[:1], lone, primaries
@@ -189,7 +191,7 @@ def main() -> int:
     """Return 0 after a whole run, also where a bound was missed; the summary names those."""
     names = [*(section.key for section in SECTIONS), "scaling"]
     parser = argparse.ArgumentParser(prog="python -m bench.cluster")
-    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--rounds", type=int, default=25)
     parser.add_argument("--quick", action="store_true", help="a fifth of the requests")
     parser.add_argument("--only", action="append", choices=names, help="some of the tables")
     options = parser.parse_args()

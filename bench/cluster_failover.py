@@ -1,6 +1,6 @@
 """`python -m bench.cluster_failover`: how long the slots of a killed primary have no owner.
 
-    python -m bench.cluster_failover --trials 30              everything, in ten minutes
+    python -m bench.cluster_failover --trials 30              everything, in 15 minutes
     python -m bench.cluster_failover --trials 5 --only 2000   some of it
 
 A trial: a primary is killed (SIGKILL), and a client writes to its replica, again and again. The
@@ -10,6 +10,10 @@ nobody can save.
 Most of a trial is waiting. So clusters of Redis, of ours, and of both kinds run side by side, each
 at its own pace, and in each of them three shards take turns: while one is without its primary,
 the one before gets its old primary back as a replica.
+
+In ``mixed`` each shard has one node of each kind, so a majority mostly needs a voter of Redis.
+``mostly-ours`` has the same three shards, and four of ours that only vote. The difference between
+the two is the time by which Redis' voters suspect later.
 """
 
 import sys
@@ -28,15 +32,17 @@ from tests.sentinel.groups import OURS, REDIS
 
 SIDE_BY_SIDE: Final = 2  # clusters of each make
 KEYS: Final = 10_000  # in each shard
+MIXED: Final = [(OURS, REDIS), (REDIS, OURS), (OURS, REDIS)]
 MAKES: Final = {
     "Redis": [(REDIS, REDIS)] * 3,
     "ours": [(OURS, OURS)] * 3,
-    "mixed": [(OURS, REDIS), (REDIS, OURS), (OURS, REDIS)],
+    "mixed": MIXED,
+    "mostly-ours": MIXED + [(OURS, OURS)] * 4,
 }
 CASES: Final = [
     (f"{kind}-{timeout_ms}", kind, timeout_ms, timeout_ms + more_ms)
     for timeout_ms in (1000, 2000, 5000)
-    for kind, more_ms in (("ours", 500), ("mixed", 1100))
+    for kind, more_ms in (("ours", 500), ("mixed", 1100), ("mostly-ours", 1100))
 ]
 """Name, make, node timeout, and what the median is to reach."""
 
@@ -48,9 +54,10 @@ def trials_of(make: Sequence[tuple[str, str]], timeout_ms: int, trials: int) -> 
         tempfile.TemporaryDirectory(prefix="pyredis-bench-") as folder,
         shards(Path(folder) / "nodes", make, f"cluster-node-timeout {timeout_ms}") as group,
     ):
-        for shard in group:
+        tried = group[: len(MIXED)]
+        for shard in tried:
             fill(shard)
-        for shard in islice(cycle(group), trials):
+        for shard in islice(cycle(tried), trials):
             shard.wait_until_whole()
             spent.append(shard.fail_over() * 1000)
             shard.replica.launch()
