@@ -15,6 +15,7 @@ not be written is not given at all.
 That holds as long as all count the same voters. A primary that was replaced and does not know it
 yet still votes, and so does its successor. Then an epoch can have two winners, as by Redis' rules,
 and one of them takes the next config epoch when it hears of the other (``epochs.py``).
+``tests/cluster/scenarios/two-winners.txt`` shows it, also with ``--real --server redis-server``.
 
 Who asks for votes has none to give in that epoch. If it wins it becomes a voter in the place of its
 primary, which may have voted already.

@@ -35,7 +35,7 @@ from typing import TYPE_CHECKING, Final, cast
 from cluster.lab.client import ClusterClient
 from cluster.lab.process import ClusterNode
 from cluster.nodes import LONG_AGO, Health
-from cluster.slots import ALL, slot_of
+from cluster.slots import ALL, parse, slot_of
 from pyredis.quorum import majority
 from pyredis.sim.calm import Calm
 from pyredis.sim.clients import LEDGER, Mark, missing_writes, writer_of
@@ -252,6 +252,7 @@ class ClusterChecks:
         epoch, own_id = int(text), node.cluster.myself.id
         self._looked["winner"] += 1
         self._has_new_primary = True
+        self._unelected.discard(node.name)
         first = self._winners.setdefault(epoch, own_id)
         if first != own_id and not self._has_shard_voted_for_both(epoch, first, own_id):
             self._fail("winner", f"epoch {epoch} has two winners, {first} and {own_id}")
@@ -369,10 +370,10 @@ class ClusterChecks:
 
     def _on_import(self, node: ClusterNode, ranges: str) -> None:
         """Whole slots have come."""
-        for first, last in re.findall(r"(\d+)-?(\d*)", ranges):
-            for client in self._run.clients.values():
-                if int(first) <= slot_of(client.ledger) <= int(last or first):
-                    self._note_arrival(node, client)
+        slots = parse(ranges)
+        for client in self._run.clients.values():
+            if slots >> slot_of(client.ledger) & 1:
+                self._note_arrival(node, client)
 
     def _note_arrival(self, node: ClusterNode, client: Client) -> None:
         """The key of a client has come to a node: from now on its writes belong to that history."""

@@ -18,9 +18,9 @@ from pyredis.sim.simulation import Simulation
 CLUSTER = "cluster 3 x 2\nconfig *: cluster-node-timeout 1000\n"
 
 
-def run(text: str, seed: int = 1) -> Simulation:
+def run(text: str, seed: int = 1, cluster: str = CLUSTER) -> Simulation:
     """A run that must go well."""
-    simulation = Simulation(parse_scenario(CLUSTER + text), seed, kind=CLUSTERS)
+    simulation = Simulation(parse_scenario(cluster + text), seed, kind=CLUSTERS)
     outcome = simulation.run()
     assert outcome.succeeded, outcome.violations[0]
     return simulation

@@ -208,3 +208,28 @@ def test_a_takeover_gives_each_side_of_a_partition_a_majority() -> None:
         eventually from 11s within 20s agree
     """
     run(text)
+
+
+def test_an_election_that_ends_in_its_first_batch_is_not_taken_for_one_with_old_data() -> None:
+    text = """
+        at 3s kill b1
+        at 3s fill-disk a1
+        at 4500ms pause b2
+        at 4500ms free-disk a1
+        at 5400ms resume b2
+        end 7s
+    """
+    run(text, 10)
+
+
+def test_a_request_for_votes_is_judged_by_the_primary_that_it_is_about() -> None:
+    text = """
+        cluster {a1} {b1,b2,b3} {c1}
+        config {a1,b2,c1}: cluster-node-timeout 1000
+        at 3300ms partition {b1} from {a1,b2,b3,c1}
+        at 7s heal
+        at 7s partition {b1} from {b2,b3}
+        at 7300ms b1: CLUSTER FAILOVER FORCE
+        end 8s
+    """
+    run(text, 3, cluster="")
