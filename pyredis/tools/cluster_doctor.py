@@ -154,18 +154,25 @@ def examine(patient: Patient, diagnoses: Iterable[Diagnosis]) -> list[Finding]:
             Finding(f"Several nodes say that they have the slots {describe(of(contested))}: "
                     f"{', '.join(who)}. They agree within seconds if they reach each other.")
         )  # fmt: skip
-    found += map(_explain, diagnoses)
+    found += [_explain(patient, each) for each in diagnoses]
     found += _opinions(views)
     for view in patient.primaries():
         found += [each for task in patient.tasks(view) if (each := _task(view, task)) is not None]
     return found + _copies(views)
 
 
-def _explain(diagnosis: Diagnosis) -> Finding:
+def _explain(patient: Patient, diagnosis: Diagnosis) -> Finding:
     lines = [f"Slot {diagnosis.slot} is open: {STAGES[diagnosis.stage]}."]
+    counts = patient.count(diagnosis.slot)
+    for node in (view.myself for view in patient.primaries()):
+        if counts[node.id] or diagnosis.slot in (*node.migrating, *node.importing):
+            lines.append(f"  keys at {node.address}: {counts[node.id]}")
     lines += [
         f"  {'next' if not at else 'then'}: {step}" for at, step in enumerate(diagnosis.steps)
     ]
+    if diagnosis.steps:
+        address = patient.views[0].myself.address
+        lines.append(f"  to do all of this: pyredis cluster doctor {address} --repair")
     return Finding("\n".join(lines))
 
 

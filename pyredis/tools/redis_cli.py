@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -36,6 +37,9 @@ _TEXTS: Final = frozenset(
 _SECRET: Final = frozenset((b"auth", b"setuser", b"requirepass", b"masterauth"))
 """Lines with these words are not kept in the history."""
 
+_REDIRECTION: Final = re.compile(r"(MOVED|ASK) (\d+) (.*):(\d+)")
+_REDIRECTIONS_MAX: Final = 16
+
 _HELP: Final = """\
 Type a command, such as: SET greeting "hello"
   help COMMAND   what a command does, and its arguments
@@ -57,6 +61,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
     add("-n", dest="database", default="0", help="number of the database")
     add("-2", dest="protocol", action="store_const", const="2", help="speak RESP2")
     add("-3", dest="protocol", action="store_const", const="3", help="speak RESP3")
+    add("-c", dest="follows", action="store_true", help="cluster: follow MOVED and ASK")
     add("-x", dest="last_from_stdin", action="store_true", help="read the last argument from stdin")
     add(
         "-e",
@@ -133,6 +138,7 @@ class Session:
         self.target = _target(options)
         self._show: Callable[[Answer], bytes] = raw if options.raw else pretty
         self._errors_fail = options.errors_fail
+        self._redirections_max = _REDIRECTIONS_MAX if options.follows else 0
         self._protocol = options.protocol
         self._database = options.database
         self._database_before = ""  # the transaction
@@ -190,10 +196,12 @@ class Session:
         names = words[0].lower(), b".".join(words[:2]).lower()
         show = self._show if _TEXTS.isdisjoint(names) else _as_text
         try:
-            answer = client.ask(*words)
-            while answer.kind == b">" and not names[0].endswith(b"subscribe"):
-                self._print(answer, show)  # a message that came before the reply
-                answer = client.read()
+            answer = self._ask(words)
+            for _ in range(self._redirections_max):
+                if not self._follow(answer):
+                    break
+                client = self.connect()
+                answer = self._ask(words)
             self._print(answer, show)
             self._note(words, answer)
             if names[0] in _STREAMS and answer.kind != b"-":
@@ -209,6 +217,34 @@ class Session:
                 raise
             answer = Answer(b"_")  # the end of the connection is the reply
         return answer
+
+    def _ask(self, words: list[bytes]) -> Answer:
+        client = self.connect()
+        answer = client.ask(*words)
+        while answer.kind == b">" and not words[0].lower().endswith(b"subscribe"):
+            self._print(answer, self._show)  # a message that came before the reply
+            answer = client.read()
+        return answer
+
+    def _follow(self, answer: Answer) -> bool:
+        """Go where MOVED or ASK points; False for other replies.
+
+        Not in a transaction: the other node would run its commands one by one.
+        """
+        found = _REDIRECTION.fullmatch(answer.text.decode("latin-1"))
+        if answer.kind != b"-" or found is None or self._in_transaction:
+            return False
+        word, slot, host, port = found.groups()
+        self.connect().close()
+        self._client = None
+        self.target = self.target._replace(
+            host=host or self.target.host, port=int(port), unix_path=""
+        )
+        if self._show is pretty:
+            print(f"-> Redirected to slot [{slot}] located at {self.target.name}", flush=True)
+        if word == "ASK":
+            self._ask([b"ASKING"])
+        return True
 
     def _print(self, answer: Answer, show: Callable[[Answer], bytes]) -> None:
         failed = self._errors_fail and answer.kind == b"-"

@@ -129,7 +129,7 @@ def test_cut_moves_are_repaired(
             assert other("SET", f"{TAGS[2]}3", "an old value") == b"OK"
             assert main(["cluster", "doctor", place], "pyredis") == 1
             told = capfd.readouterr().out
-            assert "Slot 2 is open: some keys have moved." in told
+            assert f"Slot 2 is open: some keys have moved.\n  keys at {place}: 2\n" in told
             assert main(["cluster", "doctor", place, "--repair"], "pyredis") == 0
         else:
             cli("fix", place)

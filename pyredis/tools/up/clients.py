@@ -11,9 +11,9 @@ from pyredis.tools.up.layout import GROUP_NAME, Layout, Node
 
 def lines(layout: Layout, primary: Node) -> list[list[str]]:
     """For redis-cli, redis-py and ioredis, in this order."""
-    program = "pyredis cli"  # which does not follow a cluster's redirections
-    if shutil.which("redis-cli"):
-        program = "redis-cli -c" if layout.kind == "cluster" else "redis-cli"
+    program = "redis-cli" if shutil.which("redis-cli") else "pyredis cli"
+    if layout.kind == "cluster":
+        program += " -c"
     cli = [f"{program} -h {primary.host} -p {primary.port}"]
     if layout.sentinels:
         return [cli, _python(layout.sentinels), _javascript(layout.sentinels)]

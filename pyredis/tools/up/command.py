@@ -30,7 +30,7 @@ It runs until Ctrl-C, which leaves nothing behind. From a second terminal:
   pyredis up restart NODE        end it in order if it runs, and start it
   pyredis up switch NODE         make it the primary, without losing a write
 
-NODE is a name (node-2, sentinel-1, primary) or an address (127.0.0.2:6379).
+NODE is a name (node-2, sentinel-1), an address (127.0.0.2:6379), or "primary" if there is just one.
 """
 ALIASES: Final = {("sentinel", "port"): ("--primary-port",)}
 NUMBER: Final = re.compile("[0-9]{1,10}")
