@@ -5,6 +5,7 @@ Who has said CLIENT MAINT_NOTIFICATIONS ON gets pushes:
     FAILING_OVER seq seconds                  a replica is taking over here: writes wait so long
     FAILED_OVER seq                           that is over, with or without success
     SMIGRATED seq [[from, to, slots], ...]    slots have left this node: "host:port" both
+    MOVING seq seconds host:port              this node ends, and that one has taken its place
 
 The libraries then ask anew for the slots, instead of finding out by one MOVED after the other.
 Slots that are moved one by one are told of together, once a second at most.
@@ -18,13 +19,16 @@ there is the id of the shard:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cluster.redirects import client_port, endpoint
 from cluster.slots import describe
 from pyredis.protocol.resp import PushReply, encode
+from pyredis.replication.moving import MOVE_S
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from cluster.actions import Switched
     from cluster.nodes import Node
     from cluster.view import Cluster
@@ -59,19 +63,27 @@ class Notices:
             lost, self._lost, self._told_ms = self._lost, 0, engine.steady_ms
             found = [(node, node.slots & lost) for node in self._cluster.voters()]
             moves = [(node, slots) for node, slots in found if slots]
-            number = engine.rng.getrandbits(48)  # no other node of the cluster may use the same
-            for session in list(engine.sessions.values()):
-                if moves and session.wants_notices and session.resp3:
-                    listed = [self._describe(session, node, slots) for node, slots in moves]
-                    engine.push(session, encode(PushReply([b"SMIGRATED", number, listed]), True))
+            if moves:
+                self._push_all(b"SMIGRATED", lambda to: [[self._describe(to, *m) for m in moves]])
 
     def _describe(self, session: Session, node: Node, slots: int) -> list[bytes]:
-        is_tls = session.address.tls
-        places = [
-            f"{endpoint(self._cluster, each) or ''}:{client_port(self._cluster, each, is_tls)}"
-            for each in (self._cluster.myself, node)
-        ]
-        return [place.encode() for place in (*places, describe(slots).replace(" ", ","))]
+        places = [self._place(session, each) for each in (self._cluster.myself, node)]
+        return [*places, describe(slots).replace(" ", ",").encode()]
+
+    def _place(self, session: Session, node: Node) -> bytes:
+        port = client_port(self._cluster, node, session.address.tls)
+        return f"{endpoint(self._cluster, node) or ''}:{port}".encode()
+
+    def tell_end(self, successor: Node) -> None:
+        """This node has handed over, and is about to close all connections."""
+        self._push_all(b"MOVING", lambda session: [MOVE_S, self._place(session, successor)])
+
+    def _push_all(self, name: bytes, words_for: Callable[[Session], list[Any]]) -> None:
+        engine = self._engine
+        number = engine.rng.getrandbits(48)  # no other node of the cluster may use the same
+        for session in list(engine.sessions.values()):
+            if session.wants_notices and session.resp3:
+                engine.push(session, encode(PushReply([name, number, *words_for(session)]), True))
 
     def tell_switch(self, switch: Switched) -> None:
         """A replica has taken the place of its primary."""

@@ -88,8 +88,8 @@ class Service(MachinePart):
         self.admission = Admission(self)
         self.trimmer = Trimmer(self.engine)
         self.migration = Migration(self)
-        self.successor = Successor(self)
         self.notices = Notices(self.engine, self.cluster)
+        self.successor = Successor(self)
         self._is_complete = False  # for a replica: its data have been those of its primary
         self._shard_id = ""  # whose data these are
         self._followed_ms = -1  # since when their primary is ours
@@ -131,6 +131,8 @@ class Service(MachinePart):
     def _settings_changed(self) -> None:
         """What we say of ourselves, or when rules apply, may be another."""
         if self._is_started:
+            myself = self.cluster.myself
+            myself.host = self.engine.config.cluster_announce_ip or myself.host
             self.machine.at(self.engine.steady_ms).changed()
             self.finish()
 

@@ -37,6 +37,7 @@ class Successor(MachinePart):
     def __init__(self, service: Service) -> None:
         super().__init__(service.engine)
         self._cluster = service.cluster
+        self._notices = service.notices
         self._asked: Node | None = None
         self._tried: set[str] = set()
         self._link = 0  # to whom we ask
@@ -63,6 +64,8 @@ class Successor(MachinePart):
         """Let clients whose writes have waited be sent there; returns whether that is done."""
         if not self._are_sent_away:
             self._are_sent_away = True
+            if (primary := self._cluster.myself.primary) is not None:
+                self._notices.tell_end(primary)
             self.engine.serving.lift_pause(PAUSE)
             return False
         return True

@@ -26,11 +26,19 @@ def test_a_primary_that_ends_hands_over_first(tmp_path: Path, heir: str) -> None
         listener.subscribe("+switch-master")
         listener.get_message(timeout=5)
         places = [ClusterNode("127.0.0.1", other.primary.port)]  # type: ignore[no-untyped-call]
-        with contextlib.closing(RedisCluster(startup_nodes=places)) as client:
+        told = WireClient(old.port)
+        told("HELLO", 3)
+        told("CLIENT", "MAINT_NOTIFICATIONS", "ON")
+        with (
+            contextlib.closing(told),
+            contextlib.closing(RedisCluster(startup_nodes=places)) as client,
+        ):
             client.set(shard.key, 0)
             assert old.end() == 0
             assert new("ROLE")[0] == b"master"
             assert client.incr(shard.key) == 1
+            notices = {notice[0]: notice[-1] for notice in (told.read() for _ in range(4))}
+            assert notices[b"MOVING"] == b"127.0.0.1:%d" % new.port
         found: list[Any] = []
         until(lambda: found.append(listener.get_message(timeout=0.1)) or found[-1], 20)
         *_, old_host, old_port, new_host, new_port = found[-1]["data"].decode().split()
