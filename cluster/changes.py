@@ -44,7 +44,9 @@ def _slot_list(arguments: tuple[bytes, ...]) -> list[int]:
     return [slot_number(arg) for arg in arguments]
 
 
-def _slot_ranges(arguments: tuple[bytes, ...]) -> list[int]:
+def _slot_ranges(name: str, arguments: tuple[bytes, ...]) -> list[int]:
+    if len(arguments) % 2:
+        raise Error(f"ERR wrong number of arguments for 'cluster|{name}' command")
     found: list[int] = []
     for first, last in zip(*[map(slot_number, arguments)] * 2, strict=True):
         if first > last:
@@ -90,7 +92,7 @@ def addslots(cluster: Cluster, *arguments: bytes) -> Reply:
 
 def addslotsrange(cluster: Cluster, *arguments: bytes) -> Reply:
     """CLUSTER ADDSLOTSRANGE start-slot end-slot [start-slot end-slot ...]"""
-    return _take(cluster, _slot_ranges(arguments))
+    return _take(cluster, _slot_ranges("addslotsrange", arguments))
 
 
 def delslots(cluster: Cluster, *arguments: bytes) -> Reply:
@@ -100,7 +102,7 @@ def delslots(cluster: Cluster, *arguments: bytes) -> Reply:
 
 def delslotsrange(cluster: Cluster, *arguments: bytes) -> Reply:
     """CLUSTER DELSLOTSRANGE start-slot end-slot [start-slot end-slot ...]"""
-    return _give_up(cluster, _slot_ranges(arguments))
+    return _give_up(cluster, _slot_ranges("delslotsrange", arguments))
 
 
 def flushslots(cluster: Cluster) -> Reply:
@@ -212,18 +214,20 @@ def saveconfig(cluster: Cluster) -> Reply:
 # Members
 
 
-def meet(cluster: Cluster, host: bytes, port_text: bytes, bus_port_text: bytes = b"") -> Reply:
+def meet(
+    cluster: Cluster, host: bytes, port_text: bytes, bus_port_text: bytes | None = None
+) -> Reply:
     """CLUSTER MEET ip port [cluster-bus-port]"""
     port = integer(port_text, f"ERR Invalid base port specified: {_shown(port_text)}")
     bus_port = port + members.BUS_PORT_OFFSET
-    if bus_port_text:
+    if bus_port_text is not None:
         error = f"ERR Invalid bus port specified: {_shown(bus_port_text)}"
         bus_port = integer(bus_port_text, error)
     try:
         address = str(ipaddress.ip_address(host.decode("latin-1")))
     except ValueError:
         address = ""
-    if not address or not 0 < port <= PORT_MAX or not 0 < bus_port <= PORT_MAX:
+    if not address or "%" in address or not 0 < port <= PORT_MAX or not 0 < bus_port <= PORT_MAX:
         raise Error(f"ERR Invalid node address specified: {_shown(host)}:{_shown(port_text)}")
     members.shake_hands(cluster, address, port, bus_port, is_invited=True)
     return OK

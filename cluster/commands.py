@@ -10,11 +10,14 @@ from __future__ import annotations
 import importlib
 import sys
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster import changes, explain, messages, status
 from cluster.messages import Publication
 from cluster.migration import commands as migration_commands
+from cluster.slots import slot_of, slot_of_pattern
+from pyredis.commands.args import subcommand_error
 from pyredis.commands.help import help_reply
 from pyredis.commands.table import module_names
 from pyredis.config.config import encode
@@ -42,20 +45,22 @@ _SUBCOMMANDS: Final[dict[str, Callable[..., Reply]]] = {
     "INFO": status.info,
     "KEYSLOT": lambda cluster, key: status.keyslot(key),
     "LINKS": status.links,
-    "MEET": changes.meet,
     "MYID": status.myid,
     "MYSHARDID": status.myshardid,
-    "NODES": status.nodes,
-    "REPLICAS": status.replicas,
     "REPLICATE": changes.replicate,
     "RESET": changes.reset,
     "SAVECONFIG": changes.saveconfig,
     "SET-CONFIG-EPOCH": changes.set_config_epoch,
     "SETSLOT": changes.setslot,
     "SHARDS": status.shards,
+}
+_WITH_PORTS: Final[dict[str, Callable[..., Reply]]] = {
+    "NODES": status.nodes,
+    "REPLICAS": status.replicas,
     "SLAVES": status.replicas,
     "SLOTS": status.slot_ranges,
 }
+"""These tell a client the ports for its kind of connection: with TLS or without."""
 
 
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
@@ -65,6 +70,9 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     subcommands = table.entries["CLUSTER"].children
     for name, function in _SUBCOMMANDS.items():
         subcommands[name.encode()].handler = _handler(function)
+    for name, function in _WITH_PORTS.items():
+        subcommands[name.encode()].handler = _handler_with_ports(function)
+    subcommands[b"MEET"].handler = _meet
     subcommands[b"HELP"].handler = lambda ctx: help_reply(ctx, "CLUSTER")
     for name, handler in (
         ("ASKING", asking),
@@ -85,25 +93,31 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
 # What would reach beyond the one database of a cluster, or beyond the slot of the keys
 
 
-def _copy_refusal(*arguments: bytes) -> str:
-    words = [word.upper() for word in arguments[2:]]
-    if b"DB" in words[:-1] and words[words.index(b"DB") + 1] != b"0":
-        return "ERR Copying to another database is not allowed in cluster mode"
-    return ""
-
-
 def _sort_refusal(key: bytes, *options: bytes) -> str:
     at = 0
-    while at < len(options) - 1:
-        word = options[at].upper()
-        if word == b"GET" or (word == b"BY" and b"*" in options[at + 1]):
-            return f"ERR {word.decode()} option of SORT denied in Cluster mode."
-        at += {b"LIMIT": 3, b"BY": 2, b"STORE": 2}.get(word, 1)
+    while at < len(options) - 1 and (word := options[at].upper()) in _SORT_WORDS:
+        pattern = options[at + 1]
+        names_keys = (word == b"GET" and pattern != b"#") or (word == b"BY" and b"*" in pattern)
+        if names_keys and slot_of_pattern(pattern) != slot_of(key):
+            return (
+                f"ERR {word.decode()} option of SORT denied in Cluster mode when keys formed by "
+                "the pattern may be in different slots."
+            )
+        at += _SORT_WORDS[word]
     return ""
 
 
+_SORT_WORDS: Final = {
+    b"ASC": 1,
+    b"DESC": 1,
+    b"ALPHA": 1,
+    b"BY": 2,
+    b"GET": 2,
+    b"STORE": 2,
+    b"LIMIT": 3,
+}
+"""The options of SORT, and how many words each has."""
 _REFUSALS: Final[dict[str, Callable[..., str]]] = {
-    "COPY": _copy_refusal,
     "MOVE": lambda *arguments: "ERR MOVE is not allowed in cluster mode",
     "SORT": _sort_refusal,
     "SORT_RO": _sort_refusal,
@@ -125,6 +139,21 @@ def _handler(function: Callable[..., Reply]) -> Callable[..., Reply]:
         return _perform(ctx, function, *arguments)
 
     return handle
+
+
+def _handler_with_ports(function: Callable[..., Reply]) -> Callable[..., Reply]:
+    def handle(ctx: ClusterContext, *arguments: bytes) -> Reply:
+        run = ctx.node.scripting.run if ctx.session.in_script else None
+        client = ctx.session if run is None else run.caller
+        return _perform(ctx, partial(function, is_tls=client.address.tls), *arguments)
+
+    return handle
+
+
+def _meet(ctx: ClusterContext, *arguments: bytes) -> Reply:
+    if len(arguments) > 3:
+        subcommand_error(ctx)
+    return _perform(ctx, changes.meet, *arguments)
 
 
 def _perform(ctx: ClusterContext, function: Callable[..., Any], *arguments: bytes) -> Any:

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from cluster import gossip, health, members, messages, slots
 from cluster.actions import Follow
 from cluster.nodes import LONG_AGO, Contact, Handshake, Health, Node
-from cluster.redirects import data_address
+from cluster.redirects import client_port, data_address
 
 if TYPE_CHECKING:
     from cluster.view import Cluster
@@ -53,8 +53,10 @@ def write(cluster: Cluster) -> str:
     return "\n".join(lines)
 
 
-def describe(cluster: Cluster, contact: Contact, is_file: bool = False) -> str:
-    """The line of a node, in this file or in CLUSTER NODES."""
+def describe(
+    cluster: Cluster, contact: Contact, is_tls: bool = False, is_file: bool = False
+) -> str:
+    """The line of a node, in this file, or in CLUSTER NODES for a client with or without TLS."""
     shift_ms = cluster.calendar_shift_ms()
     node = contact if isinstance(contact, Node) else None
     owes_ms, pong_ms = contact.owes_since_ms, node.pong_ms if node is not None else LONG_AGO
@@ -63,7 +65,7 @@ def describe(cluster: Cluster, contact: Contact, is_file: bool = False) -> str:
     return " ".join(
         [
             contact.id,
-            _address(cluster, contact, is_file),
+            _address(cluster, contact, is_tls, is_file),
             ",".join(flags(cluster, contact)),
             "-" if primary is None else primary.id,
             str(0 if owes_ms is None else owes_ms + shift_ms),
@@ -89,7 +91,7 @@ def flags(cluster: Cluster, contact: Contact) -> list[str]:
     return ["myself", *words] if contact is cluster.myself else words
 
 
-def _address(cluster: Cluster, contact: Contact, is_file: bool) -> str:
+def _address(cluster: Cluster, contact: Contact, is_tls: bool, is_file: bool) -> str:
     port, other_port, bus_port = contact.port, 0, contact.bus_port
     hostname = human_name = shard_id = ""
     if isinstance(contact, Node):
@@ -99,6 +101,8 @@ def _address(cluster: Cluster, contact: Contact, is_file: bool) -> str:
         port, other_port, bus_port = cluster.ports()
         hostname = cluster.settings.cluster_announce_hostname
         human_name = cluster.settings.cluster_announce_human_nodename
+    if isinstance(contact, Node) and not is_file:
+        port = client_port(cluster, contact, is_tls)
     address = f"{contact.host}:{port}@{bus_port}"
     if not is_file:
         return f"{address},{hostname}" if hostname else address

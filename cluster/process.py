@@ -14,6 +14,7 @@ from cluster.commands import command_table
 from cluster.members import BUS_PORT_OFFSET
 from cluster.redirects import data_address
 from cluster.service import ClusterNode
+from pyredis.config.config import ConfigError
 from pyredis.net.listeners import Listener, ListenError, listen_tcp
 from pyredis.net.tls import TLSError, server_context
 from pyredis.programs.data_node import DataServer
@@ -117,6 +118,7 @@ class ClusterServer(DataServer):
 
     def __init__(self, config: Config, log: Log, supervisor: Supervisor, home: str) -> None:
         self.file = NodesFile(config.cluster_config_file)
+        config.subscribe(("tls-cluster",), self._keep_bus)  # before other nodes are told
         super().__init__(config, log, supervisor, home)
         self._driver = self.server.driver_of(self.node.service)
         self._bus: list[Listener] = []
@@ -198,6 +200,11 @@ class ClusterServer(DataServer):
                 "the bus has no passwords. Set tls-cluster yes, or keep others out by a firewall.",
             )
         return True
+
+    def _keep_bus(self) -> None:
+        """Refuse another kind of bus: its port would change, and all links would be lost."""
+        if any(each.tls != self.config.tls_cluster for each in self._bus):
+            raise ConfigError("The cluster bus is open: restart the node to change tls-cluster")
 
     def connect(self) -> None:
         """A replica is one from the start: then it can go on with the history in its files."""

@@ -52,6 +52,7 @@ def key_places(table: Table, reads_only: bool = False) -> dict[bytes, Place]:
         spelling: place
         for name, entry in table.names()
         if entry.spec.name not in _JUDGED
+        and not entry.children  # the keys of XGROUP are those of its subcommands
         and (entry.spec.keys or not entry.write)  # FLUSHALL changes all slots
         and not (reads_only and (entry.write or "scripting" in entry.spec.categories))
         for spelling, place in zip((name, name.lower()), repeat(_place(entry.spec)))

@@ -15,6 +15,7 @@ bus the same bits travel in 2048 bytes, the lowest first.
 
 from __future__ import annotations
 
+import re
 from binascii import crc_hqx
 from collections.abc import Iterable, Iterator
 from functools import cache
@@ -36,6 +37,13 @@ def slot_of(key: bytes) -> int:
         if end > start + 1:
             key = key[start + 1 : end]
     return crc_hqx(key, 0) & 0x3FFF
+
+
+def slot_of_pattern(pattern: bytes) -> int | None:
+    """The slot of all keys that a glob pattern matches; None if they may be in several."""
+    fixed = re.split(rb"[*?\[\\]", pattern, maxsplit=1)[0]
+    tag, brace, _ = fixed.partition(b"{")[2].partition(b"}")
+    return slot_of(fixed) if fixed == pattern or (tag and brace) else None
 
 
 @cache

@@ -31,18 +31,18 @@ def myshardid(cluster: Cluster) -> Reply:
     return cluster.myself.shard_id.encode()
 
 
-def nodes(cluster: Cluster) -> Reply:
+def nodes(cluster: Cluster, *, is_tls: bool = False) -> Reply:
     """CLUSTER NODES"""
     contacts = [*cluster.nodes.values(), *cluster.handshakes.values()]
-    return Verbatim(b"".join(describe(cluster, each).encode() + b"\n" for each in contacts))
+    return Verbatim(b"".join(describe(cluster, each, is_tls).encode() + b"\n" for each in contacts))
 
 
-def replicas(cluster: Cluster, node_id: bytes) -> Reply:
+def replicas(cluster: Cluster, node_id: bytes, *, is_tls: bool = False) -> Reply:
     """CLUSTER REPLICAS node-id"""
     node = find(cluster, node_id)
     if node.is_replica:
         raise Error("ERR The specified node is not a master")
-    return [describe(cluster, replica).encode() for replica in cluster.replicas(node)]
+    return [describe(cluster, replica, is_tls).encode() for replica in cluster.replicas(node)]
 
 
 def count_failure_reports(cluster: Cluster, node_id: bytes) -> Reply:
@@ -53,7 +53,7 @@ def count_failure_reports(cluster: Cluster, node_id: bytes) -> Reply:
 # Where slots and nodes are
 
 
-def slot_ranges(cluster: Cluster) -> Reply:
+def slot_ranges(cluster: Cluster, *, is_tls: bool = False) -> Reply:
     """CLUSTER SLOTS"""
     runs = [
         (first, last, owner)
@@ -62,7 +62,7 @@ def slot_ranges(cluster: Cluster) -> Reply:
     ]
     found: dict[str, list[Reply]] = {
         owner.id: [
-            _where(cluster, node)
+            _where(cluster, node, is_tls)
             for node in (owner, *cluster.replicas(owner))
             if node is owner or (node.health is not Health.FAIL and offset(cluster, node))
         ]
@@ -72,7 +72,7 @@ def slot_ranges(cluster: Cluster) -> Reply:
     return [[first, last, *found[owner.id]] for first, last, owner in runs]
 
 
-def _where(cluster: Cluster, node: Node) -> Reply:
+def _where(cluster: Cluster, node: Node, is_tls: bool) -> Reply:
     """Endpoint, port and id; what the endpoint does not tell, in a map."""
     kind, more = cluster.settings.cluster_preferred_endpoint_type, {}
     name = hostname(cluster, node)
@@ -81,7 +81,7 @@ def _where(cluster: Cluster, node: Node) -> Reply:
     if kind != "hostname" and name:
         more[b"hostname"] = name.encode()
     endpoint = redirects.endpoint(cluster, node)
-    port = redirects.client_port(cluster, node, cluster.settings.tls_cluster)
+    port = redirects.client_port(cluster, node, is_tls)
     return [None if endpoint is None else endpoint.encode(), port, node.id.encode(), more]
 
 

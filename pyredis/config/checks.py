@@ -37,10 +37,20 @@ def hostname(value: str) -> str | None:
     return None
 
 
+_NO_WORD = re.compile(r"[^!-~]|,")
+
+
 def nodename(value: str) -> str | None:
-    """Anything but the characters that separate fields on the cluster bus."""
-    if re.search(r"[!#$%&()*+:;<>?@\[\]^{|}~]", value):
+    """One word of nodes.conf, without the characters that Redis reserves."""
+    if _NO_WORD.search(value) or re.search(r"[!#$%&()*+:;<>?@\[\]^{|}~]", value):
         return "Announced human node name contained invalid character"
+    return None
+
+
+def announced_ip(value: str) -> str | None:
+    """One word of nodes.conf that fits its field on the cluster bus. It may be a name."""
+    if _NO_WORD.search(value) or len(value) >= 46:
+        return "The announced address must be one word of less than 46 ASCII characters"
     return None
 
 

@@ -104,6 +104,8 @@ class Engine(Moments):
         self.log = log
         self.host = host or Host()
         self.stats = Stats(lambda level, text: self.log(level, text))
+        if config.cluster_enabled:
+            config.databases = 1
         self.ks = Keyspace(config.databases, rng)
         self.read_clocks()
         self.started_ms = self.steady_ms

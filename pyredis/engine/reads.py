@@ -22,9 +22,11 @@ class Reads:
         self._entries = table.by_token
 
     def passes(self, name: bytes, arguments: Sequence[bytes] = ()) -> bool:
-        """Whether a command never writes. For a script that depends on what it declares."""
+        """Whether a command never writes. A script may, and so may a subcommand."""
         entry = self._entries.get(name)
-        return entry is not None and not entry.write and "scripting" not in entry.spec.categories
+        if entry is None or entry.children:
+            return False
+        return not entry.write and "scripting" not in entry.spec.categories
 
     def passes_all(self, name: bytes, columns: Sequence[Sequence[bytes]], data: bytes) -> bool:
         """The same for many requests of one command."""

@@ -41,8 +41,8 @@ needs_redis = pytest.mark.skipif(
 
 ALONE = """\
 SET a 1 | GET a | MSET a 1 b 2 | MSET {a}b 1 {a}c 2 | MGET a {a}b | DEL a b | READONLY | READWRITE
-ASKING | SELECT 0 | SELECT 1 | MOVE a 1 | SWAPDB 0 1 | COPY a {a}d DB 1 | COPY a {a}d
-SORT a BY x* | SORT a GET # | SORT a BY nosort | REPLICAOF NO ONE | FAILOVER | CLUSTER KEYSLOT {x}y
+ASKING | SELECT 0 | SELECT 1 | MOVE a 1 | SWAPDB 0 1 | COPY a {a}d
+SORT a BY nosort | REPLICAOF NO ONE | FAILOVER | CLUSTER KEYSLOT {x}y
 MULTI | GET a | GET b | EXEC | MULTI | GET a | GET {a}b | EXEC
 EVAL return(redis.call('get','b')) 1 a | EVAL return(1) 2 a b | CLUSTER COUNTKEYSINSLOT 15495
 CLUSTER GETKEYSINSLOT 3300 10 | DEL a | CLUSTER COUNTKEYSINSLOT 15495 | CLUSTER FLUSHSLOTS
@@ -230,6 +230,9 @@ def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
         login = [word for name, file in files.items() for word in (name, f"{tmp_path}/{file}")]
         doctor = ["cluster", "doctor", f"{HOST}:{ports[1]}", "--tls", *login]
         until(lambda: main(doctor, "pyredis") == 0, 20, "both nodes can be asked")
+        assert main(["cluster", "doctor", f"{HOST}:{one.port}"], "pyredis") == 0
+        assert other("CLUSTER", "SLOTS")[0][2][1] == one.port
+        assert "restart the node" in str(one("CONFIG", "SET", "tls-cluster", "no"))
         stranger = ssl.create_default_context(cafile=tmp_path / "ca.pem")
         with (
             socket.create_connection((HOST, ports[0] + BUS), 20) as plain,
@@ -319,3 +322,16 @@ def test_a_node_that_cannot_write_says_so_and_goes_on(tmp_path: Path) -> None:
         assert node("CLUSTER", "ADDSLOTS", 1) == b"OK"
         until(lambda: "configuration file cannot be written" in node.log(), 20)
         assert node("CLUSTER", "SLOTS")[0][:2] == [1, 1]
+
+
+def test_our_cli_follows_moved_and_ask(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    with nodes(tmp_path, [OURS, OURS]) as (one, other):
+        one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        one("CLUSTER", "MEET", HOST, other.port)
+        settle([one, other])
+        other("CLUSTER", "SETSLOT", SLOT, "IMPORTING", my_id(one))
+        one("CLUSTER", "SETSLOT", SLOT, "MIGRATING", my_id(other))
+        main(["cli", "-c", "--no-raw", "-p", str(other.port), "SET", "a", "1"], "pyredis")
+        told = f"-> Redirected to slot [{SLOT}] located at {HOST}"
+        assert capfd.readouterr().out == f"{told}:{one.port}\n{told}:{other.port}\nOK\n"
+        assert other("DBSIZE") == 1

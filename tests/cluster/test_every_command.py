@@ -1,0 +1,91 @@
+"""Generated requests of every command with keys: a cluster node sends them where Redis does."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+
+from cluster.commands import command_table
+from compat.differences import OLDEST
+from compat.generate import Template
+from tests.cluster.groups import nodes, settle
+from tests.cluster.test_routes import start
+from tests.sentinel.groups import HOST, OURS, REDIS
+from tests.support import REDIS_SERVER
+
+ENTRIES = {
+    each.spec.name: each
+    for entry in command_table().entries.values()
+    for each in (entry, *entry.children.values())
+}
+
+
+def redirection(reply: Any) -> str:
+    """MOVED or CROSSSLOT with all its text; "" for other replies."""
+    return str(reply) if "MOVED " in str(reply) or "CROSSSLOT " in str(reply) else ""
+
+
+@pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
+def test_a_node_without_slots_redirects_as_redis_does(tmp_path: Path) -> None:
+    rng, different = Random(1), {}
+    with nodes(tmp_path, [REDIS, REDIS, OURS], "cluster-node-timeout 20000") as group:
+        owner, real, ours = group
+        owner("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        for one, other in ((owner, real), (owner, ours), (real, ours)):
+            one("CLUSTER", "MEET", HOST, other.port)
+        settle(group)
+        for name, entry in ENTRIES.items():
+            if not entry.spec.keys or entry.spec.since > "7.0.0":
+                continue
+            template = Template(entry, [b"a", b"{a}b"], OLDEST)
+            for argv in (template.draw(rng) for _ in range(20)):
+                reply = real(*argv)
+                expected, found = redirection(reply), redirection(ours(*argv))
+                if expected != found and "syntax error" not in str(reply):  # then the owner says so
+                    different[name] = argv, expected, found
+        assert not different
+        assert ours("DBSIZE") == 0
+
+
+@pytest.mark.parametrize("name", [name for name in ENTRIES if name.startswith("CLUSTER ")])
+def test_no_arguments_make_a_subcommand_fail_inside(name: str) -> None:
+    client, rng = start(), Random(1)
+    words = ("1", "2", "-1", "", "x", "é", "127.0.0.1", "b" * 40, "NODE", "IMPORT", "ORDERBY")
+    for count in list(range(7)) * 20:
+        arguments = rng.choices(words, k=count)
+        client(*name.split(), *arguments)
+        assert not client.engine.stats.unexpected_errors, arguments
+
+
+@pytest.mark.parametrize("option", ["BY", "GET"])
+def test_sort_takes_the_patterns_that_stay_in_its_slot(option: str) -> None:
+    """The answers are those of Redis 7.4.7."""
+    client = start()
+    for pattern in ("{b}*", "x{b}*->field", "b", "#"):
+        assert client("SORT", "{b}list", option, pattern) == []
+    for pattern in ("{a}*", "x*{b}", "{b*}", "a?{b}*", "{}{b}*"):
+        assert "may be in different slots" in str(client("SORT", "{b}list", option, pattern))
+
+
+def test_there_is_one_database() -> None:
+    client = start()
+    client("SET", "b", 1)
+    assert "DB index is out of range" in str(client("COPY", "b", "{b}2", "DB", 0, "DB", 1))
+    assert client("CONFIG", "GET", "databases") == [b"databases", b"1"]
+
+
+@pytest.mark.parametrize("name", ["ip", "hostname", "human-nodename"])
+def test_what_would_break_the_bus_or_nodes_conf_is_not_announced(name: str) -> None:
+    client = start()
+    for value in ("my node", "a,b", "a\nb", "节点"):
+        assert "failed" in str(client("CONFIG", "SET", f"cluster-announce-{name}", value))
+
+
+def test_an_announced_address_counts_at_once() -> None:
+    client = start()
+    client("CONFIG", "SET", "cluster-announce-ip", "10.0.0.8")
+    assert client("CLUSTER", "SLOTS")[0][2][0] == b"10.0.0.8"
+    assert "failed" in str(client("CONFIG", "SET", "cluster-announce-ip", "x" * 46))
