@@ -4,7 +4,7 @@ python -m compat --seconds 60 --seed 7     corpus, then sequences for a minute
 python -m compat --commands 2000000        until that many commands were compared
 python -m compat --wire                    our server as a process too, over connections
 python -m compat --reference PATH          beside another version of redis-server
-python -m compat --reference 8.2           beside that version, which is installed for it
+python -m compat --reference 7.4.7         beside that version, which micromamba installs
 python -m compat --only ZADD --only ZRANGE sequences of a few commands
 python -m compat.commands                  COMMAND, DOCS and CONFIG entry by entry
 """
@@ -23,7 +23,7 @@ from compat.replies import show
 from compat.sequences import Step, corpus, text
 from compat.servers import Follower, Silence
 from compat.shrink import shrink
-from compat.workshop import redis_8_2
+from compat.workshop import redis_server
 from pyredis.commands.table import command_table
 from pyredis.tools.console import exit_on_signals
 
@@ -48,7 +48,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--no-wire", action="store_true", help="never start our process")
     parser.add_argument("--only", action="append", default=[], help="a command; may be repeated")
     parser.add_argument("--skip", action="append", default=[], help="a group of commands")
-    parser.add_argument("--reference", default="redis-server", help="the program to compare with")
+    parser.add_argument("--reference", default="redis-server", help="a program, or a version")
     parser.add_argument("--failures", type=int, default=5, help="stop after so many bugs (5)")
     parser.add_argument("--no-corpus", action="store_true")
     options = parser.parse_args(arguments)
@@ -65,7 +65,9 @@ class Run:
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
         self.node: Follower | None = None
-        program = redis_8_2() if options.reference == "8.2" else options.reference
+        program = options.reference
+        if program.replace(".", "").isdigit():
+            program = redis_server(program)
         self.reference = Follower.reference(program)
         try:
             self.node = None if options.no_wire else Follower.node()

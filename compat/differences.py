@@ -307,10 +307,10 @@ def sent(
     transaction, and no rights are looked at. Since 7.2 XREADGROUP, XCLAIM and XAUTOCLAIM make their
     consumer even if they find nothing for it, and XSETID minds what was deleted.
     """
-    if version >= (8, 0) and (
+    if version >= (7, 4) and (
         (argv[:1] and argv[0].upper() == b"AUTH") or b"AUTH" in map(bytes.upper, argv)
     ):
-        return False  # 8.0.2 may keep the refusal back for good
+        return False  # 7.4.7 and 8.0.2 may keep the refusal back for good
     if version >= (8, 2) and (_trims_nothing(argv) or _reads_ahead(argv, {} if queued else data)):
         return False
     if version >= (7, 2):

@@ -110,13 +110,18 @@ def python_environment(name: str, packages: Sequence[str]) -> Path:
     return python
 
 
-def redis_8_2() -> str:
-    """The path of a redis-server 8.2.3, from a Python package that has one ready to run.
+def redis_server(version: str) -> str:
+    """The path of conda-forge's redis-server of a version, such as "7.4.7".
 
-    Raises subprocess.CalledProcessError.
+    Raises subprocess.CalledProcessError, or FileNotFoundError without micromamba.
     """
-    folder = python_environment("redis-8.2", ["falkordb-bin==1.4.1"]).parents[1]
-    return str(next(folder.glob("lib/*/site-packages/falkordb_bin/bin/redis-server")))
+    folder, packages = cache() / f"redis-server-{version}", [f"redis-server={version}"]
+    if not _is_made(folder, packages):
+        shutil.rmtree(folder, ignore_errors=True)
+        channel = "--override-channels", "--channel", "conda-forge"
+        run(["micromamba", "create", "--quiet", "--yes", "-p", str(folder), *channel, *packages])
+        _mark_made(folder, packages)
+    return str(folder / "bin" / "redis-server")
 
 
 def node_environment(name: str, packages: Sequence[str]) -> Path:
