@@ -2,7 +2,7 @@
 
 ``redirects.py`` decides; this gathers what it decides by, from a request and its client:
 
-    the keys    of the request, of all queued ones for EXEC, or the channels of sharded pub/sub
+    the keys    of the request, or of all queued ones for EXEC; sharded channels count as keys
     READONLY    holds until READWRITE or RESET
     ASKING      holds for the next command, or for the whole of a transaction that is next
 
@@ -63,9 +63,6 @@ class Admission:
         table = service.engine.table
         self._places = key_places(table)
         self._places_read = key_places(table, reads_only=True)
-        self._readers: set[Session] = set()  # who has sent READONLY
-        # Who has sent ASKING: True until the next command comes, False while that one runs.
-        self._asking: dict[Session, bool] = {}
         self.update()
         service.engine.screen_for = self._screen_for
 
@@ -81,40 +78,41 @@ class Admission:
 
     def _screen_for(self, session: Session) -> Routes | None:
         """What a client may use without being judged; None if that holds for one command only."""
-        if session in self._asking:
+        if session.asking is not None:
             return None
-        return self._read_routes if session in self._readers else self._routes
+        return self._read_routes if session.readonly else self._routes
 
     # The modes of a client
 
     def ask(self, session: Session) -> None:
         """ASKING: the next command may use slots that are being imported."""
         if not session.in_script:  # its caller's modes count there
-            self._asking[session] = True
+            session.asking = True
             self._service.engine.refresh(session)
 
     def read(self, session: Session, wanted: bool) -> None:
         """READONLY or READWRITE: on a replica, serve reads or send the client to the primary."""
         if not session.in_script:
-            (self._readers.add if wanted else self._readers.discard)(session)
+            session.readonly = wanted
             self._service.engine.refresh(session)
-
-    def forget(self, session: Session) -> None:
-        """A client is gone, or as new."""
-        self._readers.discard(session)
-        self._asking.pop(session, None)
 
     # The gate
 
     def judge(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
         """None to let a command pass; else the reply that it gets."""
         if session.blocked is not None:
-            return None
+            return self.judge_waiting(session, is_woken=True)
         run = self._service.node.scripting.run if session.in_script else None
         if run is None:
             return self._judge(session, session, entry, argv)
+        if entry.write and read_only in session.gates:
+            return None  # that gate refuses it
         error = self._judge(session, run.caller, entry, argv)
-        if error is None and run.one_slot and (keys := self._keys(session, entry, argv)):
+        if (
+            error is None
+            and run.one_slot
+            and (keys := _keys(entry, argv) or _channels(entry, argv))
+        ):
             if run.first_key is None:
                 run.first_key = keys[0]
             if slot_of(keys[0]) != slot_of(run.first_key):
@@ -130,12 +128,12 @@ class Admission:
         name = entry.spec.name
         is_asking = "asking" in entry.spec.flags
         if session.in_script:
-            is_asking = is_asking or client in self._asking
+            is_asking = is_asking or client.asking is not None
         else:
             is_asking = self._use_asking(session, name) or is_asking
-        if name == "RESET":
-            self.forget(session)
-        keys = self._keys(session, entry, argv)
+        requests = requests_of(session, entry, argv)
+        stored = [key for each in requests for key in _keys(*each)]
+        keys = stored + [channel for each in requests for channel in _channels(*each)]
         held = self._service.cluster.held
         if held and _must_wait(keys, held, engine, session, entry, argv):
             return Error(_FOREIGN) if session.in_script else POSTPONED
@@ -145,12 +143,12 @@ class Admission:
             keys=keys,
             is_write="write" in flags_of(engine, session, entry, argv),
             is_asking=is_asking,
-            is_readonly=client in self._readers,
+            is_readonly=client.readonly,
             is_migrate=name == "MIGRATE",
-            is_sharded=name in SHARDED,
+            is_sharded=not stored,
             is_tls=client.address.tls,
         )
-        error = redirect(self._service.cluster, request, self._count_missing)
+        error = redirect(self._service.cluster, request, lambda _: self._count_missing(stored))
         if error is None:
             return None
         if session.in_script:
@@ -160,49 +158,58 @@ class Admission:
         if name == "EXEC":  # the transaction is over, and the client learns where to repeat it
             entry.rejected += 1
             engine.stats.count_error(error)
-            self._asking.pop(session, None)
+            session.asking = None
             engine.discard(session)
             return Wire([encode(error, session.resp3)])
         return error
 
     def _use_asking(self, session: Session, name: str) -> bool:
         """Whether ASKING holds for the command that comes now. Then it does not for the next."""
-        holds = self._asking.get(session)
+        holds = session.asking
         if holds is None:
             return False
         if not holds:  # that was for the command before
-            del self._asking[session]
+            session.asking = None
             self._service.engine.refresh(session)
         elif name != "MULTI" and (session.multi is None or name in ("EXEC", "DISCARD")):
-            self._asking[session] = False
+            session.asking = False
         return holds
 
-    def judge_waiting(self, session: Session) -> Error | None:
-        """Where a client has to go that waits for keys; None if it waits in the right place."""
+    def judge_waiting(self, session: Session, is_woken: bool = False) -> Error | None:
+        """Where a client has to go that waits for keys; None if it waits in the right place.
+
+        Keys that have left a moving slot count only when it is woken, to run its command again.
+        """
         state = session.blocked
         if state is None or not state.block.keys:
             return None
+        if not self._service.cluster.is_ok:
+            return Error(DOWN)
         request = Request(
             keys=state.block.keys,
             is_write="write" in state.entry.spec.flags,
             is_asking=True,
-            is_readonly=session in self._readers,
+            is_readonly=session.readonly,
             is_tls=session.address.tls,
         )
-        return redirect(self._service.cluster, request, lambda keys: 0)
-
-    def _keys(self, session: Session, entry: Entry, argv: list[bytes]) -> Sequence[bytes]:
-        if entry.spec.name in SHARDED:
-            return argv[1:2] if entry.spec.name == "SPUBLISH" else argv[1:]
-        return [
-            request[found.at]
-            for each, request in requests_of(session, entry, argv)
-            for found in find_keys(each.spec, request)
-        ]
+        count_missing = self._count_missing if is_woken else lambda keys: 0
+        return redirect(self._service.cluster, request, count_missing)
 
     def _count_missing(self, keys: Sequence[bytes]) -> int:
         db = self._service.engine.ks.dbs[0]
         return sum(key not in db.data or db.is_expired(key) for key in keys)
+
+
+def _keys(entry: Entry, argv: list[bytes]) -> list[bytes]:
+    if entry.spec.name in SHARDED:
+        return []
+    return [argv[found.at] for found in find_keys(entry.spec, argv)]
+
+
+def _channels(entry: Entry, argv: list[bytes]) -> list[bytes]:
+    if entry.spec.name not in SHARDED:
+        return []
+    return argv[1:2] if entry.spec.name == "SPUBLISH" else argv[1:]
 
 
 def _must_wait(

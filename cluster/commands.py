@@ -49,7 +49,6 @@ _SUBCOMMANDS: Final[dict[str, Callable[..., Reply]]] = {
     "MYSHARDID": status.myshardid,
     "REPLICATE": changes.replicate,
     "RESET": changes.reset,
-    "SAVECONFIG": changes.saveconfig,
     "SET-CONFIG-EPOCH": changes.set_config_epoch,
     "SETSLOT": changes.setslot,
     "SHARDS": status.shards,
@@ -73,6 +72,7 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     for name, function in _WITH_PORTS.items():
         subcommands[name.encode()].handler = _handler_with_ports(function)
     subcommands[b"MEET"].handler = _meet
+    subcommands[b"SAVECONFIG"].handler = _saveconfig
     subcommands[b"HELP"].handler = lambda ctx: help_reply(ctx, "CLUSTER")
     for name, handler in (
         ("ASKING", asking),
@@ -154,6 +154,13 @@ def _meet(ctx: ClusterContext, *arguments: bytes) -> Reply:
     if len(arguments) > 3:
         subcommand_error(ctx)
     return _perform(ctx, changes.meet, *arguments)
+
+
+def _saveconfig(ctx: ClusterContext) -> Reply:
+    reply = _perform(ctx, changes.saveconfig)
+    if reason := ctx.node.service.save_error:
+        raise Error(f"ERR error saving the cluster node config: {reason}")
+    return reply
 
 
 def _perform(ctx: ClusterContext, function: Callable[..., Any], *arguments: bytes) -> Any:

@@ -169,7 +169,7 @@ def _read_node(cluster: Cluster, words: list[str]) -> None:
     node_id, address, flag_words, primary_id, ping, pong, epoch, _link, *rest = words
     int(ping), int(pong)  # when that was says nothing any more
     node = cluster.nodes[node_id]
-    _read_address(node, address)
+    _read_address(node, address, cluster.settings.tls_cluster)
     bits = sum(_FLAGS[word] for word in flag_words.split(","))
     node.is_replica = bool(bits & messages.REPLICA)
     node.never_leads = bool(bits & messages.NOFAILOVER)
@@ -198,7 +198,8 @@ def _read_node(cluster: Cluster, words: list[str]) -> None:
         members.add(cluster, node)
 
 
-def _read_address(node: Node, text: str) -> None:
+def _read_address(node: Node, text: str, is_tls: bool) -> None:
+    """The port before the ``@`` is of the kind that no field names. ``is_tls``: the bus has TLS."""
     address, *fields = text.split(",")
     found = _ADDRESS.fullmatch(address)
     if found is None:
@@ -212,8 +213,10 @@ def _read_address(node: Node, text: str) -> None:
             node.shard_id = value
         elif name == "nodename":
             node.human_name = value
-        elif name in ("tcp-port", "tls-port"):
+        elif name == ("tcp-port" if is_tls else "tls-port"):
             node.other_port = int(value)
+        elif name in ("tcp-port", "tls-port") and int(value) not in (0, node.port):
+            node.port, node.other_port = int(value), node.port
 
 
 # The next run

@@ -39,8 +39,6 @@ FIRST: Final = slice(0, 1)
 _BRACE: Final = ord("{")  # ``in`` finds a number ten times as fast as a string of one byte
 _CR: Final = ord("\r")
 _DIGITS_MAX: Final = 9
-_JUDGED: Final = frozenset(("EXEC", "RESET"))
-"""What these mean depends on what the client has sent before."""
 
 
 def key_places(table: Table, reads_only: bool = False) -> dict[bytes, Place]:
@@ -51,7 +49,7 @@ def key_places(table: Table, reads_only: bool = False) -> dict[bytes, Place]:
     return {
         spelling: place
         for name, entry in table.names()
-        if entry.spec.name not in _JUDGED
+        if entry.spec.name != "EXEC"  # its keys are those of the queued commands
         and not entry.children  # the keys of XGROUP are those of its subcommands
         and (entry.spec.keys or not entry.write)  # FLUSHALL changes all slots
         and not (reads_only and (entry.write or "scripting" in entry.spec.categories))

@@ -90,13 +90,13 @@ class Service(MachinePart):
         self.migration = Migration(self)
         self.notices = Notices(self.engine, self.cluster)
         self.successor = Successor(self)
+        self.save_error = ""  # why the last attempt to write nodes.conf has failed
         self._is_complete = False  # for a replica: its data have been those of its primary
         self._shard_id = ""  # whose data these are
         self._followed_ms = -1  # since when their primary is ours
         self._is_started = False
         engine = self.engine
         engine.set_gate(Place.REDIRECT, self.admission.judge, True)
-        engine.partings.append(self.admission.forget)
         engine.first.append(self.catch_up)
         engine.cron_jobs.append(self._limit_links)
         engine.endings.append(self._end)
@@ -185,13 +185,15 @@ class Service(MachinePart):
         try:
             self.shell.save(action.text, action.is_synced)
         except OSError as error:
+            self.save_error = error.strerror or str(error)
             self.engine.log(
                 "warning",
-                f"The cluster configuration file cannot be written: {error.strerror or error}. "
+                f"The cluster configuration file cannot be written: {self.save_error}. "
                 "This node gives no votes, and a restart would forget what has changed.",
             )
             self.machine.not_saved(action)
             return
+        self.save_error = ""
         self.link_actions += action.then
 
     def _follow(self, action: Follow) -> None:
@@ -351,6 +353,10 @@ class ClusterNode(DataNode):
         self.service = Service(self, shell)
         self.link_users += [self.service, self.service.migration, self.service.successor]
         engine.ctx = ClusterContext(engine, self)
+
+    def bus_buffers(self) -> list[int]:
+        """The bytes that wait to be sent, for each link of the bus."""
+        return [self.service.shell.unsent_bytes(link) for link in self.service.cluster.bus.links]
 
     def has_successor(self) -> bool:
         """Whether one of our replicas can take over."""

@@ -33,6 +33,7 @@ def _flags(session: Session) -> str:
         "c": session.closing == "reply",
         "A": session.closing == "now",
         "U": session.address.unix,
+        "r": session.readonly,
         "e": session.no_evict,
         "T": session.no_touch,
     }

@@ -124,6 +124,7 @@ class Session:
 
     __slots__ = (
         "address",
+        "asking",
         "authenticated",
         "blocked",
         "channels",
@@ -158,6 +159,7 @@ class Session:
         "query_peak_bytes",
         "queued",
         "reader",
+        "readonly",
         "refill",
         "replica",
         "reply_mode",
@@ -210,6 +212,8 @@ class Session:
         self.wants_notices = False  # of hand-overs: CLIENT MAINT_NOTIFICATIONS
         self.moved: Gate | None = None  # its writes are to go to another node
         self.no_touch = False
+        self.readonly = False  # in a cluster: it has sent READONLY
+        self.asking: bool | None = None  # True from ASKING on, False while the next command runs
         self.no_evict = False
         self.monitor = False
         self.tracker: Tracker | None = None  # how it tracks keys for its cache

@@ -420,6 +420,8 @@ class Engine(Moments):
             problem = Error(b"EXECABORT Transaction discarded because of: " + reason)
         elif session.multi is not None:
             session.dirty_exec = "error"
+        if session.asking and session.multi is None:
+            session.asking = False
         self.stats.count_error(problem)
         return entry, problem
 

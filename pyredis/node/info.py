@@ -121,7 +121,7 @@ def _clients(node: Node) -> Pairs:
         for key in state.block.keys
     }
     yield "connected_clients", sum(each.kind != "replica" for each in sessions)
-    yield "cluster_connections", 0
+    yield "cluster_connections", len(node.bus_buffers())
     yield "maxclients", engine.config.maxclients
     yield (
         "client_recent_max_input_buffer",
@@ -215,7 +215,7 @@ def _memory_of_buffers(node: DataNode, view: Overview) -> Pairs:
     )
     yield "mem_clients_slaves", view.replicas
     yield "mem_clients_normal", view.clients
-    yield "mem_cluster_links", 0
+    yield "mem_cluster_links", sum(node.bus_buffers())
     yield "mem_aof_buffer", node.aof.feed.buffered_bytes
 
 

@@ -52,6 +52,10 @@ class Node:
         """What parts have counted, by the names in INFO's section "stats"."""
         return {}
 
+    def bus_buffers(self) -> list[int]:
+        """The bytes that wait to be sent, for each link of a cluster's bus."""
+        return []
+
     def streamed_bytes(self) -> tuple[int, int]:
         """How much of a replication stream has come, and how much was sent."""
         return 0, 0

@@ -106,3 +106,12 @@ def test_keys_decide_on_slots_at_the_start() -> None:
     assert cluster.table.owners[6000] is cluster.myself, "nobody had it"
     assert cluster.importing[12000] is cluster.nodes[C], "perhaps a move was cut off"
     assert 3 not in cluster.importing
+
+
+@pytest.mark.parametrize("address", ["1@26203,,tls-port=2", "2@26203,,tcp-port=1"])
+@pytest.mark.parametrize("is_tls", [False, True])
+def test_the_name_of_a_port_tells_its_kind(address: str, is_tls: bool) -> None:
+    cluster = World(primaries=1, replicas=0, tls_cluster=is_tls).members[0].cluster
+    read(cluster, REDIS_8_6.replace("15203@26203,,tls-port=0", address))
+    node = cluster.nodes[B]
+    assert (node.port, node.other_port) == ((2, 1) if is_tls else (1, 2))

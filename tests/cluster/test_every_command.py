@@ -1,4 +1,4 @@
-"""Generated requests of every command with keys: a cluster node sends them where Redis does."""
+"""A cluster node answers as Redis does: generated requests, then cases compared with 7.4.7."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.commands import command_table
 from compat.differences import OLDEST
 from compat.generate import Template
 from tests.cluster.groups import nodes, settle
-from tests.cluster.test_routes import start
+from tests.cluster.test_routes import ONE, OTHER, start
 from tests.sentinel.groups import HOST, OURS, REDIS
 from tests.support import REDIS_SERVER
 
@@ -89,3 +89,58 @@ def test_an_announced_address_counts_at_once() -> None:
     client("CONFIG", "SET", "cluster-announce-ip", "10.0.0.8")
     assert client("CLUSTER", "SLOTS")[0][2][0] == b"10.0.0.8"
     assert "failed" in str(client("CONFIG", "SET", "cluster-announce-ip", "x" * 46))
+
+
+def test_a_client_that_waits_for_a_key_follows_it() -> None:
+    client = start()
+    client("XGROUP", "CREATE", "a", "g", "$", "MKSTREAM")
+    reader = client.another()
+    assert reader.raw(b"XREADGROUP GROUP g c BLOCK 0 STREAMS a >\r\n") == b""
+    client("CLUSTER", "SETSLOT", ONE, "MIGRATING", OTHER)
+    client("DEL", "a")  # as MIGRATE does
+    assert f"ASK {ONE} 10.0.0.2:7001" in str(reader.take())
+
+
+def test_nobody_waits_in_a_cluster_that_is_down() -> None:
+    client = start()
+    client("CONFIG", "SET", "cluster-allow-reads-when-down", "yes")
+    reader = client.another()
+    assert reader.raw(b"XREAD BLOCK 0 STREAMS a $\r\n") == b""
+    client("CLUSTER", "DELSLOTS", 1)
+    assert "CLUSTERDOWN The cluster is down" in str(reader.take())
+
+
+def test_the_channels_of_a_transaction_count_as_keys_that_are_never_missing() -> None:
+    client = start()
+    assert b"-CROSSSLOT" in client.raw(b"MULTI\r\nSPUBLISH a x\r\nSET b 1\r\nEXEC\r\n")
+    client("CLUSTER", "SETSLOT", ONE, "MIGRATING", OTHER)
+    assert client.raw(b"MULTI\r\nSPUBLISH a x\r\nEXEC\r\n").endswith(b"*1\r\n:0\r\n")
+    client.raw(b"MULTI\r\nSPUBLISH a x\r\n")
+    client.another()("CLUSTER", "SETSLOT", ONE, "NODE", OTHER)
+    assert "MOVED" in str(client("EXEC"))
+
+
+@pytest.mark.parametrize("between", [b"NOPE", b"GET", b"PING", b"RESET", b"MULTI\r\nEXEC x"])
+def test_any_command_uses_asking_up(between: bytes) -> None:
+    client = start()
+    client("CLUSTER", "SETSLOT", ONE, "NODE", OTHER)
+    client("CLUSTER", "SETSLOT", ONE, "IMPORTING", OTHER)
+    assert b"-MOVED" not in client.raw(b"ASKING\r\nGET a\r\n")
+    assert b"-MOVED" in client.raw(b"ASKING\r\n%b\r\nGET a\r\n" % between)
+
+
+def test_a_reader_of_a_replica() -> None:
+    client = start(is_replica=True)
+    client("READONLY")
+    assert b" flags=r " in client("CLIENT", "INFO")
+    assert "READONLY" in str(client("EVAL", "return redis.call('SET', 'a', 1)", 1, "a"))
+    client("RESET")
+    assert "MOVED" in str(client("GET", "a"))
+
+
+def test_saveconfig_tells_when_it_fails() -> None:
+    client = start()
+    client.node.service.shell.is_full = True
+    assert "node config: No space left on device" in str(client("CLUSTER", "SAVECONFIG"))
+    client.node.service.shell.is_full = False
+    assert client("CLUSTER", "SAVECONFIG") == b"OK"

@@ -232,6 +232,7 @@ def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
         until(lambda: main(doctor, "pyredis") == 0, 20, "both nodes can be asked")
         assert main(["cluster", "doctor", f"{HOST}:{one.port}"], "pyredis") == 0
         assert other("CLUSTER", "SLOTS")[0][2][1] == one.port
+        until(lambda: one.info("clients")["cluster_connections"] == "2", 20)
         assert "restart the node" in str(one("CONFIG", "SET", "tls-cluster", "no"))
         stranger = ssl.create_default_context(cafile=tmp_path / "ca.pem")
         with (

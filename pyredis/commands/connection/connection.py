@@ -192,7 +192,8 @@ def reset(ctx: NodeContext) -> Reply:
     ctx.node.guard.greet(session)
     if session.reply_mode != REPLY_SKIP:  # the reply to be skipped is this one
         session.reply_mode = REPLY_ON
-    session.no_touch = session.no_evict = session.wants_notices = False
+    session.no_touch = session.no_evict = session.wants_notices = session.readonly = False
+    session.asking = None
     session.moved = None
     engine.refresh_all()
     return Simple(b"RESET")

@@ -85,7 +85,7 @@ def memory_stats(ctx: DataContext) -> Reply:
         b"replication.backlog": view.backlog,
         b"clients.slaves": view.replicas,
         b"clients.normal": view.clients,
-        b"cluster.links": 0,
+        b"cluster.links": sum(ctx.node.bus_buffers()),
         b"aof.buffer": ctx.node.aof.feed.buffered_bytes,
         b"lua.caches": scripting.scripts_bytes,
         b"functions.caches": scripting.functions_bytes,
