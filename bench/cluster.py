@@ -1,6 +1,6 @@
 """`python -m bench.cluster`: what cluster mode costs, and whether more primaries serve more.
 
-    python -m bench.cluster                           everything, about ten minutes
+    python -m bench.cluster                           everything, about 15 minutes
     python -m bench.cluster --quick --only p16        shorter rounds, one table
 
 **One node.** The same server with and without cluster mode, on one core, under redis-benchmark on

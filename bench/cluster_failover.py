@@ -1,6 +1,6 @@
 """`python -m bench.cluster_failover`: how long the slots of a killed primary have no owner.
 
-    python -m bench.cluster_failover --trials 30              everything, in 15 minutes
+    python -m bench.cluster_failover --trials 30              everything, in ten minutes
     python -m bench.cluster_failover --trials 5 --only 2000   some of it
 
 A trial: a primary is killed (SIGKILL), and a client writes to its replica, again and again. The
