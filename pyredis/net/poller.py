@@ -35,7 +35,7 @@ Ready = list[tuple[int, int]]
 OnReady = Callable[[Ready], bool]
 """Serves a batch; returns whether its clients shared a cost, so that a large one is cheaper."""
 
-SMALL_BATCH: Final = 12
+SMALL_BATCH: Final = 24
 _LARGE_BATCH: Final = 1024
 _LOOK_NS: Final = 30_000
 _STAY_NS: Final = 1_000_000
