@@ -35,7 +35,7 @@ endef
 $(VENV)/.run: pyproject.toml
 	@python=$$($(FIND_PYTHON)) || exit 1; \
 	echo "Setting up $(VENV) with $$python. This happens once and takes ten seconds or more."; \
-	$$python -m venv $(VENV)
+	$$python -m venv --clear $(VENV)
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[client]'
 	@touch $@
 

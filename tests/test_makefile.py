@@ -67,7 +67,7 @@ def test_an_old_python_is_told_in_one_line(tmp_path: Path, found: str) -> None:
 def test_a_newer_python_is_found(tmp_path: Path) -> None:
     told = make(tmp_path, "run", python3="3.10.12", python3_12="3.12.1").stdout
     assert told.startswith("Setting up .venv with python3.12. ")
-    assert "-m venv .venv" in (tmp_path / "log").read_text()
+    assert "-m venv --clear .venv" in (tmp_path / "log").read_text()
 
 
 def test_the_python_that_is_named_goes_first(tmp_path: Path) -> None:
