@@ -1,4 +1,4 @@
-"""A cluster node answers as Redis does: generated requests, then cases compared with 7.4.7."""
+"""What a cluster node answers: generated requests beside redis-server, then single cases."""
 
 from __future__ import annotations
 
@@ -16,11 +16,7 @@ from tests.cluster.test_routes import ONE, OTHER, start
 from tests.sentinel.groups import HOST, OURS, REDIS
 from tests.support import REDIS_SERVER
 
-ENTRIES = {
-    each.spec.name: each
-    for entry in command_table().entries.values()
-    for each in (entry, *entry.children.values())
-}
+ENTRIES = {entry.spec.name: entry for entry in command_table().all()}
 
 
 def redirection(reply: Any) -> str:
