@@ -220,7 +220,9 @@ class _Draw(Crises):
         """One dies when keys of its client have left, and the slot has not."""
         source, target = self.rng.sample(range(len(self.shards)), 2)
         slot, primary = self.slots[source], self.shards[source][0]
-        yield Step(time_us, ("reshard", f"{slot}-{slot}", self.shards[target][0], "4"))
+        yield Step(
+            time_us, ("reshard", f"{slot}-{slot}", "to", self.shards[target][0], "steps", "4")
+        )
         yield from self.hurt(primary, "kill", time_us + 100 * US_PER_MS, 8000)
 
     def _import(self, time_us: int) -> Iterator[Step]:
@@ -245,8 +247,15 @@ class _Draw(Crises):
         """Some slots move, those of a client among them. The tool may be interrupted."""
         first = self.one_of(*self.slots)
         slots = f"{first}-{min(SLOTS - 1, first + self.rng.randrange(4))}"
-        steps = (str(1 + self.rng.randrange(9)),) if self.one_of(True, False, False) else ()
-        yield Step(time_us, ("reshard", slots, self._likely_primary(), *steps))
+        steps = (
+            (
+                "steps",
+                str(1 + self.rng.randrange(9)),
+            )
+            if self.one_of(True, False, False)
+            else ()
+        )
+        yield Step(time_us, ("reshard", slots, "to", self._likely_primary(), *steps))
         if self.one_of(True, False):
             yield from self._lose(time_us + self.rng.randrange(20) * US_PER_MS)
 

@@ -56,12 +56,12 @@ def plan(site: Site, words: tuple[str, ...]) -> Work:
     """The commands for a step of a scenario."""
     if words[0] == "reshard":
         first, _, last = words[1].partition("-")
-        work = _reshard(site, range(int(first), int(last) + 1), words[2])
+        work = _reshard(site, range(int(first), int(last) + 1), words[3])
     else:
         work = _repair(site)
     reply: Reply = None
     try:
-        for _step in range(int(words[3])) if words[3:] else itertools.count():
+        for _step in range(int(words[-1])) if "steps" in words else itertools.count():
             reply = yield work.send(reply)
     except StopIteration:
         return

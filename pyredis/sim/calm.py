@@ -36,9 +36,9 @@ class Calm:
 
     @property
     def is_whole(self) -> bool:
-        """Whether all machines run, and no route is blocked."""
+        """Whether all machines run, and no route is blocked or slow."""
         return all(each.state is State.UP for each in self._machines.values()) and not any(
-            route.blocked for route in self._network.routes.values()
+            route.is_faulty for route in self._network.routes.values()
         )
 
     def changed_us(self) -> int:
@@ -56,7 +56,7 @@ class Calm:
         names = [each.name for each in others]
         ways = [way for name in names for way in ((node.name, name), (name, node.name))]
         felt = [routes[way] for way in ways if way in routes]
-        return max([node.calm_us, *(now_us if each.blocked else each.calm_us for each in felt)])
+        return max([node.calm_us, *(now_us if each.is_faulty else each.calm_us for each in felt)])
 
     def stable(self, since_us: int) -> set[str]:
         """Machines that run and reach each other, all without a fault since then."""

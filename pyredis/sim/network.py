@@ -31,6 +31,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
+from itertools import product
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from pyredis.sim.world import US_PER_MS, US_PER_S, World
@@ -120,18 +121,34 @@ class Host:
 class Route:
     """The way from a host to another."""
 
-    __slots__ = ("_bits", "_free_us", "blocked", "calm_us", "draw", "settings", "stalled", "world")
+    __slots__ = (
+        "_bits",
+        "_free_us",
+        "blocked",
+        "calm_us",
+        "draw",
+        "lag_us",
+        "settings",
+        "stalled",
+        "world",
+    )
 
     def __init__(self, world: World, settings: Settings, source: str, target: str) -> None:
         self.world = world
         self.settings = settings
         self.blocked = False
+        self.lag_us = 0  # added to every delay while the route is slow
         self.calm_us = 0  # since when no fault has been felt on it
         self.stalled: dict[Side, None] = {}
         self._bits = world.stream(f"route {source} {target}").getrandbits
         # 32 random bits: the lower half is for the delay, the upper half for other choices.
         self.draw: Callable[[], int] = partial(self._bits, 32)
         self._free_us = 0  # when the rate allows the next bytes
+
+    @property
+    def is_faulty(self) -> bool:
+        """Whether it is blocked or slow."""
+        return self.blocked or self.lag_us > 0
 
     def delay_us(self, bits: int, size: int) -> int:
         """How long so many bytes take from now; ``bits`` come from ``draw``."""
@@ -147,7 +164,7 @@ class Route:
             now_us = self.world.now_us
             self._free_us = max(self._free_us, now_us) + size * US_PER_S // settings.rate_bytes_s
             delay_us += self._free_us - now_us
-        return delay_us
+        return delay_us + self.lag_us
 
 
 class Side:
@@ -498,8 +515,13 @@ class Network:
                     if not route.blocked:
                         route.blocked, route.calm_us = True, self.world.now_us
 
+    def delay(self, sources: Iterable[str], targets: Iterable[str], lag_us: int) -> None:
+        """Add ``lag_us`` to the delay of all routes from the first hosts to the others."""
+        for source, target in product(sources, targets):
+            self.route(self.host(source), self.host(target)).lag_us = lag_us
+
     def heal(self) -> None:
-        """Open all blocked routes."""
+        """Open all blocked routes, and give slow routes their normal delay."""
         for route in self.routes.values():
             if route.blocked:
                 route.blocked = False
@@ -507,6 +529,9 @@ class Network:
                 stalled, route.stalled = route.stalled, {}
                 for side in stalled:
                     side.route_opened()
+            if route.lag_us:  # bytes that were sent just now are still late
+                route.calm_us = max(route.calm_us, self.world.now_us + route.lag_us)
+                route.lag_us = 0
 
     def cut(self, one: str, other: str) -> int:
         """Reset all connections between two hosts; returns how many there were."""
@@ -522,7 +547,7 @@ class Network:
         """Whether no fault has been felt between two hosts since then."""
         there = self.route(self.host(one), self.host(other))
         back = self.route(self.host(other), self.host(one))
-        return not (there.blocked or back.blocked) and max(there.calm_us, back.calm_us) <= since_us
+        return all(not way.is_faulty and way.calm_us <= since_us for way in (there, back))
 
 
 def recovered_us(since_us: int, now_us: int) -> int:

@@ -24,6 +24,7 @@ from pyredis.sim.scenario import (
     FAULT_KINDS,
     GROUP_CHECKS,
     OF_CLIENTS,
+    OPERATIONS,
     OPERATORS,
     ORDER,
     TEXT,
@@ -460,6 +461,11 @@ class _Parser:
             return self._command(verb[:-1], words)
         if verb == "partition":
             return self._partition(words)
+        if verb == "delay":
+            ones = self._group(words.next("{nodes}"), self._host)
+            words.require("->")
+            others = self._group(words.next("{nodes}"), self._host)
+            return verb, ",".join(ones), ",".join(others), str(words.positive_time())
         if verb == "heal":
             return ("heal",)
         if verb == "cut":
@@ -487,23 +493,28 @@ class _Parser:
             return verb, name, str(int(ppm))
         if verb == "network":
             return ("network", *self._settings(words))
-        if verb == "reshard" and self.is_cluster:
-            return self._reshard(words)
-        if verb == "repair" and self.is_cluster:
-            return (verb,)
+        if verb in OPERATIONS and self.is_cluster:
+            return self._operation(verb, words)
         known = ", ".join(("NODE: COMMAND", "partition", "heal", "cut", *_ACTIONS_ON_NODE))
         self._fail(f"an action ({known}, cut-write, clock, drift, slow-disk, network)", verb)
 
-    def _reshard(self, words: Words) -> tuple[str, ...]:
-        first, _, last = words.next("slots, as 0-99").partition("-")
-        slots = self._slot(first), self._slot(last or first)
-        if slots[0] > slots[1]:
-            self._fail("the smaller slot first", last)
-        words.require("to")
-        action = "reshard", f"{slots[0]}-{slots[1]}", self._node(words.next("a node"))
+    def _operation(self, verb: str, words: Words) -> tuple[str, ...]:
+        """An action of a cluster's operator, by its form in ``OPERATIONS``."""
+        found = [verb]
+        for part in OPERATIONS[verb]:
+            if part == "SLOTS":
+                first, _, last = words.next("slots, as 0-99").partition("-")
+                if self._slot(first) > self._slot(last or first):
+                    self._fail("the smaller slot first", last)
+                found.append(f"{int(first)}-{int(last or first)}")
+            elif part == "NODE":
+                found.append(self._node(words.next("a node")))
+            else:
+                words.require(part)
+                found.append(part)
         if words.accept("steps"):
-            return *action, str(self._count(words.next("a number"), 999))
-        return action
+            found += "steps", str(self._count(words.next("a number"), 999))
+        return tuple(found)
 
     def _partition(self, words: Words) -> tuple[str, ...]:
         ones = self._group(words.next("{nodes}"), self._host)

@@ -61,11 +61,11 @@ def show_action(words: tuple[str, ...]) -> str:
         return f"partition {{{args[0]}}} from {{{args[1]}}}"
     if verb == "block":
         return f"partition {{{args[0]}}} -> {{{args[1]}}}"
+    if verb == "delay":
+        return f"delay {{{args[0]}}} -> {{{args[1]}}} {show_time(int(args[2]))}"
     if verb == "clock":
         change_us = int(args[1])
         return f"clock {args[0]} {'+' if change_us >= 0 else '-'}{show_time(abs(change_us))}"
-    if verb == "reshard":
-        return f"reshard {args[0]} to {args[1]}" + "".join(f" steps {each}" for each in args[2:])
     if verb == "slow-disk":
         return f"slow-disk {args[0]} {show_time(int(args[1]))}"
     if verb == "network":

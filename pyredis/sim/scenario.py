@@ -24,8 +24,11 @@ FAULT_KINDS: Final = (
     *("cut", "partition", "one-way", "kill", "power-off", "stop", "pause", "clock", "slow-disk"),
     "promote",
 )
-OPERATIONS: Final = ("reshard", "repair")
-"""What an operator does with a cluster: see ``cluster/lab/operator.py``."""
+OPERATIONS: Final[dict[str, tuple[str, ...]]] = {
+    "reshard": ("SLOTS", "to", "NODE"),
+    "repair": (),
+}
+"""What an operator does with a cluster, and the arguments: see ``cluster/lab/operator.py``."""
 CHECKS: Final = (
     *("equal-data", "same-stream", "wait", "lost-write", "full-sync", "restart", "defect"),
     *("down", "client"),

@@ -40,6 +40,7 @@ _ENDS: Final = {
     "pause": ("resume",),
     "partition": ("heal",),
     "block": ("heal",),
+    "delay": ("heal",),
     "slow-disk": ("slow-disk",),
     "clock": (),
 }
@@ -268,10 +269,10 @@ def _steps_without(steps: Iterable[Step], gone: Sequence[str]) -> tuple[Step, ..
     left = []
     for step in steps:
         verb, *args = step.words
-        if verb in ("partition", "block"):
-            sides = [",".join(n for n in arg.split(",") if n not in gone) for arg in args]
+        if verb in ("partition", "block", "delay"):
+            sides = [",".join(n for n in arg.split(",") if n not in gone) for arg in args[:2]]
             if all(sides):
-                left.append(replace(step, words=(verb, *sides)))
+                left.append(replace(step, words=(verb, *sides, *args[2:])))
         elif not any(_names(arg, name) for arg in args for name in gone):
             left.append(step)
     return tuple(left)

@@ -243,6 +243,8 @@ class Simulation:
             self.network.block(others, ones)
         elif verb == "block":
             self.network.block(args[0].split(","), args[1].split(","))
+        elif verb == "delay":
+            self.network.delay(args[0].split(","), args[1].split(","), int(args[2]))
         elif verb == "heal":
             self.network.heal()
         elif verb == "cut":

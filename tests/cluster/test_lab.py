@@ -46,7 +46,8 @@ def test_errors_name_the_line(line: str, expected: str) -> None:
 
 
 def test_a_scenario_can_be_printed_and_read_again() -> None:
-    text = f"{CLUSTER}nodes x\nload w to cluster\nat 1s reshard 3-9 to x\nat 2s repair\nend 3s\n"
+    text = f"{CLUSTER}nodes x\nload w to cluster\nat 1s reshard 3-9 to x steps 2\n"
+    text += "at 2s repair\nat 2s delay a1 -> {b1,x} 30ms\nend 3s\n"
     scenario = parse_scenario(text)
     assert [load.slot for load in scenario.loads] == [0, 5461, 10922]
     again = parse_scenario(render(scenario))

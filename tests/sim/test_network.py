@@ -232,3 +232,18 @@ def test_a_route_has_a_rate_and_may_lose_packets(net: Net) -> None:
     assert len(net.server.data) < 520
     net.run_ms(60_000)
     assert len(net.server.data) == 520
+
+
+def test_a_slow_route_delays_one_direction_until_it_is_healed() -> None:
+    net = Net()
+    net.network.delay(["c"], ["s"], 300 * US_PER_MS)
+    net.side.send(b"late")
+    net.other.send(b"back")
+    net.run_ms(290)
+    assert (net.server.data, net.client.data) == (b"", b"back")
+    assert not net.network.is_calm("c", "s", net.world.now_us)
+    net.network.heal()
+    net.run_ms(20)
+    net.side.send(b"!")
+    net.run_ms(5)
+    assert net.server.data == b"late!"

@@ -49,6 +49,7 @@ _IMPOSSIBLE: Final = {
     "drift": "all processes have the same clock",
     "slow-disk": "the disk cannot be slowed down",
     "cut-write": "the disk cannot lose power",
+    "delay": "the proxies delay all routes alike",
     "new-address": "a process keeps the address that it listens on",
 }
 _UNKNOWN: Final = ("unexplained-writes", "split-writes", "checks")
