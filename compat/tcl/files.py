@@ -1,0 +1,51 @@
+"""Which of Redis' test files belong to which suite.
+
+A file is named by its path below ``tests/`` without the extension, such as ``unit/wait``.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+SUITES: Final = {
+    "sentinel": ("sentinel/tests/*",),
+    "cluster": ("cluster/tests/*", "unit/cluster*", "unit/cluster/*"),
+    "replication": (
+        "integration/replication*",
+        "integration/psync2*",
+        "integration/block-repl",
+        "integration/failover",
+        "integration/shutdown",
+        "unit/wait",
+    ),
+}
+"""The glob patterns of each suite."""
+
+QUICK: Final = (
+    "sentinel/tests/00-base",
+    "sentinel/tests/05-manual",
+    "cluster/tests/02-failover",
+    "cluster/tests/10-manual-failover",
+    "unit/cluster/misc",
+    "integration/failover",
+    "integration/psync2-master-restart",
+    "unit/wait",
+)
+"""The subset for continuous integration: short files that cover a failover of each kind."""
+
+RANDOMIZED: Final = (
+    "cluster/tests/03-failover-loop",
+    "integration/psync2",
+    "integration/psync2-reg",
+)
+"""Files that draw their steps at random, so the names and the number of their tests vary."""
+
+
+def files_of(suite: str, tests: Path) -> list[str]:
+    """Return the names of the files of a suite, given Redis' ``tests`` folder."""
+    return [
+        path.relative_to(tests).as_posix().removesuffix(".tcl")
+        for pattern in SUITES[suite]
+        for path in sorted(tests.glob(f"{pattern}.tcl"))
+    ]

@@ -1,0 +1,27 @@
+"""The tests that redis-server passes and pyredis does not, each with its reason.
+
+Any other failure fails the run. A row is justified only if the test checks an internal detail of
+Redis, behavior that changed between the reference and the version that pyredis announces, or a
+documented difference.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+
+@dataclass(frozen=True)
+class Known:
+    """One or more tests of a file that are expected to fail."""
+
+    file: str
+    """The name of the file, such as ``unit/wait``."""
+    test: str
+    """The name of the test, in which ``*`` stands for any text."""
+    reason: str
+    skip: bool = False
+    """Do not run the test on pyredis, because its failure would break the tests after it."""
+
+
+KNOWN: Final[tuple[Known, ...]] = ()

@@ -1,0 +1,140 @@
+"""Runs one test file against one kind of server.
+
+Each run has its own copy of the tests, its own range of ports and its own process group. So runs
+can go side by side, and a file that aborts or hangs affects no other.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shlex
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from compat.tcl.known import Known
+from compat.tcl.results import Results, parse, pattern
+from compat.workshop import ROOT
+
+PORT_COUNT: Final = 200
+# A cluster node also listens 10000 above its port. Both stay below Linux' ephemeral ports.
+PORT_RANGES: Final = range(11000, 20000, PORT_COUNT)
+_HELPER_PORTS: Final = 40  # test_helper.tcl listens on one of the 32 ports below its base port
+OUTPUT: Final = "output.txt"
+
+PYREDIS: Final = ("env", f"PYTHONPATH={ROOT}", sys.executable, "-P", "-m", "pyredis")
+
+
+@dataclass(frozen=True)
+class Runner:
+    """What the runs of all files have in common."""
+
+    tests: Path
+    """Redis' ``tests`` folder."""
+    timeout_s: float
+    """The time limit for one file."""
+    stop: threading.Event
+    """Setting it ends all runs."""
+
+    def run(
+        self, file: str, server: Sequence[str], folder: Path, known: Sequence[Known] = ()
+    ) -> Results:
+        """Run a file in the new folder ``folder``; ``server`` is the command of redis-server.
+
+        The folder keeps the output of the tests and the logs of the servers. Raises
+        InterruptedError if ``stop`` is set.
+        """
+        self._prepare(folder, server)
+        rows = [row for row in known if row.file == file]
+        with port_range() as base_port:
+            command, variables = _invocation(file, base_port, rows)
+            status = self._execute(command, variables, folder)
+        for extension in ("rdb", "aof"):
+            for path in folder.rglob(f"*.{extension}"):
+                path.unlink()
+        return parse(file, (folder / OUTPUT).read_text("utf-8", "replace"), status)
+
+    def _prepare(self, folder: Path, server: Sequence[str]) -> None:
+        """Create what the tests expect of Redis' source tree after a build."""
+        shutil.copytree(self.tests, folder / "tests")
+        with (folder / "tests/instances.tcl").open("a") as framework:
+            framework.write(Path(__file__).with_name("instances.tcl").read_text())
+        (folder / "src").mkdir()
+        for name, line in {
+            "redis-server": f'{shlex.join(server)} "$@"',
+            "redis-sentinel": f'{shlex.join(server)} "$@" --sentinel',
+            "redis-cli": 'redis-cli "$@"',
+            "redis-benchmark": 'redis-benchmark "$@"',
+        }.items():
+            # The tests send signals to the PID that they started, hence exec.
+            (folder / "src" / name).write_text(f"#!/bin/sh\nexec {line}\n")
+            (folder / "src" / name).chmod(0o755)
+
+    def _execute(self, command: list[str], variables: dict[str, str], folder: Path) -> int | None:
+        """Return the exit status, or None after a timeout. No process of the run survives."""
+        with (folder / OUTPUT).open("wb") as output:
+            process = subprocess.Popen(
+                command, cwd=folder, env={**os.environ, **variables, "TERM": "dumb"},
+                stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True,
+            )  # fmt: skip
+        deadline = time.monotonic() + self.timeout_s
+        try:
+            while process.poll() is None and time.monotonic() < deadline:
+                if self.stop.wait(0.1):
+                    raise InterruptedError
+            return process.returncode
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+
+
+def _invocation(
+    file: str, base_port: int, known: Sequence[Known]
+) -> tuple[list[str], dict[str, str]]:
+    """Return the command that runs a file, and its environment variables."""
+    skipped = [pattern(row) for row in known if row.skip]
+    suite, _, name = file.partition("/tests/")
+    if name:
+        return ["tclsh", f"tests/{suite}/run.tcl", "--single", f"/{name}.tcl", "--dont-clean"], {
+            "COMPAT_FILE": file,
+            "COMPAT_BASE_PORT": str(base_port),
+            "COMPAT_PORT_COUNT": str(PORT_COUNT - 2),
+            "COMPAT_KNOWN": "\n".join(map(pattern, known)),
+            "COMPAT_SKIPPED": "\n".join(skipped),
+        }
+    return [
+        "tclsh", "tests/test_helper.tcl", "--single", file, "--clients", "1",
+        "--durable", "--dont-clean",
+        "--baseport", str(base_port + _HELPER_PORTS),
+        "--portcount", str(PORT_COUNT - _HELPER_PORTS - 1),
+        "--config", "pidfile", "redis.pid",  # the default is in /var/run
+        *(word for each in skipped for word in ("--skiptest", f"/{each}")),
+    ], {}  # fmt: skip
+
+
+@contextlib.contextmanager
+def port_range() -> Iterator[int]:
+    """Reserve ``PORT_COUNT - 1`` ports against other runs, and yield the first.
+
+    The reservation is a socket bound to the port below them, so it also holds between processes
+    and ends with its owner. The tests themselves skip ports that other programs use.
+    """
+    for port in PORT_RANGES:
+        with socket.socket() as lock:
+            try:
+                lock.bind(("127.0.0.1", port))
+            except OSError:
+                continue
+            yield port + 1
+            return
+    raise OSError("no free range of ports")
