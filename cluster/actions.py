@@ -1,8 +1,8 @@
 """What the machine asks its driver to do, and hears from it, beyond the links it opens itself.
 
-The order of actions is a contract, and ``Persist`` is why: a vote must be on disk before it is
-given, or a restart could vote a second time in the same epoch. So it takes with it what may only
-happen ``then``.
+Actions are performed in order. ``Persist`` is requested separately (``Machine.take_persist``) and
+precedes every send: a vote must be on disk before it is given, or a restarted node could vote twice
+in one epoch. ``Persist.then`` holds the packets that depend on a successful write.
 """
 
 from __future__ import annotations
@@ -107,7 +107,6 @@ Event = LinkEvent | Accepted
 Action = (
     LinkAction
     | Log
-    | Persist
     | Follow
     | Lead
     | PauseWrites

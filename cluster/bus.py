@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.messages import Message
 from cluster.packets import PacketError, PacketReader, decode, encode
@@ -20,6 +20,9 @@ from pyredis.ports.machine import Close, Connect, Send
 if TYPE_CHECKING:
     from cluster.actions import Action
     from cluster.nodes import Contact, Node
+
+DROP_NONE: Final = -1
+DROP_ALL: Final = -2
 
 
 class Link:
@@ -44,6 +47,7 @@ class Bus:
         self.sent: Counter[int] = Counter()  # messages by type
         self.received: Counter[int] = Counter()
         self.overflows = 0  # links lost since too much waited to be sent
+        self.dropped_type = DROP_NONE  # set by DEBUG DROP-CLUSTER-PACKET-FILTER
         self._actions = actions
         self._count = 0
 
@@ -84,7 +88,8 @@ class Bus:
             except PacketError:
                 continue
             self.received[message.type] += 1
-            yield message
+            if self.dropped_type not in (message.type, DROP_ALL):
+                yield message
 
     def send(self, links: Iterable[Link], message: Message) -> None:
         """Send a message by each of these links."""

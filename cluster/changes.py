@@ -254,6 +254,19 @@ def forget(cluster: Cluster, node_id: bytes) -> Reply:
     return OK
 
 
+def kill_links(cluster: Cluster, direction: bytes, node_id: bytes) -> None:
+    """DEBUG CLUSTERLINK KILL TO|FROM|ALL node-id|ALL"""
+    word = direction.upper()
+    if word not in (b"TO", b"FROM", b"ALL"):
+        raise Error(f"ERR Unknown direction {_shown(direction)}")
+    is_all = node_id.upper() == b"ALL"
+    for node in cluster.nodes.values() if is_all else [find(cluster, node_id)]:
+        for name, link in ((b"TO", node.link), (b"FROM", node.inbound)):
+            if link is not None and word in (name, b"ALL"):
+                heartbeats.lost(cluster, link)
+                cluster.bus.close(link)
+
+
 def replicate(cluster: Cluster, node_id: bytes) -> Reply:
     """CLUSTER REPLICATE node-id"""
     node, myself = find(cluster, node_id), cluster.myself

@@ -158,6 +158,7 @@ def _meet(ctx: ClusterContext, *arguments: bytes) -> Reply:
 
 def _saveconfig(ctx: ClusterContext) -> Reply:
     reply = _perform(ctx, changes.saveconfig)
+    ctx.node.flush()  # the reply reports the result of the write
     if reason := ctx.node.service.save_error:
         raise Error(f"ERR error saving the cluster node config: {reason}")
     return reply

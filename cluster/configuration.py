@@ -117,7 +117,7 @@ def _slots(cluster: Cluster, node: Node | None) -> Iterator[str]:
     if node is None or node.is_replica:
         return
     if node.slots:
-        yield slots.describe(node.slots)
+        yield node.slots_text
     if node is cluster.myself:
         for slot, target in sorted(cluster.migrating.items()):
             yield f"[{slot}->-{target.id}]"

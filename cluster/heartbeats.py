@@ -64,7 +64,7 @@ def _ping_ms(cluster: Cluster, node: Node) -> int:
 
 def _round_before(cluster: Cluster, at_ms: int) -> int:
     """When the last round of pings begins that is not later. Each node has its own times."""
-    round_ms = min(ROUND_MAX_MS, cluster.node_timeout_ms // 10) or 1
+    round_ms = min(ROUND_MAX_MS, cluster.node_timeout_ms // 10)
     return at_ms - (at_ms + cluster.phase_ms) % round_ms
 
 

@@ -6,6 +6,8 @@
         event = next_event(until=machine.deadline())        # or Tick() when that has come
         perform(machine.step(now_ms, event))
 
+``perform`` first writes ``machine.take_persist()``, and only then sends anything.
+
 ``now_ms`` is a steady clock. A driver also ticks before it serves clients if the deadline is over:
 after a long stop of the process nobody is served before it is known whether others have given us
 up.
@@ -92,17 +94,25 @@ class Machine:
         rules.tend(cluster)
         actions = list(cluster.actions)
         cluster.actions.clear()
-        now_ms = cluster.now_ms
-        if cluster.save_at_ms <= now_ms or cluster.sync_at_ms <= now_ms:
-            votes = tuple(cluster.after_save.values())
-            is_synced = cluster.must_sync or cluster.sync_at_ms <= now_ms
-            actions.insert(0, Persist(configuration.write(cluster), votes, is_synced))
-            later_ms = min(cluster.sync_at_ms, now_ms + SYNC_DELAY_MS)
-            cluster.sync_at_ms = NEVER if is_synced else later_ms
-            cluster.save_at_ms, cluster.must_sync = NEVER, False
-            cluster.after_save.clear()
         self._due_ms = rules.deadline(cluster)
         return actions
+
+    def take_persist(self) -> Persist | None:
+        """Return the write of ``nodes.conf`` that is due, if any.
+
+        A driver calls this once for a batch of steps, before their packets and replies leave.
+        """
+        cluster, now_ms = self.cluster, self.cluster.now_ms
+        if cluster.save_at_ms > now_ms and cluster.sync_at_ms > now_ms:
+            return None
+        votes = tuple(cluster.after_save.values())
+        is_synced = cluster.must_sync or cluster.sync_at_ms <= now_ms
+        later_ms = min(cluster.sync_at_ms, now_ms + SYNC_DELAY_MS)
+        cluster.sync_at_ms = NEVER if is_synced else later_ms
+        cluster.save_at_ms, cluster.must_sync = NEVER, False
+        cluster.after_save.clear()
+        self._due_ms = rules.deadline(cluster)
+        return Persist(configuration.write(cluster), votes, is_synced)
 
     def not_saved(self, action: Persist) -> None:
         """The file could not be written: what depends on it waits for the next attempt."""

@@ -14,6 +14,8 @@ from __future__ import annotations
 from enum import Enum
 from typing import TYPE_CHECKING, Final
 
+from cluster.slots import describe
+
 if TYPE_CHECKING:
     from cluster.bus import Link
     from cluster.messages import Extension, Profile
@@ -79,6 +81,7 @@ class Node(Contact):
         self.never_leads = False  # a replica that does not fail over
         self.config_epoch = 0
         self.slots = 0  # what it owns in our view
+        self._slots_text = 0, ""  # the last result of ``slots_text``, and its input
         self.released = 0  # those of them that it does not claim itself
         self.given = 0  # slots that we have just imported from it: see claims.py
         self.given_ms = LONG_AGO  # when the last of them came
@@ -106,6 +109,13 @@ class Node(Contact):
     def rename(self, node_id: str) -> None:
         """Have another id, as only this node itself can."""
         self.id, self.raw_id = node_id, node_id.encode("latin-1")
+
+    @property
+    def slots_text(self) -> str:
+        """Its slots as in CLUSTER NODES (``0-5460 5462``); rendered again only after a change."""
+        if self._slots_text[0] != self.slots:
+            self._slots_text = self.slots, describe(self.slots)
+        return self._slots_text[1]
 
     @property
     def is_voter(self) -> bool:

@@ -6,9 +6,9 @@
     commands  -->  ``commands.py`` calls the machine, then ``finish``
     keys      -->  ``admission.py``, before commands run
 
-The order of the actions is kept. ``nodes.conf`` is on disk before the next action is carried out,
-and links are served at the end of the batch, so nobody hears of what is not written. If it cannot
-be written the node goes on, gives no votes, and tries again after a while.
+The order of the actions is kept. ``nodes.conf`` is written at most once for a batch, at its end,
+before any packet or reply leaves. If the write fails, the node continues, grants no votes, and
+retries later.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 
-from cluster import configuration, handover, keys
+from cluster import changes, configuration, handover, keys
 from cluster.actions import (
     OVERFLOW,
     Accepted,
@@ -42,6 +42,7 @@ from pyredis.commands.data.databases import flush
 from pyredis.config.config import TABLE
 from pyredis.engine.gates import Place
 from pyredis.engine.machine_part import MachinePart
+from pyredis.engine.moments import Last
 from pyredis.node.context import DataContext
 from pyredis.node.node import DataNode
 from pyredis.pace import NEVER
@@ -98,6 +99,7 @@ class Service(MachinePart):
         engine = self.engine
         engine.set_gate(Place.REDIRECT, self.admission.judge, True)
         engine.first.append(self.catch_up)
+        engine.last.set(Last.CONFIG, self.persist, True)
         engine.cron_jobs.append(self._limit_links)
         engine.endings.append(self._end)
         engine.config.subscribe(SETTINGS, self._settings_changed)
@@ -145,6 +147,12 @@ class Service(MachinePart):
         """Do what has come of a command; while the data load, that waits for the start."""
         if self._is_started:
             self._carry_out(self.machine.finish())
+
+    def persist(self) -> None:
+        """Write ``nodes.conf`` if a write is due."""
+        if self._is_started and (action := self.machine.take_persist()) is not None:
+            self._save(action)
+            self._due_ms = self.machine.deadline()
 
     def _limit_links(self) -> None:
         """End links by which too much waits to be sent: the other side does not read."""
@@ -245,6 +253,7 @@ class Service(MachinePart):
 
     def _drop_data(self, action: DropData) -> None:
         engine = self.engine
+        self.node.flush()  # a replica must not restart with an empty file and its old offset
         flush(engine.ctx, engine.ks.dbs, lazy=True)
         self.node.saver.flushed()
         engine.ks.propagate(0, (b"FLUSHALL",), implied=True)
@@ -332,7 +341,6 @@ class Service(MachinePart):
 
 _JOBS: Final[dict[type, Callable[..., None]]] = {
     Log: Service._log,
-    Persist: Service._save,
     Follow: Service._follow,
     Lead: Service._lead,
     PauseWrites: Service._pause,
@@ -357,6 +365,20 @@ class ClusterNode(DataNode):
     def bus_buffers(self) -> list[int]:
         """The bytes that wait to be sent, for each link of the bus."""
         return [self.service.shell.unsent_bytes(link) for link in self.service.cluster.bus.links]
+
+    def flush(self) -> None:
+        """Write the append-only file, then ``nodes.conf``."""
+        super().flush()
+        self.service.persist()
+
+    def drop_bus_packets(self, packet_type: int) -> None:
+        """Ignore incoming packets of one type; -1 for none, -2 for all."""
+        self.service.cluster.bus.dropped_type = packet_type
+
+    def kill_bus_links(self, direction: bytes, node_id: bytes) -> None:
+        """Close links of the bus. Raises Error for an unknown direction or node."""
+        changes.kill_links(self.service.machine.at(self.engine.steady_ms), direction, node_id)
+        self.service.finish()
 
     def has_successor(self) -> bool:
         """Whether one of our replicas can take over."""

@@ -64,15 +64,13 @@ def members(slots: int) -> Iterator[int]:
 
 
 def ranges(slots: int) -> Iterator[tuple[int, int]]:
-    """The slots of a set as runs without gaps: the first and the last of each."""
-    position = 0
-    while slots:
-        gap = (slots & -slots).bit_length() - 1
-        slots >>= gap
-        length = (~slots & (slots + 1)).bit_length() - 1
-        slots >>= length
-        position += gap + length
-        yield position - length, position - 1
+    """The slots of a set as runs without gaps: the first and the last of each. O(runs)."""
+    # Searching a string avoids shifting a 2 KB integer once for each run.
+    bits = f"0{slots:b}"[::-1]
+    end = 0
+    while (first := bits.find("1", end)) >= 0:
+        end = bits.find("0", first)
+        yield first, end - 1
 
 
 def describe(slots: int) -> str:

@@ -20,11 +20,11 @@ class SlotTable:
 
     def assign(self, slots: int, node: Node | None) -> None:
         """Give slots to a node, or to nobody, whoever had them before."""
+        for owner in self.holders:
+            if owner.slots & slots:
+                owner.slots &= ~slots
+                owner.released &= ~slots
         for first, last in ranges(slots):
-            for owner in set(self.owners[first : last + 1]):
-                if owner is not None:
-                    owner.slots &= ~slots
-                    owner.released &= ~slots
             self.owners[first : last + 1] = [node] * (last + 1 - first)
         if node is None:
             self.owned &= ~slots

@@ -39,6 +39,11 @@ if TYPE_CHECKING:
     from pyredis.config.config import Config
     from pyredis.ports.machine import Send
 
+NODE_TIMEOUT_MIN_MS = 200
+"""Redis sends a PING in one 100 ms cron run and checks it in the next, so smaller timeouts are
+harmless there. Our timers are exact: without this floor, links would be closed before they open.
+"""
+
 RECORDS_MAX = 50
 SAVE_DELAY_MS = 500
 """What others would send us again is written that late at the most, so that it is written once."""
@@ -142,8 +147,8 @@ class Cluster:
 
     @property
     def node_timeout_ms(self) -> int:
-        """For how long a node may owe an answer."""
-        return self.settings.cluster_node_timeout or 1
+        """How long a node may leave a PING unanswered: ``cluster-node-timeout``, with a floor."""
+        return max(self.settings.cluster_node_timeout, NODE_TIMEOUT_MIN_MS)
 
     def wake(self) -> None:
         """Have the rules looked at before this step ends."""

@@ -50,6 +50,7 @@ class Last(IntEnum):
     MEMORY = 1  # make room: keys are evicted
     TRACKING = 2  # send clients the keys that have changed
     LOG = 3  # write what the replies confirm; nothing may change data after that
+    CONFIG = 4  # write the configuration file, once for the batch
 
 
 class InOrder(Generic[T]):

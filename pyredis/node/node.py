@@ -25,6 +25,7 @@ from pyredis.node.rates import Metrics
 from pyredis.node.shutdown import Shutdown, ShutdownOptions
 from pyredis.persistence.child import ChildKeeper
 from pyredis.persistence.saver import Saver
+from pyredis.protocol.resp import Error
 from pyredis.replication.downstream import Phase
 from pyredis.replication.role import Replication
 from pyredis.scripting.manager import Scripting
@@ -55,6 +56,13 @@ class Node:
     def bus_buffers(self) -> list[int]:
         """The bytes that wait to be sent, for each link of a cluster's bus."""
         return []
+
+    def drop_bus_packets(self, packet_type: int) -> None:
+        """DEBUG DROP-CLUSTER-PACKET-FILTER. As in Redis, a server without a bus accepts it."""
+
+    def kill_bus_links(self, direction: bytes, node_id: bytes) -> None:
+        """DEBUG CLUSTERLINK KILL. Raises Error on a server without a bus."""
+        raise Error("ERR Debug option only available for cluster mode enabled setup!")
 
     def streamed_bytes(self) -> tuple[int, int]:
         """How much of a replication stream has come, and how much was sent."""

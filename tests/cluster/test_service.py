@@ -5,7 +5,9 @@ from __future__ import annotations
 import errno
 from random import Random
 
-from cluster import roles
+import pytest
+
+from cluster import changes, nodes, roles
 from cluster.bus import Link
 from cluster.commands import command_table
 from cluster.nodes import Node
@@ -23,12 +25,14 @@ from tests.support import EngineClient
 
 class Shell:
     text = ""
+    writes = 0
     is_full = is_synced = False
 
     def save(self, text: str, is_synced: bool) -> None:
         if self.is_full:
             raise OSError(errno.ENOSPC, "No space left on device")
         self.text, self.is_synced = text, is_synced
+        self.writes += 1
 
     def unsent_bytes(self, link: int) -> int:
         return 0
@@ -132,12 +136,13 @@ def test_a_write_that_failed_is_tried_again() -> None:
     service.cluster.after_save[vote.link] = vote
     service.cluster.changed(is_urgent=True)
     service.finish()
+    node.engine.end_batch()
     shell.is_full = False
     assert other.id not in shell.text
     assert vote not in service.take_actions()
     clock.advance(SAVE_AGAIN_MS)
     node.engine.begin_batch()
-    service.catch_up()
+    node.engine.end_batch()
     assert other.id in shell.text
     assert vote in service.take_actions()
 
@@ -152,7 +157,7 @@ def test_moving_slots_does_not_wait_for_the_disk() -> None:
     service.finish()
     clock.advance(2000)
     node.engine.begin_batch()
-    service.catch_up()
+    node.engine.end_batch()
     client = EngineClient(node, clock)
     for slot in range(3):
         assert client("CLUSTER", "SETSLOT", slot, "IMPORTING", other.id) == b"OK"
@@ -160,6 +165,7 @@ def test_moving_slots_does_not_wait_for_the_disk() -> None:
         assert not shell.is_synced
     clock.advance(SYNC_DELAY_MS)
     node.engine.begin_batch()
+    node.engine.end_batch()
     assert shell.is_synced, "but soon a power cut must not undo it"
     assert client("CLUSTER", "SETSLOT", 9, "IMPORTING", other.id) == b"OK"
     assert not shell.is_synced
@@ -196,3 +202,41 @@ def test_a_node_that_stays_after_all_asks_no_other_replica_to_take_over() -> Non
     assert not successor.take_actions()
     assert not node.shutdown.ask(ShutdownOptions())  # and now both can be asked again
     assert [type(action) for action in successor.take_actions()] == [Connect]
+
+
+def test_nodes_conf_is_written_once_for_a_batch() -> None:
+    node, _ = make()
+    service, shell = node.service, node.service.shell
+    assert isinstance(shell, Shell)
+    service.start()
+    for slot in range(10):
+        changes.addslots(service.cluster, b"%d" % slot)
+        service.finish()
+    node.engine.end_batch()
+    assert (shell.writes, shell.is_synced) == (1, True)
+    assert " 0-9\n" in shell.text
+
+
+def test_unchanged_slots_are_not_rendered_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    node, clock = make()
+    cluster, client = node.service.cluster, EngineClient(node, clock)
+    node.service.start()
+    cluster.assign(0b0101, know(node, "a"))
+    client("CLUSTER", "SAVECONFIG")
+    rendered: list[int] = []
+    monkeypatch.setattr(nodes, "describe", lambda slots: rendered.append(slots) or "1")
+    for words in (["ADDSLOTS", "1"], ["SAVECONFIG"], ["NODES"]):
+        client("CLUSTER", *words)
+    assert rendered == [0b0010]
+
+
+def test_debug_reaches_the_bus() -> None:
+    node, clock = make()
+    node.engine.config.enable_debug_command = "yes"
+    client = EngineClient(node, clock)
+    node.service.start()
+    assert client("DEBUG", "DROP-CLUSTER-PACKET-FILTER", 2) == b"OK"
+    assert node.service.cluster.bus.dropped_type == 2
+    assert client("DEBUG", "CLUSTERLINK", "KILL", "ALL", "ALL") == b"OK"
+    assert client("DEBUG", "CLUSTERLINK", "KILL", "up", "ALL") == b"ERR Unknown direction up"
+    assert client("DEBUG", "CLUSTERLINK", "KILL", "TO", "x") == b"ERR Unknown node x"

@@ -25,7 +25,6 @@ from cluster.actions import (
     Follow,
     Lead,
     PauseWrites,
-    Persist,
     ResumeWrites,
     RoutesChanged,
 )
@@ -141,10 +140,7 @@ class Member:
             return
         was_replica = self.cluster.myself.is_replica
         actions = self.machine.step(self.world.now_ms, event)
-        if actions:
-            self.perform(actions)
-        else:
-            self.set_alarm()
+        self.perform(actions)
         assert self.routes == self.served(), "clients are sent by an old table"
         if was_replica and not self.cluster.myself.is_replica:
             self.world.promoted(self)
@@ -166,8 +162,22 @@ class Member:
         """The slots for any client, and for those that read from a replica."""
         return settled(self.cluster), settled(self.cluster, for_reads=True)
 
+    def persist(self) -> None:
+        action = self.machine.take_persist()
+        if action is None:
+            return
+        if self.disk_fails:
+            self.machine.not_saved(action)
+            return
+        self.file = action.text
+        for vote in action.then:
+            if wire := self.wires.get(vote.link):  # it may have had to wait for long
+                self.world.voted(self, wire.other.owner)
+                self.world.send(wire, vote.data)
+
     def perform(self, actions: list[Any]) -> None:
         world = self.world
+        self.persist()
         for action in actions:
             kind = type(action)
             if kind is Send:
@@ -176,15 +186,6 @@ class Member:
                 world.connect(self, action)
             elif kind is Close:
                 world.close(self.wires.pop(action.link, None))
-            elif kind is Persist:
-                if self.disk_fails:
-                    self.machine.not_saved(action)
-                    continue
-                self.file = action.text
-                for vote in action.then:
-                    if wire := self.wires.get(vote.link):  # it may have had to wait for long
-                        world.voted(self, wire.other.owner)
-                        world.send(wire, vote.data)
             elif kind is Log:
                 self.log.append(f"{world.now_ms} {action.text}")
             elif kind is Follow:

@@ -211,6 +211,27 @@ def _structsize(ctx: Context) -> Reply:
     return Simple(f"bits:64 robj:{sys.getsizeof(object())} dictentry:24 {headers} ".encode())
 
 
+# The cluster bus
+
+
+@_sub("DROP-CLUSTER-PACKET-FILTER", 1, usage="<packet-type>")
+def _drop_cluster_packets(ctx: DataContext, packet_type: bytes) -> Reply:
+    """Ignore incoming bus packets of this type: -1 for none, -2 for all."""
+    ctx.node.drop_bus_packets(integer(packet_type))
+    return OK
+
+
+@_sub("CLUSTERLINK", 3, usage="KILL <to|from|all> <node-id|all>")
+def _clusterlink(ctx: DataContext, action: bytes, direction: bytes, node_id: bytes) -> Reply:
+    """Close the outbound links, the inbound links or both, of one node or of all."""
+    if action.upper() != b"KILL":
+        raise Error(
+            "ERR unknown subcommand or wrong number of arguments for 'CLUSTERLINK'. Try DEBUG HELP."
+        )
+    ctx.node.kill_bus_links(direction, node_id)
+    return OK
+
+
 # Switches
 
 
