@@ -41,6 +41,7 @@ def parse(file: str, output: str, status: int | None) -> Results:
             continue
         passed = event["passed"] is not None
         name = event["passed"] if passed else event["failed"]
+        name = re.sub(r"\b127\.0\.0\.1:\d+", "ADDRESS", name)  # differs from run to run
         if file in RANDOMIZED:
             name = re.sub(r"\b\d+\b", "N", name)
         else:

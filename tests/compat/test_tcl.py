@@ -23,6 +23,7 @@ Starting test server at port 11009
 [ok]: again (0 ms)
 [err]: again in tests/unit/example.tcl
 Expected 1 to be equal to 2
+[ok]: New master 127.0.0.1:11003 role matches (0 ms)
 [skip]: left out
 *** [err]: again in tests/unit/example.tcl
 Expected 1 to be equal to 2
@@ -34,6 +35,7 @@ def test_output_is_parsed_and_repeated_names_are_numbered() -> None:
         "first (in parentheses)": PASSED,
         "again": PASSED,
         "again (2)": "Expected 1 to be equal to 2",
+        "New master ADDRESS role matches": PASSED,
     }
 
 

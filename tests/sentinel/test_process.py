@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 import trustme
 
-from pyredis.programs.launch import launch
+from pyredis.config.file import FatalConfigError
+from pyredis.programs.launch import launch, load_config
 from sentinel.process import SentinelProcess, Surroundings
 from tests.sentinel.groups import (
     DATA,
@@ -63,6 +64,18 @@ def test_a_bad_line_is_reported_as_redis_does(
     assert launch([str(path)], SentinelProcess) == real.returncode == 1
     ours = capsys.readouterr().err
     assert ours.strip().splitlines()[1:] == real.stderr.strip().splitlines()[1:]
+
+
+@pytest.mark.parametrize("option", ["notification-script", "client-reconfig-script"])
+def test_the_path_of_a_script_is_relative_to_dir(option: str, tmp_path: Path) -> None:
+    (tmp_path / "script").touch(0o755)
+    path = tmp_path / "sentinel.conf"
+    lines = f"sentinel monitor {NAME} {HOST} 7 2\nsentinel {option} {NAME} ./script\n"
+    path.write_text(f"{lines}dir {tmp_path}\n")
+    load_config([str(path)], SentinelProcess)
+    path.write_text(lines)
+    with pytest.raises(FatalConfigError, match="non existing"):
+        load_config([str(path)], SentinelProcess)
 
 
 def test_no_start_without_a_file_to_keep_things_in(
