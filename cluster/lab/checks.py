@@ -526,6 +526,10 @@ class ClusterChecks:
                     return f"{node.name} is wrong about {node_id}"
         return ""
 
+    def unsettled(self) -> str:
+        """The checks of a cluster do not extend a run."""
+        return ""
+
     def finish(self, complete: bool) -> None:
         """The run is over."""
         if not complete:

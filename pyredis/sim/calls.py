@@ -24,7 +24,9 @@ class Call:
         self._caller = caller
         self._timeout_us = timeout_ms * US_PER_MS
         network = caller.network
-        found = network.hosts[host]
+        found = network.find(host)
+        if found is None:
+            raise LookupError(host)
         self._ways = network.route(caller.host, found), network.route(found, caller.host)
         self._target = found.machine
         self._lines: list[bytes] = []

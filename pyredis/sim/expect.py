@@ -26,6 +26,9 @@ class Lab(Asked, Protocol):
     def count(self, what: str, name: str = "") -> int | str:
         """A counter, of all clients or of one; a text if there is nothing to count."""
 
+    def unsettled(self) -> str:
+        """What the liveness checks still wait for; "" if nothing."""
+
     def labelled(self, label: str) -> Reply:
         """The reply to a command given before. Raises KeyError if there is none."""
 
@@ -67,6 +70,8 @@ def check_condition(words: tuple[str, ...], lab: Lab) -> str:
             return f"there is no reply {label} yet"
     if kind == "agree":
         return disagreement(lab, args[0]) if args else shards.disagreement(lab, lab.watchers())
+    if kind == "settled":
+        return lab.unsettled()
     if kind == "served":
         return shards.unserved(lab, lab.watchers())
     if kind == "owner":

@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 class Checks(Protocol):
     """The checks of one run."""
 
+    def unsettled(self) -> str:
+        """What the liveness checks still wait for; "" if nothing. The condition ``settled``."""
+
     def finish(self, complete: bool) -> None:
         """The run is over; ``complete`` says whether it came to its own end."""
 

@@ -4,17 +4,21 @@ A machine (``pyredis/ports/machine.py``) returns the actions ``Connect``, ``Send
 ``Resume`` and ``Close``, and gets the events ``Connected``, ``Received`` and ``Lost``. A held link
 is not read: bytes wait in the network, and with their sender once the window is full.
 
+Names are resolved anew for each link. If a lookup fails, the last known address is used.
+
 Links that others open to a machine have the numbers -1, -2, -3 and so on.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from pyredis.ports.machine import (
     Action,
     Address,
+    Close,
     Connect,
     Connected,
     Event,
@@ -24,7 +28,8 @@ from pyredis.ports.machine import (
     Resume,
     Send,
 )
-from pyredis.sim.network import REFUSED
+from pyredis.sim.names import ipv6_of, is_address
+from pyredis.sim.network import REFUSED, UNKNOWN_HOST
 
 if TYPE_CHECKING:
     from pyredis.sim.network import Side
@@ -41,14 +46,22 @@ class Links:
         self._sides: dict[int, Side] = {}
         self._unread: dict[Side, list[bytes]] = {}  # of links that are held
         self._accepted = 0
+        self._life = node.life
+        self._resolving: set[int] = set()  # links that wait for a lookup
+        self._addresses: dict[str, str] = {}  # the last result for each name
 
     def perform(self, action: Action) -> None:
         """Carry out an action of a machine."""
         if isinstance(action, Connect):
-            side = self._node.network.connect(self._node, self._node.host, action.host, action.port)
-            side.state = action.link
-            self._sides[action.link] = side
+            node = self._node
+            if is_address(action.host):
+                self._connect(action, action.host)
+            else:
+                self._resolving.add(action.link)
+                node.network.look_up(node.host, action.host, partial(self._resolved, action))
             return
+        if isinstance(action, Close):
+            self._resolving.discard(action.link)
         found = self._sides.get(action.link)
         if found is None:
             return
@@ -63,6 +76,27 @@ class Links:
             self._unread.pop(found, None)
             found.state = None
             found.close()
+
+    def _resolved(self, action: Connect, address: str | None) -> None:
+        if action.link not in self._resolving or not self._node.is_in_life(self._life):
+            return
+        address = address or self._addresses.get(action.host)
+        if address is None:
+            self._node.world.after(0, self._node.later, self._unresolved, action.link)
+        else:
+            self._resolving.remove(action.link)
+            self._addresses[action.host] = address
+            self._connect(action, address)
+
+    def _unresolved(self, number: int) -> None:
+        if number in self._resolving and self._node.is_in_life(self._life):
+            self._resolving.remove(number)
+            self._deliver(Lost(number, UNKNOWN_HOST))
+
+    def _connect(self, action: Connect, address: str) -> None:
+        side = self._node.network.connect(self._node, self._node.host, address, action.port)
+        side.state = action.link
+        self._sides[action.link] = side
 
     def holds(self, side: Side) -> bool:
         """Whether that is a link of this machine."""
@@ -116,5 +150,7 @@ class Links:
 
 def address_of(side: Side) -> Address:
     """The addresses of both ends of a connection, as the program at this end sees them."""
-    peer, own = side.peer, side.host
-    return Address(f"{peer.host.address}:{peer.port}", f"{own.address}:{side.port}", side.port)
+    peer, own = side.peer.host.address, side.host.address
+    if side.is_ipv6:
+        peer, own = f"[{ipv6_of(peer)}]", f"[{ipv6_of(own)}]"
+    return Address(f"{peer}:{side.peer.port}", f"{own}:{side.port}", side.port)

@@ -34,6 +34,7 @@ from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from pyredis.sim.names import Resolver, canonical, first_address
 from pyredis.sim.world import US_PER_MS, US_PER_S, World
 
 if TYPE_CHECKING:
@@ -106,12 +107,13 @@ class Settings:
 class Host:
     """A machine on the network."""
 
-    __slots__ = ("address", "machine", "name", "next_port", "ports", "powered", "sides")
+    __slots__ = ("address", "machine", "name", "next_port", "ports", "powered", "resolver", "sides")
 
     def __init__(self, name: str, address: str) -> None:
         self.name = name
         self.address = address
         self.powered = True
+        self.resolver = Resolver()
         self.ports: dict[int, Callable[[Side], None]] = {}
         self.sides: dict[Side, None] = {}
         self.next_port = _FIRST_CLIENT_PORT
@@ -180,6 +182,7 @@ class Side:
         "_unacknowledged_us",
         "flight_bytes",
         "host",
+        "is_ipv6",
         "name",
         "network",
         "on_send",
@@ -199,6 +202,7 @@ class Side:
         self.route = route  # to the peer
         self.name = name  # of the connection, in the trace
         self.port = port
+        self.is_ipv6 = False
         self.owner: Owner
         self.peer: Side
         self.open = True
@@ -434,7 +438,7 @@ class Side:
             world.after(back_us, self._lose, REFUSED)
             return
         peer = Side(self.network, host, back, self.name, port)
-        peer.peer, self.peer = self, peer
+        peer.peer, self.peer, peer.is_ipv6 = self, peer, self.is_ipv6
         peer._arrival_us = world.now_us + back_us
         world.after(back_us, self._established)
         accept(peer)
@@ -463,10 +467,29 @@ class Network:
     def host(self, name: str) -> Host:
         """The machine of that name; a new one if there is none."""
         if name not in self.hosts:
-            number = len(self.hosts) // 2 + 1
-            host = Host(name, f"10.0.{number >> 8}.{number & 255}")
+            host = Host(name, first_address(len(self.hosts) // 2 + 1))
             self.hosts[name] = self.hosts[host.address] = host
         return self.hosts[name]
+
+    def find(self, text: str) -> Host | None:
+        """The machine with that name or address, in any spelling (``names.py``)."""
+        return self.hosts.get(text) or self.hosts.get(canonical(text))
+
+    def look_up(self, source: Host, name: str, on_answer: Callable[[str | None], None]) -> None:
+        """Resolve a name with the resolver of ``source``.
+
+        ``on_answer`` gets the address, or None. A resolver without delay calls it at once.
+        """
+        fails = source.resolver.fails
+
+        def answer() -> None:
+            found = None if fails else self.find(name)
+            on_answer(None if found is None else found.address)
+
+        if source.resolver.delay_us:
+            self.world.after(source.resolver.delay_us, answer)
+        else:
+            answer()
 
     def route(self, source: Host, target: Host) -> Route:
         """The way between two hosts."""
@@ -478,7 +501,7 @@ class Network:
 
     def connect(self, owner: Owner, source: Host, target: str, port: int) -> Side:
         """Open a connection. ``owner.opened`` or ``owner.lost`` is called later."""
-        host = self.hosts.get(target)
+        host = self.find(target)
         pair = source.name, target if host is None else host.name
         number = self._numbers[pair] = self._numbers.get(pair, 0) + 1
         name = f"{pair[0]}-{pair[1]}#{number}"
@@ -487,6 +510,7 @@ class Network:
         side = Side(self, source, route, name, source.next_port)
         side.owner = owner
         side.peer = side
+        side.is_ipv6 = ":" in target
         if host is None:
             self.world.after(0, side._lose, UNKNOWN_HOST)
         else:
@@ -498,12 +522,12 @@ class Network:
     def readdress(self, name: str) -> None:
         """Give a machine another address. Its connections are lost, and nobody is told."""
         host = self.host(name)
-        for side in list(host.sides):
-            side.reset()
         del self.hosts[host.address]
         first, second, *rest = host.address.split(".")
         host.address = ".".join((first, str(int(second) + 1), *rest))
         self.hosts[host.address] = host
+        for side in list(host.sides):
+            side.reset()
 
     def block(self, sources: Iterable[str], targets: Iterable[str]) -> None:
         """Block all routes from the first hosts to the others."""

@@ -189,6 +189,10 @@ class Node:
         self.world.after(self.rng.randrange(100_000), self._on_cron, self.life)
         self._run_batch(self.program.start)
 
+    def is_in_life(self, life: int) -> bool:
+        """Whether the process with that number still exists."""
+        return life == self.life and self.state is not _DOWN
+
     def _cannot_start(self, error: Exception) -> None:
         """The program does not accept the files that an earlier life has left: a defect."""
         self.state = _DOWN

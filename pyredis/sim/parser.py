@@ -43,7 +43,7 @@ _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 _NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
 _KEYWORDS: Final = (
     *("primary", "equal", "offsets", "reply", "log", "up", "down", "acked", "checks"),
-    *("sentinels", "cluster", "agree", "events", "served", "owner", "slot"),
+    *("sentinels", "cluster", "agree", "events", "served", "owner", "slot", "settled"),
 )
 """Words that cannot be names of nodes and clients."""
 _LAB_DIRECTIVES: Final = frozenset(
@@ -69,7 +69,7 @@ _LOSS_MAX_PERCENT: Final = 90
 _DRIFT_MAX_PPM: Final = 500_000
 _ACTIONS_ON_NODE: Final = (
     *("kill", "power-off", "stop", "start", "restart", "pause", "resume", "kill-child"),
-    *("fill-disk", "free-disk", "erase", "new-address"),
+    *("fill-disk", "free-disk", "erase", "new-address", "break-resolver", "repair-resolver"),
 )
 
 
@@ -269,7 +269,7 @@ class _Parser:
             self._fail("a directive that the lab does not set itself", text.split()[0])
         machines = self._machines()
         for inside in re.findall(r"\{([^{}]*)\}", text):
-            if re.sub(r"\.(host|port)$", "", inside) not in machines:
+            if re.sub(r"\.(host|port|ip|ip6|ip6-long)$", "", inside) not in machines:
                 self._fail("one of " + ", ".join(f"{{{each}}}" for each in machines), inside)
         self.config += (Directive(each, text, self.line) for each in nodes)
 
@@ -484,7 +484,7 @@ class _Parser:
             if not re.fullmatch(r"\d{1,2}", step):
                 self._fail("the number of a step, or 0 for none", step)
             return verb, name, step
-        if verb == "slow-disk":
+        if verb in ("slow-disk", "slow-resolver"):
             return verb, self._machine(words.next("a node")), str(words.time())
         if verb == "drift":
             name, ppm = self._machine(words.next("a node")), words.next("parts per million")
@@ -496,7 +496,8 @@ class _Parser:
         if verb in OPERATIONS and self.is_cluster:
             return self._operation(verb, words)
         known = ", ".join(("NODE: COMMAND", "partition", "heal", "cut", *_ACTIONS_ON_NODE))
-        self._fail(f"an action ({known}, cut-write, clock, drift, slow-disk, network)", verb)
+        rest = "cut-write, clock, drift, slow-disk, slow-resolver, network"
+        self._fail(f"an action ({known}, {rest})", verb)
 
     def _operation(self, verb: str, words: Words) -> tuple[str, ...]:
         """An action of a cluster's operator, by its form in ``OPERATIONS``."""
@@ -566,7 +567,7 @@ class _Parser:
             return (first, *nodes)
         if first in ("up", "down"):
             return first, self._machine(words.next("a node"))
-        if self.is_cluster and first in ("agree", "served"):
+        if first == "settled" or (self.is_cluster and first in ("agree", "served")):
             return (first,)
         if self.is_cluster and first == "owner":
             slot = str(self._slot(words.next("a slot")))

@@ -66,8 +66,8 @@ def show_action(words: tuple[str, ...]) -> str:
     if verb == "clock":
         change_us = int(args[1])
         return f"clock {args[0]} {'+' if change_us >= 0 else '-'}{show_time(abs(change_us))}"
-    if verb == "slow-disk":
-        return f"slow-disk {args[0]} {show_time(int(args[1]))}"
+    if verb in ("slow-disk", "slow-resolver"):
+        return f"{verb} {args[0]} {show_time(int(args[1]))}"
     if verb == "network":
         return "network " + _shown_settings(tuple(args))
     return " ".join(words)

@@ -42,6 +42,8 @@ _ENDS: Final = {
     "block": ("heal",),
     "delay": ("heal",),
     "slow-disk": ("slow-disk",),
+    "slow-resolver": ("slow-resolver",),
+    "break-resolver": ("repair-resolver",),
     "clock": (),
 }
 _NUMBER: Final = re.compile(r"found '(-?\d+(?:\.\d+)?)'")
@@ -280,4 +282,4 @@ def _steps_without(steps: Iterable[Step], gone: Sequence[str]) -> tuple[Step, ..
 
 def _names(text: str, name: str) -> bool:
     """Whether a word or a line names a node: ``a``, ``a/connection``, ``{a}``, ``{a.port}``."""
-    return text.split("/")[0] == name or re.search(rf"\{{{name}(\.\w+)?\}}", text) is not None
+    return text.split("/")[0] == name or re.search(rf"\{{{name}(\.[\w-]+)?\}}", text) is not None

@@ -22,6 +22,7 @@ from pyredis.sim.expect import NOTHING_ACKED, check_condition
 from pyredis.sim.faults import draw_faults
 from pyredis.sim.groups import SENTINEL_PORT
 from pyredis.sim.kinds import Checks, Kind
+from pyredis.sim.names import first_address, spell_addresses
 from pyredis.sim.network import Network, Settings
 from pyredis.sim.node import Node, State
 from pyredis.sim.outcome import LOST_SHOWN, Outcome, Violation
@@ -64,7 +65,11 @@ _EXIT_MAX_US: Final = 50_000  # much longer than in reality, so that events come
 
 def resolve(text: str, scenario: Scenario) -> str:
     """The text with the addresses of the servers in place of ``{node}``."""
-    for name in scenario.machines if "{" in text else ():
+    if "{" not in text:
+        return text
+    hosts = (*scenario.nodes, *(load.name for load in scenario.loads), *scenario.sentinels)
+    for name in scenario.machines:
+        text = spell_addresses(text, name, first_address(hosts.index(name) + 1))
         port = str(PORT if name in scenario.nodes else SENTINEL_PORT)
         text = text.replace(f"{{{name}}}", f"{name} {port}")
         text = text.replace(f"{{{name}.host}}", name)
@@ -285,6 +290,13 @@ class Simulation:
         elif verb == "new-address":
             node.disturb()
             self.network.readdress(node.name)
+        elif verb.endswith("-resolver"):
+            resolver = node.host.resolver
+            resolver.changed_us = self.world.now_us
+            if verb == "slow-resolver":
+                resolver.delay_us = int(args[0])
+            else:
+                resolver.fails = verb == "break-resolver"
         elif verb == "erase":
             node.erase()
         elif verb == "clock":
@@ -347,6 +359,8 @@ class Simulation:
 
     def resolve(self, text: str) -> str:
         """The text with addresses in place of ``{node}``, and with the ids of cluster nodes."""
+        for name, machine in self.machines.items() if "{" in text else ():
+            text = spell_addresses(text, name, machine.host.address)
         if self.scenario.is_cluster and "{" in text:
             for name, node in self.nodes.items():
                 text = text.replace(f"{{{name}}}", f"{node.host.address} {PORT}")
@@ -479,11 +493,15 @@ class Simulation:
         """Whether its process runs."""
         return self.machines[node].state is not State.DOWN
 
+    def unsettled(self) -> str:
+        """What the liveness checks still wait for; "" if nothing."""
+        return "" if self._kind_checks is None else self._kind_checks.unsettled()
+
     def watchers(self) -> list[str]:
         """All Sentinels, or all nodes of the cluster."""
         return list(self.scenario.sentinels or self.scenario.nodes)
 
     def node_at(self, host: str, port: str) -> str:
         """Whose address that is."""
-        found = self.network.hosts.get(host)
+        found = self.network.find(host)
         return f"{host}:{port}" if found is None else found.name

@@ -271,6 +271,10 @@ class GroupChecks:
         for name in dict.fromkeys(name for node in started for name in node.sentinel.groups):
             self._check_order(name)
 
+    def unsettled(self) -> str:
+        """These checks do not extend a run."""
+        return ""
+
     def finish(self, complete: bool) -> None:
         """The run is over."""
         if complete:

@@ -119,8 +119,10 @@ class SentinelProgram(EngineProgram):
     # The surroundings
 
     def resolve(self, host: str) -> str | None:
-        """The address of a machine; None if there is none of that name."""
-        found = self._node.network.hosts.get(host)
+        """The address of a machine, or None. The process blocks until the resolver answers."""
+        resolver = self._node.host.resolver
+        self._node.hold(resolver.delay_us)
+        found = None if resolver.fails else self._node.network.find(host)
         return None if found is None else found.address
 
     def can_run(self, path: str) -> bool:

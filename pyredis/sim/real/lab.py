@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import re
 import signal
 import sys
 import tempfile
@@ -38,7 +39,7 @@ from pyredis.sim.real.network import RealNetwork
 from pyredis.sim.real.processes import OWN_SERVER, Connection, StartError
 from pyredis.sim.real.servers import CONFIG_FILE, START_S, Servers
 from pyredis.sim.real.world import RealWorld
-from pyredis.sim.render import show_action, show_expectation
+from pyredis.sim.render import render, show_action, show_expectation
 from pyredis.sim.scenario import OF_CLIENTS, OPERATIONS, Expectation, Scenario, Step
 from pyredis.sim.shards import disagreement
 from pyredis.sim.trace import Trace
@@ -51,9 +52,12 @@ _IMPOSSIBLE: Final = {
     "cut-write": "the disk cannot lose power",
     "delay": "the proxies delay all routes alike",
     "new-address": "a process keeps the address that it listens on",
+    **dict.fromkeys(
+        ("slow-resolver", "break-resolver", "repair-resolver"), "the hosts have no names"
+    ),
 }
-_UNKNOWN: Final = ("unexplained-writes", "split-writes", "checks")
-"""Counters of what only the simulator can look at."""
+_UNKNOWN: Final = ("unexplained-writes", "split-writes", "checks", "settled")
+"""Conditions about what only the simulator can look at."""
 _FOLLOWING: Final = ("replicaof", "slaveof")
 _SILENCING: Final = ("kill", "power-off", "stop", "restart", "pause")
 """Before these a server is asked for its counters."""
@@ -85,6 +89,8 @@ def check_possible(scenario: Scenario) -> None:
         raise CannotBeReal("real processes need Linux, where all of 127.0.0.0/8 can be used")
     if len(scenario.machines) + len(scenario.loads) > HOSTS_MAX:
         raise CannotBeReal(f"there are real addresses for {HOSTS_MAX} servers and clients")
+    if re.search(r"\{\w+\.(ip6|host\}\.)", render(scenario)):
+        raise CannotBeReal("the hosts of real processes have neither names nor IPv6 addresses")
     for step in scenario.steps:
         what, why = step.words[0], _IMPOSSIBLE.get(step.words[0])
         if "announce-hostnames" in step.words:

@@ -123,7 +123,7 @@ class Servers:
         for name in self.scenario.machines if "{" in line else ():
             address = self.network.host(name).address
             line = line.replace(f"{{{name}}}", f"{address} {PORT}")
-            line = line.replace(f"{{{name}.host}}", address)
+            line = line.replace(f"{{{name}.host}}", address).replace(f"{{{name}.ip}}", address)
             line = line.replace(f"{{{name}.port}}", str(PORT))
             if f"{{{name}.id}}" in line:
                 line = line.replace(f"{{{name}.id}}", text(self.ask(name, ["CLUSTER", "MYID"])))
@@ -189,6 +189,10 @@ class Servers:
     def is_up(self, node: str) -> bool:
         """Whether its process runs."""
         return node in self.processes and self.processes[node].is_up
+
+    def unsettled(self) -> str:
+        """Nothing: liveness is not checked on real processes."""
+        return ""
 
     def watchers(self) -> list[str]:
         """All Sentinels, or all nodes of the cluster."""
