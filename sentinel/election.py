@@ -54,12 +54,21 @@ def votes_needed(group: Group) -> int:
     return max(majority(len(group.peers) + 1), group.settings.quorum)
 
 
+def epoch_of(group: Group) -> int:
+    """Return the epoch of this group's latest known election; while we are a candidate, our own.
+
+    Differs from Redis: it uses the current epoch, which the elections of all other groups advance,
+    to request, grant and count votes. Simultaneous elections then invalidate each other's votes.
+    """
+    return max(group.ballot.epoch, group.config_epoch)
+
+
 def place(group: Group, now_ms: int) -> int:
     """Our place in the order for the next epoch; 0 is the first."""
     my_id = group.shared.settings.my_id
     others = [peer.run_id for peer in living(group, now_ms) if peer.link.is_ours]
     row = sorted([my_id, *others])
-    return (row.index(my_id) - group.shared.epoch) % len(row)
+    return (row.index(my_id) - epoch_of(group)) % len(row)
 
 
 def patience_ends_ms(group: Group) -> int:
@@ -167,15 +176,15 @@ def _ask(group: Group, now_ms: int, peer: Peer) -> None:
     if peer.link.is_overloaded:
         return
     shared, primary = group.shared, group.primary
-    is_request = group.failover.is_active
+    is_request, epoch = group.failover.is_active, epoch_of(group)
     peer.link.request(
         "SENTINEL",
         "is-master-down-by-addr",
         group.host_of(primary),
         str(primary.port),
-        str(shared.epoch),
+        str(epoch if is_request else shared.epoch),
         shared.settings.my_id if is_request else "*",
-        on_reply=partial(_answered, group, peer, primary, shared.epoch if is_request else 0),
+        on_reply=partial(_answered, group, peer, primary, epoch if is_request else 0),
     )
 
 
@@ -209,7 +218,7 @@ def vote(group: Group, now_ms: int, epoch: int, candidate: str) -> Ballot:
     """Answer a request for our vote: by that vote, or by the one given before."""
     shared = group.shared
     is_news = shared.adopt_epoch(epoch)
-    is_granted = may_grant(group.ballot, shared.epoch, epoch) and not group.failover.is_leading
+    is_granted = may_grant(group.ballot, epoch_of(group), epoch) and not group.failover.is_leading
     if is_granted:
         group.ballot = Ballot(candidate, epoch)
         group.attempt_ms = now_ms + shared.rng.randrange(DESYNC_MS)

@@ -21,7 +21,7 @@ from pyredis.protocol.replies import Reply
 from sentinel.hello import greeting
 from sentinel.instances import Instance, Node, Peer, Reconf
 from sentinel.links import HELLO_CHANNEL
-from sentinel.reports import read
+from sentinel.reports import Report, read
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -109,15 +109,15 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
     if not isinstance(reply, bytes):
         return
     old, new = node.report, read(reply)
-    if new.is_primary != old.is_primary:
-        is_seen = node.info_ms is not None and group.primary.is_down
-        node.has_risen = new.is_primary and is_seen
+    has_restarted = is_whole and new.run_id != node.run_id
+    if new.is_primary != old.is_primary or has_restarted:
+        node.has_risen = is_promotion(group, node, new, has_restarted)
     node.report, node.info_ms = new, now_ms
     if is_whole:
         node.info, node.whole_info_ms = reply, now_ms
     if not new.is_primary:
         node.is_deposed = False
-    if is_whole and new.run_id != node.run_id:
+    if has_restarted:
         if node.run_id:
             group.event("notice", "+reboot", node)
             if node is group.primary and group.settings.reboot_down_after_ms:
@@ -134,6 +134,14 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
         node.follows_since_ms = now_ms
     _track(group, node)
     group.wake()
+
+
+def is_promotion(group: Group, node: Node, new: Report, has_restarted: bool) -> bool:
+    """Return whether ``new`` shows that a replica was promoted while the primary is down.
+
+    A server that restarts as a primary was not promoted, and may have lost its data.
+    """
+    return new.is_primary and group.primary.is_down and not has_restarted
 
 
 def _discover(group: Group, now_ms: int, replicas: tuple[tuple[str, int], ...]) -> None:

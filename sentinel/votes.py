@@ -1,7 +1,7 @@
 """The vote: one Sentinel's word on who may lead a failover.
 
     granted if   the voter has not voted for this group in that epoch or a later one
-          and    it knows of no later epoch
+          and    it knows of no later election for that group
     otherwise    the answer is the vote given before, which the candidate counts for somebody else,
                  or not at all
 

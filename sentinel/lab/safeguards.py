@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.quorum import majority
 from pyredis.sim.safeguards import Safeguard
-from sentinel import choice, configuration, corrections, election, failover, health, hello
+from sentinel import choice, configuration, corrections, election, failover, health, hello, upkeep
 from sentinel.failover import Failover
 from sentinel.tilt import Tilt
 
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from sentinel.hello import Hello
     from sentinel.instances import Node
     from sentinel.machine import Sentinel
+    from sentinel.reports import Report
     from sentinel.votes import Ballot
 
 _write, _agree, _objection = configuration.write, health.agree, choice.objection
@@ -57,6 +58,16 @@ def more_than_half_of_the_living(group: Group) -> int:
 def in_the_old_epoch(attempt: Failover, steps: int) -> None:
     """Another attempt does not begin another epoch."""
     _advance_epoch(attempt, steps if attempt._group.shared.epoch == 0 else 0)
+
+
+def the_current_epoch(group: Group) -> int:
+    """Votes are requested and granted in the current epoch, which other groups advance."""
+    return group.shared.epoch
+
+
+def even_after_a_restart(group: Group, node: Node, new: Report, has_restarted: bool) -> bool:
+    """Every change of role to primary counts as a promotion."""
+    return new.is_primary and group.primary.is_down and node.info_ms is not None
 
 
 def all_at_once(group: Group, now_ms: int) -> None:
@@ -134,6 +145,16 @@ SAFEGUARDS: Final = (
         "new-epoch",
         "Each attempt has an epoch of its own, so that its votes are not mixed up with older ones.",
         *(Failover, "_advance_epoch", in_the_old_epoch),
+    ),
+    Safeguard(
+        "own-epoch",
+        "An election keeps its epoch, or the elections of other groups invalidate its votes.",
+        *(election, "epoch_of", the_current_epoch),
+    ),
+    Safeguard(
+        "restart-is-no-promotion",
+        "A replica that restarts as a primary was not promoted, and may be empty.",
+        *(upkeep, "is_promotion", even_after_a_restart),
     ),
     Safeguard(
         "turns",

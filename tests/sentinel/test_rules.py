@@ -197,7 +197,7 @@ def test_a_row_that_turns() -> None:
     groups = [watcher.machine.groups[NAME] for watcher in world.watchers]
     for epoch in range(4):
         for watcher in world.watchers:
-            watcher.machine.shared.epoch = epoch
+            watcher.group.config_epoch = epoch
         places = [election.place(group, world.now_ms) for group in groups]
         assert sorted(places) == [0, 1, 2]
         assert places.index(0) != (places.index(1) if epoch else None)

@@ -25,7 +25,41 @@ config *: repl-diskless-sync-delay 0
 sentinels s t u
 """
 USUAL = f"{GROUP}monitor mymaster a quorum 2 down-after 500ms failover-timeout 2s\n"
+GROUPS = range(8)
+MANY = "\n".join(
+    [
+        "nodes " + " ".join(f"p{n} r{n}" for n in GROUPS),
+        "config *: repl-diskless-sync-delay 0",
+        "sentinels s t u",
+        *(f"config r{n}: replicaof {{p{n}}}" for n in GROUPS),
+        *(f"monitor m{n} p{n} quorum 2 down-after 500ms" for n in GROUPS),
+        *(f"at 3s kill p{n}" for n in GROUPS),
+        *(f"expect at 3650ms primary m{n} == r{n}" for n in GROUPS),
+        "end 4s",
+    ]
+)
 CASES = {
+    "own-epoch": ("expectation", MANY),
+    "restart-is-no-promotion": (  # c restarts empty, as a primary, while no majority is up
+        "expectation",
+        """nodes a b c
+config b: replicaof {a}
+config *: repl-diskless-sync-delay 0
+config *: save ""
+sentinels s t u
+monitor mymaster a quorum 2 down-after 500ms failover-timeout 2s
+at 10ms c: REPLICAOF a
+at 4s kill c
+at 4100ms a: SET k v
+at 5s kill t
+at 5s kill u
+at 5s kill a
+at 6s start c
+at 8s s: SENTINEL FAILOVER mymaster
+expect at 9s b: ROLE contains master
+end 9s
+""",
+    ),
     "persist-vote": (  # u votes for s, crashes, and is asked by t, which has heard of nothing
         "vote",
         f"""{USUAL}
