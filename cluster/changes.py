@@ -168,6 +168,8 @@ def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
             f"ERR Can't assign hashslot {slot} to a different node "
             "while I still hold keys for this hash slot."
         )
+    if owner is myself and slot in cluster.importing:
+        _require_free_epoch(cluster)
     source = cluster.importing.pop(slot, None)
     cluster.assign(1 << slot, owner)
     if source is not None and owner is myself:
@@ -181,8 +183,15 @@ def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
 # Epochs and the file
 
 
+def _require_free_epoch(cluster: Cluster) -> None:
+    # Differs from Redis: there the target picks its epoch, so the source has promised none.
+    if epochs.is_frozen(cluster):
+        raise Error("TRYAGAIN The config epoch cannot change during a slot migration handoff")
+
+
 def bumpepoch(cluster: Cluster) -> Reply:
     """CLUSTER BUMPEPOCH"""
+    _require_free_epoch(cluster)
     word = "BUMPED" if epochs.bump(cluster) else "STILL"
     return Simple(f"{word} {cluster.myself.config_epoch}".encode())
 

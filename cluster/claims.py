@@ -65,6 +65,8 @@ def accept(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) ->
     if not wanted:
         return
     if wanted & _just_given(cluster, claimant) and config_epoch > myself.config_epoch:
+        if epochs.is_frozen(cluster):  # the claim is answered when the handoff has ended
+            wanted &= ~_just_given(cluster, claimant)
         epochs.bump(cluster)
     granted = wanted & ~cluster.table.owned
     for owner in cluster.voters():

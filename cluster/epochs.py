@@ -9,6 +9,10 @@ operator: then a primary takes the next number by itself. So can two of them at 
 new nodes all begin with 0. Whoever hears of another primary with its own config epoch therefore
 takes the next one if its id is the smaller of the two. All are distinct in the end, and which of
 the two moves does not matter: they had no slot in common.
+
+A node that is handing slots over (``migration/exporting.py``) has promised the target the newest
+claim to them. It keeps its config epoch until the handoff ends: a larger one would renew its own
+claim, and the writes that the target has acknowledged would be lost.
 """
 
 from __future__ import annotations
@@ -32,10 +36,15 @@ def largest(cluster: Cluster) -> int:
     return max(cluster.epoch, *(node.config_epoch for node in cluster.nodes.values()))
 
 
+def is_frozen(cluster: Cluster) -> bool:
+    """Whether this node must keep its config epoch, because a slot handoff is in progress."""
+    return bool(cluster.held)
+
+
 def bump(cluster: Cluster) -> bool:
-    """Take the next config epoch without a vote; returns False if ours is the largest already."""
+    """Take the next config epoch without a vote; False if ours is the largest, or is frozen."""
     myself, top = cluster.myself, largest(cluster)
-    if myself.config_epoch == top != 0:
+    if myself.config_epoch == top != 0 or is_frozen(cluster):
         return False
     cluster.epoch = myself.config_epoch = top + 1
     cluster.changed(is_urgent=True)
@@ -47,7 +56,7 @@ def resolve_collision(cluster: Cluster, other: Node) -> None:
     myself = cluster.myself
     if myself.is_replica or other.is_replica or other.config_epoch != myself.config_epoch:
         return
-    if myself.id < other.id:
+    if myself.id < other.id and not is_frozen(cluster):
         cluster.epoch += 1
         myself.config_epoch = cluster.epoch
         cluster.changed(is_urgent=True)

@@ -245,6 +245,7 @@ class Service(MachinePart):
         self.admission.update()
         if is_over:
             self.engine.serving.pause_lifted = True
+            self.cluster.changed()  # claims and collisions that were put off are judged again
             handover.resume(self.cluster)
             self.finish()
 

@@ -25,6 +25,8 @@ from cluster import (
     votes,
 )
 from cluster.actions import PauseWrites
+from cluster.migration.part import Migration
+from cluster.migration.tasks import IMPORT
 from pyredis.sim.safeguards import Safeguard
 
 if TYPE_CHECKING:
@@ -118,6 +120,17 @@ def forget_them(cluster: Cluster, primary: Node) -> None:
     """A new primary knows nothing of the slots that were on their way."""
 
 
+def one_in_each_direction(migration: Migration, operation: str) -> bool:
+    """A node imports slots while it exports others."""
+    end = migration.arrival if operation == IMPORT else migration.departure
+    return end.task is not None
+
+
+def never_frozen(cluster: Cluster) -> bool:
+    """A node takes a new config epoch in the middle of a slot handoff."""
+    return False
+
+
 SAFEGUARDS: Final = (
     Safeguard(
         "persist-vote",
@@ -198,5 +211,15 @@ SAFEGUARDS: Final = (
         "open-slots",
         "A new primary goes on with the slots that were on their way, or writes their keys anew.",
         *(open_slots, "inherit", forget_them),
+    ),
+    Safeguard(
+        "one-migration",
+        "A node imports or exports slots, never both, or its import outbids its own handoff.",
+        *(Migration, "is_busy", one_in_each_direction),
+    ),
+    Safeguard(
+        "frozen-epoch",
+        "A node keeps its config epoch during a slot handoff, or it outbids the new owner.",
+        *(epochs, "is_frozen", never_frozen),
     ),
 )

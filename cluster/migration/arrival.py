@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster import epochs, redirects
 from cluster.migration import importing
-from cluster.nodes import LONG_AGO, Health
+from cluster.nodes import Health
 from pyredis.ports.machine import Address, Close, Connect, Send
 from pyredis.replication.outcomes import Log
 
@@ -40,7 +40,6 @@ class Arrival:
         self._runner: Session | None = None  # runs what comes
         self._run_offset = 0  # where our stream stood then
         self._perform = perform
-        self.ended_ms = LONG_AGO  # when the last attempt was over
         self._engine.partings.append(self._parted)
 
     @property
@@ -96,8 +95,6 @@ class Arrival:
         for each in outcomes:
             if isinstance(each, Connect | Send | Close):
                 self._perform(each)
-                if isinstance(each, Close):
-                    self.ended_ms = self._engine.steady_ms
             elif isinstance(each, Log):
                 self._engine.log(each.level, each.text)
             elif isinstance(each, importing.Run):

@@ -61,8 +61,6 @@ class Departure:
     def objection(self, node_id: str, slots: int) -> str:
         """What speaks against giving these slots to that node now."""
         cluster = self._cluster
-        if self.task is not None:
-            return "Slots of this node are on their way to another one"
         if cluster.myself.is_replica or slots & ~cluster.myself.slots or not slots:
             return "This node does not own all of these slots"
         if node_id not in cluster.nodes or not cluster.is_ok:
@@ -158,6 +156,7 @@ class Departure:
                 self._end_copy()
             elif isinstance(each, exporting.TakeBack):
                 cluster.now_ms = self._engine.steady_ms
+                self._service.hold(0)  # the promise has expired; no client runs before the bump
                 epochs.bump(cluster)
                 self._service.finish()
             elif isinstance(each, exporting.ResumeWrites):
@@ -189,4 +188,4 @@ class Departure:
             return False
         if node is None or node.health is Health.FAIL:
             return cluster.is_ok
-        return cluster.is_ok and node.heard_ms > self._asked_ms
+        return cluster.is_ok and node.pong_ms > self._asked_ms

@@ -3,9 +3,10 @@
     arrival.py     slots that come
     departure.py   slots that go
 
-A node gets slots from one other node at a time, and gives them to one at a time; further imports
-wait for their turn. When somebody else changes who has the slots, or this node loses its role as a
-primary, moves that this concerns are canceled.
+A node takes part in one migration at a time, in either direction, as in Redis 8.8: both ends change
+config epochs, and an import that completed during a handoff would outbid the epoch that this node
+has promised to its own target. A migration is canceled when its slots change owner by other means,
+or when this node stops being a primary.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from cluster.migration.arrival import Arrival
 from cluster.migration.departure import Departure
 from cluster.migration.tasks import IMPORT, MIGRATE, State, Task, Tasks
 from pyredis.engine.machine_part import MachinePart
+from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
     from cluster.nodes import Node
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
     from pyredis.ports.machine import Event
 
 RETRY_MS: Final = 1000
+"""The longest wait after a failed attempt. The actual wait is random, from half of it."""
 
 
 class Migration(MachinePart):
@@ -34,17 +37,24 @@ class Migration(MachinePart):
         self._cluster = service.cluster
         self._trimmer = service.trimmer
         self.tasks = Tasks()
-        self._arrival = Arrival(service, lambda action: self.link_actions.append(action))
+        self.arrival = Arrival(service, lambda action: self.link_actions.append(action))
         self.departure = Departure(service)
         self._shards: dict[str, str] = {}  # ids of imports: the shard that has the slots
+        self._retry_ms: int | None = None  # when the failed import is tried again
         self._version = -1  # of the cluster, when it was looked at last
         self.engine.endings.append(lambda: self.stop("Canceled due to server shutdown"))
 
     # Commands
 
     def add(self, slots: int, source: Node) -> Task:
-        """Get these slots from that node."""
+        """Start importing slots from a node. Raises Error while another migration is running."""
         cluster = self._cluster
+        waiting = self.tasks.going_on(IMPORT)
+        if self.is_busy(IMPORT) or any(task.state is not State.FAILED for task in waiting):
+            raise Error("ERR another ASM task is already in progress")
+        for task in waiting:
+            self._cancel(task, "Canceled due to new import requested")
+        self._retry_ms = None
         task = Task(
             cluster.new_id(), slots, source.id, cluster.myself.id, IMPORT, self.engine.now_ms
         )
@@ -52,6 +62,10 @@ class Migration(MachinePart):
         self._remember(task)
         self.schedule()
         return task
+
+    def is_busy(self, operation: str) -> bool:
+        """Whether a running attempt, in either direction, rules out an IMPORT or MIGRATE one."""
+        return self.arrival.task is not None or self.departure.task is not None
 
     def cancel(self, task_id: str | None) -> int:
         """Cancel a task, or all with None; returns how many that were."""
@@ -72,6 +86,8 @@ class Migration(MachinePart):
 
     def give(self, session: Session, task_id: str, node_id: str, slots: int) -> str:
         """Another node asks for slots of ours; returns what speaks against that."""
+        if self.is_busy(MIGRATE):
+            return "Another ASM task is already in progress"
         if objection := self.departure.objection(node_id, slots):
             return objection
         myself = self._cluster.myself
@@ -82,8 +98,8 @@ class Migration(MachinePart):
         return ""
 
     def _cancel(self, task: Task, reason: str) -> None:
-        if task is self._arrival.task:
-            self._arrival.cancel(reason)
+        if task is self.arrival.task:
+            self.arrival.cancel(reason)
         elif task is self.departure.task:
             self.departure.cancel(reason)
         else:
@@ -97,13 +113,14 @@ class Migration(MachinePart):
 
     def deliver(self, event: Event) -> None:
         """Something has happened to the link by which slots come."""
-        self._arrival.deliver(event)
+        self.arrival.deliver(event)
 
     def deadline(self) -> int | None:
         """When to look again though nothing happens."""
-        times = [self._arrival.deadline(), self.departure.deadline()]
-        if self._arrival.task is None and self.tasks.going_on(IMPORT):
-            times.append(self.engine.steady_ms + 100)
+        times = [self.arrival.deadline(), self.departure.deadline()]
+        if self.arrival.task is None and self.tasks.going_on(IMPORT):
+            now_ms = self.engine.steady_ms
+            times.append(max(now_ms + 100, self._retry_ms or 0))
         return min((each for each in times if each is not None), default=None)
 
     def catch_up(self) -> None:
@@ -111,7 +128,7 @@ class Migration(MachinePart):
         self.look()
         self._begin_next()
         super().catch_up()
-        self._arrival.advance()
+        self.arrival.advance()
         self.departure.advance()
         if self.deadline() is None:
             self.schedule(False)
@@ -135,22 +152,27 @@ class Migration(MachinePart):
                 self._cancel(task, "Canceled due to slots configuration updated")
             elif owner.id != task.source_id:
                 task.source_id = owner.id
-                if task is self._arrival.task:
-                    self._arrival.fail("Another node serves the slots now")
+                if task is self.arrival.task:
+                    self.arrival.fail("Another node serves the slots now")
 
     def _owner(self, slots: int) -> Node | None:
         """Who has all of these slots."""
         return next((node for node in self._cluster.voters() if not slots & ~node.slots), None)
 
     def _begin_next(self) -> None:
-        """Begin the import that has failed least often, if nothing speaks against it."""
-        engine, waiting = self.engine, self.tasks.going_on(IMPORT)
-        is_free = self._arrival.task is None and not engine.pause.pauses_writes
-        if not waiting or not is_free or engine.loading or self._trimmer.dropped:
+        """Start the next attempt of the pending import, if nothing prevents it."""
+        engine, task = self.engine, next(iter(self.tasks.going_on(IMPORT)), None)
+        if task is None or self.is_busy(IMPORT):
             return
-        task = min(waiting, key=lambda each: each.retries)
+        if engine.pause.pauses_writes or engine.loading or self._trimmer.dropped:
+            return
         if task.state is State.FAILED:
-            if engine.steady_ms - self._arrival.ended_ms < RETRY_MS:
+            if self._retry_ms is None:
+                # Two nodes that import from each other refuse each other. The jitter lets one of
+                # them go first next time.
+                self._retry_ms = engine.steady_ms + engine.rng.randrange(RETRY_MS // 2, RETRY_MS)
+            if engine.steady_ms < self._retry_ms:
                 return
+            self._retry_ms = None
             task.become(State.NONE, engine.now_ms)
-        self._arrival.begin(task)
+        self.arrival.begin(task)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import redis
 
-from cluster import handover, roles
+from cluster import epochs, handover, roles
 from cluster.migration.part import RETRY_MS
 from cluster.migration.tasks import State
 from cluster.migration.wire import chunk
@@ -36,6 +36,7 @@ ERRORS = {
     "IMPORT 99 200": "ERR slot has no owner: 100",
     "IMPORT 40 50": "ERR slots belong to different source nodes",
     "IMPORT 20 21": "ERR overlapping import exists for slot range: 20-21",
+    "IMPORT 31 32": "ERR another ASM task is already in progress",
     "CANCEL": "ERR wrong number of arguments for 'cluster|migration' command",
     "CANCEL ID": "ERR wrong number of arguments for 'cluster|migration' command",
     "CANCEL ALL x": "ERR wrong number of arguments for 'cluster|migration' command",
@@ -177,3 +178,21 @@ def test_a_handover_waits_until_slots_have_changed_hands() -> None:
     assert not cluster.handover.is_pausing
     service.hold(0)
     assert cluster.handover.is_pausing
+
+
+def test_the_config_epoch_is_frozen_during_a_handoff() -> None:
+    node, clock = serving()
+    service, cluster, client = node.service, node.service.cluster, EngineClient(node, clock)
+    other = know(node, "f")
+    cluster.assign(1 << 9, other)
+    assert client("CLUSTER", "SETSLOT", 9, "IMPORTING", other.id) == b"OK"
+    service.hold(1)
+    assert client("CLUSTER", "BUMPEPOCH").startswith(b"TRYAGAIN")
+    assert client("CLUSTER", "SETSLOT", 9, "NODE", cluster.myself.id).startswith(b"TRYAGAIN")
+    epochs.resolve_collision(cluster, other)
+    assert (cluster.myself.config_epoch, list(cluster.importing)) == (0, [9])
+    version = cluster.version
+    service.hold(0)
+    assert cluster.version > version, "the collision has to be looked at again"
+    epochs.resolve_collision(cluster, other)
+    assert cluster.myself.config_epoch == 1

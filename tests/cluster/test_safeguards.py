@@ -126,6 +126,29 @@ at 7s repair
 end 10s
 """,
     ),
+    "one-migration": (  # two nodes take a slot from each other
+        "expectation",
+        f"""\
+{SMALL}network delay 1ms..4ms
+load w to slot 0 rate 50 from 3s until 7s mix none
+at 4s b1: CLUSTER MIGRATION IMPORT 0 0
+at 4s a1: CLUSTER MIGRATION IMPORT 5461 5461
+expect at 7s owner 0 == b1
+expect at 7s owner 5461 == a1
+expect lost-writes == 0
+end 8s
+""",
+    ),
+    "frozen-epoch": (  # the source is told to bump its epoch before it has seen the new claim
+        "expectation",
+        f"""\
+{SMALL}network delay 20ms..21ms
+at 4s b1: CLUSTER MIGRATION IMPORT 0 0
+{"".join(f"at {ms}ms a1: CLUSTER BUMPEPOCH{chr(10)}" for ms in range(4040, 4200, 10))}\
+expect at 5s owner 0 == b1
+end 6s
+""",
+    ),
 }
 
 
