@@ -448,9 +448,10 @@ class Engine(Moments):
             reply = self.count_failure(entry, error)
         except Exception:
             reply = self.crashed(entry, len(argv) - 1)
+        finally:
+            if hush:
+                ks.touch_mode = mode if mode == TOUCH_NOT else ks.touch_mode_usual
         spent_ns = self.clock_ns() - start_ns
-        if hush:
-            ks.touch_mode = mode if mode == TOUCH_NOT else ks.touch_mode_usual
         if type(reply) is Block and unit.depth:
             reply = reply.given_up()
         if type(reply) is not Block:

@@ -56,9 +56,11 @@ class Sandbox:
         table = self.table_from = self.lua.table_from
         self.used_bytes: Callable[[], int] = self.lua.get_memory_used
         self._waiting: Any = None  # a value that Lua is to fetch, or what is left of a list
+        self._interrupt: BaseException | None = None  # raised again when Lua has returned
         callables = offer(self)
         self._tick = callables["tick"]
         callables |= {"adapt": self._adapt, "take": self._take, "slice": self._slice}
+        callables["is_interrupt"] = self._is_interrupt
         self._compile, self._script, self._function, self._library = self.lua.execute(
             (folder / "boot.lua").read_bytes(),
             table(sources),
@@ -98,6 +100,22 @@ class Sandbox:
         except Interrupted:
             return None, 0
 
+    def _is_interrupt(self, error: object) -> bool:
+        """Return whether Lua has caught an interrupt, such as ``KeyboardInterrupt``, and keep it.
+
+        A signal handler can raise in any callback, even before its first statement. Lua turns the
+        exception into an error value, so it can only be recognised where Lua catches it.
+        """
+        if not isinstance(error, BaseException) or isinstance(error, Exception):
+            return False
+        self._interrupt = error
+        return True
+
+    def _raise_interrupt(self) -> None:
+        interrupt, self._interrupt = self._interrupt, None
+        if interrupt is not None:
+            raise interrupt
+
     def _take(self) -> Any:
         value, self._waiting = self._waiting, None
         return value if type(value) is bytes else self.table_from(value, recursive=True)
@@ -120,7 +138,8 @@ class Sandbox:
     ) -> tuple[Any, ...]:
         """Run a chunk (or a function of a library) with its keys and arguments.
 
-        Returns a mark and what belongs to it, see ``finish`` in ``lua/redis.lua``.
+        Returns a mark and what belongs to it, see ``finish`` in ``lua/redis.lua``. An interrupt
+        (a ``BaseException`` that is no ``Exception``) ends the chunk and is raised again.
         """
         work = self._function if as_function else self._script
         bytes_wanted = sum(map(len, args)) + 100 * len(args) if args else 0
@@ -137,6 +156,7 @@ class Sandbox:
             return FAILED, b"ERR " + text, False, b"", -1
         finally:
             self._waiting = None
+            self._raise_interrupt()
         return outcome if type(outcome) is tuple else (outcome, None)
 
     def load(self, chunk: Any) -> bytes | None:
@@ -145,4 +165,6 @@ class Sandbox:
             problem: bytes | None = self._library(chunk)
         except self.errors as error:
             return b"ERR " + str(error).encode("latin-1", "replace")
+        finally:
+            self._raise_interrupt()
         return problem

@@ -331,7 +331,7 @@ local function finish(resp3, ok, value)
   end
   local done, wire = pcall(encoded, value, resp3)
   if done then return WIRE, wire end
-  return FAILED, "ERR " .. tostring(wire), false, "", -1
+  return FAILED, "ERR " .. tostring(shown(wire)), false, "", -1
 end
 
 local function split(keys_count, ...)

@@ -66,10 +66,14 @@ getmetatable(null).__tostring = function() return "userdata: (nil)" end
 getmetatable(null).__metatable = false
 box.null = null
 
--- What a script may be shown of an error: anything but an object of Python.
+local ended = false  -- the running script must stop; it cannot catch errors any more
+
+-- What a script may be shown of an error: anything but an object of Python. An interrupt of
+-- the Python program, such as Ctrl-C, ends the script; the server raises it again afterwards.
 local function shown(e)
-  if type(e) == "userdata" and e ~= null then return "internal error, see the server's log" end
-  return e
+  if type(e) ~= "userdata" or e == null then return e end
+  if host.is_interrupt(e) then ended = true end
+  return "internal error, see the server's log"
 end
 
 box.shown = shown
@@ -140,7 +144,6 @@ end
 
 local ENDED = {err = "the script has been ended"}  -- the server knows the text for the client
 local tick = host.tick
-local ended = false
 local hook
 
 -- Ask the server whether to go on. It may serve other clients before it answers.
@@ -197,7 +200,9 @@ local function with_reserve(work)
 end
 
 -- redis.call looks for itself, and numbers need no memory.
-local without_reserve = {call = true, call_table = true, clock = true, random31 = true, tick = true}
+local without_reserve = {
+  call = true, call_table = true, clock = true, is_interrupt = true, random31 = true, tick = true,
+}
 
 for name, work in next, host do
   if not without_reserve[name] and not match(name, "^bit_[^t]") then
@@ -223,8 +228,8 @@ end
 -- pcall gives the text of an error reply, as its callers expect since before there were tables.
 local function settle(ok, ...)
   if ok then return true, ... end
+  local e = shown((...))
   if ended then error(ENDED, 0) end
-  local e = ...
   if type(e) == "table" then
     local text = rawget(e, "err")
     if type(text) == "string" then return false, text end
@@ -265,7 +270,7 @@ function box.tidy()
     waiting, waiting_1, waiting_2, waiting_3 = nil, nil, nil, nil
   end
   if collectgarbage("count") <= untidy_kb then return end
-  pcall(collect)
+  shown((select(2, pcall(collect))))
   local kept_kb = collectgarbage("count")  -- by cached scripts, and by functions
   untidy_kb = min(max(memory_limit_kb / 4, 1.5 * kept_kb), memory_limit_kb)
 end
@@ -277,8 +282,11 @@ local function handled(theirs, ok, ...)
   if ended then error(ENDED, 0) end
   local done, value
   if type(theirs) == "function" then done, value = pcall(theirs, ...) end
+  if not done then
+    shown(value)
+    value = "error in error handling"
+  end
   if ended then error(ENDED, 0) end
-  if not done then value = "error in error handling" end
   return false, value
 end
 
@@ -298,8 +306,9 @@ end
 -- An error has ended a coroutine, whose stack still stands.
 local function resumed(co, ok, ...)
   if ok then return true, ... end
+  local e = placed((...), 0, co)
   if ended then error(ENDED, 0) end
-  return false, placed((...), 0, co)
+  return false, e
 end
 
 local function unwrapped(co, ok, ...)
