@@ -37,11 +37,13 @@ _UNDERSCORE: Final = 95  # a byte is found ten times faster as a number than as 
 _PLAIN = re.compile(rb"[-0-9.,]*")  # what float() either reads as Redis does, or refuses
 _PLAIN_BYTES_MAX: Final = 64  # too few to overflow, or to underflow
 _AT_ONCE: Final = 1024  # texts that stay in the processor's cache from one pass to the next
-_NUMBER = re.compile(  # possessive, so that a text can match in one way only: O(length)
+# Runs of digits are possessive, so matching is O(length). Groups are not: before Python 3.11.5, a
+# possessive group that failed halfway kept what it had consumed, and "1e" was a number.
+_NUMBER = re.compile(
     rb"(?P<sign>[+-]?)(?:"
-    rb"0[xX](?P<hex>[0-9a-fA-F]++(?:\.[0-9a-fA-F]*+)?+|\.[0-9a-fA-F]++)"
-    rb"(?:[pP](?P<power>[+-]?[0-9]++))?+"
-    rb"|(?P<decimal>[0-9]++(?:\.[0-9]*+)?+|\.[0-9]++)(?:[eE](?P<scale>[+-]?[0-9]++))?+"
+    rb"0[xX](?P<hex>[0-9a-fA-F]++(?:\.[0-9a-fA-F]*+)?|\.[0-9a-fA-F]++)"
+    rb"(?:[pP](?P<power>[+-]?[0-9]++))?"
+    rb"|(?P<decimal>[0-9]++(?:\.[0-9]*+)?|\.[0-9]++)(?:[eE](?P<scale>[+-]?[0-9]++))?"
     rb"|(?P<inf>[iI][nN][fF](?:[iI][nN][iI][tT][yY])?))"
 )
 

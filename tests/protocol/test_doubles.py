@@ -7,6 +7,7 @@ rules in `format_double`, as 7.0 still prints %.17g.
 from __future__ import annotations
 
 import struct
+from collections.abc import Callable
 from fractions import Fraction
 from math import copysign, inf, ulp
 
@@ -227,3 +228,10 @@ def test_sums_are_at_least_as_good_as_those_of_doubles(a: float, b: float) -> No
 def test_infinity_has_no_digits() -> None:
     with pytest.raises(ValueError):
         format_long_double(parse_long_double(b"inf"))
+
+
+@pytest.mark.parametrize("text", [b"1e", b"1e+", b"0e", b"0x1p", b"0x1p-", b"1.e"])
+@pytest.mark.parametrize("parse", [parse_double, parse_long_double])
+def test_an_exponent_needs_digits(parse: Callable[[bytes], object], text: bytes) -> None:
+    with pytest.raises(ValueError):
+        parse(text)
