@@ -19,8 +19,9 @@ stay for long. So they are in two such arrays, at places that differ, and the lo
 counts: a count-min sketch (Cormode and Muthukrishnan) with two rows. A new key starts
 with what it finds, if that is more than a new key's counter, lest a neighbour lose its own.
 
-Expiry is lazy: a look-up that meets an expired key deletes it first, as a unit of
-its own inside the running one. The active cycle is ``expiry.py``'s.
+A key lives through the millisecond of its deadline: it is expired when ``now > deadline``, as in
+Redis, so PTTL can reply 0. Expiry is lazy: a look-up that meets an expired key deletes it first,
+as a unit of its own inside the running one. The active cycle is ``expiry.py``'s.
 
 RANDOMKEY, SCAN and sampling go through a ``KeyIndex``, built at first use.
 """
@@ -433,7 +434,7 @@ class Database:
     def _gone(self, key: bytes) -> bool:
         """Whether a key that has a TTL is past it; deletes it if this server may."""
         ks = self.ks
-        if self.expires[key] > ks.now_ms or ks.ignore_expiry:
+        if self.expires[key] >= ks.now_ms or ks.ignore_expiry:
             return False
         if ks.may_expire:
             self.delete_expired(key)
@@ -442,7 +443,7 @@ class Database:
     def is_expired(self, key: bytes) -> bool:
         """Whether the key is expired, without deleting it."""
         when_ms = self.expires.get(key)
-        return when_ms is not None and when_ms <= self.ks.now_ms
+        return when_ms is not None and when_ms < self.ks.now_ms
 
     def _drop_expiry(self, key: bytes) -> None:
         del self.expires[key]
@@ -486,7 +487,7 @@ class Database:
         if not self.expires or self.ks.ignore_expiry:
             return keys
         expires, now_ms = self.expires, self.ks.now_ms
-        return [key for key in keys if key not in expires or expires[key] > now_ms]
+        return [key for key in keys if key not in expires or expires[key] >= now_ms]
 
     def _shown(self, keys: Iterable[bytes]) -> list[bytes]:
         hidden = self.hidden

@@ -144,13 +144,13 @@ class ActiveExpire:
         now_ms = self.ks.now_ms
         for db in self.ks.dbs:
             while db.field_deadlines.when and (next_ms := db.field_deadlines.next_ms()) is not None:
-                if next_ms > now_ms:
+                if next_ms >= now_ms:
                     break
                 if self.clock.steady_ns() > end_ns:
                     self._cut_short = True
                     self.time_cap_reached += 1
                     return
-                for key in db.field_deadlines.due(now_ms, 1):
+                for key in db.field_deadlines.due(now_ms - 1, 1):
                     self._page_of_fields(db, key)
 
     def _page_of_fields(self, db: Database, key: bytes) -> None:
@@ -162,7 +162,7 @@ class ActiveExpire:
         if db.hidden is not None and key in db.hidden:
             db.field_deadlines.set(key, ks.now_ms + HIDDEN_MS)
             return
-        gone = value.deadlines.due(ks.now_ms, PAGE_FIELDS)
+        gone = value.deadlines.due(ks.now_ms - 1, PAGE_FIELDS)
         for field in gone:
             value.remove(field)
             if ks.has_feeds:
@@ -185,7 +185,7 @@ class ActiveExpire:
             when_ms = db.expires.get(key)
             if when_ms is None:
                 continue  # gone through what the deletion of another set off
-            if when_ms > now_ms:
+            if when_ms >= now_ms:
                 alive += 1
                 left_ms += when_ms - now_ms
                 continue

@@ -1,6 +1,6 @@
 """Expired fields of hashes: nobody sees them, and whoever meets one removes it.
 
-A field is *past* when the deadline its hash keeps for it has come. As with keys, what happens then
+A field is *past* when its deadline is over: ``now > deadline``. As with keys, what happens then
 depends on who we are: a primary removes the field, with the event `hexpired` and an HDEL for each
 field, and where that was the last one deletes the hash (event `del`, propagated by the same HDEL).
 A replica only hides the field and waits for its primary's HDEL. What a primary sends is applied as
@@ -45,7 +45,7 @@ def remove_expired(
     if value.deadlines is None or ks.ignore_expiry:
         return NO_FIELDS
     when, now_ms = value.deadlines.when, ks.now_ms
-    past = [field for field in fields if when.get(field, now_ms + 1) <= now_ms]
+    past = [field for field in fields if when.get(field, now_ms) < now_ms]
     if not past:
         return NO_FIELDS
     past = list(dict.fromkeys(past))
@@ -60,13 +60,13 @@ def living(db: Database, value: Hash) -> Mapping[bytes, bytes]:
     if deadlines is None or db.ks.ignore_expiry:
         return value.fields
     next_ms, now_ms = deadlines.next_ms(), db.ks.now_ms
-    if next_ms is None or next_ms > now_ms:
+    if next_ms is None or next_ms >= now_ms:
         return value.fields
     when = deadlines.when
     return {
         field: content
         for field, content in value.fields.items()
-        if when.get(field, now_ms + 1) > now_ms
+        if when.get(field, now_ms) >= now_ms
     }
 
 

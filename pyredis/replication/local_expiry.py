@@ -58,11 +58,11 @@ class LocalExpiry:
         now_ms = engine.now_ms
         for index, queue in list(self._queues.items()):
             db = engine.ks.dbs[index]
-            for key in queue.due(now_ms, _TURN_MAX):
+            for key in queue.due(now_ms - 1, _TURN_MAX):
                 when_ms = db.expires.get(key)
                 if when_ms is None:
                     continue
-                if when_ms > now_ms:
+                if when_ms >= now_ms:
                     queue.set(key, when_ms)
                     continue
                 db.delete_expired(key)

@@ -236,7 +236,7 @@ def test_expiry_is_told_when_it_is_noticed() -> None:
     observer.send("SUBSCRIBE", "__keyevent@0__:expired")
     client("SET", "a", "1")
     client.session.db.set_expiry(b"a", client.engine.now_ms + 10)
-    client.clock.advance(10)
+    client.clock.advance(11)
     observer.replies()
     client("GET", "a")
     assert observer.replies() == [[b"message", b"__keyevent@0__:expired", b"a"]]

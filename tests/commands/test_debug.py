@@ -193,7 +193,7 @@ def test_object(client: EngineClient) -> None:
         client("DEBUG", "OBJECT", "l").decode()
     )
     client("PEXPIRE", "k", 1)
-    client.clock.advance(1)
+    client.clock.advance(2)
     assert client("DEBUG", "OBJECT", "k").startswith(b"Value at:"), "nobody has missed it yet"
     assert client("EXISTS", "k") == 0
     assert client("DEBUG", "OBJECT", "k") == b"ERR no such key"

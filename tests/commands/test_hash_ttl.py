@@ -51,7 +51,7 @@ def test_forms_of_a_time(client: EngineClient, request_: str, when_ms: int) -> N
     assert do(client, "HPTTL h FIELDS 2 a b") == [when_ms - NOW_MS, -1]
     assert do(client, "HTTL h FIELDS 1 a") == [-(-(when_ms - NOW_MS) // 1000)], "rounded up"
     assert do(client, "HEXPIRETIME h FIELDS 1 a") == [-(-when_ms // 1000)]
-    client.clock.advance(when_ms - NOW_MS - 1)
+    client.clock.advance(when_ms - NOW_MS)
     assert do(client, "HGET h a") == b"1"
     client.clock.advance(1)
     assert do(client, "HTTL h FIELDS 2 a b") == [-2, -1]
@@ -216,7 +216,7 @@ def test_ttl_moves_with_the_key(client: EngineClient, request_: str, there: str)
         client("SELECT", db or 0)
         assert client("HTTL", key, "FIELDS", 2, "a", "b") == [100, -1]
         assert client("OBJECT", "ENCODING", key) == b"listpackex"
-    client.tick(100_000)
+    client.tick(100_001)
     client.engine.cron()
     assert client("HKEYS", key) == [b"b"]
     assert client("HLEN", key) == 1
@@ -282,7 +282,7 @@ def test_hsetex(client: EngineClient) -> None:
     assert do(client, "HSETEX h FNX EXAT 1700000020 FIELDS 1 c 5") == 1
     assert do(client, "HPTTL h FIELDS 3 a b c") == [500, 500, 20_000]
     assert do(client, "HMGET h a b c") == [b"3", b"4", b"5"]
-    client.clock.advance(500)
+    client.clock.advance(501)
     assert do(client, "HSETEX h FNX KEEPTTL FIELDS 1 a 6") == 1, "it was gone"
     assert do(client, "HTTL h FIELDS 2 a b") == [-1, -2]
     assert do(client, "HSETEX nothing FXX FIELDS 1 a 1") == 0
@@ -300,7 +300,7 @@ def test_hsetex_with_a_time_that_has_come(client: EngineClient) -> None:
 def test_a_hash_of_fields_past_their_time(client: EngineClient) -> None:
     """A failed condition leaves no empty hash behind."""
     do(client, "HSETEX h PX 10 FIELDS 1 a 1")
-    client.clock.advance(10)
+    client.clock.advance(11)
     assert do(client, "HSETEX h FXX FIELDS 1 a 2") == 0
     assert client("EXISTS", "h") == 0
 

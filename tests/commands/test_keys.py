@@ -106,14 +106,14 @@ def test_randomkey(client: EngineClient) -> None:
     for key in "abc":
         client("SET", key, 1)
     client("PEXPIRE", "a", 1)
-    client.clock.advance(1)
+    client.clock.advance(2)
     assert {client("RANDOMKEY") for _ in range(50)} == {b"b", b"c"}
 
 
 def test_randomkey_where_expired_keys_must_stay(client: EngineClient) -> None:
     client("SET", "a", 1)
     client("PEXPIRE", "a", 1)
-    client.clock.advance(1)
+    client.clock.advance(2)
     client.engine.ks.may_expire = False
     assert client("RANDOMKEY") == b"a"
 

@@ -57,7 +57,7 @@ def test_errors_of_newer_versions(client: EngineClient) -> None:
         error = client("XREAD", "BLOCK", timeout, "STREAMS", "s", 0)
         assert error == b"ERR timeout is out of range"
     text = b"ERR Unbalanced '%b' list of streams: for each stream key an %b must be specified."
-    assert client("XREAD", "STREAMS", "s", "t", "0") == text % (b"xread", b"ID, '+', or '$'")
+    assert client("XREAD", "STREAMS", "s", "t", "0") == text % (b"xread", b"ID or '$'")
     request = ["XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", "t", "0"]
     assert client(*request) == text % (b"xreadgroup", b"ID or '>'")
 

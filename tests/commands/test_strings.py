@@ -105,7 +105,7 @@ def test_getex(twin: Twin, options: str) -> None:
 def test_expiry_times_run_out(client: EngineClient) -> None:
     client("SET", "a", "1", "PX", 1500)
     client("SETEX", "b", 1, "1")
-    client.clock.advance(1499)
+    client.clock.advance(1500)
     assert client("MGET", "a", "b") == [b"1", None]
     assert client("SET", "a", "2", "KEEPTTL", "GET") == b"1"
     client.clock.advance(1)

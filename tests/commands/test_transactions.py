@@ -100,14 +100,14 @@ def expiring(client: EngineClient, key: str, after_ms: int) -> None:
 def test_a_watched_key_that_expires_spoils(client: EngineClient) -> None:
     expiring(client, "a", 100)
     client("WATCH", "a")
-    client.clock.advance(100)
+    client.clock.advance(101)
     client("MULTI")
     assert client("EXEC") == NullArray()
 
 
 def test_a_key_expired_when_watched_may_go(client: EngineClient) -> None:
     expiring(client, "a", 100)
-    client.clock.advance(100)
+    client.clock.advance(101)
     client("WATCH", "a")
     client.another()("GET", "a")
     assert b"a" not in client.session.db.data
@@ -117,7 +117,7 @@ def test_a_key_expired_when_watched_may_go(client: EngineClient) -> None:
 
 def test_a_key_expired_when_watched_must_not_come_back(client: EngineClient) -> None:
     expiring(client, "a", 100)
-    client.clock.advance(100)
+    client.clock.advance(101)
     client("WATCH", "a")
     client.another()("SET", "a", "new")
     client("MULTI")

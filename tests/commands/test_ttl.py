@@ -65,7 +65,7 @@ def test_rounding_and_the_end(ttl_ms: int, passed_ms: int) -> None:
     client("PEXPIRE", "a", ttl_ms)
     client.clock.advance(passed_ms)
     left_ms = ttl_ms - passed_ms
-    if left_ms > 0:
+    if left_ms >= 0:
         assert client("PTTL", "a") == left_ms
         assert client("TTL", "a") == (left_ms + 500) // 1000
     else:
@@ -88,14 +88,14 @@ def test_what_others_learn(client: EngineClient) -> None:
     client.engine.config.set([("lazyfree-lazy-expire", "yes")])
     assert tell("EXPIREAT", "b", 1) == (["0:b del"], ["0:UNLINK b"])
     client("PEXPIRE", "c", 1)
-    client.clock.advance(1)
+    client.clock.advance(2)
     assert tell("GET", "c") == (["0:c expired", "0:c keymiss"], ["0:UNLINK c"])
 
 
 def test_an_expired_key_is_no_change(client: EngineClient) -> None:
     client("SET", "a", 1)
     client("PEXPIRE", "a", 1)
-    client.clock.advance(1)
+    client.clock.advance(2)
     dirty = client.engine.ks.dirty
     assert client("EXISTS", "a") == 0
     assert (client.engine.ks.dirty, client.engine.ks.expired) == (dirty, 1)

@@ -35,7 +35,7 @@ class KeyspaceTwin(RuleBasedStateMachine):
         return {
             key: value
             for key, (value, when_ms) in self.twin[number].items()
-            if when_ms is None or when_ms > self.now_ms
+            if when_ms is None or when_ms >= self.now_ms
         }
 
     @rule(number=numbers, key=keys, how=ways)
@@ -250,7 +250,7 @@ def test_changes_are_recorded_only_for_observers(db: Database) -> None:
     db.put(b"b", b"")
     db.changed(b"b", "set")
     db.set_expiry(b"a", ks.now_ms + 1)
-    _pass(db, 1)
+    _pass(db, 2)
     db.read(b"a")
     assert [event for _, _, event in ks.unit.changes] == [*("new", "set", "expired", "keymiss")]
     assert ks.unit.commands == [(0, (b"DEL", b"a"))]
@@ -290,7 +290,7 @@ def test_who_waits_for_a_key_is_told(db: Database) -> None:
 def test_a_replica_hides_expired_keys(db: Database) -> None:
     db.ks.may_expire = False
     db.put(b"a", b"old")
-    db.set_expiry(b"a", db.ks.now_ms)
+    db.set_expiry(b"a", db.ks.now_ms - 1)
     assert db.read(b"a") is None
     assert b"a" in db.data
     db.ks.ignore_expiry = True

@@ -33,7 +33,7 @@ def test_cron_deletes_what_nobody_asks_for(client: EngineClient) -> None:
     _fill(client, 500, 10)
     client("SET", "stays", 1)
     observer = Observer(client)
-    client.tick(10)
+    client.tick(11)
     client.engine.cron()
     assert client("DBSIZE") == 1
     assert client.engine.ks.expired == 500
@@ -53,7 +53,7 @@ def test_it_goes_on_while_more_than_a_tenth_is_dead(client: EngineClient) -> Non
     first = db.expires_cursor
     assert first == 400 - 20  # one page was enough
     _fill(client, 100, 1, "dead")
-    client.tick(1)
+    client.tick(2)
     engine.cron()
     engine.cron()
     for _ in range(30):
@@ -66,7 +66,7 @@ def test_all_databases_get_their_turn_when_time_is_short(client: EngineClient) -
     for db in ks.dbs:
         for n in range(1000):
             db.put(b"%d" % n, b"x")
-            db.set_expiry(b"%d" % n, ks.now_ms)
+            db.set_expiry(b"%d" % n, ks.now_ms - 1)
     cycle = ActiveExpire(ks, TickingClock(30_000), client.engine.close_unit)
     assert cycle.run("slow", 10, 1) == 20  # the clock is read after each page
     assert cycle.time_cap_reached == 1
@@ -91,7 +91,7 @@ def test_fast_cycles_run_only_under_pressure(client: EngineClient) -> None:
 
     def run_with_dead_keys() -> int:
         _fill(client, 10, 1)
-        client.tick(1)
+        client.tick(2)
         client.engine.read_clocks()
         return cycle.run("fast", 10, 1)
 
@@ -107,12 +107,12 @@ def test_fast_cycles_run_only_under_pressure(client: EngineClient) -> None:
 def test_statistics(client: EngineClient) -> None:
     _fill(client, 10, 1)
     _fill(client, 10, 5000, "long")
-    client.tick(1)
+    client.tick(2)
     engine = client.engine
     engine.cron()
     # A page of 10 dead and 10 alive, and because of it another of the 10 that were left.
     assert engine.expire.stale_percent == pytest.approx(100 * 10 / 30 * 0.05)
-    assert engine.ks.dbs[0].ttl_mean_ms == pytest.approx(4999)
+    assert engine.ks.dbs[0].ttl_mean_ms == pytest.approx(4998)
     engine.cron()
     assert engine.expire.stale_percent == pytest.approx(100 * 10 / 30 * 0.05 * 0.95)
     client("FLUSHALL")
@@ -124,7 +124,7 @@ def test_statistics(client: EngineClient) -> None:
 
 def test_when_it_must_not_run(client: EngineClient) -> None:
     _fill(client, 10, 1)
-    client.tick(1)
+    client.tick(2)
     client.engine.ks.may_expire = False
     client.engine.cron()
     client.engine.ks.may_expire = True

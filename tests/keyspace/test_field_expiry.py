@@ -25,7 +25,7 @@ def half_past(client: EngineClient) -> EngineClient:
     client("HSET", "h", "a", 1, "b", 2, "c", 3)
     client("HPEXPIRE", "h", 10, "FIELDS", 2, "a", "b")
     client("HPEXPIRE", "h", 10_000, "FIELDS", 1, "c")
-    client.clock.advance(10)
+    client.clock.advance(11)
     return client
 
 
@@ -120,7 +120,7 @@ def test_sort_by_a_field(client: EngineClient) -> None:
     get = ("SORT_RO", "l", "BY", "h*->a", "GET", "#", "GET", "h*->a")
     assert client(*get) == [b"2", b"5", b"1", b"9"]
     client("HPEXPIRE", "h1", 10, "FIELDS", 1, "a")
-    client.clock.advance(10)
+    client.clock.advance(11)
     assert client(*get) == [b"1", None, b"2", None]
     assert client("EXISTS", "h1", "h2") == 0
 
@@ -170,7 +170,7 @@ def test_the_cycle_removes_what_nobody_asks_for(client: EngineClient) -> None:
     client("HPEXPIRE", "h1", 10, "FIELDS", 2, "a", "b")
     client("HPEXPIRE", "h2", 20, "FIELDS", 1, "a")
     observer = Observer(client)
-    client.tick(10)
+    client.tick(11)
     client.engine.cron()
     assert observer.events() == ["0:h1 hexpired", "0:h1 del"]
     assert observer.propagated() == ["0:HDEL h1 a", "0:HDEL h1 b"]
@@ -195,7 +195,7 @@ def test_it_asks_again_before_it_acts(client: EngineClient) -> None:
     client("SET", "string", 1)
     assert b"subexpiry=1" in client("INFO", "keyspace")
     observer = Observer(client)
-    client.tick(10)
+    client.tick(11)
     client.engine.cron()
     assert observer.events() == []
     client.tick(10)
@@ -212,7 +212,7 @@ def test_its_time_is_bounded(client: EngineClient) -> None:
         client("HSET", "h", *[text for name in names for text in (name, 1)])
         client("HPEXPIRE", "h", 10, "FIELDS", 100, *names)
     length = client("HLEN", "h")
-    client.tick(10)
+    client.tick(11)
     expire = client.engine.expire
     expire.clock = TickingClock(10_000)
     expire.run("slow", 10, 1)
@@ -231,7 +231,7 @@ def test_flushing_forgets_them(client: EngineClient) -> None:
     client("FLUSHALL")
     assert not client.engine.ks.dbs[0].field_deadlines.when
     client("HSET", "h", "a", 1)
-    client.tick(10)
+    client.tick(11)
     client.engine.cron()
     assert client("HGET", "h", "a") == b"1"
 
@@ -275,8 +275,12 @@ class FieldsBesideDict(RuleBasedStateMachine):
     def settle(self) -> None:
         now_ms = self.client.clock.now_ms()
         for field, when_ms in list(self.ends_ms.items()):
-            if when_ms <= now_ms:
+            if when_ms < now_ms:
                 del self.ends_ms[field], self.values[field]
+
+    def deadline_ms(self, span_ms: int) -> int:
+        """A TTL of 0 deletes at once; any other lasts through its last millisecond."""
+        return self.client.clock.now_ms() + (span_ms or -1)
 
     def do(self, *args: object) -> Any:
         self.settle()
@@ -318,7 +322,7 @@ class FieldsBesideDict(RuleBasedStateMachine):
         reply = self.do("HPEXPIRE", "h", span_ms, "FIELDS", 1, field)
         assert reply == [-2 if field not in self.values else 1 if span_ms else 2]
         if field in self.values:
-            self.ends_ms[field] = self.client.clock.now_ms() + span_ms
+            self.ends_ms[field] = self.deadline_ms(span_ms)
 
     @rule(field=fields)
     def hpersist(self, field: str) -> None:
@@ -338,7 +342,7 @@ class FieldsBesideDict(RuleBasedStateMachine):
         assert reply == allowed
         if allowed:
             self.values.update(zip(pair, (1, 2), strict=True))
-            self.ends_ms.update(dict.fromkeys(pair, self.client.clock.now_ms() + span_ms))
+            self.ends_ms.update(dict.fromkeys(pair, self.deadline_ms(span_ms)))
 
     @rule()
     def copy(self) -> None:

@@ -21,7 +21,6 @@ LIMITS = Config()
 def body(value: Hash) -> tuple[int, bytes]:
     """Type and body as they are written, in whatever version."""
     kind = value_type(value, 10)
-    assert value_type(value, 12) == kind
     return kind, b"".join(encode_value(value, kind, Encoder(False)))
 
 
@@ -63,11 +62,23 @@ def test_bytes() -> None:
     assert body(value) == (24, first + b"\x03" + b"".join(rows))
 
 
-def test_without_deadlines_it_is_any_hash() -> None:
+def test_without_deadlines_it_is_any_hash_in_older_formats() -> None:
     value = Hash.of({b"a": b"x"}, LIMITS)
     value.set_deadline(b"a", 1000)
     value.persist(b"a")
-    assert value_type(value, 12) == 16
+    assert (value_type(value, 10), value_type(value, 12)) == (16, 25)
+
+
+def test_dump_after_an_hexpire_that_set_nothing() -> None:
+    client = new_client()
+    client("HSET", "h", 1, 1)
+    client("HEXPIRE", "h", 1, "FIELDS", 1, "missing")
+    payload = client("DUMP", "h")
+    assert payload.hex() == (  # from Redis 7.4.7
+        "1900000000000000000d0d0000000300010101010001ff0c0076d7981a822a1cfc"
+    )
+    client("RESTORE", "copy", 0, payload)
+    assert client("OBJECT", "ENCODING", "copy") == b"listpackex"
 
 
 @pytest.mark.parametrize(
@@ -95,6 +106,6 @@ def test_dump_and_restore(entries: int) -> None:
     client("RESTORE", "h", 0, payload)
     client.engine.ks._check()
     assert client("HTTL", "h", "FIELDS", 2, "a", "b") == [5, -1]
-    client.tick(5000)
+    client.tick(5001)
     client.engine.cron()
     assert client("HLEN", "h") == 1

@@ -329,6 +329,7 @@ def _ask(
         if when_ms is None:
             replies.append(NO_TTL if field in value.fields else NO_FIELD)
         elif when_ms <= ctx.now_ms and not ctx.ks.ignore_expiry:
+            # As in Redis, the TTL commands miss a field one millisecond before HGET does.
             replies.append(NO_FIELD)
         else:
             replies.append(show(when_ms))

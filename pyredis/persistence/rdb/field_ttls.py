@@ -36,6 +36,11 @@ def has_deadlines(value: Hash) -> bool:
     return value.deadlines is not None and len(value.deadlines) > 0
 
 
+def is_listpackex(value: object) -> bool:
+    """Return whether ``value`` is a small hash with room for deadlines, even if none is set."""
+    return type(value) is Hash and value.deadlines is not None and not value.hashtable
+
+
 # Writing
 
 
@@ -131,6 +136,7 @@ def decode_small_early(source: Source, limits: Limits) -> Hash | None:
     if source.strict and order != sorted(order):
         source.flaw("hash whose fields are not in the order of their deadlines")
     made.hashtable = len(made.fields) > limits.hash_max_listpack_entries
+    made.expect_deadlines()
     return _with_deadlines(made, names, times)
 
 

@@ -8,8 +8,15 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.rdb.dialects import dialect_of
 from pyredis.persistence.rdb.encoding import Encoder, Short, Source, Unknown, crc64
+from pyredis.persistence.rdb.field_ttls import is_listpackex
 from pyredis.persistence.rdb.format import CHECKSUM_BYTES, RdbError, explained
-from pyredis.persistence.rdb.values import VERSION_DEFAULT, encode_value, value_type, version_of
+from pyredis.persistence.rdb.values import (
+    HASH_TTLS_LISTPACK,
+    VERSION_DEFAULT,
+    encode_value,
+    value_type,
+    version_of,
+)
 from pyredis.types.limits import Limits
 
 if TYPE_CHECKING:
@@ -23,7 +30,7 @@ def dump(value: Value, version: int = VERSION_DEFAULT, compresses: bool = True) 
 
     The version is a higher one if that is what it takes to read the value.
     """
-    kind = value_type(value, version)
+    kind = HASH_TTLS_LISTPACK if is_listpackex(value) else value_type(value, version)
     version = max(version, version_of(kind))
     body = b"".join(encode_value(value, kind, Encoder(compresses)))
     payload = b"%c%b%b" % (kind, body, version.to_bytes(_VERSION_BYTES, "little"))

@@ -131,6 +131,8 @@ def value_type(value: Value, version: int) -> int:
     if kind is Hash:
         if field_ttls.has_deadlines(value):
             return HASH_TTLS if value.hashtable else HASH_TTLS_LISTPACK
+        if version >= version_of(HASH_TTLS_LISTPACK) and field_ttls.is_listpackex(value):
+            return HASH_TTLS_LISTPACK  # only the encoding needs it, so older formats do without
         return HASH_LISTPACK if blocks and not value.hashtable else HASH
     if kind is List:
         return LIST_OF_NODES if blocks else LIST
