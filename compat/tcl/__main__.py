@@ -28,7 +28,7 @@ from pathlib import Path
 from compat.tcl.files import QUICK, SUITES, files_of
 from compat.tcl.known import KNOWN
 from compat.tcl.results import Comparison, Results, compare
-from compat.tcl.runner import PYREDIS, Runner
+from compat.tcl.runner import Runner, pyredis_command
 from compat.tcl.source import tests_folder
 from compat.workshop import cache, reference_command
 from pyredis.tools.console import exit_on_signals
@@ -71,7 +71,7 @@ class Check:
         ]
         for attempt in range(1, self.attempts + 1):
             folder, start_s = self.logs / f"{_flat(file)}.{attempt}", time.monotonic()
-            ours = self.runner.run(file, PYREDIS, folder, KNOWN)
+            ours = self.runner.run(file, pyredis_command(), folder, KNOWN)
             comparison = compare(file, reference, ours, KNOWN)
             failures = _failures(comparison)
             print(

@@ -21,7 +21,8 @@ OUTSIDE: Final = "(outside the tests)"
 _EVENT: Final = re.compile(
     r"^\[ok\]: (?P<passed>.*) \(\d+ ms\)$"
     r"|^\[err\]: (?P<failed>.*) in tests/\S+\.tcl\n(?P<message>.*)"
-    r"|^\[(?:err|exception)\]: (?P<outside>.*)",
+    r"|^\[(?:err|exception)\]: (?P<outside>.*)"
+    r"|^>{8} (?P<aborted>.*)",
     re.MULTILINE,
 )
 
@@ -36,8 +37,8 @@ def parse(file: str, output: str, status: int | None) -> Results:
     results: Results = {}
     seen: Counter[str] = Counter()
     for event in _EVENT.finditer(output):
-        if event["outside"] is not None:
-            results.setdefault(OUTSIDE, event["outside"] or "failed")
+        if event.lastgroup in ("outside", "aborted"):
+            results.setdefault(OUTSIDE, event[event.lastgroup] or "failed")
             continue
         passed = event["passed"] is not None
         name = event["passed"] if passed else event["failed"]

@@ -23,7 +23,7 @@ from typing import Final
 
 from compat.tcl.known import Known
 from compat.tcl.results import Results, parse, pattern
-from compat.workshop import ROOT
+from compat.workshop import ROOT, cache
 
 PORT_COUNT: Final = 200
 # A cluster node also listens 10000 above its port. Both stay below Linux' ephemeral ports.
@@ -31,7 +31,14 @@ PORT_RANGES: Final = range(11000, 20000, PORT_COUNT)
 _HELPER_PORTS: Final = 40  # test_helper.tcl listens on one of the 32 ports below its base port
 OUTPUT: Final = "output.txt"
 
-PYREDIS: Final = ("env", f"PYTHONPATH={ROOT}", sys.executable, "-P", "-m", "pyredis")
+
+def pyredis_command() -> list[str]:
+    """Return the command that starts the pyredis of this checkout from any folder."""
+    # The tests give a server five seconds to start, so its bytecode is always cached.
+    return [
+        "env", "-u", "PYTHONDONTWRITEBYTECODE", f"PYTHONPYCACHEPREFIX={cache() / 'bytecode'}",
+        f"PYTHONPATH={ROOT}", sys.executable, "-P", "-m", "pyredis",
+    ]  # fmt: skip
 
 
 @dataclass(frozen=True)
@@ -84,7 +91,7 @@ class Runner:
         with (folder / OUTPUT).open("wb") as output:
             process = subprocess.Popen(
                 command, cwd=folder, env={**os.environ, **variables, "TERM": "dumb"},
-                stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True,
+                stdin=subprocess.DEVNULL, stdout=output, stderr=output, process_group=0,
             )  # fmt: skip
         deadline = time.monotonic() + self.timeout_s
         try:

@@ -44,6 +44,7 @@ def test_output_is_parsed_and_repeated_names_are_numbered() -> None:
     [
         ("", None),
         ("", 1),
+        (">>>>>>>> Problems starting redis #3\n", 0),
         ("[exception]: Executing test client: I/O error\n", 1),
         ("[err]: Can't start the Redis server\n", 0),
     ],
