@@ -15,14 +15,12 @@
     handover       Who takes over from a primary that hands over has all that it acknowledged.
     failover-time  A primary that dies in a cluster that was well is replaced right after
                    cluster-node-timeout.
-    agreement      A while after the last fault all nodes tell the same: one owner for each slot,
-                   whose claim is the largest. Two primaries that reach each other soon have
-                   different config epochs.
+    agreement      Two primaries that reach each other soon have different config epochs.
     moved-write    Slots that move lose nothing, as long as nothing else goes wrong. Who takes over
                    meanwhile sends clients to the keys that have left.
 
-The first three are what makes an election safe; failover-time and agreement say that something
-comes of it. As with Sentinels, most checks look only where one thing has gone wrong at a time
+The first three make an election safe. ``liveness.py`` checks that the cluster recovers after the
+last fault. As with Sentinels, most checks look only where one thing has gone wrong at a time
 (``pyredis/sim/calm.py``).
 """
 
@@ -33,9 +31,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.lab.client import ClusterClient
+from cluster.lab.liveness import Liveness
+from cluster.lab.operator import Operator
 from cluster.lab.process import ClusterNode
-from cluster.nodes import LONG_AGO, Health
-from cluster.slots import ALL, parse, slot_of
+from cluster.nodes import LONG_AGO
+from cluster.slots import parse, slot_of
 from pyredis.quorum import majority
 from pyredis.sim.calm import Calm
 from pyredis.sim.clients import LEDGER, Mark, missing_writes, writer_of
@@ -54,7 +54,6 @@ if TYPE_CHECKING:
 _PERIOD_US: Final = 200 * US_PER_MS
 _SLACK_US: Final = 600 * US_PER_MS
 _NEWS_US: Final = 50 * US_PER_MS  # by then a replica has heard what its primary has told
-_AGREE_AGAIN_US: Final = 5 * US_PER_S  # a cluster in order is looked at again after so long
 
 
 class ClusterChecks:
@@ -84,7 +83,8 @@ class ClusterChecks:
         self._unelected: set[str] = set()  # nodes that lead by TAKEOVER
         self._has_new_primary = False
         self._collided_us: dict[tuple[str, str], int] = {}  # since when two have one config epoch
-        self._agreed_us = self._well_us = -1  # when all was last found in order, and since when
+        self._liveness = Liveness(run, self._calm)
+        self.operator = Operator(run, self._liveness)
         self._events: dict[str, Callable[[ClusterNode, str], None]] = {
             r"Starting a failover election": self._on_attempt,
             r"Marking node (\w+) as failing": self._on_failure,
@@ -341,7 +341,7 @@ class ClusterChecks:
         timeout_us = _timeout_us(new)
         since_us = old.ended_us - 2 * timeout_us - _SLACK_US
         others = [each for each in self._nodes.values() if each is not old]
-        if self._calm.is_lossy or not 0 <= self._well_us <= since_us:
+        if self._calm.is_lossy or not 0 <= self._liveness.last_well_us <= since_us:
             return
         if any(
             self._calm.since_us(each, others) > since_us or each.commanded_us > since_us
@@ -424,7 +424,7 @@ class ClusterChecks:
         self._world.after(_PERIOD_US, self._look)
         self._find_minorities()
         self._check_collisions()
-        self._check_order()
+        self._liveness.check()
 
     def _find_minorities(self) -> None:
         if self._alone_us or not self._calm.is_whole:
@@ -437,7 +437,6 @@ class ClusterChecks:
     def _check_collisions(self) -> None:
         now_us, before, self._collided_us = self._world.now_us, self._collided_us, {}
         first: dict[int, ClusterNode] = {}
-        self._looked["agreement"] += 1
         for node in self._nodes.values():
             if node.state is not State.UP or (myself := node.cluster.myself).is_replica:
                 continue
@@ -481,60 +480,11 @@ class ClusterChecks:
                 reached += not any(way.blocked for way in ways)
         return reached >= majority(len(voters)) or not voters
 
-    def _check_order(self) -> None:
-        """Look whether all tell the same, if they had time enough."""
-        now_us, changed_us = self._world.now_us, self._calm.changed_us()
-        if self._agreed_us > changed_us and now_us < self._agreed_us + _AGREE_AGAIN_US:
-            return
-        members = [node for node in self._nodes.values() if node.life and node.knows_others]
-        if not members or any(node.state is not State.UP for node in members):
-            return
-        problem = self._disorder(members)
-        if not problem:
-            if self._agreed_us <= changed_us:
-                self._well_us = now_us
-            self._agreed_us = now_us
-        if now_us - changed_us > max(map(_bound_us, members)):
-            self._looked["agreement"] += 1
-            if problem:
-                after = seconds(now_us - changed_us)
-                self._fail("agreement", f"{after} after the last fault: {problem}")
-
-    def _disorder(self, members: list[ClusterNode]) -> str:
-        """What is not as it should be among these; "" if all is well."""
-        primaries = [node for node in members if not node.cluster.myself.is_replica]
-        epochs = {node.cluster.myself.config_epoch: node.name for node in primaries}
-        if len(epochs) < len(primaries):
-            return "two primaries have the same config epoch"
-        first, *others = [(node.name, _owners(node)) for node in members]
-        for name, owners in others:
-            if owners != first[1]:
-                return f"{first[0]} and {name} differ about who has which slots"
-        for node in primaries:
-            if dict(first[1]).get(node.cluster.myself.id, 0) != node.cluster.myself.slots:
-                return f"{node.name} has other slots than the others believe"
-        parts = {node.cluster.myself.id: _part(node.cluster.myself) for node in members}
-        for node in members:
-            cluster = node.cluster
-            if not cluster.is_ok and cluster.table.owned == ALL:
-                return f"{node.name} serves no clients"
-            if cluster.myself.is_replica and not node.parts.replication.link_up:
-                return f"{node.name} is not connected to its primary"
-            for node_id, part in parts.items():
-                known = cluster.nodes.get(node_id)
-                if known is None or _part(known) != part or known.health is not Health.OK:
-                    return f"{node.name} is wrong about {node_id}"
-        return ""
-
-    def unsettled(self) -> str:
-        """The checks of a cluster do not extend a run."""
-        return ""
-
     def finish(self, complete: bool) -> None:
         """The run is over."""
         if not complete:
             return
-        self._check_order()
+        self._liveness.check()
         if all(map(moves_slots, self._run.scenario.steps)) and not self._winners:
             lost, clients = self._run.checkers.lost, self._run.clients.values()
             self._looked["moved-write"] += sum(len(each.moved) for each in clients)
@@ -557,15 +507,6 @@ def _is_owner(client: Client, node: DataNode) -> bool:
     return bool(node.cluster.myself.slots >> client.load.slot & 1)
 
 
-def _owners(node: ClusterNode) -> list[tuple[str, int]]:
-    return sorted((voter.id, voter.slots) for voter in node.cluster.voters())
-
-
-def _part(node: Member) -> str:
-    """The id of the primary that it follows; "" for a primary."""
-    return "" if node.primary is None else node.primary.id
-
-
 def _held_us(node: ClusterNode) -> int:
     """How long ago its last batch has run: it may have been stopped before the output left."""
     return node.clock.steady_us() - node.engine.steady_ms * US_PER_MS
@@ -573,14 +514,3 @@ def _held_us(node: ClusterNode) -> int:
 
 def _timeout_us(node: ClusterNode) -> int:
     return node.engine.config.cluster_node_timeout * US_PER_MS
-
-
-def _bound_us(node: ClusterNode) -> int:
-    """How long it may take until all is well, from the last fault on.
-
-    The longest way: a failed primary has to be forgiven, its replicas move, and copy all data.
-    """
-    config = node.engine.config
-    return (6 * config.cluster_node_timeout + 1000 * config.repl_timeout) * US_PER_MS + (
-        15 * US_PER_S
-    )

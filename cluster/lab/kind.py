@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from cluster.lab import forming, operator, real
+from cluster.lab import forming, real
 from cluster.lab.campaign import random_scenario
 from cluster.lab.checks import ClusterChecks
 from cluster.lab.client import ClusterClient
@@ -44,8 +44,9 @@ class ClusterKind:
         return ClusterChecks(run)
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
-        """Begin to move slots, or to repair what such a move has left."""
-        operator.perform(run, words)
+        """Start one of the operator's procedures."""
+        assert isinstance(run.kind_checks, ClusterChecks)
+        run.kind_checks.operator.perform(words)
 
     def operate_real(self, run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
         """The same on real processes; yields after each command."""

@@ -1,230 +1,293 @@
-"""What an operator does with a cluster while it runs: what ``redis-cli --cluster`` does for him.
+"""The operator of a cluster: the actions of a scenario that consist of many commands.
 
-    reshard 0-99 to b1    moves slots with their keys, one after the other
-    ... steps 3           only the first three commands of that, as if the tool had been killed
-    repair                finds slots that such a move has left half way, and finishes it
+    reshard 0-99 to b1    moves slots key by key to the shard of b1
+    abort 0-99            gives up such moves, if no key has moved yet
+    fix                   redis-cli --cluster fix
+    add-node x            introduces x as a primary without slots
+    add-replica x to b1   introduces x as a replica in the shard of b1
+    del-node x            has all nodes forget x, and resets x
+    repair                waits for the liveness checks, then puts everything in order
+    ... steps 3           sends only the first three commands, as if the tool had been killed
 
-Both are sequences of commands, each sent when the one before was answered. So clients write, and
-faults happen, in between. If a node does not answer, or refuses, the work stops where it is, as the
-tool does; what is left is for ``repair``.
+Each command is sent when the one before has been answered. If a node refuses or does not answer,
+the procedure stops there, as redis-cli does. Procedures run concurrently unless they concern the
+same slot. Those for slots are in ``resharding.py``.
 """
 
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Collection, Generator, Iterable
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, cast
 
-from cluster.slots import ALL, members
+from cluster.lab import resharding
+from cluster.lab.site import WAIT, WAIT_MS, Site, Stop, View, arguments, tell_all
+from cluster.slots import ALL, members, parse, ranges
 from pyredis.protocol.replies import Failure, Reply, show
 from pyredis.sim.server import PORT
 from pyredis.sim.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
+    from cluster.lab.liveness import Liveness
     from cluster.lab.process import ClusterNode
-    from pyredis.sim.real.lab import RealRun
+    from cluster.lab.site import Request, Work
     from pyredis.sim.simulation import Simulation
 
-Work = Generator[tuple[str, str], Reply, None]
-"""Yields a node and a command, and is sent the reply."""
-
-_KEYS_AT_ONCE: Final = 10
-_ALL_KEYS: Final = 1_000_000
-_PATIENCE_US: Final = 5 * US_PER_S
-
-
-class View(NamedTuple):
-    """What a primary believes of itself."""
-
-    id: str
-    slots: int  # a bit for each
-    migrating: Collection[int]
-    importing: Collection[int]
-    count_keys: Callable[[int], int]  # of a slot
-
-
-class Site(NamedTuple):
-    """Where the work is done: in the simulator, or on real processes (``real.py``)."""
-
-    run: Simulation | RealRun
-    port: int  # of all nodes
-    views: Callable[[], dict[str, View]]  # of the primaries that run, by their names
+_PATIENCE_US: Final = 5 * US_PER_S  # for a reply
+_JOIN_WAITS: Final = 20
+_REPAIR_ROUNDS: Final = 8
 
 
 def plan(site: Site, words: tuple[str, ...]) -> Work:
-    """The commands for a step of a scenario."""
-    if words[0] == "reshard":
-        first, _, last = words[1].partition("-")
-        work = _reshard(site, range(int(first), int(last) + 1), words[3])
-    else:
-        work = _repair(site)
-    reply: Reply = None
-    try:
-        for _step in range(int(words[-1])) if "steps" in words else itertools.count():
-            reply = yield work.send(reply)
-    except StopIteration:
-        return
-    except KeyError as error:
-        site.run.remark(f"{' '.join(words)}: stopped, since {error.args[0]} is no primary any more")
-
-
-def arguments(command: str) -> list[str]:
-    """The words of a command of the plan."""
-    return [word if word != '""' else "" for word in command.split()]
-
-
-def perform(run: Simulation, words: tuple[str, ...]) -> None:
-    """Begin to do what a step of a scenario says."""
-    _Job(run, words, plan(Site(run, PORT, partial(_views, run)), words))
-
-
-class _Job:
-    """A sequence of commands being sent."""
-
-    def __init__(self, run: Simulation, words: Iterable[str], work: Work) -> None:
-        self._run = run
-        self._name = " ".join(words)
-        self._work = work
-        self._rng = run.world.stream(f"operator {run.world.now_us}")
-        self._asked = 0
-        self._go_on(None)
-
-    def _go_on(self, reply: Reply) -> None:
-        """Send the next command."""
-        try:
-            node, command = self._work.send(reply)
-        except StopIteration:
-            return
-        self._asked += 1
-        asked = self._asked
-
-        def on_reply(reply: Reply) -> None:
-            if asked == self._asked:
-                self._asked += 1
-                if isinstance(reply, Failure):
-                    self._stop(node, command, show(reply))
-                else:
-                    delay_us = self._rng.randrange(US_PER_MS // 4, 2 * US_PER_MS)
-                    self._run.world.after(delay_us, self._go_on, reply)
-
-        words = [word.encode() for word in arguments(command)]
-        if self._run.nodes[node].ask(words, on_reply, "operator"):
-            self._run.world.after(_PATIENCE_US, self._check, asked, node, command)
-        else:
-            self._stop(node, command, "it is down")
-
-    def _check(self, asked: int, node: str, command: str) -> None:
-        if asked == self._asked:
-            self._asked += 1
-            self._stop(node, command, "no reply")
-
-    def _stop(self, node: str, command: str, why: str) -> None:
-        self._run.remark(f"{self._name}: stopped at {node}: {command}: {why}")
-
-
-def _views(run: Simulation) -> dict[str, View]:
-    """What the primaries that run believe."""
-    nodes = cast("dict[str, ClusterNode]", run.nodes)
-    views = {name: node.cluster for name, node in nodes.items() if run.is_up(name)}
-    return {
-        name: View(
-            view.myself.id,
-            view.myself.slots,
-            view.migrating,
-            view.importing,
-            view.server.count_keys,
-        )
-        for name, view in views.items()
-        if not view.myself.is_replica
+    """The requests for an action of a scenario. Raises Stop if the procedure cannot finish."""
+    verb, *args = words
+    procedures: dict[str, Callable[[], Work]] = {
+        "reshard": lambda: resharding.reshard(site, members(parse(args[0])), args[2]),
+        "abort": lambda: resharding.abort(site, members(parse(args[0]))),
+        "fix": lambda: resharding.fix(site),
+        "add-node": lambda: _add_node(site, args[0]),
+        "add-replica": lambda: _add_replica(site, args[0], args[2]),
+        "del-node": lambda: _delete_node(site, args[0]),
+        "repair": lambda: _repair(site),
     }
+    return procedures[verb]()
 
 
-def _reshard(site: Site, slots: Iterable[int], target: str) -> Work:
-    for slot in slots:
-        views = site.views()
-        owners = [name for name, view in views.items() if view.slots >> slot & 1]
-        if any(slot in view.importing for name, view in views.items() if name != target):
-            site.run.remark(f"reshard: slot {slot} is on its way to another node, and is left out")
-        elif owners and owners != [target]:
-            yield from _open(site, slot, owners[0], target)
-            yield from _move(site, slot, owners[0], target)
+class Progress:
+    """A procedure that is being carried out, one request after the other."""
+
+    def __init__(self, site: Site, words: tuple[str, ...]) -> None:
+        self.words = words
+        self.error = ""  # why it has stopped early
+        self._site = site
+        self._work = plan(site, words)
+        self._left = int(words[-1]) if words[-2:-1] == ("steps",) else -1
+        self._request = WAIT
+
+    def advance(self, reply: Reply) -> Request | None:
+        """Hand over the reply to the last request; returns the next one, or None at the end."""
+        try:
+            if isinstance(reply, Failure):
+                node, *_, command = self._request
+                self._request = self._work.throw(Stop(f"at {node}: {command}: {show(reply)}"))
+            else:
+                self._request = self._work.send(reply)
+        except StopIteration:
+            return None
+        except Stop as error:
+            self.error = str(error)
+            self._site.run.remark(f"{' '.join(self.words)}: stopped: {error}")
+            return None
+        if not self._left:
+            return None
+        self._left -= bool(self._request)
+        return self._request
 
 
-def _open(site: Site, slot: int, source: str, target: str) -> Work:
-    views = site.views()
-    yield target, f"CLUSTER SETSLOT {slot} IMPORTING {views[source].id}"
-    yield source, f"CLUSTER SETSLOT {slot} MIGRATING {views[target].id}"
+# Members
 
 
-def _move(site: Site, slot: int, source: str, target: str) -> Work:
-    """Move the keys, then tell all who has the slot: the new owner first."""
-    target_id = site.views()[target].id
-    yield from _move_keys(site, slot, source, target)
-    others = [name for name in site.views() if name not in (source, target)]
-    for name in (target, source, *others):
-        yield name, f"CLUSTER SETSLOT {slot} NODE {target_id}"
-
-
-def _move_keys(site: Site, slot: int, source: str, target: str) -> Work:
-    host = site.run.network.host(target).address
-    while True:
-        keys: Any = yield source, f"CLUSTER GETKEYSINSLOT {slot} {_KEYS_AT_ONCE}"
-        if not keys:
+def _add_node(site: Site, name: str) -> Work:
+    """Introduce a node, then remove the IDs that no machine has any more."""
+    others = [other for other in site.primaries() if other != name]
+    if not others:
+        raise Stop("there is no other primary")
+    view = site.view(name)
+    if len(view.known) > 1:
+        raise Stop(f"{name} is not empty")
+    yield name, f"CLUSTER MEET {site.address(others[0])}"
+    for _ in range(_JOIN_WAITS):
+        yield WAIT
+        views = site.members()
+        if name in views and all(each.id in views[name].known for each in views.values()):
+            yield from _forget_stale_ids(site)
             return
-        names = " ".join(key.decode() for key in keys)
-        yield source, f'MIGRATE {host} {site.port} "" 0 1000 REPLACE KEYS {names}'
+    raise Stop(f"{name} has not joined")
 
 
-def _drop_doubles(site: Site, slot: int, stranger: str, owner: str) -> Work:
-    """Of a key that both have, clients have used the copy of the owner: delete the other one."""
-    command = f"CLUSTER GETKEYSINSLOT {slot} {_ALL_KEYS}"
-    theirs: Any = yield stranger, command
-    used: Any = yield owner, command
-    for key in sorted(set(theirs) & set(used)):
-        yield stranger, "ASKING"
-        yield stranger, f"DEL {key.decode()}"
+def _add_replica(site: Site, name: str, node: str) -> Work:
+    yield from _add_node(site, name)
+    yield name, f"CLUSTER REPLICATE {site.view(site.primary_of(node)).id}"
 
 
-def _cover(site: Site) -> Work:
-    """Have owners for slots that nobody claims, after a power cut. Not while a node is away."""
-    views = site.views()
-    claimed = 0
-    for view in views.values():
-        claimed |= view.slots
-    if not all(map(site.run.is_up, site.run.scenario.nodes)) or not claimed:
-        return
-    for slot in members(ALL & ~claimed):
-        name = max(views, key=lambda name: views[name].count_keys(slot))
-        yield name, f"CLUSTER SETSLOT {slot} NODE {views[name].id}"
-        yield name, "CLUSTER BUMPEPOCH"
+def _delete_node(site: Site, name: str) -> Work:
+    """Remove a node without slots, as ``redis-cli --cluster del-node`` does."""
+    leaving, others = site.view(name), site.members()
+    others.pop(name, None)
+    if leaving.slots:
+        raise Stop(f"{name} is not empty")
+    for other, view in others.items():
+        if view.primary_id == leaving.id:
+            yield from _attach(site, other)
+        yield other, f"CLUSTER FORGET {leaving.id}"
+    yield name, "CLUSTER RESET SOFT"
+
+
+def _attach(site: Site, name: str) -> Work:
+    """Make a node a replica of the owner of slots that has the fewest replicas."""
+    views = site.members().values()
+    followed = [view.primary_id for view in views]
+    if owners := [view.id for view in views if view.slots]:
+        yield name, f"CLUSTER REPLICATE {min(owners, key=followed.count)}"
+
+
+def _stale_ids(site: Site) -> dict[str, int]:
+    """The IDs that members know and no member has, with their slots. Empty while a node is down."""
+    views, stale = site.members(), dict[str, int]()
+    if all(map(site.run.is_up, site.run.scenario.nodes)):
+        present = {view.id for view in views.values()}
+        for view in views.values():
+            for node_id in sorted(view.known.keys() - present):
+                stale[node_id] = stale.get(node_id, 0) | view.known[node_id]
+    return stale
+
+
+def _forget_stale_ids(site: Site) -> Work:
+    """Forget the former IDs of erased and reset nodes, unless they still have slots."""
+    for node_id, slots in _stale_ids(site).items():
+        if not slots:
+            yield from _forget(site, node_id)
+
+
+def _forget(site: Site, node_id: str) -> Work:
+    for name, view in site.members().items():
+        if view.primary_id == node_id:
+            yield from _attach(site, name)
+    yield from tell_all(site.members(), f"CLUSTER FORGET {node_id}")
+
+
+# Repair
 
 
 def _repair(site: Site) -> Work:
-    """Close all open slots, in the way that loses no key, and give out those that nobody claims."""
-    yield from _cover(site)
-    found = {slot for view in site.views().values() for slot in (*view.migrating, *view.importing)}
-    for slot in sorted(found):
-        views = site.views()
-        opened = [
-            name for name, view in views.items() if slot in (*view.migrating, *view.importing)
-        ]
-        owners = [name for name, view in views.items() if view.slots >> slot & 1]
-        if not opened or len(owners) != 1:
-            continue  # all is well, or they have not agreed yet
-        (owner,) = owners
-        strangers = [
-            name
-            for name, view in views.items()
-            if name != owner and (slot in view.importing or view.count_keys(slot))
-        ]
-        if len(strangers) == 1 and slot in views[owner].migrating:
-            yield from _open(site, slot, owner, strangers[0])
-            yield from _move(site, slot, owner, strangers[0])
-            continue
-        for name in strangers:  # what had arrived goes back
-            yield name, f"CLUSTER SETSLOT {slot} IMPORTING {views[owner].id}"
-            yield from _drop_doubles(site, slot, name, owner)
-            yield from _move_keys(site, slot, name, owner)
-        for name in dict.fromkeys((*opened, *strangers)):
-            yield name, f"CLUSTER SETSLOT {slot} STABLE"
+    """Fix what the cluster cannot fix by itself, one kind of problem in each round.
+
+    Each round waits for the liveness checks, so no repair can hide a fault from them.
+    """
+    for _ in range(_REPAIR_ROUNDS):
+        while not site.is_settled():
+            yield WAIT
+        views = site.primaries()
+        uncovered = ALL
+        for view in views.values():
+            uncovered &= ~view.slots
+        if stale := _stale_ids(site):
+            work = _replace_lost_nodes(site, stale)
+        elif uncovered and views:
+            work = _cover(views, uncovered)
+        elif resharding.open_slots(views):
+            work = resharding.close_open_slots(site)
+        else:
+            return
+        try:
+            yield from work
+        except Stop as error:
+            site.run.remark(f"repair: {error}")
+        yield WAIT
+    raise Stop(f"the cluster is not in order after {_REPAIR_ROUNDS} rounds")
+
+
+def _replace_lost_nodes(site: Site, stale: dict[str, int]) -> Work:
+    """Promote the best replica of each lost primary. Forget a node that has no successor."""
+    for node_id, slots in stale.items():
+        views = site.members()
+        offsets = {name: v.offset() for name, v in views.items() if v.primary_id == node_id}
+        if slots and offsets and all(views[name].known.get(node_id) for name in offsets):
+            yield max(offsets, key=offsets.__getitem__), "CLUSTER FAILOVER TAKEOVER"
+            return  # its claim has to spread before another node picks an epoch
+        yield from _forget(site, node_id)
+
+
+def _cover(views: dict[str, View], uncovered: int) -> Work:
+    """Assign slots that no node claims: each range to the node with most keys in its first slot."""
+    for first, last in ranges(uncovered):
+        name = max(views, key=lambda name: views[name].count_keys(first))
+        assigned = 0
+        for slots in views[name].known.values():
+            assigned |= slots
+        stale = [f"{low} {high}" for low, high in ranges(assigned & parse(f"{first}-{last}"))]
+        deletions = [f"CLUSTER DELSLOTSRANGE {each}" for each in stale]
+        addition = f"CLUSTER ADDSLOTSRANGE {first} {last}"
+        yield name, "MULTI", *deletions, addition, "CLUSTER BUMPEPOCH", "EXEC"
+
+
+# In the simulator
+
+
+class Operator:
+    """Runs the procedures of one simulation."""
+
+    def __init__(self, run: Simulation, liveness: Liveness) -> None:
+        self._run = run
+        self._liveness = liveness
+        self._site = Site(run, PORT, partial(_views, run), liveness.is_settled)
+        self._rng = run.world.stream("operator")
+        self._numbers = itertools.count()
+        self._jobs: list[Progress] = []  # running or queued, in the order of the scenario
+        self._awaited: dict[Progress, int] = {}  # the number of the unanswered request
+
+    def perform(self, words: tuple[str, ...]) -> None:
+        """Start the procedure for an action, once the earlier ones for its slots have ended."""
+        self._jobs.append(job := Progress(self._site, words))
+        self._start(job)
+
+    def _start(self, job: Progress) -> None:
+        earlier = self._jobs[: self._jobs.index(job)]
+        if any(_slots_of(each.words) & _slots_of(job.words) for each in earlier):
+            self._run.world.after(US_PER_MS * WAIT_MS // 10, self._start, job)
+        else:
+            self._advance(job, None)
+
+    def _advance(self, job: Progress, reply: Reply) -> None:
+        request, world = job.advance(reply), self._run.world
+        if request is None:
+            self._jobs.remove(job)
+            if job.words == ("repair",):
+                self._liveness.on_repaired(job.error)
+        elif not request:
+            world.after(WAIT_MS * US_PER_MS, self._advance, job, None)
+        else:
+            number = self._awaited[job] = next(self._numbers)
+            name, *commands = request
+            node, on_reply = self._run.nodes[name], partial(self._on_reply, job, number)
+            self._run.trace.add(world.now_us, "fault", f"{name}: {'; '.join(commands)}")
+            # A new connection for each pipeline, so that a MULTI without EXEC affects no other.
+            connection = f"operator {number}" if commands[1:] else ""
+            for left, command in enumerate(commands, 1 - len(commands)):
+                argv = [word.encode() for word in arguments(command)]
+                if not node.ask(argv, (lambda _: None) if left else on_reply, connection):
+                    on_reply(Failure("ERR the node is down"))
+            world.after(_PATIENCE_US, on_reply, Failure("ERR no reply"))
+
+    def _on_reply(self, job: Progress, number: int, reply: Reply) -> None:
+        if self._awaited.get(job) == number:
+            del self._awaited[job]
+            delay_us = self._rng.randrange(US_PER_MS // 4, 2 * US_PER_MS)
+            self._run.world.after(delay_us, self._advance, job, reply)
+
+
+def _slots_of(words: tuple[str, ...]) -> int:
+    """The slots that a procedure may change. Bit 16384 stands for the set of members."""
+    if words[0] in ("reshard", "abort"):
+        return parse(words[1])
+    return {"fix": ALL, "repair": -1}.get(words[0], ALL + 1)
+
+
+def _views(run: Simulation) -> dict[str, View]:
+    nodes = cast("dict[str, ClusterNode]", run.nodes)
+    clusters = {name: node.cluster for name, node in nodes.items() if run.is_up(name)}
+    return {
+        name: View(
+            each.myself.id,
+            each.myself.is_replica,
+            "" if each.myself.primary is None else each.myself.primary.id,
+            each.myself.slots,
+            {slot: node.id for slot, node in each.migrating.items()},
+            {slot: node.id for slot, node in each.importing.items()},
+            {node.id: node.slots for node in each.nodes.values()},
+            each.server.count_keys,
+            each.server.offset,
+        )
+        for name, each in clusters.items()
+    }

@@ -23,6 +23,7 @@ from pyredis.sim.server import DataNode, Server
 if TYPE_CHECKING:
     from cluster.view import Cluster
     from pyredis.sim.network import Side
+    from pyredis.sim.node import OnReply
 
 NODES_CONF: Final = "/etc/nodes.conf"
 TABLES: Final = Tables(command_table)
@@ -33,6 +34,7 @@ class ClusterNode(DataNode):
 
     server: ClusterServer
     on_news: Callable[[ClusterNode], None] | None = None  # it believes or has logged something new
+    on_command: Callable[[ClusterNode, list[bytes]], None] | None = None  # of the operator
     is_watched = False  # ``on_news`` is called after every batch
     vote: tuple[int, str] = (0, "")  # the epoch of the last vote that is on disk, and for whom
 
@@ -95,6 +97,12 @@ class ClusterServer(Server):
             self._bus.received(side, data)
         else:
             super().received(side, data)
+
+    def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
+        """Run a command from the machine itself, and show it to the observer first."""
+        if (on_command := self._host_node.on_command) is not None:
+            on_command(self._host_node, argv)
+        super().command(argv, on_reply, connection)
 
     def report(self) -> None:
         """Tell the observers what is new."""

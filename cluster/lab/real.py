@@ -1,7 +1,6 @@
 """A cluster on real processes: the files that it begins with, and its operator.
 
-The work of the operator is that of ``operator.py``. Here he cannot look into the nodes, and asks
-them by commands that Redis has, too.
+The procedures are those of ``operator.py``. Here the views come from commands that Redis has, too.
 """
 
 from __future__ import annotations
@@ -11,10 +10,13 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from cluster.lab import forming, operator
+from cluster.lab import forming
+from cluster.lab.operator import Progress
+from cluster.lab.site import WAIT_MS, Site, View, arguments
 from pyredis.protocol.nodes import read_line
-from pyredis.protocol.replies import Failure, Reply, show, text
+from pyredis.protocol.replies import Failure, Reply, text
 from pyredis.sim.real.addresses import PORT
+from pyredis.sim.world import US_PER_MS
 
 if TYPE_CHECKING:
     from pyredis.sim.real.lab import RealRun
@@ -30,38 +32,45 @@ def first_files(run: RealRun, name: str) -> dict[str, str]:
 
 def perform(run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
     """Do what a step of a scenario says; yields after each command."""
-    work = operator.plan(operator.Site(run, PORT, partial(_views, run)), words)
+    job = Progress(Site(run, PORT, partial(_views, run), lambda: True), words)
     reply: Reply = None
-    asking: list[list[str]] = []
-    while True:
-        try:
-            node, command = work.send(reply)
-        except StopIteration:
-            return
-        # Each call has a connection of its own, and ASKING holds for one connection.
-        *_, reply = run.ask_all(node, [*asking, operator.arguments(command)])
-        asking = [[command]] if command == "ASKING" else []
-        if isinstance(reply, Failure):
-            run.remark(f"{' '.join(words)}: stopped at {node}: {command}: {show(reply)}")
-            return
+    while (request := job.advance(reply)) is not None:
+        reply = None
+        if request:
+            node, *commands = request
+            *_, reply = run.ask_all(node, list(map(arguments, commands)))
+        else:
+            until_us = run.world.now_us + WAIT_MS * US_PER_MS
+            while run.world.now_us < until_us:
+                yield
         yield
 
 
-def _views(run: RealRun) -> dict[str, operator.View]:
-    """What the primaries that answer say of themselves."""
+def _views(run: RealRun) -> dict[str, View]:
+    """What the nodes that answer report about themselves."""
     views = {}
     for name in run.scenario.nodes:
-        for line in text(run.ask(name, ["CLUSTER", "NODES"])).splitlines():
-            if " myself,master" in line:
-                own = read_line(line)
-                views[name] = operator.View(
+        reply = run.ask(name, ["CLUSTER", "NODES"])
+        lines = [] if isinstance(reply, Failure) else list(map(read_line, text(reply).splitlines()))
+        for own in lines:
+            if "myself" in own.flags:
+                views[name] = View(
                     own.id,
+                    not own.is_primary,
+                    own.primary_id,
                     own.slots,
-                    list(own.migrating),
-                    list(own.importing),
+                    own.migrating,
+                    own.importing,
+                    {line.id: line.slots for line in lines if "handshake" not in line.flags},
                     partial(_count_keys, run, name),
+                    partial(_offset, run, name),
                 )
     return views
+
+
+def _offset(run: RealRun, name: str) -> int:
+    found = re.search(r"master_repl_offset:(\d+)", text(run.ask(name, ["INFO", "replication"])))
+    return int(found[1]) if found else 0
 
 
 def _count_keys(run: RealRun, name: str, slot: int) -> int:

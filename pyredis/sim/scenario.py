@@ -26,6 +26,11 @@ FAULT_KINDS: Final = (
 )
 OPERATIONS: Final[dict[str, tuple[str, ...]]] = {
     "reshard": ("SLOTS", "to", "NODE"),
+    "abort": ("SLOTS",),
+    "fix": (),
+    "add-node": ("NODE",),
+    "add-replica": ("NODE", "to", "NODE"),
+    "del-node": ("NODE",),
     "repair": (),
 }
 """What an operator does with a cluster, and the arguments: see ``cluster/lab/operator.py``."""
@@ -41,7 +46,8 @@ GROUP_CHECKS: Final = (
 """Those that are made where there are Sentinels, too: see ``sentinel/lab/checks.py``."""
 CLUSTER_CHECKS: Final = (
     *("vote", "winner", "epoch", "minority", "replaced", "false-alarm", "choice"),
-    *("kept-write", "handover", "failover-time", "agreement", "moved-write"),
+    *("kept-write", "handover", "failover-time", "moved-write"),
+    *("one-owner", "served", "agreement", "repair"),
 )
 """Those that are made in a cluster, too: see ``cluster/lab/checks.py``."""
 

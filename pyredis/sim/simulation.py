@@ -143,13 +143,13 @@ class Simulation:
                 self.world, self.network, self.trace, load, PORT, self.checkers
             )
         self.machines: dict[str, Node] = {**self.nodes}
-        self._kind_checks: Checks | None = None
+        self.kind_checks: Checks | None = None
         if kind is not None and scenario.kind:
             for number, name in enumerate(scenario.sentinels, len(self.nodes) + 1):
                 node = kind.make(self, name, number, directives(scenario, name))
                 node.on_defect = lambda text: self.checkers.fail("defect", text)
                 self.machines[name] = node
-            self._kind_checks = kind.watch(self)
+            self.kind_checks = kind.watch(self)
 
     def run(self) -> Outcome:
         """Run the scenario to its end, or to the first violation."""
@@ -199,8 +199,8 @@ class Simulation:
         )
         complete = outcome.succeeded
         checkers.finish(complete, self.scenario.judged_by_itself())
-        if self._kind_checks is not None:
-            self._kind_checks.finish(complete)
+        if self.kind_checks is not None:
+            self.kind_checks.finish(complete)
         outcome.lost = [checkers.losses.describe(each) for each in checkers.lost[:LOST_SHOWN]]
         for lost in outcome.lost:
             self.trace.add(self.world.now_us, "lost-write", *lost)
@@ -495,7 +495,7 @@ class Simulation:
 
     def unsettled(self) -> str:
         """What the liveness checks still wait for; "" if nothing."""
-        return "" if self._kind_checks is None else self._kind_checks.unsettled()
+        return "" if self.kind_checks is None else self.kind_checks.unsettled()
 
     def watchers(self) -> list[str]:
         """All Sentinels, or all nodes of the cluster."""

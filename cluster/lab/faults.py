@@ -1,0 +1,131 @@
+"""Random faults of a cluster's machines and network, for ``campaign.py``.
+
+Each public method that takes a time returns the steps of one crisis that begins then. Crises are
+aimed by the roles that the nodes begin with.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import permutations
+
+from pyredis.sim.crises import Crises
+from pyredis.sim.scenario import Step
+from pyredis.sim.world import US_PER_MS, US_PER_S
+
+
+class ClusterFaults(Crises):
+    """Draws the faults of one cluster."""
+
+    shards: tuple[tuple[str, ...], ...]  # the first node of each is its primary
+    timeout_ms: int  # cluster-node-timeout
+
+    def chance(self, times: int) -> bool:
+        """True once in so many times."""
+        return not self.rng.randrange(times)
+
+    def soon(self, time_us: int, *longest_ms: int) -> int:
+        """A time shortly after that one; the limit is one of ``longest_ms``."""
+        return time_us + self.rng.randrange(self.one_of(*longest_ms) * US_PER_MS)
+
+    def likely_primary(self) -> str:
+        """The first node of a shard, as long as nobody has taken its place."""
+        shard = self.one_of(*self.shards)
+        return str(shard[0] if self.one_of(True, True, False) else self.one_of(*shard))
+
+    def lose_one(self, time_us: int) -> Iterator[Step]:
+        """One goes down."""
+        yield from self.lose(self.likely_primary(), time_us)
+
+    def lose_for_good(self, time_us: int) -> Iterator[Step]:
+        """A primary goes down, and stays so until the repairs."""
+        yield Step(time_us, (self.one_of("kill", "power-off"), self.one_of(*self.shards)[0]))
+
+    def lose_several(self, time_us: int) -> Iterator[Step]:
+        """Several go down at once: primaries, or a shard whose replicas return first."""
+        if self.one_of(True, False, False):
+            primary, *replicas = self.one_of(*self.shards)
+            yield from self.hurt(primary, "kill", time_us, 8000)
+            for replica in replicas:
+                yield from self.hurt(replica, "kill", time_us, 500)
+            return
+        for primary in {self.likely_primary(): None for _ in range(self.one_of(2, 2, 3))}:
+            yield from self.hurt(primary, "kill", time_us, 3000, 8000)
+
+    def cut_off_one(self, time_us: int) -> Iterator[Step]:
+        """One cannot be reached by some, or cannot reach them; its client stays with it."""
+        yield from self.cut_off(self.likely_primary(), time_us, (3000, 8000))
+
+    def _replaced_us(self, time_us: int) -> int:
+        """When a primary that is silent from then on has long been replaced."""
+        lasts_ms = 3 * self.timeout_ms + self.rng.randrange(700, 1500)
+        return int(min(self.end_us, time_us + lasts_ms * US_PER_MS))
+
+    def isolate(self, time_us: int) -> Iterator[Step]:
+        """One is cut off from all until it is replaced; from its shard perhaps for longer."""
+        primary, *replicas = self.one_of(*self.shards)
+        others = [node for node in self.nodes if node != primary]
+        back_us = self._replaced_us(time_us)
+        yield Step(time_us, ("partition", primary, ",".join(others)))
+        yield Step(back_us, ("heal",))
+        if self.one_of(True, False):
+            yield Step(back_us + 1, ("partition", primary, ",".join(replicas)))
+
+    def hang(self, time_us: int) -> Iterator[Step]:
+        """One stands still until it is replaced; perhaps no news wait for it then."""
+        primary, back_us = self.likely_primary(), self._replaced_us(time_us)
+        yield Step(time_us, ("pause", primary))
+        yield Step(back_us, ("resume", primary))
+        if self.one_of(True, False):
+            others = [node for node in self.nodes if node != primary]
+            yield Step(time_us, ("partition", primary, ",".join(others)))
+            yield Step(self.until(back_us, 1000), ("heal",))
+
+    def rivals(self, time_us: int) -> Iterator[Step]:
+        """Two replicas take the same epoch, and a voter may crash between their requests."""
+        mode = self.one_of("FORCE", "FORCE", "TAKEOVER")
+        for node in self.rng.sample([node for shard in self.shards for node in shard[1:]], 2):
+            yield Step(time_us, ("command", node, "", "CLUSTER", "FAILOVER", mode))
+        if self.one_of(True, False):
+            yield from self.hurt_voter(time_us + self.rng.randrange(30) * US_PER_MS)
+
+    def lag(self, time_us: int) -> Iterator[Step]:
+        """A replica misses the last writes of a primary that loses power."""
+        primary, *replicas = self.one_of(*self.shards)
+        lag_us = self.rng.randrange(150, self.timeout_ms) * US_PER_MS
+        yield Step(time_us - lag_us, ("block", primary, self.one_of(*replicas)))
+        yield Step(time_us - 1, ("heal",))
+        yield Step(time_us, ("power-off", primary))
+        yield Step(self._replaced_us(time_us), ("start", primary))
+
+    def freeze(self, time_us: int) -> Iterator[Step]:
+        """Some lose time, or are told another."""
+        until_us = self.until(time_us, 1000, 5000)
+        for node in self.nodes:
+            what = self.one_of("pause", "clock", "", "")
+            if what == "pause":
+                yield Step(time_us, ("pause", node))
+                yield Step(until_us, ("resume", node))
+            elif what == "clock":
+                change_us = self.rng.randrange(-3600, 3600) * US_PER_S
+                yield Step(time_us, ("clock", node, str(change_us)))
+
+    def hurt_voter(self, time_us: int) -> Iterator[Step]:
+        """A node crashes, perhaps while it writes down its vote, and is back soon."""
+        node = self.likely_primary()
+        how = self.one_of("kill", "power-off", "cut-write", "fill-disk")
+        yield from self.hurt(node, how, time_us, 40, 400, 4000)
+
+    def slow_links(self, time_us: int) -> Iterator[Step]:
+        """Some one-way links are slow, between single nodes or from all nodes of a shard."""
+        groups = [(node,) for node in self.nodes] if self.chance(3) else self.shards
+        lag_ms = self.rng.randrange(100, min(1000, self.timeout_ms))
+        pairs = [(ones, node) for ones in groups for node in self.nodes if node not in ones]
+        pairs += [(ones[:1], others[0]) for ones, others in permutations(self.shards, 2)]
+        share = self.one_of(3, 4, 6)
+        for ones, other in pairs:
+            if self.chance(share):
+                lag_us = self.rng.randrange(lag_ms // 2, lag_ms) * US_PER_MS
+                words = "delay", ",".join(ones), other, str(lag_us)
+                yield Step(min(self.end_us, self.soon(time_us, 1, 200)), words)
+        yield Step(min(self.end_us, self.soon(time_us + 300 * US_PER_MS, 1500)), ("heal",))

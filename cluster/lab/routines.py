@@ -1,0 +1,193 @@
+"""Random work of an operator, for ``campaign.py``: moves of slots, and maintenance.
+
+Each public method that takes a time returns the steps of one routine that begins then. Moves are
+aimed at the slots in which the clients write. A routine does not know whether the earlier ones have
+succeeded, so the cluster may refuse some of its commands.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from cluster.lab.faults import ClusterFaults
+from pyredis.sim.scenario import Step
+from pyredis.sim.world import US_PER_MS, US_PER_S
+
+_NEW_ADDRESSES_MAX: Final = 2  # nodes that have moved find each other through the others
+
+
+def _command(time_us: int, node: str, text: str) -> Step:
+    return Step(time_us, ("command", node, "", *text.split()))
+
+
+class Routines(ClusterFaults):
+    """Draws what the operator of one cluster does."""
+
+    owners: dict[int, str]  # the slots of the clients, each with the primary that should have it
+    spares: list[str]  # nodes that are not in the cluster yet
+    network: tuple[tuple[str, ...], ...]  # its lines; the first has the delays
+    _new_addresses = 0
+
+    def _replica(self) -> str:
+        """A node that began as a replica."""
+        return str(self.one_of(*self.one_of(*self.shards)[1:]))
+
+    def _primaries(self) -> list[str]:
+        return [shard[0] for shard in self.shards]
+
+    def _other_primary(self, slot: int) -> str:
+        return str(self.one_of(*(n for n in self._primaries() if n != self.owners[slot])))
+
+    # Slots
+
+    def _move(self, time_us: int, slot: int, target: str, is_whole: bool) -> Step:
+        """Move a client's slot, perhaps with its neighbours."""
+        self.owners[slot] = target
+        last = slot + self.one_of(0, 0, 1, 3)
+        if is_whole:
+            return _command(time_us, target, f"CLUSTER MIGRATION IMPORT {slot} {last}")
+        return Step(time_us, ("reshard", f"{slot}-{last}", "to", target))
+
+    def rebalance(self, time_us: int) -> Iterator[Step]:
+        """Several moves overlap: a swap, a ring, or any; whole, key by key, or both."""
+        slots = self.rng.sample(sorted(self.owners), self.one_of(2, 2, 3))
+        targets = [self.owners[slot] for slot in (*slots[1:], slots[0])]
+        ways, gap_ms = (
+            self.one_of((True,), (True,), (False,), (True, False)),
+            self.one_of(2, 20, 400),
+        )
+        if self.one_of(True, True, False):
+            yield from self.slow_links(time_us)
+        for slot, target in zip(slots, targets, strict=True):
+            is_any = target == self.owners[slot] or self.chance(4)
+            goal = self._other_primary(slot) if is_any else target
+            yield self._move(self.soon(time_us, gap_ms), slot, goal, self.one_of(*ways))
+        if self.chance(3):
+            yield from self.bump_epoch(self.soon(time_us, gap_ms, 400))
+
+    def move_and_lose(self, time_us: int) -> Iterator[Step]:
+        """One end of a move goes down, or hands over to its replica, in the middle of it."""
+        slot = self.one_of(*self.owners)
+        ends = self.owners[slot], self._other_primary(slot)
+        yield self._move(time_us, slot, ends[1], self.chance(2))
+        end, fault_us = self.one_of(*ends), self.soon(time_us, 10, 30, 100)
+        replicas = [node for shard in self.shards if shard[0] == end for node in shard[1:]]
+        if replicas and self.chance(3):
+            yield _command(fault_us, self.one_of(*replicas), "CLUSTER FAILOVER")
+        else:
+            yield from self.lose(end, fault_us)
+
+    def _interrupt(self, time_us: int, slot: int, *commands: int) -> Step:
+        """The tool is killed after one of these numbers of commands."""
+        words = "reshard", f"{slot}-{slot}", "to", self._other_primary(slot)
+        return Step(time_us, (*words, "steps", str(self.one_of(*commands))))
+
+    def give_up(self, time_us: int) -> Iterator[Step]:
+        """A move is canceled; or it is interrupted, and then aborted, fixed, or left open."""
+        slot = self.one_of(*self.owners)
+        if self.chance(4):
+            source, target = self.owners[slot], self._other_primary(slot)
+            yield self._move(time_us, slot, target, is_whole=True)
+            canceler = self.one_of(source, target)
+            yield _command(self.soon(time_us, 5, 40), canceler, "CLUSTER MIGRATION CANCEL ALL")
+            return
+        yield self._interrupt(time_us, slot, 1, 2, 2, 3, 4, 4, 5, 6, 7)
+        if words := self.one_of(("abort", f"{slot}-{slot}"), ("fix",), ("fix",), ()):
+            yield Step(self.soon(time_us, 100, 1000), words)
+
+    def lose_source(self, time_us: int) -> Iterator[Step]:
+        """A primary dies when keys of a slot have left it, and the slot has not."""
+        slot = self.one_of(*self.owners)
+        yield self._interrupt(time_us, slot, 4)
+        yield from self.hurt(self.owners[slot], "kill", time_us + 100 * US_PER_MS, 8000)
+
+    def bump_epoch(self, time_us: int) -> Iterator[Step]:
+        """One or two primaries take a new config epoch."""
+        for node in self.rng.sample(self._primaries(), self.one_of(1, 1, 2)):
+            yield _command(time_us, node, "CLUSTER BUMPEPOCH")
+
+    # Roles
+
+    def switch(self, time_us: int) -> Iterator[Step]:
+        """A planned failover, or two at once. Writes may be in flight, or a fault may spoil it."""
+        primary, *replicas = self.one_of(*self.shards)
+        replica = self.one_of(*replicas)
+        if self.chance(2) and time_us + US_PER_S < self.end_us:
+            yield Step(time_us, ("network", "delay", "30000", "45000"))
+            yield Step(time_us + US_PER_S // 2, ("network", *self.network[0]))
+        for node in (replica, self.one_of(*self.nodes))[: self.one_of(1, 1, 2)]:
+            mode = self.one_of("", "", "", "", "FORCE", "TAKEOVER")
+            yield _command(self.soon(time_us, 3), node, f"CLUSTER FAILOVER {mode}")
+        fault_us = self.soon(time_us, 2, 10, 150)
+        fault = self.one_of("", "", "", "node", "link")
+        if fault == "node":
+            how = self.one_of("kill", "pause", "power-off")
+            yield from self.hurt(self.one_of(primary, replica), how, fault_us, 1000, 7000)
+        elif fault == "link":
+            yield from self.cut_off(self.one_of(primary, replica), fault_us, (1000, 7000))
+
+    def restart_in_turn(self, time_us: int) -> Iterator[Step]:
+        """SHUTDOWN for the nodes of a shard or for all, each started at once or all at the end."""
+        nodes = list(self.one_of(self.one_of(*self.shards), self.nodes))
+        if self.chance(2):
+            nodes.sort(key=lambda node: node not in self._primaries())
+        else:
+            self.rng.shuffle(nodes)
+        is_rolling = self.chance(2)
+        gap_us = self.rng.randrange(20, 1000 if is_rolling else 200) * US_PER_MS
+        start_us = self.until(time_us + gap_us * len(nodes), 500)
+        for number, node in enumerate(nodes):
+            yield Step(time_us + number * gap_us, ("restart" if is_rolling else "stop", node))
+            if not is_rolling:
+                yield Step(self.soon(start_us, 1, 300), ("start", node))
+
+    # Members
+
+    def grow(self, time_us: int) -> Iterator[Step]:
+        """A new node joins: as a replica, or as a primary that gets a client's slot."""
+        if not self.spares:
+            yield from self.rejoin(time_us)
+        elif self.chance(2):
+            yield Step(time_us, ("add-replica", self.spares.pop(), "to", self.likely_primary()))
+        else:
+            yield Step(time_us, ("add-node", node := self.spares.pop()))
+            move_us = self.soon(time_us + 200 * US_PER_MS, 500)
+            yield self._move(move_us, self.one_of(*self.owners), node, self.chance(2))
+
+    def shrink(self, time_us: int) -> Iterator[Step]:
+        """A replica is removed, by a tool that may be killed half way."""
+        steps = ("steps", str(self.rng.randrange(1, 4))) if self.chance(4) else ()
+        yield Step(time_us, ("del-node", self._replica(), *steps))
+
+    def rejoin(self, time_us: int) -> Iterator[Step]:
+        """A replica is reset, and joins again, perhaps in another shard."""
+        node = self._replica()
+        yield _command(time_us, node, f"CLUSTER RESET {self.one_of('SOFT', 'HARD')}")
+        yield Step(
+            self.soon(time_us, 100, 2000), ("add-replica", node, "to", self.likely_primary())
+        )
+
+    def replace_disk(self, time_us: int) -> Iterator[Step]:
+        """A machine returns with an empty disk, and so with a new ID, and is made a replica."""
+        shard = self.one_of(*self.shards)
+        node, sibling = self.rng.sample(shard, 2)
+        start_us = self.until(time_us, self.timeout_ms, 4 * self.timeout_ms)
+        yield Step(time_us, (self.one_of("kill", "power-off"), node))
+        yield Step(time_us, ("erase", node))
+        if self.chance(4):
+            yield from self._readdress(time_us, node)
+        yield Step(start_us, ("start", node))
+        yield Step(self.soon(start_us, 100, 2000), ("add-replica", node, "to", sibling))
+
+    def relocate(self, time_us: int) -> Iterator[Step]:
+        """One or two machines get new addresses, while they run or with a restart."""
+        for node in self.rng.sample(self.nodes, self.one_of(1, 1, 2)):
+            if self.chance(2):
+                yield from self.hurt(node, "kill", time_us, 200, 3000)
+            yield from self._readdress(time_us, node)
+
+    def _readdress(self, time_us: int, node: str) -> Iterator[Step]:
+        self._new_addresses += 1
+        if self._new_addresses <= _NEW_ADDRESSES_MAX:
+            yield Step(time_us, ("new-address", node))
