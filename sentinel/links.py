@@ -167,6 +167,11 @@ class Link:
         return self.commands.is_open
 
     @property
+    def is_disconnected(self) -> bool:
+        """Whether the command connection or the Pub/Sub connection is closed."""
+        return not self.is_open or (self.messages is not None and not self.messages.is_open)
+
+    @property
     def is_overloaded(self) -> bool:
         """Whether so many answers are missing that asking more makes no sense."""
         return len(self.commands.pending) >= PENDING_MAX * (len(self.users) or 1)
@@ -273,7 +278,7 @@ class Link:
             connection.request(login, self._logged_in)
         if connection is self.messages:
             connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-pubsub"))
-            connection.request(self._command("SUBSCRIBE", HELLO_CHANNEL))
+            connection.request(self._command("SUBSCRIBE", HELLO_CHANNEL), self._subscribed)
         else:
             if address is not None:
                 self.ip, self.local_ip = _host_of(address.peer), _host_of(address.local)
@@ -333,6 +338,12 @@ class Link:
             if silent_ms < self._patience_ms // 2:
                 return  # nobody had missed it
         self._wake()
+
+    def _subscribed(self, now_ms: int, reply: Reply) -> None:
+        assert self.messages is not None
+        # After NOAUTH or NOPERM no hello can arrive. A new connection retries a ping period later.
+        if isinstance(reply, Failure):
+            self.lost(now_ms, self.messages)
 
     def _logged_in(self, now_ms: int, reply: Reply) -> None:
         if isinstance(reply, Failure):

@@ -40,7 +40,7 @@ def flags(group: Group, now_ms: int, instance: Instance) -> Iterator[str]:
     if is_primary and group.odown_since_ms is not None:
         yield "o_down"
     yield "master" if is_primary else "sentinel" if isinstance(instance, Peer) else "slave"
-    if not instance.link.is_open:
+    if instance.link.is_disconnected:
         yield "disconnected"
     if isinstance(instance, Peer) and agrees(group, now_ms, instance):
         yield "master_down"

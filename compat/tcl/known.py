@@ -24,4 +24,11 @@ class Known:
     """Do not run the test on pyredis, because its failure would break the tests after it."""
 
 
-KNOWN: Final[tuple[Known, ...]] = ()
+KNOWN: Final[tuple[Known, ...]] = (
+    Known(
+        "sentinel/tests/00-base",
+        "Sentinel commands sanity check",
+        "expects exactly the 72 commands of 7.0; Redis 7.4 has 73, and pyredis adds SENTINEL WHY "
+        "and the PRIMARY aliases",
+    ),
+)

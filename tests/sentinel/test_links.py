@@ -70,6 +70,21 @@ def test_what_is_said_first() -> None:
     assert (story.link.ip, story.link.local_ip) == ("10.0.0.1", "10.0.0.9")
 
 
+def test_a_refused_subscription_counts_as_disconnected_and_is_retried() -> None:
+    story = Story()
+    link = story.link
+    assert link.messages is not None
+    for _ in ("commands", "messages"):
+        story.tend()
+        story.connect()
+    assert not link.is_disconnected
+    link.received(story.now_ms, link.messages, b"-NOAUTH Authentication required.\r\n" * 2)
+    assert story.take() == [Close]
+    assert (link.is_open, link.is_disconnected) == (True, True)
+    assert story.tend(Periods.ping_ms - 1) == []
+    assert story.tend(1) == [Connect]
+
+
 def test_silence_begins_with_the_first_ping_without_a_good_answer() -> None:
     story = Story()
     link = story.link
