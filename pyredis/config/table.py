@@ -328,7 +328,7 @@ class Settings:
     sanitize_dump_payload: str = choice("no", "no yes clients", debug=True)
 
     # -- append-only file
-    appendonly: bool = yes_no(False)
+    appendonly: bool = yes_no(False, not_loading=True)
     appendfilename: str = special(
         Text(check=check.appendfilename), "appendonly.aof", change=AT_START
     )

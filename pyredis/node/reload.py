@@ -81,7 +81,6 @@ def reload_log(node: DataNode) -> None:
     finally:
         engine.own_writes.end_stream()
         saver.loading_is(None)
-        aof.catch_up()
     if not aof.on:
         node.replication.break_history(
             "DEBUG LOADAOF has loaded a log that is not that of the data"

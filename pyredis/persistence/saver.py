@@ -486,8 +486,6 @@ class Saver:
                 self.keys_expired = loading.keys_expired
                 self.aof.loaded(loading)
                 self.aof.open()
-            else:
-                self.aof.catch_up()
         return pause_s
 
     def put_in_place(

@@ -197,7 +197,6 @@ class IncomingSnapshot:
         saver = self._saver
         if self.loading is not None and saver.loading is self.loading:
             saver.loading_is(None)
-            saver.aof.catch_up()
         elif self.loading is not None:
             self.loading.close()
         if self._kept is not None:

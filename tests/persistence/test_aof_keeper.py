@@ -228,21 +228,20 @@ def test_the_first_rewrite_fails_and_is_tried_again() -> None:
 
 
 @pytest.mark.parametrize("wanted", ["yes", "no"])
-def test_switched_while_a_file_is_loaded(wanted: str) -> None:
-    made = SimServer(SimDisk(), appendonly="yes" if wanted == "no" else "no")
+def test_it_cannot_be_switched_while_a_file_is_loaded(wanted: str) -> None:
+    before = "yes" if wanted == "no" else "no"
+    made = SimServer(SimDisk(), appendonly=before)
     made("SET", "a", 1)
     made("SAVE")
+    replies = []
     later = again(
         made,
-        appendonly="yes" if wanted == "no" else "no",
-        before=lambda client: client("CONFIG", "SET", "appendonly", wanted),
+        appendonly=before,
+        before=lambda client: replies.append(client("CONFIG", "SET", "appendonly", wanted)),
     )
+    assert replies == [b"LOADING Redis is loading the dataset in memory"]
     assert later("GET", "a") == b"1"
-    assert info(later, "aof_enabled") == str(int(wanted == "yes"))
-    later.children.finish()
-    later.tick()
-    later("SET", "b", 1)
-    assert again(later, appendonly="yes")("EXISTS", "a", "b") == 1 + (wanted == "yes")
+    assert info(later, "aof_enabled") == str(int(before == "yes"))
 
 
 # Orders

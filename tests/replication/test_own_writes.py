@@ -158,12 +158,15 @@ def test_a_replica_that_was_written_to_starts_again() -> None:
     assert first.digest() == primary.digest()
 
 
-def test_counting_on_a_replica_leaves_its_data_alone() -> None:
+def test_counting_on_a_replica_changes_only_the_cached_count() -> None:
     group = Group()
     primary, first = group.pair()
     primary("PFADD", "seen", "a", "b")
     group.settle()
     assert first("PFCOUNT", "seen") == 2
+    assert first("GET", "seen") != primary("GET", "seen")
+    assert primary("PFCOUNT", "seen") == 2
+    group.settle()
     assert first.digest() == primary.digest()
 
 

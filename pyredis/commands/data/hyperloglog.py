@@ -104,9 +104,13 @@ def pfcount(ctx: Context, key: bytes, *others: bytes) -> Reply:
     count = hll.known_count(old)
     if count is None:
         count = hll.estimate(_registers(old))
-        if ctx.engine.role == "master" or ctx.session.trusted:  # a replica's data are its primary's
-            hll.remember_count(editable(db, key, old), count)
+        hll.remember_count(editable(db, key, old), count)
+        if ctx.engine.role == "master" or ctx.session.trusted:
             db.changed(key, "pfcount")
+        else:
+            # A replica caches the count, too. That is no write of its own: the registers are
+            # still its primary's, so a partial resynchronization stays possible.
+            db.changed_unseen(key, 0)
     return count
 
 

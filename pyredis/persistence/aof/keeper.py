@@ -175,21 +175,13 @@ class AofKeeper:
 
     def _switch(self) -> None:
         """CONFIG SET appendonly. Raises ConfigError."""
-        if self.files.disk is None or self.engine.loading:
+        if self.files.disk is None:
             return
         wanted = self.engine.config.appendonly
         if not wanted and not self.off:
             self.stop()
         elif wanted and self.off and not self.start():
             raise ConfigError("Unable to turn on AOF. Check server logs.")
-
-    def catch_up(self) -> None:
-        """Loading is over: do what CONFIG SET has asked for meanwhile."""
-        wanted = self.engine.config.appendonly
-        if wanted and self.off:
-            self._start_or_wait()
-        elif not wanted and not self.off:
-            self.stop()
 
     def _start_or_wait(self) -> None:
         """Log from now on; if the first rewrite cannot begin, the cron tries again."""
