@@ -10,14 +10,11 @@
                    asks for votes whose primary is well.
     choice         No replica is elected that has ``cluster-replica-no-failover``, and none asks
                    for votes with data older than ``cluster-replica-validity-factor`` allows.
-    kept-write     Who takes over from a dead primary has all acknowledged writes that any other
-                   replica has.
-    handover       Who takes over from a primary that hands over has all that it acknowledged.
     failover-time  A primary that dies in a cluster that was well is replaced right after
                    cluster-node-timeout.
     agreement      Two primaries that reach each other soon have different config epochs.
-    moved-write    Slots that move lose nothing, as long as nothing else goes wrong. Who takes over
-                   meanwhile sends clients to the keys that have left.
+    moved-write    A replica that takes over during a move redirects clients to the keys that have
+                   left.
 
 The first three make an election safe. ``liveness.py`` checks that the cluster recovers after the
 last fault. As with Sentinels, most checks look only where one thing has gone wrong at a time
@@ -35,20 +32,17 @@ from cluster.lab.liveness import Liveness
 from cluster.lab.operator import Operator
 from cluster.lab.process import ClusterNode
 from cluster.nodes import LONG_AGO
-from cluster.slots import parse, slot_of
+from cluster.slots import slot_of
 from pyredis.quorum import majority
 from pyredis.sim.calm import Calm
-from pyredis.sim.clients import LEDGER, Mark, missing_writes, writer_of
-from pyredis.sim.losses import has_copied, ledgers, seconds
+from pyredis.sim.clients import Mark
+from pyredis.sim.losses import ledgers, seconds
 from pyredis.sim.node import State
 from pyredis.sim.scenario import CLUSTER_CHECKS, OPERATIONS, Step
 from pyredis.sim.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
     from cluster.nodes import Node as Member
-    from pyredis.sim.clients import Client
-    from pyredis.sim.node import Node
-    from pyredis.sim.server import DataNode
     from pyredis.sim.simulation import Simulation
 
 _PERIOD_US: Final = 200 * US_PER_MS
@@ -81,7 +75,6 @@ class ClusterChecks:
         self._claims: dict[str, tuple[int, int]] = {}  # ... with which epoch, and which slots
         self._failed_us: dict[str, int] = {}  # when somebody last took a node for failed
         self._unelected: set[str] = set()  # nodes that lead by TAKEOVER
-        self._has_new_primary = False
         self._collided_us: dict[tuple[str, str], int] = {}  # since when two have one config epoch
         self._liveness = Liveness(run, self._calm)
         self.operator = Operator(run, self._liveness)
@@ -94,12 +87,9 @@ class ClusterChecks:
             r"Taking over the master": self._on_takeover,
             r"All master replication stream processed": self._on_complete,
             r"configEpoch set to (\d+) after successful failover": self._on_win,
-            r"Importing slots (.*) \(task \w+\) completed": self._on_import,
         }
-        run.checkers.losses.is_served_by = _is_owner
         for node in self._nodes.values():
             node.on_news = self._on_news
-            node.on_call = self._on_call
         for client in run.clients.values():
             cast(ClusterClient, client).on_served = self._on_served
         for time_us in sorted({step.time_us for step in run.scenario.steps}):
@@ -168,7 +158,6 @@ class ClusterChecks:
 
     def _on_takeover(self, node: ClusterNode, _: str) -> None:
         """A voter that nobody has elected can give its side of a partition a second majority."""
-        self._has_new_primary = True
         self._unelected.add(node.name)
         self._replaced_us.pop(node.name, None)
         for name in list(self._replaced_us):
@@ -251,7 +240,6 @@ class ClusterChecks:
     def _on_win(self, node: ClusterNode, text: str) -> None:
         epoch, own_id = int(text), node.cluster.myself.id
         self._looked["winner"] += 1
-        self._has_new_primary = True
         self._unelected.discard(node.name)
         first = self._winners.setdefault(epoch, own_id)
         if first != own_id and not self._has_shard_voted_for_both(epoch, first, own_id):
@@ -270,11 +258,8 @@ class ClusterChecks:
             if node.engine.config.cluster_replica_no_failover:
                 self._fail("choice", f"{node.name} is elected and was never to be")
             if old.state is State.DOWN:
-                self._check_siblings(old, node)
                 self._check_moved_keys(old, node)
                 self._check_time(old, node)
-        elif is_complete and old.state is State.UP:
-            self._check_writes("handover", old, node, old)
 
     def _has_second_majority(self, winner: ClusterNode, epoch: int) -> bool:
         """Whether one of its voters leads by TAKEOVER, and the old primary still is a voter."""
@@ -290,51 +275,6 @@ class ClusterChecks:
         """Whether a primary has voted for one candidate, and its successor for the other."""
         ones, others = (self._voters.get((epoch, each), {}) for each in (one, other))
         return any(others.get(shard, voter) != voter for shard, voter in ones.items())
-
-    def _check_siblings(self, old: ClusterNode, new: ClusterNode) -> None:
-        """Hold the data of the new primary against what others have that could have led.
-
-        Ranks order the first requests for votes. If voters were missing then, any replica may win.
-        """
-        if any(each.calm_us >= old.ended_us for each in self._nodes.values() if each is not old):
-            return
-        for name, followed in self._followed.items():
-            other = self._nodes[name]
-            if (
-                followed == old.name
-                and has_copied(new, old)
-                and other not in (old, new)
-                and other.state is State.UP
-                and not other.engine.config.cluster_replica_no_failover
-                and not self._calm.is_lossy
-                and self._calm.since_us(other, self._nodes.values()) < old.ended_us
-            ):
-                self._check_writes("kept-write", old, new, other)
-
-    def _check_writes(self, kind: str, old: DataNode, new: ClusterNode, other: DataNode) -> None:
-        """Check that the new primary has what the old one acknowledged and another node has."""
-        has, others = ledgers(new.engine), ledgers(other.engine)
-        for client in self._run.clients.values():
-            owed = [
-                number
-                for number, mark in client.places.items()
-                if mark.node == old.name and mark.time_us > old.booted_us
-            ]
-            if other is old and owed:  # the reply to one more may be on its way
-                owed.append(max(owed) + 1)
-            held = others.get(client.name)
-            if held is None or not new.cluster.myself.slots >> slot_of(client.ledger) & 1:
-                continue  # another shard has the slot by now
-            owed = sorted(set(owed).difference(missing_writes(held, owed)))
-            self._looked[kind] += len(owed)
-            lost = missing_writes(has.get(client.name, b""), owed)
-            if lost:
-                self._fail(
-                    kind,
-                    f"{new.name} takes over from {old.name} and lacks write {lost[0]} of "
-                    f"{client.name}; {other.name} has it",
-                )
-                return
 
     def _check_time(self, old: ClusterNode, new: ClusterNode) -> None:
         """It was dead, and that was all that ailed the cluster: how long did it take?"""
@@ -358,65 +298,21 @@ class ClusterChecks:
 
     # Slots that move
 
-    def _on_call(self, node: Node, requests: list[list[bytes]]) -> None:
-        """Another node has called, perhaps for MIGRATE."""
-        assert isinstance(node, ClusterNode)
-        for argv in requests:
-            if argv[0] != b"RESTORE-ASKING" or not argv[1].startswith(LEDGER):
-                continue
-            client = self._run.clients.get(writer_of(argv[1]))
-            if client is not None:
-                self._note_arrival(node, client)
-
-    def _on_import(self, node: ClusterNode, ranges: str) -> None:
-        """Whole slots have come."""
-        slots = parse(ranges)
-        for client in self._run.clients.values():
-            if slots >> slot_of(client.ledger) & 1:
-                self._note_arrival(node, client)
-
-    def _note_arrival(self, node: ClusterNode, client: Client) -> None:
-        """The key of a client has come to a node: from now on its writes belong to that history."""
-        history, held = node.parts.replication.history, ledgers(node.engine).get(client.name)
-        if held is None:
-            return
-        numbers = range(client.attempted)  # the reply to the last one may be on its way
-        lost = set(missing_writes(held, numbers))
-        place = Mark(node.name, self._world.now_us, history.replid, history.offset)
-        client.moved.update((number, place) for number in numbers if number not in lost)
-        self._note_overwritten(node, client, lost.intersection(client.acknowledged))
-
     def _check_moved_keys(self, old: ClusterNode, new: ClusterNode) -> None:
         """Would the new primary write a key anew that the old one had moved to another shard?"""
         calm_us, cluster = self._calm.since_us(new, self._nodes.values()), new.cluster
+        copies = self._run.checkers.judge.copies
         for client in self._run.clients.values():
-            slot = slot_of(client.ledger)
-            if self._calm.is_lossy or slot not in old.cluster.migrating or not client.moved:
+            slot, trail = slot_of(client.ledger), copies.trails.get((client.name, 0), [])
+            if self._calm.is_lossy or slot not in old.cluster.migrating or len(trail) < 2:
                 continue
-            place = max(client.moved.values(), key=lambda mark: mark.time_us)
-            if calm_us + _SLACK_US < place.time_us < old.ended_us - _NEWS_US:
+            target = copies.of[trail[-1].node]
+            if calm_us + _SLACK_US < target.arrived_us[client.name][0] < old.ended_us - _NEWS_US:
                 self._looked["moved-write"] += 1
                 is_served = cluster.myself.slots >> slot & 1 and slot not in cluster.migrating
                 if is_served and client.name not in ledgers(new.engine):
-                    said = f"does not know that keys of {client.name} have moved to {place.node}"
+                    said = f"does not know that keys of {client.name} are on {target.node.name}"
                     self._fail("moved-write", f"{new.name} takes over and {said}")
-
-    def _note_overwritten(self, node: ClusterNode, client: Client, lost: set[int]) -> None:
-        """A key that has come lacks these writes; it may have replaced one that had them.
-
-        A key is at both ends if its source has forgotten that it left, in a failover or a crash.
-        That is a loss by asynchronous replication.
-        """
-        if not self._has_new_primary and all(each.life <= 1 for each in self._nodes.values()):
-            return
-        losses, now_us = self._run.checkers.losses, self._world.now_us
-        replid, places = node.parts.replication.history.replid, client.places
-        here = [
-            number for number in sorted(lost) if losses.histories.contains(replid, places[number])
-        ]
-        if here:
-            losses.replaced(node, now_us, f"MIGRATE brought another copy at {seconds(now_us)}")
-            client.moved.update(dict.fromkeys(here, Mark(node.name, now_us, "", 0)))
 
     # From time to time
 
@@ -485,11 +381,6 @@ class ClusterChecks:
         if not complete:
             return
         self._liveness.check()
-        if all(map(moves_slots, self._run.scenario.steps)) and not self._winners:
-            lost, clients = self._run.checkers.lost, self._run.clients.values()
-            self._looked["moved-write"] += sum(len(each.moved) for each in clients)
-            if lost:
-                self._fail("moved-write", str(self._run.checkers.losses.describe(lost[0])))
 
     def _name_of(self, member: Member) -> str:
         return self._run.node_at(member.host, str(member.port))
@@ -500,11 +391,6 @@ def moves_slots(step: Step) -> bool:
     return step.words[0] in OPERATIONS or step.words[3:5] == ("CLUSTER", "MIGRATION")
 
 
-def _is_owner(client: Client, node: DataNode) -> bool:
-    """Whether a primary has the slot of the client's keys, in its own view."""
-    assert isinstance(node, ClusterNode)
-    assert client.load.slot is not None
-    return bool(node.cluster.myself.slots >> client.load.slot & 1)
 
 
 def _held_us(node: ClusterNode) -> int:

@@ -11,6 +11,7 @@ from cluster.lab.checks import ClusterChecks
 from cluster.lab.client import ClusterClient
 from cluster.lab.process import TABLES, ClusterNode
 from cluster.lab.safeguards import SAFEGUARDS
+from cluster.lab.succession import ClusterSuccession
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
@@ -42,6 +43,10 @@ class ClusterKind:
     def watch(self, run: Simulation) -> ClusterChecks:
         """Begin to check what they do."""
         return ClusterChecks(run)
+
+    def succession(self, run: Simulation) -> ClusterSuccession:
+        """How they replace primaries, for the judge of lost writes."""
+        return ClusterSuccession(run)
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
         """Start one of the operator's procedures."""

@@ -8,15 +8,14 @@ linearizability.)
                   they were there at different times.
     same-stream   The byte at an offset of a history is the same on all servers.
     wait          WAIT never counts more replicas than have the client's last write at that moment.
-    lost-write    A lost acknowledged write is on a part of a history that the present primary has
-                  left. Every other loss is a violation. See ``losses.py``.
+    lost-write    Each acknowledged write that is gone has a cause from a closed list. See
+                  ``judge.py``.
     full-sync     No replica gets a full copy if the backlog has all that it needs.
     restart       After a restart, a server has the first n writes that it had before. With an
                   append-only file n is as large as the fsync policy guarantees; after a shutdown
                   that saved, all writes are there.
     defect        No server reports a bug, and no replica refuses the stream of its primary.
-    down          At the end no server has ended by itself, and no acknowledged write exists only on
-                  a server that is down.
+    down          At the end no server has ended by itself.
     client        Every client was served.
 
 ``checks_made`` counts how often each check had something to compare.
@@ -24,14 +23,16 @@ linearizability.)
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.aof.keeper import ON
 from pyredis.replication.downstream import Phase
 from pyredis.sim.clients import Client, Mark, missing_writes, writer_of
 from pyredis.sim.fingerprint import fingerprint
-from pyredis.sim.losses import Losses, Missing, bitmap, ledgers, seconds
+from pyredis.sim.judge import VIOLATION, Findings, Judge
+from pyredis.sim.losses import bitmap, ledgers, seconds
 from pyredis.sim.network import Side
 from pyredis.sim.node import State
 from pyredis.sim.outcome import Violation
@@ -41,6 +42,7 @@ from pyredis.sim.world import US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.node.node import DataNode as Parts
+    from pyredis.sim.succession import Succession
 
 EVERYSEC_US: Final = 2 * US_PER_S
 """The writes of so much time may be lost with ``appendfsync everysec``: in a power cut, or, if the
@@ -50,25 +52,21 @@ server delays writes to the file because a sync is slow, when the process ends."
 class Checkers:
     """All checks of one run."""
 
-    def __init__(
-        self,
-        now_us: Callable[[], int],
-        nodes: Mapping[str, DataNode],
-        clients: Mapping[str, Client],
-        report: Callable[[Violation], None],
-    ) -> None:
-        self.losses = Losses(nodes, clients)
-        self.lost: list[Missing] = []
+    def __init__(self, succession: Succession, report: Callable[[Violation], None]) -> None:
+        run = succession.run
+        nodes = run.nodes
+        self.judge = Judge(succession, partial(self.fail, "lost-write"))
+        self.findings: dict[str, Findings] = {}  # at the end, by client
         self.checks_made = dict.fromkeys(CHECKS, 0)
-        self._now_us = now_us
+        self._now_us = lambda: run.world.now_us
         self._nodes = nodes
-        self._clients = clients
+        self._clients = run.clients
         self._report = report
         self._digests: dict[tuple[str, int], tuple[str, str]] = {}
         self._last_digest: dict[str, tuple[str, int]] = {}
         self._streams: dict[str, tuple[int, bytearray]] = {}
         self._streamed: dict[str, tuple[str, int]] = {}
-        self._known: dict[str, tuple[int, str, int]] = {}  # life, replid, offset
+        self._has_lost = False  # a violation of lost-write has been reported
         self._before: dict[str, dict[str, bytes]] = {}  # ledgers at the end of a life
         self._failing: dict[str, bool] = {}  # its append-only file could not be written at its end
         self._delayed: dict[str, bool] = {}  # some writes were not in the append-only file then
@@ -82,37 +80,25 @@ class Checkers:
             node.on_end = self.on_end
             node.on_ready = self.on_ready
             node.on_copy = self.on_copy
+            node.on_batch = self.judge.copies.observe
+            node.on_command = self.judge.copies.on_command
             node.on_defect = lambda text: self.fail("defect", text)
 
     def fail(self, kind: str, text: str) -> None:
         """Report a violation."""
+        self._has_lost |= kind == "lost-write"
         self._report(Violation(kind, text, self._now_us()))
 
     # During the run
 
     def on_history(self, node: DataNode) -> None:
         """A server has a new replication id, or has granted a full sync."""
-        replication = node.parts.replication
-        history = replication.history
-        if replication.primary.full_syncs != self._full_syncs.get(node.name, 0):
+        if node.parts.replication.primary.full_syncs != self._full_syncs.get(node.name, 0):
             self._check_need(node)
-        known = self._known.get(node.name)
-        if known is not None and known[1] == history.replid and known[0] == node.life:
-            return
-        before, how = None, f"{node.name} was started again"
-        if known is not None and known[0] == node.life and node.engine.role == "master":
-            before, how = (known[1], history.offset), f"{node.name} was promoted"
-        self.losses.histories.note(history, before, f"{how} at {seconds(self._now_us())}")
-        self._known[node.name] = node.life, history.replid, history.offset
 
     def on_copy(self, node: DataNode) -> None:
         """A server has the data of its primary now, from a full sync."""
         self._copied[node.name] = node.life
-        now_us = self._now_us()
-        host = (node.parts.replication.address or ("", 0))[0]
-        primary = self._by_address[host].name if host in self._by_address else host
-        how = f"{node.name} made a full sync from {primary} at {seconds(now_us)}"
-        self.losses.replaced(node, now_us, how)
 
     def _check_need(self, node: DataNode) -> None:
         """A full sync was granted: check that a partial one was impossible."""
@@ -145,6 +131,7 @@ class Checkers:
 
     def on_end(self, node: DataNode) -> None:
         """A server ends: save its ledgers, to compare them after the restart."""
+        self.judge.copies.on_end(node)
         self._before[node.name] = ledgers(node.engine)
         aof = node.parts.aof
         self._delayed[node.name] = aof.feed.buffered_bytes > 0
@@ -164,10 +151,8 @@ class Checkers:
         """A server has loaded its data after a restart."""
         self.checks_made["defect"] += 1
         before = self._before.get(node.name)
-        if before is None:
-            return
-        self.losses.replaced(node, self._now_us(), self._what_a_restart_lost(node))
-        if not self._on_disk[node.name]:
+        self.judge.copies.on_ready(node, "" if before is None else self._what_a_restart_lost(node))
+        if before is None or not self._on_disk[node.name]:
             return
         self.checks_made["restart"] += 1
         after = ledgers(node.engine)
@@ -366,33 +351,26 @@ class Checkers:
         """
         self._last_digest.clear()  # a defect may have changed data without the offset
         self.sample()
-        self.lost = self.losses.find()
+        self.findings = {name: self.judge.findings(each) for name, each in self._clients.items()}
         self.checks_made["lost-write"] += sum(
             len(each.acknowledged) for each in self._clients.values()
         )
-        for each in self.lost:
-            if not each.explained:
-                self.fail("lost-write", str(self.losses.describe(each)))
-                break
+        for found in self.findings.values():
+            for lost in found.lost:
+                if lost.cause == VIOLATION and not self._has_lost:
+                    self.fail("lost-write", str(lost))
         if complete:
             self._check_servers(exempt)
             self._check_clients(exempt)
 
     def _check_servers(self, exempt: Collection[str]) -> None:
-        """Check that no server has ended by itself, or is the only one with some writes."""
+        """Check that no server has ended by itself."""
         self.checks_made["down"] += len(self._nodes)
         for node in self._nodes.values():
             if node.state is State.DOWN and node.ended_by_itself and node.name not in exempt:
                 self.fail(
                     "down",
                     f"{node.name} has ended by itself at {seconds(node.ended_us)}: {node.end}",
-                )
-        for (client, name), count in self.losses.only_on_dead_servers().items():
-            if name not in exempt:
-                self.fail(
-                    "down",
-                    f"{name} is down, and no other server has {count} writes that it acknowledged "
-                    f"to {client} (if this is intended, add 'expect down {name}')",
                 )
 
     def _check_clients(self, exempt: Collection[str]) -> None:

@@ -93,7 +93,7 @@ class Client:
         self.load = load
         self.name = load.name
         self.acknowledged: dict[int, Mark] = {}
-        self.moved: dict[int, Mark] = {}  # where a write is now, if its key has moved since then
+        self.acknowledged_set = 0  # the same writes: bit n is set for write n
         self.attempted = 0  # ledger writes sent, with the numbers 0 to attempted - 1
         self.operations = 0
         self.errors: dict[str, int] = {}
@@ -249,6 +249,7 @@ class Client:
         if isinstance(reply, int):
             assert self._mark is not None
             self.acknowledged[self._number] = self._mark
+            self.acknowledged_set |= 1 << self._number
             self._trace.add(self._world.now_us, "ack", self.name, self._number)
             if self.load.wait is not None and self._side is not None:
                 count, timeout_ms = self.load.wait
@@ -262,21 +263,6 @@ class Client:
             self.waits[self._number] = reply
 
     # Results
-
-    @property
-    def places(self) -> dict[int, Mark]:
-        """The acknowledged writes, each with the place in a history where it should be."""
-        if not self.moved:
-            return self.acknowledged
-        return {number: self.moved.get(number, mark) for number, mark in self.acknowledged.items()}
-
-    def wait_result(self, number: int) -> str:
-        """The reply to WAIT for a write, in words."""
-        if self.load.wait is None:
-            return "without WAIT"
-        if number not in self.waits:
-            return "WAIT got no reply"
-        return f"WAIT replied {self.waits[number]} of {self.load.wait[0]}"
 
     def problem(self) -> str:
         """Why the client was not served; "" if it was."""

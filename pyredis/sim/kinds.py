@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from pyredis.sim.safeguards import Safeguard
     from pyredis.sim.scenario import Scenario
     from pyredis.sim.simulation import Simulation
+    from pyredis.sim.succession import Succession
 
 
 class Checks(Protocol):
@@ -50,6 +51,9 @@ class Kind(Protocol):
 
     def watch(self, run: Simulation) -> Checks:
         """Begin to check what they do. Violations go to ``run.checkers``."""
+
+    def succession(self, run: Simulation) -> Succession:
+        """How they replace primaries, for the judge of lost writes."""
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
         """Begin to do what an operator of such servers does: see ``Scenario`` for the words."""

@@ -153,7 +153,8 @@ class Node:
         self.ended_by_itself = False  # no fault, command or signal has ended it
         self.lines: list[tuple[int, str, str]] = []  # time, level and text of the log
         self.on_defect: Callable[[str], None] = lambda text: None
-        self.on_call: Callable[[Node, list[list[bytes]]], None] | None = None  # it was answered
+        self.on_command: Callable[[Node, list[bytes]], None] | None = None  # before it runs
+        self.on_batch: Callable[[Any], None] | None = None  # after it, before its output
         self.program: Program
         self._make = make
         self._disk_rng = world.stream(f"disk {name}")
@@ -342,6 +343,8 @@ class Node:
             program.begin_batch()
             call(*args)
             program.end_batch()
+            if self.on_batch is not None:
+                self.on_batch(self)
             if self.disk.pending:
                 self._schedule_syncs()
             if self._held_until_us > self.world.now_us:
@@ -441,8 +444,6 @@ class Node:
             self._run_batch(self._take_requests, requests, found, connection)
             if self.state is _UP and self._is_held:
                 self.program.reply_now(connection)
-        if found and self.on_call is not None:
-            self.on_call(self, requests)
         return found
 
     def _take_requests(

@@ -9,14 +9,11 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any
 
-from pyredis.sim.losses import LostWrite, shorten
+from pyredis.sim.losses import LostWrites, ranges
 from pyredis.sim.scenario import Scenario
 from pyredis.sim.world import US_PER_S
-
-LOST_SHOWN: Final = 20
-"""So many lost writes are listed. The counter has all of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +40,7 @@ class Outcome:
     trace_hash: str = ""
     counters: dict[str, int] = field(default_factory=dict)
     checks_made: dict[str, int] = field(default_factory=dict)  # how often, by the kind of the check
-    lost: list[LostWrite] = field(default_factory=list)  # the first ``LOST_SHOWN``
+    lost: list[LostWrites] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)  # other facts that a user should know
 
     @property
@@ -70,9 +67,8 @@ class Outcome:
         yield from self.lost_lines()
 
     def lost_lines(self) -> Iterator[str]:
-        """A line for each lost write, up to a limit, and how many more there are."""
-        for line in shorten(self.lost, self.counters.get("lost-writes", 0), LOST_SHOWN):
-            yield f"  lost: {line}"
+        """A line for the lost writes of each client with the same verdict."""
+        return (f"  lost: {each}" for each in self.lost)
 
     def as_json(self) -> str:
         """The result as one line of JSON. Times are in seconds."""
@@ -96,12 +92,15 @@ class Outcome:
             "lost": [
                 {
                     "client": each.client,
-                    "number": each.number,
                     "key": each.key,
-                    "time": each.time_us / US_PER_S,
-                    "node": each.node,
-                    "wait": each.waited,
+                    "cause": each.cause,
                     "why": each.why,
+                    "count": len(each.numbers),
+                    "ranges": list(ranges(each.numbers)),
+                    "nodes": each.nodes,
+                    "from": each.first_us / US_PER_S,
+                    "until": each.last_us / US_PER_S,
+                    "confirmed": each.confirmed,
                 }
                 for each in self.lost
             ],

@@ -17,7 +17,13 @@ from pyredis.sim.clients import Load
 ORDER: Final = ("<", "<=", ">", ">=")
 TEXT: Final = ("contains", "lacks")
 OPERATORS: Final = ("==", "!=", *ORDER, *TEXT, "in")
-OF_CLIENTS: Final = ("lost-writes", "unexplained-writes", "split-writes", "acked")
+OF_CLIENTS: Final = (
+    "lost-writes",
+    "unexplained-writes",
+    "unavailable-writes",
+    "split-writes",
+    "acked",
+)
 """Counters that exist for each client."""
 COUNTERS: Final = ("full-syncs", "partial-syncs", *OF_CLIENTS, "checks")
 FAULT_KINDS: Final = (
@@ -41,13 +47,12 @@ CHECKS: Final = (
 """The kinds of checks that are made in every run: see ``checkers.py``."""
 GROUP_CHECKS: Final = (
     *("vote", "leader", "config-epoch", "quorum", "false-alarm", "split-vote", "choice"),
-    *("kept-write", "failover-time", "agreement"),
+    *("failover-time", "agreement"),
 )
 """Those that are made where there are Sentinels, too: see ``sentinel/lab/checks.py``."""
 CLUSTER_CHECKS: Final = (
     *("vote", "winner", "epoch", "minority", "replaced", "false-alarm", "choice"),
-    *("kept-write", "handover", "failover-time", "moved-write"),
-    *("one-owner", "served", "agreement", "repair"),
+    *("failover-time", "moved-write", "one-owner", "served", "agreement", "repair"),
 )
 """Those that are made in a cluster, too: see ``cluster/lab/checks.py``."""
 

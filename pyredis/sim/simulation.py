@@ -21,15 +21,17 @@ from pyredis.sim.clients import Client
 from pyredis.sim.expect import NOTHING_ACKED, check_condition
 from pyredis.sim.faults import draw_faults
 from pyredis.sim.groups import SENTINEL_PORT
+from pyredis.sim.judge import VIOLATION
 from pyredis.sim.kinds import Checks, Kind
 from pyredis.sim.names import first_address, spell_addresses
 from pyredis.sim.network import Network, Settings
 from pyredis.sim.node import Node, State
-from pyredis.sim.outcome import LOST_SHOWN, Outcome, Violation
+from pyredis.sim.outcome import Outcome, Violation
 from pyredis.sim.program import Tables
 from pyredis.sim.render import show_action, show_expectation
 from pyredis.sim.scenario import OF_CLIENTS, OPERATIONS, Expectation, Scenario, ScenarioError, Step
 from pyredis.sim.server import PORT, DataNode
+from pyredis.sim.succession import Succession
 from pyredis.sim.trace import Trace
 from pyredis.sim.world import US_PER_MS, US_PER_S, World
 
@@ -136,18 +138,20 @@ class Simulation:
                 )
             self.nodes[name].exit_max_us = _EXIT_MAX_US
         self.clients: dict[str, Client] = {}
-        self.checkers = Checkers(lambda: self.world.now_us, self.nodes, self.clients, self._report)
+        self.machines: dict[str, Node] = {**self.nodes}
+        succession = kind.succession(self) if kind and scenario.kind else Succession(self)
+        self.checkers = Checkers(succession, self._report)
         for load in self.scenario.loads:
             make = kind.client if kind is not None and load.finds_by_kind else Client
             self.clients[load.name] = make(
                 self.world, self.network, self.trace, load, PORT, self.checkers
             )
-        self.machines: dict[str, Node] = {**self.nodes}
         self.kind_checks: Checks | None = None
         if kind is not None and scenario.kind:
             for number, name in enumerate(scenario.sentinels, len(self.nodes) + 1):
                 node = kind.make(self, name, number, directives(scenario, name))
                 node.on_defect = lambda text: self.checkers.fail("defect", text)
+                node.on_command = self.checkers.judge.copies.on_command
                 self.machines[name] = node
             self.kind_checks = kind.watch(self)
 
@@ -201,24 +205,29 @@ class Simulation:
         checkers.finish(complete, self.scenario.judged_by_itself())
         if self.kind_checks is not None:
             self.kind_checks.finish(complete)
-        outcome.lost = [checkers.losses.describe(each) for each in checkers.lost[:LOST_SHOWN]]
+        findings = checkers.findings
+        outcome.lost = [lost for found in findings.values() for lost in found.lost]
         for lost in outcome.lost:
-            self.trace.add(self.world.now_us, "lost-write", *lost)
-        split = checkers.losses.split()
-        outcome.remarks += (
-            f"there are several primaries of the same data, and {count} acknowledged writes of "
-            f"{client} are not on all of them"
-            for client, count in split.items()
-            if count
-        )
+            self.trace.add(self.world.now_us, "lost-write", str(lost))
+        for client, found in findings.items():
+            outcome.remarks += (
+                f"unavailable, not lost: no primary serves {count} acknowledged writes of "
+                f"{client}; they are on {where}"
+                for where, count in found.unavailable.items()
+            )
+            if found.split:
+                outcome.remarks.append(
+                    f"there are several primaries of the same data, and {found.split} acknowledged "
+                    f"writes of {client} are not on all of them"
+                )
         outcome.checks_made = checkers.checks_made
         outcome.trace_hash = self.trace.digest()
         outcome.counters = {
             "full-syncs": self.nodes_count("full-syncs"),
             "partial-syncs": self.nodes_count("partial-syncs"),
             "acked": sum(len(client.acknowledged) for client in self.clients.values()),
-            "lost-writes": len(checkers.lost),
-            "split-writes": sum(split.values()),
+            "lost-writes": sum(len(lost.numbers) for lost in outcome.lost),
+            "split-writes": sum(found.split for found in findings.values()),
             "events": self.trace.count,
         }
 
@@ -471,11 +480,17 @@ class Simulation:
             return acked
         if not acked:
             return NOTHING_ACKED
+        findings = [self.checkers.judge.findings(client) for client in clients]
         if what == "split-writes":
-            split = self.checkers.losses.split()
-            return sum(split.get(client.name, 0) for client in clients)
-        lost = [each for each in self.checkers.losses.find() if each.client in clients]
-        return len(lost) if what == "lost-writes" else sum(not each.explained for each in lost)
+            return sum(found.split for found in findings)
+        if what == "unavailable-writes":
+            return sum(sum(found.unavailable.values()) for found in findings)
+        return sum(
+            len(lost.numbers)
+            for found in findings
+            for lost in found.lost
+            if what == "lost-writes" or lost.cause == VIOLATION
+        )
 
     def nodes_count(self, what: str) -> int:
         """Full or partial synchronisations, of all nodes and lives."""

@@ -8,8 +8,6 @@
     false-alarm    Nobody starts a failover while the primary is healthy.
     split-vote     Sentinels that are well do not split their votes again and again.
     choice         No replica with priority 0 is promoted.
-    kept-write     Who takes over from a dead primary has all acknowledged writes that any replica
-                   has; who takes over from one that hands over, all that this one has.
     failover-time  A primary that dies in a group that was well is replaced right after down-after.
     agreement      A while after the last fault, all Sentinels name one primary, and all others
                    follow it. The same holds for a majority while the rest is down or cut off.
@@ -28,8 +26,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.protocol.replies import text
 from pyredis.sim.calm import Calm
-from pyredis.sim.clients import missing_writes
-from pyredis.sim.losses import has_copied, ledgers, seconds
+from pyredis.sim.losses import seconds
 from pyredis.sim.node import State
 from pyredis.sim.scenario import GROUP_CHECKS
 from pyredis.sim.world import US_PER_MS, US_PER_S
@@ -186,7 +183,7 @@ class GroupChecks:
             said = f"epoch {group.failover.epoch}, though nobody has won {sorted(attempts)[:-1]}"
             self._fail("split-vote", f"{node.name} asks for votes in {said}")
 
-    # Whom it promotes, and what is lost by it
+    # Whom it promotes
 
     def _on_choice(self, node: SentinelNode, group: Group, words: list[str]) -> None:
         chosen = self._run.nodes.get(self._run.node_at(words[2], words[3]))
@@ -202,45 +199,7 @@ class GroupChecks:
         new = self._run.nodes.get(self._run.node_at(words[2], words[3]))
         if old is None or new is None or new.state is State.DOWN or not old.life:
             return
-        self._check_writes(old, new, group)
         self._check_time(old, new, group)
-
-    def _check_writes(self, old: DataNode, new: DataNode, group: Group) -> None:
-        """Hold the data of the new primary against what others have that it could have had."""
-        others = [
-            each for each in self._members(group.name) if each not in (old, new) and each.life
-        ]
-        priority = new.engine.config.replica_priority
-        good = [each for each in others if each.engine.config.replica_priority == priority > 0]
-        if group.failover.is_coordinated:
-            good.append(old)
-        elif old.state is not State.DOWN:
-            return  # it still takes writes, and some of them reach replicas
-        elif not has_copied(new, old):
-            return
-        has = ledgers(new.engine)
-        for other in good:
-            if other is not old and self._calm.since_us(other, self._sentinels) > old.ended_us:
-                continue  # it could not be asked, perhaps
-            for client, ledger in ledgers(other.engine).items():
-                acknowledged = self._run.clients[client].acknowledged
-                owed = [
-                    number
-                    for number, mark in acknowledged.items()
-                    if mark.node == old.name and mark.time_us > old.booted_us
-                ]
-                owed = sorted(set(owed).difference(missing_writes(ledger, owed)))
-                self._looked["kept-write"] += len(owed)
-                lost = missing_writes(has.get(client, b""), owed)
-                if lost:
-                    at = seconds(acknowledged[lost[0]].time_us)
-                    said = f"write {lost[0]} of {client}, acknowledged at {at}"
-                    self._fail(
-                        "kept-write",
-                        f"{new.name} takes over from {old.name} and lacks {said}; "
-                        f"{other.name} has it",
-                    )
-                    return
 
     def _check_time(self, old: DataNode, new: DataNode, group: Group) -> None:
         """It was dead, and that was all that ailed the group: how long did it take?"""

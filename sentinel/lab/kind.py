@@ -12,6 +12,7 @@ from sentinel.lab.campaign import random_scenario
 from sentinel.lab.checks import GroupChecks
 from sentinel.lab.process import SentinelNode
 from sentinel.lab.safeguards import SAFEGUARDS
+from sentinel.lab.succession import GroupSuccession
 from sentinel.machine import Sentinel
 from sentinel.settings import Settings
 
@@ -43,6 +44,10 @@ class SentinelKind:
     def watch(self, run: Simulation) -> GroupChecks:
         """Begin to check what they do."""
         return GroupChecks(run)
+
+    def succession(self, run: Simulation) -> GroupSuccession:
+        """How they replace primaries, for the judge of lost writes."""
+        return GroupSuccession(run)
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
         """There is nothing but commands."""

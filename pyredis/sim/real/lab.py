@@ -32,7 +32,7 @@ from pyredis.sim.expect import NOTHING_ACKED, check_condition
 from pyredis.sim.faults import draw_faults
 from pyredis.sim.kinds import Kind
 from pyredis.sim.network import Network
-from pyredis.sim.outcome import LOST_SHOWN, Outcome, Violation
+from pyredis.sim.outcome import Outcome, Violation
 from pyredis.sim.real.addresses import HOSTS_MAX, PORT, Addresses
 from pyredis.sim.real.ledgers import lost_writes
 from pyredis.sim.real.network import RealNetwork
@@ -56,7 +56,7 @@ _IMPOSSIBLE: Final = {
         ("slow-resolver", "break-resolver", "repair-resolver"), "the hosts have no names"
     ),
 }
-_UNKNOWN: Final = ("unexplained-writes", "split-writes", "checks", "settled")
+_UNKNOWN: Final = ("unexplained-writes", "unavailable-writes", "split-writes", "checks", "settled")
 """Conditions about what only the simulator can look at."""
 _FOLLOWING: Final = ("replicaof", "slaveof")
 _SILENCING: Final = ("kill", "power-off", "stop", "restart", "pause")
@@ -462,7 +462,7 @@ class RealRun(Servers):
             lost = lost_writes(self, client)
             if lost is None:
                 return _NO_PRIMARY.format(client.name)
-            total += len(lost)
+            total += sum(len(each.numbers) for each in lost)
         return total if acked else NOTHING_ACKED
 
     def labelled(self, label: str) -> Reply:
@@ -521,11 +521,11 @@ class RealRun(Servers):
             lost += found or []
             if found is None:
                 outcome.remarks.append(_NO_PRIMARY.format(client.name))
-        outcome.lost = lost[:LOST_SHOWN]
+        outcome.lost = lost
         outcome.counters = {
             **self.count_syncs(self.scenario.nodes),
             "acked": int(self.count("acked")),
-            "lost-writes": len(lost),
+            "lost-writes": sum(len(each.numbers) for each in lost),
         }
 
 

@@ -13,11 +13,11 @@ from __future__ import annotations
 
 from pyredis.protocol.replies import Failure
 from pyredis.sim.clients import Client, missing_writes
-from pyredis.sim.losses import LostWrite
+from pyredis.sim.losses import LostWrites
 from pyredis.sim.real.servers import Servers
 
 
-def lost_writes(servers: Servers, client: Client) -> list[LostWrite] | None:
+def lost_writes(servers: Servers, client: Client) -> list[LostWrites] | None:
     """The lost writes of a client; None if no primary can be asked for them."""
     marks = dict(client.acknowledged)  # it goes on writing while the servers are asked
     if not marks:
@@ -32,11 +32,8 @@ def lost_writes(servers: Servers, client: Client) -> list[LostWrite] | None:
     missing = list(marks)
     for name in responsible:
         missing = missing_writes(ledgers[name], missing)
-    why = f"it is not on {' or '.join(sorted(responsible))}"
-    return [
-        LostWrite(client.name, n, key, marks[n].time_us, marks[n].node, client.wait_result(n), why)
-        for n in missing
-    ]
+    why = f"not on {' or '.join(sorted(responsible))}"
+    return [LostWrites.of(client, missing, "unknown", why)] if missing else []
 
 
 def _read_on_primaries(servers: Servers, key: str) -> dict[str, bytes]:

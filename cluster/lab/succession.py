@@ -1,0 +1,185 @@
+"""How a cluster replaces primaries and moves slots, for the judge of lost writes.
+
+A replica *could take over* if it may fail over, and if it and all primaries ran and reached each
+other since its primary was lost. Ranks only order the first requests for votes: if a voter misses
+these, any replica may win.
+
+The move of a slot is not atomic with a failover or a restart. From such an event during a move
+until the slot has settled, the slot may be separated from its keys (``Cause.INTERRUPTED_MOVE``).
+The same holds after an operator has assigned the slot to a node without its keys.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, cast
+
+from cluster.lab.process import ClusterNode
+from cluster.slots import slot_of
+from pyredis.sim.losses import Cause, Verdict, seconds
+from pyredis.sim.node import State
+from pyredis.sim.succession import Command, Election, Succession
+from pyredis.sim.world import US_PER_MS
+
+if TYPE_CHECKING:
+    from pyredis.sim.clients import Client
+    from pyredis.sim.server import DataNode
+    from pyredis.sim.simulation import Simulation
+
+_ASSIGNING: Final = frozenset(("SETSLOT", "ADDSLOTS", "ADDSLOTSRANGE", "BUMPEPOCH"))
+
+
+class ClusterSuccession(Succession):
+    """The rules of a cluster."""
+
+    is_automatic = True
+    moves_keys = True
+
+    def __init__(self, run: Simulation) -> None:
+        super().__init__(run)
+        self._nodes = cast(dict[str, ClusterNode], run.nodes)
+        self._excuses: dict[str, Verdict] = {}  # by client, until its slot has settled
+        self._moving_at_end: set[tuple[str, str]] = set()  # node and client
+
+    def serves(self, node: DataNode, client: Client) -> bool:
+        """Whether it owns the slot and would not reply ASK, or imports it and has the key."""
+        cluster, slot = self._nodes[node.name].cluster, slot_of(client.ledger)
+        if _owns(self._nodes[node.name], slot):
+            return slot not in cluster.migrating or _has_key(node, client)
+        return slot in cluster.importing and _has_key(node, client)
+
+    # Elections
+
+    def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
+        """How a node that has just been promoted was chosen."""
+        now_us = self.run.world.now_us
+        reset = self.last_command(node.name, now_us, "CLUSTER", "RESET")
+        if reset is not None:
+            return Election({}, reset, is_named=True)
+        order = self.last_command(node.name, since_us, "CLUSTER", "FAILOVER")
+        for time_us, _, line in reversed(node.lines):
+            if time_us < since_us or line.startswith("Manual failover timed out"):
+                break
+            if line.startswith("All master replication stream processed"):
+                return Election({}, order or self._shutdown_order(old), is_handover=True)
+            if line.startswith(("Forced failover user request", "Taking over the master")):
+                replicas = {each.name: now_us for each in self.replicas() if each is not node}
+                return Election(replicas, order, is_named=order is not None)
+        return Election({} if old is None else self._candidates(node, old))
+
+    def _shutdown_order(self, old: DataNode | None) -> Command | None:
+        """The SHUTDOWN of a primary, if the operator has asked for a handover at a shutdown."""
+        shutdown = None if old is None else self.last_command(old.name, old.booted_us, "SHUTDOWN")
+        if old is None or shutdown is None:
+            return None
+        settings = [each.upper().split() for each in self.run.scenario.directives(old.name)]
+        settings += [list(each.words[2:]) for each in self.commands if each.node == old.name]
+        is_asked = "FAILOVER" in shutdown.words or ["AUTO-FAILOVER-ON-SHUTDOWN", "YES"] in settings
+        return shutdown if is_asked else None
+
+    def _candidates(self, node: DataNode, old: DataNode) -> dict[str, int]:
+        now_us, calm = self.run.world.now_us, self.calm
+        if calm.is_lossy:
+            return {}
+        timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
+        # Replicas learn each other's offsets by gossip, which may be a node timeout old.
+        lost_us = old.calm_us if old.state is not State.UP else now_us - 2 * timeout_us
+        voters = [
+            each
+            for each in self._nodes.values()
+            if each.life and each not in (node, old) and each.cluster.myself.is_voter
+        ]
+        if any(calm.since_us(each, []) >= lost_us for each in voters):
+            return {}
+        offered_us = now_us if old.state is not State.UP else lost_us
+        shard_id = self._nodes[node.name].cluster.myself.shard_id
+        return {
+            each.name: offered_us
+            for each in self.replicas()
+            if each is not old
+            and self._nodes[each.name].cluster.myself.shard_id == shard_id
+            and not each.engine.config.cluster_replica_no_failover
+            and calm.since_us(each, [node, *voters]) < lost_us
+        }
+
+    # Slots that move
+
+    def move_excuse(self, client: Client) -> Verdict | None:
+        """Why the client's slot may be separated from its keys at present; None if it may not."""
+        return self._excuses.get(client.name)
+
+    def on_term(self, node: DataNode, old: DataNode | None) -> None:
+        """Note the slots whose move this promotion or restart has interrupted."""
+        new = self._nodes[node.name]
+        how = "was restarted" if old is node else "took over"
+        for client in self.run.clients.values():
+            slot = slot_of(client.ledger)
+            ends = [each for each in self._primaries() if _is_involved(each, client)]
+            shards = {each.cluster.myself.shard_id for each in ends}
+            is_moving = len(shards) > 1 or any(_is_open(each, slot) for each in ends)
+            was_end = (new.name, client.name) in self._moving_at_end
+            self._moving_at_end.discard((new.name, client.name))
+            if was_end or (is_moving and (new in ends or old in ends)):
+                now = seconds(self.run.world.now_us)
+                why = f"{node.name} {how} at {now}, during the move of slot {slot}"
+                self._excuses.setdefault(client.name, Verdict(Cause.INTERRUPTED_MOVE, why))
+
+    def on_end(self, node: DataNode) -> None:
+        """Remember the open slots of a node, which it may have forgotten after its restart."""
+        for client in self.run.clients.values():
+            if _is_open(self._nodes[node.name], slot_of(client.ledger)):
+                self._moving_at_end.add((node.name, client.name))
+
+    def on_command(self, command: Command) -> None:
+        """Note the slots that an operator's command has separated from their keys."""
+        words, node = command.words, self._nodes[command.node]
+        if words[0] != "CLUSTER" or not _ASSIGNING.intersection(words[1:2]):
+            return
+        for client in self.run.clients.values():
+            slot = slot_of(client.ledger)
+            if words[1] == "SETSLOT" and words[2:3] != (str(slot),):
+                continue
+            if words[1] == "SETSLOT" and words[3:4] not in (("NODE",), ("STABLE",)):
+                continue
+            shard_id = node.cluster.myself.shard_id
+            if _owns(node, slot) and any(
+                each.cluster.myself.shard_id != shard_id
+                and _has_key(each, client)
+                and (slot not in node.cluster.migrating or _owns(each, slot))
+                for each in self._primaries()
+            ):
+                why = f"{command}, while another node had keys of slot {slot}"
+                self._excuses.setdefault(client.name, Verdict(Cause.ORDERED, why))
+
+    def on_write(self, client: Client) -> None:
+        """End the excuse of a slot that has settled: one primary has it, and all nodes agree."""
+        if client.name not in self._excuses:
+            return
+        slot = slot_of(client.ledger)
+        ends = [each for each in self._primaries() if _is_involved(each, client)]
+        if len(ends) == 1 and not _is_open(ends[0], slot):
+            del self._excuses[client.name]
+
+    def _primaries(self) -> list[ClusterNode]:
+        """The nodes that are primaries, or were when they went down."""
+        started = (each for each in self._nodes.values() if each.life)
+        return [each for each in started if each.engine.role == "master"]
+
+
+def _owns(node: ClusterNode, slot: int) -> bool:
+    return bool(node.cluster.myself.slots >> slot & 1)
+
+
+def _is_open(node: ClusterNode, slot: int) -> bool:
+    """Whether the slot is moving from or to the node, key by key or as a whole."""
+    cluster = node.cluster
+    is_whole = cluster.server.slots_in_migration() >> slot & 1
+    return bool(is_whole) or slot in cluster.migrating or slot in cluster.importing
+
+
+def _has_key(node: DataNode, client: Client) -> bool:
+    return client.ledger in node.engine.ks.dbs[0].data
+
+
+def _is_involved(node: ClusterNode, client: Client) -> bool:
+    slot = slot_of(client.ledger)
+    return _owns(node, slot) or _is_open(node, slot) or _has_key(node, client)

@@ -1,0 +1,111 @@
+"""What the judge of lost writes must know about how a kind of deployment replaces its primaries.
+
+``Succession`` describes plain replication, where only an operator changes roles. Sentinel and
+cluster derive from it, in ``sentinel/lab/succession.py`` and ``cluster/lab/succession.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from pyredis.sim.calm import Calm
+from pyredis.sim.losses import seconds
+from pyredis.sim.node import State
+
+if TYPE_CHECKING:
+    from pyredis.sim.clients import Client
+    from pyredis.sim.losses import Verdict
+    from pyredis.sim.server import DataNode
+    from pyredis.sim.simulation import Simulation
+
+
+class Command(NamedTuple):
+    """A command that an operator gave to a server; ``words`` are in upper case."""
+
+    node: str
+    time_us: int
+    words: tuple[str, ...]
+
+    def __str__(self) -> str:
+        return f"{self.node} was told {' '.join(self.words)} at {seconds(self.time_us)}"
+
+
+class Election(NamedTuple):
+    """How a server was chosen as the primary."""
+
+    candidates: Mapping[str, int]
+    """The other servers that could have been chosen. Each has a time: the choice had to consider
+    the writes that the server had received by then."""
+    order: Command | None = None  # that asked for this change of the primary
+    is_named: bool = False  # the order named the server, so there was no choice
+    is_handover: bool = False  # the old primary paused its writes, and promised to lose none
+    outranked: frozenset[str] = frozenset()  # candidates with a worse priority
+
+
+class Succession:
+    """The rules of plain replication."""
+
+    is_automatic = False
+    """Whether servers change their roles without an operator."""
+    moves_keys = False
+    """Whether keys move from one primary to another."""
+
+    def __init__(self, run: Simulation) -> None:
+        self.run = run
+        self.calm = Calm(run.machines, run.network)
+        self.commands: list[Command] = []  # all that operators gave, oldest first
+
+    def serves(self, node: DataNode, client: Client) -> bool:
+        """Whether a running primary would execute a request for the client's ledger."""
+        return True
+
+    def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
+        """How a server that has just been promoted was chosen.
+
+        ``old`` is the primary whose data it has. It has been a replica since ``since_us``.
+        """
+        now_us = self.run.world.now_us
+        others = {each.name: now_us for each in self.replicas() if each is not node}
+        order = self.last_command(node.name, now_us, "REPLICAOF", "NO", "ONE")
+        if order is None and old is not None:
+            failover = self.last_command(old.name, since_us, "FAILOVER")
+            abort = self.last_command(old.name, since_us, "FAILOVER", "ABORT")
+            if failover is None or not (failover == abort or "FORCE" in failover.words):
+                return Election(others, failover, is_handover=True)
+            order = failover
+        return Election(others, order, is_named=order is not None)
+
+    def reelection(self, node: DataNode, since_us: int) -> Election | None:
+        """The election, if a server that has been a primary since then was chosen in one."""
+        return None
+
+    def move_excuse(self, client: Client) -> Verdict | None:
+        """Why the client's slot may be separated from its keys at present; None if it may not."""
+        return None
+
+    def on_term(self, node: DataNode, old: DataNode | None) -> None:
+        """A server has become a primary, with data of ``old``: by a promotion or a restart."""
+
+    def on_end(self, node: DataNode) -> None:
+        """The process of a data server ends."""
+
+    def on_write(self, client: Client) -> None:
+        """A primary has executed a write of the client."""
+
+    def on_command(self, command: Command) -> None:
+        """A data server has executed an operator's command."""
+
+    def replicas(self) -> Sequence[DataNode]:
+        """The replicas that run."""
+        running = (each for each in self.run.nodes.values() if each.state is State.UP)
+        return [each for each in running if each.engine.role != "master"]
+
+    def last_command(self, node: str | None, since_us: int, *words: str) -> Command | None:
+        """The last command since that time that begins with these words; None is any server."""
+        for command in reversed(self.commands):
+            if command.time_us < since_us:
+                break
+            if node in (None, command.node) and command.words[: len(words)] == words:
+                return command
+        return None

@@ -1,0 +1,115 @@
+"""How Sentinels replace a primary, for the judge of lost writes (``pyredis/sim/judge.py``).
+
+A replica *could take over* if its priority is not 0, and if it ran and was reachable for all
+Sentinels from before the failover began. The rules read the Sentinels' events, not their state.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.sim.node import State
+from pyredis.sim.succession import Election, Succession
+from pyredis.sim.world import US_PER_S
+
+if TYPE_CHECKING:
+    from pyredis.sim.node import Node
+    from pyredis.sim.server import DataNode
+
+_RECONNECT_US: Final = 4 * US_PER_S  # a Sentinel needs so long to trust a replica again
+
+
+class _Choice(NamedTuple):
+    """A ``+selected-slave`` event."""
+
+    time_us: int
+    begun_us: int  # of the failover
+    sentinel: Node
+    group: str
+    old: str  # the primary that is replaced
+
+
+class GroupSuccession(Succession):
+    """The rules of groups that Sentinels watch."""
+
+    is_automatic = True
+
+    def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
+        """How a server that has just been promoted was chosen."""
+        plain = super().election(node, old, since_us)
+        choice = self._choice(node, 0)
+        if plain.is_named or (choice is None and plain.order is not None):
+            return plain
+        if choice is None:
+            return Election({})
+        return self._election(node, choice)
+
+    def reelection(self, node: DataNode, since_us: int) -> Election | None:
+        """The election, if a Sentinel selected a server that has been a primary since then."""
+        choice = self._choice(node, since_us + 1)
+        return None if choice is None else self._election(node, choice)
+
+    def _election(self, node: DataNode, choice: _Choice) -> Election:
+        name, group = choice.sentinel.name, choice.group.upper()
+        order = next(
+            (
+                each
+                for each in reversed(self.commands)
+                if (each.node, each.time_us) == (name, choice.begun_us)
+                and each.words[:3] == ("SENTINEL", "FAILOVER", group)
+            ),
+            None,
+        )
+        old = self.run.nodes.get(choice.old)
+        calm_us = choice.begun_us - _RECONNECT_US
+        if old is not None and old.state is State.DOWN:
+            calm_us = max(calm_us, min(old.ended_us, choice.begun_us))
+        known = self._replicas_known_to(choice)
+        candidates = [
+            each
+            for each in self.replicas()
+            if each not in (node, old)
+            and each.name in known
+            and each.engine.config.replica_priority
+            and self.calm.since_us(each, [choice.sentinel]) <= max(0, calm_us)
+            and each.commanded_us <= calm_us
+        ]
+        priority = node.engine.config.replica_priority
+        return Election(
+            {each.name: choice.begun_us for each in candidates},
+            order,
+            is_handover=order is not None and "COORDINATED" in order.words,
+            outranked=frozenset(
+                each.name for each in candidates if each.engine.config.replica_priority > priority
+            ),
+        )
+
+    def _choice(self, node: DataNode, since_us: int) -> _Choice | None:
+        """The last time that a Sentinel selected this server, if that was since then."""
+        found = []
+        for name in self.run.scenario.sentinels:
+            sentinel = self.run.machines[name]
+            begun_us: dict[str, int] = {}  # by group
+            for time_us, _, line in sentinel.lines:
+                if line.startswith("+try-failover "):
+                    begun_us[line.split()[2]] = time_us
+                elif line.startswith("+selected-slave ") and time_us >= since_us:
+                    host, port, _, group, *old = line.split()[3:9]
+                    if self.run.node_at(host, port) == node.name:
+                        begun = begun_us.get(group, time_us)
+                        found.append(
+                            _Choice(time_us, begun, sentinel, group, self.run.node_at(*old))
+                        )
+        return max(found, key=lambda choice: choice.time_us, default=None)
+
+    def _replicas_known_to(self, choice: _Choice) -> set[str]:
+        """The servers that the Sentinel had discovered as members of the group."""
+        known = set()
+        for time_us, _, line in choice.sentinel.lines:
+            if line.startswith(("+slave ", "+reset-master ")) and time_us < choice.begun_us:
+                words = line.split()
+                if words[0] == "+slave" and words[6] == choice.group:
+                    known.add(self.run.node_at(words[3], words[4]))
+                elif words[2] == choice.group:
+                    known.clear()
+        return known
