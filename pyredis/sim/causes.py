@@ -142,7 +142,7 @@ class Inquiry:
                 return Verdict(Cause.ORDERED, f"{order}; {why}")
             return Verdict(Cause.TWO_PRIMARIES, f"{old.trouble}; {why}")
         return Verdict(
-            Cause.NOT_REPLICATED, f"{old.trouble}; {promoted}, and no replica that could had them"
+            Cause.NOT_REPLICATED, f"{old.trouble}; {promoted}; no eligible replica had them"
         )
 
     def _owner_before(self, term: Term) -> Term:

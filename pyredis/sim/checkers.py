@@ -10,6 +10,8 @@ linearizability.)
     wait          WAIT never counts more replicas than have the client's last write at that moment.
     lost-write    Each acknowledged write that is gone has a cause from a closed list. See
                   ``judge.py``.
+    takeover      A new primary has the writes of a primary that hands over, and those of every
+                  replica that could have taken over. A violation is reported as lost-write.
     full-sync     No replica gets a full copy if the backlog has all that it needs.
     restart       After a restart, a server has the first n writes that it had before. With an
                   append-only file n is as large as the fsync policy guarantees; after a shutdown
@@ -355,6 +357,7 @@ class Checkers:
         self.checks_made["lost-write"] += sum(
             len(each.acknowledged) for each in self._clients.values()
         )
+        self.checks_made["takeover"] = self.judge.copies.takeovers
         for found in self.findings.values():
             for lost in found.lost:
                 if lost.cause == VIOLATION and not self._has_lost:

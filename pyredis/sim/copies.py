@@ -136,6 +136,7 @@ class Copies:
         self.of = {name: Copy(node) for name, node in run.nodes.items()}
         self.trails: dict[tuple[str, int], list[Term]] = {}
         """For each write, the term that executed it, and those to which its key was moved."""
+        self.takeovers = 0  # promotions with a choice of replicas, or with a handover
         self._succession = succession
         self._world = run.world
         self._clients = run.clients
@@ -237,6 +238,7 @@ class Copies:
     def _begin_term(self, copy: Copy, start: Start, election: Election | None) -> None:
         node, parent = copy.node, copy.term
         candidates = {} if election is None else election.candidates
+        self.takeovers += bool(candidates or (election is not None and election.is_handover))
         witnesses = {
             name: self._witness(other, candidates.get(name))
             for name, other in self.of.items()

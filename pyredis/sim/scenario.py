@@ -42,7 +42,7 @@ OPERATIONS: Final[dict[str, tuple[str, ...]]] = {
 """What an operator does with a cluster, and the arguments: see ``cluster/lab/operator.py``."""
 CHECKS: Final = (
     *("equal-data", "same-stream", "wait", "lost-write", "full-sync", "restart", "defect"),
-    *("down", "client"),
+    *("takeover", "down", "client"),
 )
 """The kinds of checks that are made in every run: see ``checkers.py``."""
 GROUP_CHECKS: Final = (

@@ -470,6 +470,8 @@ class Simulation:
 
     def count(self, what: str, name: str = "") -> int | str:
         """A counter, of all clients or of one; a text if there is nothing to count."""
+        if (what, name) == ("checks", "takeover"):
+            return self.checkers.judge.copies.takeovers
         if what == "checks":
             return self.checkers.checks_made[name]
         if what not in OF_CLIENTS:

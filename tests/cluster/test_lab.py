@@ -93,7 +93,7 @@ def test_a_write_counts_where_its_key_has_gone() -> None:
     simulation = run("load w to slot 7 rate 50 from 2s until 4s\nat 3s reshard 7 to b1\nend 5s\n")
     client = simulation.clients["w"]
     assert client.acknowledged[0].node == "a1"
-    assert client.places[0].node == "b1"
+    assert not simulation.checkers.findings["w"].lost
     held = ledgers(simulation.nodes["b1"].engine)["w"]
     assert not missing_writes(held, list(client.acknowledged))
 

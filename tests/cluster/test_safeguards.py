@@ -69,7 +69,7 @@ end 8s
 """,
     ),
     "best-offset": (
-        "kept-write",
+        "lost-write",
         f"""\
 cluster 3 x 3
 {TIMEOUT}load w to cluster rate 50 from 2s until 9s mix none
@@ -112,7 +112,7 @@ end 5s
     ),
     "updates": ("replaced", f"{CUT_OFF}at 9s partition a1 from a2\nend 12s\n"),
     "pause": (
-        "handover",
+        "lost-write",
         f"{SMALL}load w to slot 0 rate 500 from 2s until 5s mix none\n"
         "at 4s a2: CLUSTER FAILOVER\nend 5s\n",
     ),

@@ -107,7 +107,7 @@ every 4s from 8500ms until 33s resume s
 """,
     ),
     "best-offset": (
-        "kept-write",
+        "lost-write",
         f"""{USUAL}load x to a rate 50 mix none
 at 4s partition a -> b
 at 4500ms heal
@@ -116,7 +116,7 @@ end 8s
 """,
     ),
     "fresh-info": (
-        "kept-write",
+        "lost-write",
         f"""{USUAL}load x to a rate 50 mix none
 network delay 1ms..9ms
 at 4s partition a -> b

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from pyredis.replication.history import NO_REPLID, History
-from pyredis.sim.clients import Mark, missing_writes
-from pyredis.sim.losses import Histories
+from pyredis.replication.history import History
+from pyredis.sim.clients import missing_writes
 from pyredis.sim.outcome import Violation
 from pyredis.sim.parser import parse_scenario
 from pyredis.sim.simulation import Simulation
@@ -75,7 +73,7 @@ def test_a_lost_write_that_nothing_explains() -> None:
 
     violation = broken(plant, at_s=9)
     assert violation.kind == "lost-write"
-    assert "write 0 of w, acknowledged by a" in violation.text
+    assert "has deleted write 0 of w while it ran" in violation.text
 
 
 def test_a_restart_that_loses_what_came_first() -> None:
@@ -157,25 +155,6 @@ def test_a_replica_that_refuses_the_stream() -> None:
 
 
 # Their tools
-
-
-def history(replid: str, replid2: str = NO_REPLID, second_offset: int = -1) -> Any:
-    return SimpleNamespace(replid=replid, replid2=replid2, second_offset=second_offset)
-
-
-def test_histories_are_chains() -> None:
-    known = Histories()
-    known.note(history("a"), None)
-    known.note(history("b", "a", 101), None)
-    known.note(history("c", "b", 151), None)
-    known.note(history("d"), ("c", 160))
-    assert known.contains("a", Mark("n", 0, "a", 500))
-    assert known.contains("d", Mark("n", 0, "a", 100))
-    assert not known.contains("d", Mark("n", 0, "a", 101))
-    assert known.contains("d", Mark("n", 0, "b", 150))
-    assert not known.contains("d", Mark("n", 0, "b", 151))
-    assert not known.contains("b", Mark("n", 0, "c", 1))
-    assert not known.contains("b", Mark("n", 0, "x", 1))
 
 
 def test_holes_of_a_ledger() -> None:

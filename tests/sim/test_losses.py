@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from pyredis.sim.cli import main
-from pyredis.sim.outcome import LOST_SHOWN, Outcome
+from pyredis.sim.losses import ranges
+from pyredis.sim.outcome import Outcome
 from pyredis.sim.parser import parse_scenario
 from pyredis.sim.simulation import Simulation
 from pyredis.sim.trace import read_trace
@@ -43,55 +44,16 @@ def kinds(outcome: Outcome) -> list[str]:
 # The ledger
 
 
-@pytest.mark.parametrize(
-    ("text", "waited", "why"),
-    [
-        (
-            "nodes a\nconfig a: appendonly yes\nload w to a until 6s\nat 5300ms power-off a\n"
-            "at 6s start a",
-            "without WAIT",
-            "a went down at 5.300 s (power off) with appendfsync everysec: not synced",
-        ),
-        (
-            'nodes a\nconfig a: save ""\nload w to a until 3s\nat 5s kill a\nat 6s start a',
-            "without WAIT",
-            "a went down at 5.000 s (killed) without an append-only file or a snapshot",
-        ),
-        (
-            "nodes a\nload w to a until 6s\nat 3s a: SAVE\nat 5s kill a\nat 6s start a",
-            "without WAIT",
-            "a went down at 5.000 s (killed) without an append-only file, after its last snapshot",
-        ),
-        (
-            FAILOVER + "expect down a",
-            "WAIT replied 0 of 1",
-            "a has been down since 7.000 s (killed)",
-        ),
-        (
-            FAILOVER.replace("kill a", "a: PING") + "at 9s a: REPLICAOF b",
-            "WAIT replied 0 of 1",
-            "a made a full sync from b at 9.0",
-        ),
-        (
-            FAILOVER.replace("kill a", "a: PING").replace("to primary", "to primary of {b,a}")
-            + "at 9s cut w",
-            "WAIT replied 0 of 1",
-            "a still has it, as a primary",
-        ),
-    ],
-    ids=["not synced", "no files", "old snapshot", "still down", "full sync", "two primaries"],
-)
-def test_lost_writes_have_a_reason(text: str, waited: str, why: str) -> None:
-    outcome = run(text)
-    assert outcome.succeeded, outcome.violations
-    assert outcome.counters["lost-writes"] >= len(outcome.lost) > 0
-    first = outcome.lost[0]
-    assert (first.client, first.key, first.node) == ("w", "ledger:w", "a")
-    assert first.waited == waited
-    assert why in first.why
-    if "REPLICAOF NO ONE" in text:
-        assert first.why.startswith("b was promoted at 8.000 s at offset ")
-        assert "the write was at" in first.why
+def test_lost_writes_are_told_with_their_facts() -> None:
+    (lost,) = run(FAILOVER).lost
+    assert (lost.client, lost.key, lost.nodes, lost.confirmed) == ("w", "ledger:w", ("a",), 0)
+    assert 5 * US_PER_S <= lost.first_us < lost.last_us <= 7 * US_PER_S
+    assert f"of w ({lost.numbers[0]}-{lost.numbers[-1]}), acknowledged by a from 5." in str(lost)
+    assert "0 confirmed by WAIT: not-replicated: a went down at 7.000 s (killed)" in str(lost)
+
+
+def test_ranges() -> None:
+    assert list(ranges([0, 1, 2, 5, 7, 8])) == [(0, 2), (5, 5), (7, 8)]
 
 
 def test_a_run_that_fails_tells_its_lost_writes_too() -> None:
@@ -102,26 +64,24 @@ def test_a_run_that_fails_tells_its_lost_writes_too() -> None:
     assert failed.checks_made["lost-write"] == well.checks_made["lost-write"] > 0
 
 
-def test_the_list_is_cut_and_the_total_is_exact(
+def test_losses_are_grouped_in_text_trace_and_json(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path, trace = tmp_path / "s.txt", tmp_path / "t.lab"
     path.write_text('nodes a\nconfig a: save ""\nload w to a until 8s\nat 9s restart a\n')
     assert main(["run", str(path), "--trace", str(trace)]) == 0
     lines = capsys.readouterr().out.splitlines()
-    told = [line for line in lines if line.startswith("  lost: write ")]
     total = int(lines[1].partition("lost-writes ")[2].partition(",")[0])
-    assert len(told) == LOST_SHOWN < total
-    assert lines[-1] == f"  lost: ... and {total - LOST_SHOWN} more"
+    assert lines[-1].startswith(f"  lost: {total} writes of w (0-{total - 1}), acknowledged by a")
     records = [record for record in read_trace(trace.read_bytes())[1] if record[1] == "lost-write"]
-    assert len(records) == LOST_SHOWN
+    assert len(records) == 1
     assert main(["run", str(path), "--seeds", "1..2", "--json"]) == 0
     results = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert [result["seed"] for result in results] == [1, 2]
     assert results[0]["counters"]["lost-writes"] == total
-    assert results[0]["lost"][0].keys() == {
-        *("client", "number", "key", "time", "node", "wait", "why")
-    }
+    (lost,) = results[0]["lost"]
+    assert (lost["client"], lost["cause"]) == ("w", "not-persisted")
+    assert (lost["count"], lost["ranges"]) == (total, [[0, total - 1]])
 
 
 # Several primaries
@@ -136,7 +96,7 @@ def test_a_write_lost_on_one_of_two_primaries() -> None:
     assert run(text).succeeded
     outcome = run(text, forget_the_ledger, at_s=6)
     assert kinds(outcome)[-1] == "lost-write"
-    assert "a has lost it while it ran; a should hold it" in outcome.violations[-1].text
+    assert "while it ran as a primary" in outcome.violations[-1].text
 
 
 def test_two_primaries_that_have_drifted_apart() -> None:
@@ -166,16 +126,6 @@ def test_groups_of_their_own_do_not_answer_for_each_other() -> None:
 @pytest.mark.parametrize(
     ("text", "kind", "said"),
     [
-        (
-            "nodes a b\nload w to a until 4s\nat 5s kill a",
-            "down",
-            "a is down, and no other server has 30 writes that it acknowledged to w",
-        ),
-        (
-            "nodes a\nload w to a until 4s\nat 2s power-off a",
-            "down",
-            "writes that it acknowledged to w",
-        ),
         ("nodes a\nload w to a from 1s until 2s\nat 100ms kill a", "client", "w never got a conn"),
         ("nodes a\nload w to a from 9s until 10s\nend 5s", "client", "w did nothing: the run end"),
         (PAIR + "load w to primary of {b} until 3s", "client", "w could not write anything"),

@@ -142,7 +142,7 @@ def test_lost_writes_are_those_that_the_primary_lacks() -> None:
     assert run(scenario).counters["lost-writes"] == 0
     outcome = run(f"{scenario}\nconfig a: replicaof 127.0.0.1 1\nconfig a: replica-read-only no")
     assert outcome.succeeded, outcome.violations
-    assert (outcome.lost[0].number, outcome.lost[0].why) == (3, "it is not on b")
+    assert (outcome.lost[0].numbers[0], outcome.lost[0].why) == (3, "not on b")
     assert outcome.counters["lost-writes"] == outcome.counters["acked"] - 3
 
 
