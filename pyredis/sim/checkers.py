@@ -60,7 +60,7 @@ class Checkers:
         self.judge = Judge(succession, partial(self.fail, "lost-write"))
         self.findings: dict[str, Findings] = {}  # at the end, by client
         self.checks_made = dict.fromkeys(CHECKS, 0)
-        self._now_us = lambda: run.world.now_us
+        self._now_us: Callable[[], int] = lambda: run.world.now_us
         self._nodes = nodes
         self._clients = run.clients
         self._report = report
@@ -83,7 +83,7 @@ class Checkers:
             node.on_ready = self.on_ready
             node.on_copy = self.on_copy
             node.on_batch = self.judge.copies.observe
-            node.on_command = self.judge.copies.on_command
+            node.on_request = self.judge.copies.on_command
             node.on_defect = lambda text: self.fail("defect", text)
 
     def fail(self, kind: str, text: str) -> None:

@@ -153,7 +153,7 @@ class Node:
         self.ended_by_itself = False  # no fault, command or signal has ended it
         self.lines: list[tuple[int, str, str]] = []  # time, level and text of the log
         self.on_defect: Callable[[str], None] = lambda text: None
-        self.on_command: Callable[[Node, list[bytes]], None] | None = None  # before it runs
+        self.on_request: Callable[[Node, list[bytes]], None] | None = None  # before it runs
         self.on_batch: Callable[[Any], None] | None = None  # after it, before its output
         self.program: Program
         self._make = make

@@ -293,8 +293,8 @@ class EngineProgram:
             session.wire = LocalConnection(bool(connection))
             self._local[connection] = session
         session.wire.waiting.append(on_reply)
-        if self._machine.on_command is not None:
-            self._machine.on_command(self._machine, argv)
+        if self._machine.on_request is not None:
+            self._machine.on_request(self._machine, argv)
         self.engine.feed(session, encode_command(argv))
 
     def reply_now(self, connection: str) -> None:

@@ -151,7 +151,7 @@ class Simulation:
             for number, name in enumerate(scenario.sentinels, len(self.nodes) + 1):
                 node = kind.make(self, name, number, directives(scenario, name))
                 node.on_defect = lambda text: self.checkers.fail("defect", text)
-                node.on_command = self.checkers.judge.copies.on_command
+                node.on_request = self.checkers.judge.copies.on_command
                 self.machines[name] = node
             self.kind_checks = kind.watch(self)
 
