@@ -391,8 +391,6 @@ def moves_slots(step: Step) -> bool:
     return step.words[0] in OPERATIONS or step.words[3:5] == ("CLUSTER", "MIGRATION")
 
 
-
-
 def _held_us(node: ClusterNode) -> int:
     """How long ago its last batch has run: it may have been stopped before the output left."""
     return node.clock.steady_us() - node.engine.steady_ms * US_PER_MS
