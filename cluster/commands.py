@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster import changes, explain, messages, status
+from cluster import changes, explain, internal, messages, status
 from cluster.messages import Publication
 from cluster.migration import commands as migration_commands
 from cluster.slots import slot_of, slot_of_pattern
@@ -85,9 +85,23 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     for name, refusal in _REFUSALS.items():
         entry = table.entries[name]
         entry.handler = _unless(refusal, entry.handler)
+    table.entries["AUTH"].handler = partial(_auth, table.entries["AUTH"].handler)
     for old, new in renamed:
         table.rename(encode(old), encode(new))
     return table
+
+
+def _auth(as_user: Callable[..., Reply], ctx: ClusterContext, *credentials: bytes) -> Reply:
+    """AUTH, which other nodes use to open an internal connection."""
+    if len(credentials) != 2 or credentials[0] != internal.USER:
+        return as_user(ctx, *credentials)
+    if not internal.is_secret(ctx.node.service.cluster, credentials[1]):
+        raise Error("WRONGPASS invalid internal password")
+    session = ctx.session
+    session.user = session.restricted = None
+    session.authenticated = True
+    ctx.engine.refresh(session)
+    return OK
 
 
 # What would reach beyond the one database of a cluster, or beyond the slot of the keys

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster import claims, epochs, gossip, health, members, messages, open_slots
+from cluster import claims, epochs, gossip, health, internal, members, messages, open_slots
 from cluster.messages import Extension, Heartbeat, Message
 from cluster.nodes import LONG_AGO, Contact, Handshake, Health, Node
 from pyredis.pace import NEVER, next_try
@@ -210,6 +210,8 @@ def _send(cluster: Cluster, link: Link, contact: Contact | None, kind: int, spea
     if speaks and isinstance(contact, Node) and contact.primary is cluster.myself:
         told = open_slots.tell(cluster)
         extensions += () if told is None else (told,)
+    if speaks and isinstance(contact, Node):
+        extensions += internal.extensions_for(cluster, contact)
     body = Heartbeat(about, extensions)
     cluster.bus.send([link], cluster.message(kind, body))
 

@@ -48,6 +48,7 @@ EXTENSIONS: Final = 1024
 PAUSED: Final = 1  # the sender has stopped writing, so that its offset is final
 FORCEACK: Final = 2  # vote although the primary is alive
 EXT_DATA: Final = 4  # the sender understands extensions
+PYREDIS: Final = 0x80  # the sender is a pyredis node; Redis and Valkey ignore this bit
 
 # Extensions.
 HOSTNAME: Final = 0
@@ -55,6 +56,7 @@ HUMAN_NAME: Final = 1
 FORGOTTEN: Final = 2
 SHARD_ID: Final = 3
 OPEN_SLOTS: Final = 0x7079  # of this project: see open_slots.py
+SECRET: Final = 0x707A  # of this project: see internal.py
 
 
 class Profile(NamedTuple):

@@ -93,6 +93,7 @@ class Node(Contact):
         self.agreed = -1  # the version of our view that its last profile agreed with
         self.doubted_ms: int | None = None  # since when its role cannot be true: see roles.py
         self.knows_extensions = False
+        self.is_pyredis: bool | None = None  # None until a message from the node has arrived
         self.extensions: tuple[Extension, ...] = ()  # the last that it sent
         self.inbound: Link | None = None  # its link to us
         # How it is

@@ -37,6 +37,7 @@ def _take_note(cluster: Cluster, link: Link, sender: Node, message: Message) -> 
     if message.epoch > sender.epoch:
         sender.epoch = message.epoch
         epochs.adopt(cluster, message.epoch)
+    sender.is_pyredis = bool(message.marks & messages.PYREDIS)
     if message.marks:
         if message.marks & messages.EXT_DATA:
             sender.knows_extensions = True

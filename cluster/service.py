@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 
-from cluster import changes, configuration, handover, keys
+from cluster import changes, configuration, handover, internal, keys
 from cluster.actions import (
     OVERFLOW,
     Accepted,
@@ -110,6 +110,7 @@ class Service(MachinePart):
         """The data are there, and so are the links: take part."""
         engine = self.engine
         self._is_started = True
+        self.cluster.secret = engine.random_bytes(internal.SECRET_BYTES)
         self._is_complete = self.node.replication.has_history
         self._shard_id = self.cluster.myself.shard_id
         self.schedule()

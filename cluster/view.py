@@ -25,6 +25,7 @@ from cluster.messages import (
     NOFAILOVER,
     PAUSED,
     PRIMARY,
+    PYREDIS,
     REPLICA,
     Body,
     Message,
@@ -109,6 +110,7 @@ class Cluster:
         self.importing: dict[int, Node] = {}  # ... and here: where from
         self.lost = 0  # for a replica: slots of its shard that are others' now, if its primary does
         # not know that yet: it has not had us delete the keys
+        self.secret = b""  # the password for internal connections to this node: internal.py
         self.held = 0  # our slots to which writes wait, since another node is taking them over
         self.epoch = 0  # the largest number of an election that we know of
         self.vote_epoch = 0  # that of our last vote
@@ -235,7 +237,7 @@ class Cluster:
 
     def message(self, kind: int, body: Body = None, marks: int = 0) -> Message:
         """A message of ours."""
-        marks |= EXT_DATA | (PAUSED if self.handover.is_pausing else 0)
+        marks |= EXT_DATA | PYREDIS | (PAUSED if self.handover.is_pausing else 0)
         return Message(kind, self.profile(), self.epoch, self.server.offset(), marks, body)
 
     def tell(self, nodes: Iterable[Node], kind: int, body: Body = None, marks: int = 0) -> None:

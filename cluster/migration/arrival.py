@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster import epochs, redirects
+from cluster import epochs, internal
 from cluster.migration import importing
 from cluster.nodes import Health
 from pyredis.ports.machine import Address, Close, Connect, Send
@@ -47,16 +47,19 @@ class Arrival:
         """What is going on."""
         return self._machine.task
 
+    @property
+    def is_postponed(self) -> bool:
+        """Whether the source refused the last attempt for a temporary reason."""
+        return self._machine.is_postponed
+
     def deadline(self) -> int | None:
         """When a ``Tick`` is wanted."""
         return self._machine.deadline()
 
     def begin(self, task: Task) -> None:
         """Ask the owner for the slots."""
-        engine = self._engine
-        host, port = redirects.data_address(self._cluster, self._cluster.nodes[task.source_id])
-        tls = engine.config.tls_replication
-        self._do(self._machine.begin(engine.steady_ms, task, host, port, tls))
+        address = internal.address(self._cluster, self._cluster.nodes[task.source_id])
+        self._do(self._machine.begin(self._engine.steady_ms, task, *address))
 
     def deliver(self, event: Event) -> None:
         """Something has happened to the link."""
@@ -169,8 +172,9 @@ class Arrival:
         return self._engine.config.repl_timeout * 1000
 
     def login(self) -> Sequence[bytes]:
-        """As with a primary."""
-        return redirects.login(self._cluster)
+        """The arguments of AUTH for the source."""
+        source = self._cluster.nodes.get(self.task.source_id) if self.task is not None else None
+        return () if source is None else internal.login(self._cluster, source)
 
     def largest_epoch(self) -> int:
         """The largest epoch that this node knows of."""

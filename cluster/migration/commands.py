@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from cluster import internal
 from cluster.changes import slot_number
+from cluster.messages import is_id
+from cluster.migration import wire
+from cluster.migration.part import FOREIGN
 from cluster.slots import members, parse, ranges, span
 from pyredis.protocol.resp import NO_REPLY, Error, Reply
 from pyredis.specs.registry import CommandGroup
@@ -91,6 +95,8 @@ def _source(cluster: Cluster, slots: int) -> Node:
         raise Error("ERR slots belong to different source nodes")
     if owner is cluster.myself:
         raise Error("ERR this node is already the owner of the slot range")
+    if owner.is_pyredis is False:
+        raise Error(f"ERR {FOREIGN}")
     return owner
 
 
@@ -106,17 +112,21 @@ def _source(cluster: Cluster, slots: int) -> Node:
 def syncslots(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
     """Sends slots to another node: for use between nodes."""
     part, session = ctx.node.service.migration, ctx.session
+    if not internal.is_internal(session):
+        ctx.engine.close(session)
+        raise Error("ERR CLUSTER SYNCSLOTS subcommands are only allowed for internal clients")
     try:
         if word == b"COPY":
             task_id, node_id, slots = (each.decode() for each in arguments)
-            if objection := part.give(session, task_id, node_id, parse(slots)):
-                return Error(f"NOTREADY {objection}")
+            if not is_id(task_id):
+                raise ValueError(task_id)
+            part.give(session, task_id, node_id, parse(slots))
         elif word == b"ACK":
-            part.departure.acknowledge(session, *map(int, arguments))
+            part.departure.acknowledge(session, *map(wire.number, arguments))
         elif word == b"GIVEUP":
             part.departure.given_up(session)
         else:
             raise ValueError(word)
     except (TypeError, ValueError):
-        raise Error("ERR unknown argument") from None
+        raise Error("ERR syntax error") from None
     return NO_REPLY

@@ -13,6 +13,7 @@ from cluster.migration import exporting
 from cluster.migration.copying import Copy
 from cluster.nodes import Health
 from pyredis.engine.limits import check_output
+from pyredis.protocol.resp import Error
 from pyredis.replication.outcomes import Log
 
 if TYPE_CHECKING:
@@ -58,16 +59,15 @@ class Departure:
         """When ``advance`` is wanted, though nothing happens."""
         return self._machine.deadline()
 
-    def objection(self, node_id: str, slots: int) -> str:
-        """What speaks against giving these slots to that node now."""
+    def check(self, node_id: str, slots: int) -> None:
+        """Raise Error if these slots cannot go to that node; NOTREADY if that is temporary."""
         cluster = self._cluster
         if cluster.myself.is_replica or slots & ~cluster.myself.slots or not slots:
-            return "This node does not own all of these slots"
+            raise Error("ERR This node does not own all of these slots")
         if node_id not in cluster.nodes or not cluster.is_ok:
-            return "The cluster is not ready for that"
-        if any(slots >> slot & 1 for slot in cluster.migrating):
-            return "Some of these slots are in the state migrating"
-        return ""
+            raise Error("NOTREADY The cluster is not ready for that")
+        if any(slots >> slot & 1 for slot in (*cluster.migrating, *cluster.importing)):
+            raise Error("ERR Some of these slots are in the state migrating or importing")
 
     def begin(self, session: Session, task: Task) -> None:
         """Send the slots of the task to the node that has asked by that session."""

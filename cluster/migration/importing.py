@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 PERIOD_MS: Final = 1000
+_TEMPORARY: Final = ("NOTREADY ", "LOADING ", "BUSY ")
 _WORDS: Final = {
     State.AUTH_REPLY: b"OK",
     State.SYNCSLOTS_REPLY: b"OK",
@@ -98,6 +99,7 @@ class Importer:
     def __init__(self, facts: Facts) -> None:
         self._facts = facts
         self.task: Task | None = None  # the one that is going on
+        self.is_postponed = False  # the source refused the last attempt for a temporary reason
         self._link = 0
         self._frames = wire.Frames()
         self._run_bytes = 0
@@ -110,6 +112,7 @@ class Importer:
         """Get the slots of a task from the node at that address."""
         assert self.task is None
         self.task = task
+        self.is_postponed = False
         self._link += 1
         self._frames, self._run_bytes = wire.Frames(), 0
         self._heard_ms = self._told_ms = now_ms
@@ -201,10 +204,8 @@ class Importer:
                     self._hear(self.task, content[1:].split())
                 else:
                     text = content[1:].decode("utf-8", "backslashreplace")
-                    # Redis, and older nodes of this project, will never know what we want.
-                    is_final = text.lower().startswith("err unknown")
-                    state = State.CANCELED if is_final else State.FAILED
-                    self._end(state, f"The other node says: {text}")
+                    self.is_postponed = text.startswith(_TEMPORARY)
+                    self._end(State.FAILED, f"The other node says: {text}")
         except (ValueError, IndexError):
             self._end(State.FAILED, "The other node is not understood")
 
@@ -222,7 +223,7 @@ class Importer:
         elif task.state is State.STREAMING_BUFFER:
             self._become(State.WAIT_STREAM_EOF)
         else:
-            self._epoch, stamp_ms, window_ms = map(int, words[1:4])
+            self._epoch, stamp_ms, window_ms = map(wire.number, words[1:4])
             self._end_ms = stamp_ms + window_ms
             self._become(State.TAKEOVER)
 

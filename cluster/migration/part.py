@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.migration.arrival import Arrival
 from cluster.migration.departure import Departure
 from cluster.migration.tasks import IMPORT, MIGRATE, State, Task, Tasks
+from cluster.nodes import Health
 from pyredis.engine.machine_part import MachinePart
 from pyredis.protocol.resp import Error
 
@@ -27,6 +28,9 @@ if TYPE_CHECKING:
 
 RETRY_MS: Final = 1000
 """The longest wait after a failed attempt. The actual wait is random, from half of it."""
+FAILURES_MAX: Final = 10
+"""An import is canceled after so many attempts that failed although the source was reachable."""
+FOREIGN: Final = "the source node is not a pyredis node; use SETSLOT and MIGRATE"
 
 
 class Migration(MachinePart):
@@ -41,6 +45,7 @@ class Migration(MachinePart):
         self.departure = Departure(service)
         self._shards: dict[str, str] = {}  # ids of imports: the shard that has the slots
         self._retry_ms: int | None = None  # when the failed import is tried again
+        self._failures = 0  # attempts of the pending import that count towards FAILURES_MAX
         self._version = -1  # of the cluster, when it was looked at last
         self.engine.endings.append(lambda: self.stop("Canceled due to server shutdown"))
 
@@ -54,7 +59,7 @@ class Migration(MachinePart):
             raise Error("ERR another ASM task is already in progress")
         for task in waiting:
             self._cancel(task, "Canceled due to new import requested")
-        self._retry_ms = None
+        self._retry_ms, self._failures = None, 0
         task = Task(
             cluster.new_id(), slots, source.id, cluster.myself.id, IMPORT, self.engine.now_ms
         )
@@ -84,18 +89,16 @@ class Migration(MachinePart):
             elif not task.is_over:
                 self._cancel(task, reason)
 
-    def give(self, session: Session, task_id: str, node_id: str, slots: int) -> str:
-        """Another node asks for slots of ours; returns what speaks against that."""
+    def give(self, session: Session, task_id: str, node_id: str, slots: int) -> None:
+        """Start exporting slots to the node that asks on that session. Raises Error."""
         if self.is_busy(MIGRATE):
-            return "Another ASM task is already in progress"
-        if objection := self.departure.objection(node_id, slots):
-            return objection
+            raise Error("NOTREADY Another ASM task is already in progress")
+        self.departure.check(node_id, slots)
         myself = self._cluster.myself
         task = Task(task_id, slots, myself.id, node_id, MIGRATE, self.engine.now_ms)
         self._remember(task)
         self.departure.begin(session, task)
         self.schedule()
-        return ""
 
     def _cancel(self, task: Task, reason: str) -> None:
         if task is self.arrival.task:
@@ -104,6 +107,7 @@ class Migration(MachinePart):
             self.departure.cancel(reason)
         else:
             task.become(State.CANCELED, self.engine.now_ms, reason)
+            self.engine.log(*task.report())
 
     def _remember(self, task: Task) -> None:
         self.tasks.add(task, self.engine.config.cluster_slot_migration_max_archived_tasks)
@@ -162,17 +166,28 @@ class Migration(MachinePart):
     def _begin_next(self) -> None:
         """Start the next attempt of the pending import, if nothing prevents it."""
         engine, task = self.engine, next(iter(self.tasks.going_on(IMPORT)), None)
-        if task is None or self.is_busy(IMPORT):
+        if task is None or task is self.arrival.task:
             return
-        if engine.pause.pauses_writes or engine.loading or self._trimmer.dropped:
-            return
-        if task.state is State.FAILED:
-            if self._retry_ms is None:
-                # Two nodes that import from each other refuse each other. The jitter lets one of
-                # them go first next time.
-                self._retry_ms = engine.steady_ms + engine.rng.randrange(RETRY_MS // 2, RETRY_MS)
-            if engine.steady_ms < self._retry_ms:
-                return
+        source = self._cluster.nodes[task.source_id]
+        if task.state is State.FAILED and self._retry_ms is None:
+            # Two nodes that import from each other refuse each other. The jitter lets one of them
+            # go first next time.
+            self._retry_ms = engine.steady_ms + engine.rng.randrange(RETRY_MS // 2, RETRY_MS)
+            is_reachable = source.health is Health.OK and source.is_connected
+            self._failures += is_reachable and not self.arrival.is_postponed
+        # Differs from Redis, which repeats an import that cannot succeed until it is canceled.
+        if source.is_pyredis is False:
+            self._cancel(task, f"Canceled since {FOREIGN}")
+        elif self._failures >= FAILURES_MAX:
+            self._cancel(task, f"Canceled after {FAILURES_MAX} failed attempts: {task.last_error}")
+        elif self._may_begin():
             self._retry_ms = None
-            task.become(State.NONE, engine.now_ms)
-        self.arrival.begin(task)
+            if task.state is State.FAILED:
+                task.become(State.NONE, engine.now_ms)
+            self.arrival.begin(task)
+
+    def _may_begin(self) -> bool:
+        engine = self.engine
+        if engine.pause.pauses_writes or engine.loading or self._trimmer.dropped:
+            return False
+        return not self.is_busy(IMPORT) and engine.steady_ms >= (self._retry_ms or 0)

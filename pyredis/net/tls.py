@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import socket
 import ssl
 import warnings
 from collections.abc import Iterator
@@ -89,6 +90,14 @@ def client_context(config: Config) -> ssl.SSLContext:
             context.load_cert_chain(certificate, key or None, password or None)
         _restrict(context, config)
     return context
+
+
+def wrap_client(config: Config, connection: socket.socket) -> ssl.SSLSocket:
+    """Perform a blocking handshake with another node. Raises OSError, also for bad settings."""
+    try:
+        return client_context(config).wrap_socket(connection)
+    except TLSError as error:
+        raise OSError(str(error)) from error
 
 
 def _restrict(context: ssl.SSLContext, config: Config) -> None:

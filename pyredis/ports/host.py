@@ -89,7 +89,7 @@ class Host:
         """Stop everything for a while."""
         raise Error(_NO_PROCESS)
 
-    def dial(self, host: str, port: int, timeout_ms: int) -> Line:
+    def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> Line:
         """Connect to another server; no step may take longer than the time given.
 
         Raises LookupError for a host that is not known, OSError when it does not answer.

@@ -74,19 +74,22 @@ class TcpLine:
 class UnixHost(Host):
     """The running process. ``log`` gets what is said on the way down.
 
-    ``home`` is the directory that the process was started in.
+    ``home`` is the directory that the process was started in. ``secure`` performs the client's
+    TLS handshake on a connected socket, and raises OSError if that fails.
     """
 
     def __init__(
         self,
         log: Callable[[str, str], None],
         home: str,
+        secure: Callable[[socket.socket], socket.socket],
         supervised: str = "no",
         exit_on_panic: Callable[[], bool] = lambda: False,
         tell_supervisor: Callable[[str], None] = lambda state: None,
     ) -> None:
         self._log = log
         self._home = home
+        self._secure = secure
         self._exit_on_panic = exit_on_panic
         self._tell_supervisor = tell_supervisor
         self._page_bytes = resource.getpagesize()
@@ -149,13 +152,22 @@ class UnixHost(Host):
         """Stop the whole process; a signal handler runs only afterwards."""
         time.sleep(max(0.0, duration_s))
 
-    def dial(self, host: str, port: int, timeout_ms: int) -> TcpLine:
-        """Connect by TCP. Raises LookupError for an unknown host, OSError if it is not there."""
+    def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> TcpLine:
+        """Connect by TCP, and complete the TLS handshake if ``tls`` is set.
+
+        Raises LookupError for an unknown host, OSError if connection or handshake fails.
+        """
+        step_s = timeout_ms / 1000
         try:
-            step_s = timeout_ms / 1000
-            return TcpLine(socket.create_connection((host, port), step_s), step_s)
+            connection = socket.create_connection((host, port), step_s)
         except socket.gaierror as error:
             raise LookupError(host) from error
+        if not tls:
+            return TcpLine(connection, step_s)
+        with connection:  # the TLS socket takes over the descriptor
+            # The request follows the last handshake message at once; Nagle would delay it.
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            return TcpLine(self._secure(connection), step_s)
 
     def crash(self, how: str) -> None:
         """Write a report and die by a signal, or exit with 1 where the configuration wants that."""

@@ -10,6 +10,7 @@ import os
 import random
 import signal
 from collections.abc import Iterable
+from functools import partial
 from typing import Any, ClassVar
 
 from pyredis.acl.users import AclError
@@ -18,7 +19,7 @@ from pyredis.config.file import DiskFiles
 from pyredis.engine.engine import Engine
 from pyredis.net.listeners import ListenError
 from pyredis.net.server import Server
-from pyredis.net.tls import TLSError
+from pyredis.net.tls import TLSError, wrap_client
 from pyredis.node.node import Node
 from pyredis.node.shutdown import ShutdownOptions
 from pyredis.ports.system import SystemClock
@@ -46,7 +47,12 @@ class Program:
         asyncio.set_event_loop(self.loop)
         self.loop.set_exception_handler(lambda loop, context: self._report_defect(context))
         self.host = UnixHost(
-            log, home, supervisor.kind, lambda: config.use_exit_on_panic, supervisor.notify
+            log,
+            home,
+            partial(wrap_client, config),
+            supervisor.kind,
+            lambda: config.use_exit_on_panic,
+            supervisor.notify,
         )
         self.engine = Engine(
             config,

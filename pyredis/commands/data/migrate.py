@@ -4,7 +4,7 @@ The target gets, in one go, AUTH, SELECT and a RESTORE for each key, and answers
 one. A key is deleted here when its own RESTORE was confirmed; an error or a silence in the
 midst leaves the rest where they are. All the time this server serves nobody else, as in Redis:
 nobody may see or change a key that is on the move. Redis keeps the connection for ten seconds;
-here each MIGRATE has its own.
+here each MIGRATE has its own. It uses TLS if ``tls-cluster`` is set, also outside a cluster.
 
 As in Redis, a target that refuses the password or the database may still have restored keys
 that are kept here.
@@ -125,7 +125,7 @@ def _ask(
     name = host.decode("utf-8", "surrogateescape")
     lines: list[bytes] = []
     try:
-        line = ctx.engine.host.dial(name, leading_integer(port), timeout_ms)
+        line = ctx.engine.host.dial(name, leading_integer(port), timeout_ms, ctx.config.tls_cluster)
     except LookupError:
         raise Error("IOERR error or timeout connecting to the client") from None
     except (OSError, OverflowError):

@@ -1,0 +1,60 @@
+"""Internal connections: how one node authenticates to another on the client port.
+
+Each node generates a secret at startup and sends it to the other members in a ping extension. A
+member presents it with ``AUTH "internal connection" <secret>``. The connection then has no ACL
+user, so it needs neither ``masterauth`` nor any ACL rule, and it may run the commands that are
+closed to clients. The secret is never written to a file or shown by a command. As in Redis, anyone
+who can reach the cluster bus can obtain it: protect the bus with TLS or a firewall.
+
+Source: the behavior of Redis 8.8.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster import messages, redirects
+
+if TYPE_CHECKING:
+    from cluster.messages import Extension
+    from cluster.nodes import Node
+    from cluster.view import Cluster
+    from pyredis.clients.session import Session
+
+USER: Final = b"internal connection"  # ACL user names cannot contain a space
+SECRET_BYTES: Final = 24
+
+
+def extensions_for(cluster: Cluster, node: Node) -> tuple[Extension, ...]:
+    """The ping extension with this node's secret; empty if the receiver is another server."""
+    # Differs from Redis: Valkey reads Redis' extension type as an address for clients, and would
+    # publish the secret. So the type is our own, and only pyredis nodes receive it.
+    if node.is_pyredis and cluster.secret:
+        return (messages.extension(messages.SECRET, cluster.secret),)
+    return ()
+
+
+def login(cluster: Cluster, node: Node) -> list[bytes]:
+    """The arguments of AUTH for a node: its secret, else ``masterauth``; empty without either."""
+    for each in node.extensions:
+        if each.type == messages.SECRET:
+            return [USER, each.data]
+    return redirects.login(cluster)
+
+
+def address(cluster: Cluster, node: Node) -> tuple[str, int, bool]:
+    """Host, port and use of TLS. A secret that came over TLS is not sent back in clear text."""
+    is_tls = cluster.settings.tls_cluster or cluster.settings.tls_replication
+    return node.host, redirects.client_port(cluster, node, is_tls), is_tls
+
+
+def is_secret(cluster: Cluster, password: bytes) -> bool:
+    """Whether a password is this node's secret. Takes constant time."""
+    import hmac
+
+    return bool(cluster.secret) and hmac.compare_digest(password, cluster.secret)
+
+
+def is_internal(session: Session) -> bool:
+    """Whether a session is an internal connection or the link to the primary."""
+    return session.user is None and not session.in_script
