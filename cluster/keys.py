@@ -95,6 +95,14 @@ def within(db: Database, slots: int) -> list[bytes]:
     return [key for key in db.data if slots >> slot_of(key) & 1]
 
 
+def candidates(db: Database, slots: int) -> dict[bytes, None]:
+    """A new ordered set with all keys of some slots, and without an index by slot all others too.
+
+    O(n), but no hash slot is calculated.
+    """
+    return dict.fromkeys(within(db, slots) if isinstance(db.key_index, SlotIndex) else db.data)
+
+
 def pages(db: Database, slots: int, size: int) -> Iterator[list[bytes]]:
     """The keys of some slots as they are now, a few at a time. Some may have gone meanwhile.
 
@@ -115,6 +123,12 @@ def pages(db: Database, slots: int, size: int) -> Iterator[list[bytes]]:
 def count(db: Database, slot: int) -> int:
     """How many keys a slot has."""
     return len(_index(db).by_slot.get(slot, ()))
+
+
+def count_within(db: Database, slots: int) -> int:
+    """How many keys some slots have. O(slots) once the index by slot exists."""
+    by_slot = _index(db).by_slot
+    return sum(len(by_slot.get(slot, ())) for slot in members(slots))
 
 
 def some(db: Database, slot: int, limit: int) -> list[bytes]:

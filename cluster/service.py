@@ -102,6 +102,7 @@ class Service(MachinePart):
         engine.last.set(Last.CONFIG, self.persist, True)
         engine.cron_jobs.append(self._limit_links)
         engine.endings.append(self._end)
+        engine.replaced.append(self._leave_trimming)
         engine.config.subscribe(SETTINGS, self._settings_changed)
 
     # Life
@@ -117,6 +118,8 @@ class Service(MachinePart):
         actions = self.machine.start(engine.steady_ms)
         if not self.cluster.myself.is_replica:
             self.trimmer.recall(self.cluster.myself.slots)
+        else:
+            self._leave_trimming()
         configuration.check_data(self.cluster)
         self._carry_out([*actions, *self.machine.finish()])
 
@@ -215,8 +218,11 @@ class Service(MachinePart):
             self._is_complete = False  # these are not our primary's data, or no longer
             self._followed_ms = self.engine.steady_ms
         self._shard_id = shard_id
-        self.trimmer.forget()
+        self._leave_trimming()
         replication.follow(*address)
+
+    def _leave_trimming(self) -> None:
+        self.trimmer.follow(self.cluster.myself.shard.slots)
 
     def _lead(self, action: Lead) -> None:
         self.node.replication.unfollow()

@@ -39,7 +39,10 @@ class Arrival:
         self._machine = importing.Importer(self)
         self._runner: Session | None = None  # runs what comes
         self._run_offset = 0  # where our stream stood then
+        self._slots = 0  # of the last attempt, until its keys are ours or deleted
+        self._weight_bytes = 0  # the memory that these keys take
         self._perform = perform
+        service.node.evictor.exempt_bytes = self._exempt_bytes
         self._engine.partings.append(self._parted)
 
     @property
@@ -90,9 +93,16 @@ class Arrival:
         """Why what has come cannot be kept, or nothing more may be written."""
         if self._engine.pause.pauses_writes:
             return "Canceled due to client pause"
-        if self._service.node.evictor.full:
+        evictor = self._service.node.evictor
+        if evictor.full or not evictor.has_room_for_exempt():
             return "Canceled since there is no room: see maxmemory"
         return "" if self._trimmer.is_marked else "Canceled due to flush"
+
+    def _exempt_bytes(self) -> int:
+        """The memory of imported keys. It evicts nothing as long as the import can be abandoned."""
+        if not self._trimmer.void & self._slots:
+            self._slots = self._weight_bytes = 0
+        return self._weight_bytes + (0 if self._runner is None else self._runner.reader.held_bytes)
 
     def _do(self, outcomes: Iterable[importing.Outcome]) -> None:
         for each in outcomes:
@@ -115,6 +125,7 @@ class Arrival:
         """Make the session that runs what comes."""
         engine = self._engine
         self._trimmer.expect(slots)
+        self._slots, self._weight_bytes = slots, 0
         session = self._runner = engine.connect(Address("", ""))
         engine.stats.connections -= 1
         session.trusted = session.authenticated = True
@@ -132,14 +143,16 @@ class Arrival:
             self.cancel(objection)
             return
         errors, may_expire = engine.stats.total_errors, ks.may_expire
-        before = len(ks.dbs[0].data)
-        ks.ignore_expiry, ks.may_expire = True, False
-        try:
+
+        def feed() -> None:
             for at in range(0, len(commands), _FEED_BYTES):
                 engine.feed(session, commands[at : at + _FEED_BYTES])
+
+        ks.ignore_expiry, ks.may_expire = True, False
+        try:
+            self._weight_bytes += self._service.node.evictor.weigh(feed)
         finally:
             ks.ignore_expiry, ks.may_expire = False, may_expire
-            self._trimmer.arrived += len(ks.dbs[0].data) - before
         if engine.stats.total_errors != errors or session.closing:
             refused = [line for line in session.out if line.startswith(b"-")]
             text = b"".join(refused[:1]).strip().decode("utf-8", "backslashreplace")
@@ -158,6 +171,7 @@ class Arrival:
         cluster.now_ms = self._engine.steady_ms
         epochs.adopt(cluster, claim.epoch)
         cluster.myself.config_epoch = claim.epoch
+        self._weight_bytes = 0
         cluster.assign(claim.slots, cluster.myself)
         self._service.finish()
 

@@ -1,19 +1,24 @@
-"""CLUSTER MIGRATION; and CLUSTER SYNCSLOTS, by which a node asks another for slots: ``wire.py``."""
+"""CLUSTER MIGRATION, CLUSTER SYNCSLOTS (between nodes: ``wire.py``) and TRIMSLOTS."""
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from cluster import internal
+from cluster import internal, keys
 from cluster.changes import slot_number
 from cluster.messages import is_id
 from cluster.migration import wire
 from cluster.migration.part import FOREIGN
-from cluster.slots import members, parse, ranges, span
-from pyredis.protocol.resp import NO_REPLY, Error, Reply
-from pyredis.specs.registry import CommandGroup
+from cluster.migration.tasks import IMPORT
+from cluster.slots import members, of, parse, ranges, span
+from pyredis.commands.args import integer
+from pyredis.protocol.resp import NO_REPLY, OK, Error, Reply
+from pyredis.specs.registry import CommandGroup, Table
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from cluster.nodes import Node
     from cluster.service import ClusterContext
     from cluster.view import Cluster
@@ -113,7 +118,6 @@ def syncslots(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
     """Sends slots to another node: for use between nodes."""
     part, session = ctx.node.service.migration, ctx.session
     if not internal.is_internal(session):
-        ctx.engine.close(session)
         raise Error("ERR CLUSTER SYNCSLOTS subcommands are only allowed for internal clients")
     try:
         if word == b"COPY":
@@ -121,6 +125,8 @@ def syncslots(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
             if not is_id(task_id):
                 raise ValueError(task_id)
             part.give(session, task_id, node_id, parse(slots))
+        elif word.upper() == b"CONF" and session.from_primary:
+            _note_redis_task(ctx, *arguments)
         elif word == b"ACK":
             part.departure.acknowledge(session, *map(wire.number, arguments))
         elif word == b"GIVEUP":
@@ -130,3 +136,62 @@ def syncslots(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
     except (TypeError, ValueError):
         raise Error("ERR syntax error") from None
     return NO_REPLY
+
+
+def _note_redis_task(ctx: ClusterContext, option: bytes, task: bytes) -> None:
+    """A Redis 8.4 primary reports the state of its migration. Raises ValueError.
+
+    The format is ``id:source:target:operation:state:slots``. The keys of an unfinished import are
+    hidden here, and are deleted if this replica takes over.
+    """
+    *_, operation, state, slots = task.decode().split(":")
+    if option.upper() != b"ASM-TASK":
+        raise ValueError(option)
+    is_importing = operation == IMPORT and state not in ("completed", "canceled", "failed")
+    ctx.node.service.trimmer.hide_for_primary(b"ASM-TASK", parse(slots) if is_importing else 0)
+
+
+@command(
+    "TRIMSLOTS",
+    arity=-5,
+    flags="write",
+    group="server",
+    acl="keyspace dangerous",
+    since="8.4.0",
+    complexity="O(N) where N is the number of keys.",
+    usage="RANGES numranges startslot endslot [startslot endslot ...]",
+)
+def trimslots(ctx: ClusterContext, word: bytes, count: bytes, *edges: bytes) -> Reply:
+    """Deletes the keys of slots that this node does not serve."""
+    if word.upper() != b"RANGES":
+        raise Error("ERR missing ranges argument")
+    if 2 * integer(count) != len(edges):
+        raise Error("ERR invalid number of ranges")
+    service, slots = ctx.node.service, _slots(edges)
+    if ctx.session.trusted:
+        # The keys must be gone before the next command of the stream, which may create them again.
+        for key in keys.within(ctx.db, slots):
+            ctx.ks.free(ctx.db.remove(key))
+            ctx.db.changed(key, "trimslot")
+        return OK
+    cluster = service.cluster
+    used = cluster.myself.shard.slots | of(cluster.importing) | service.slots_in_migration()
+    for slot in members(slots & used):
+        raise Error(f"ERR the slot {slot} is served by this node")
+    service.trimmer.drop(slots)  # propagates UNLINK, which older replicas understand
+    return OK
+
+
+def watch_marks(table: Table) -> None:
+    """Let a replica see when its primary sets or deletes a mark: see ``trimming.py``."""
+    for name in ("GETSET", "GETDEL"):
+        entry = table.entries[name]
+        entry.handler = partial(_mirror_or_run, entry.handler)
+
+
+def _mirror_or_run(
+    handler: Callable[..., Reply], ctx: ClusterContext, key: bytes, *value: bytes
+) -> Reply:
+    if ctx.session.from_primary and ctx.node.service.trimmer.mirror(key, next(iter(value), None)):
+        return None
+    return handler(ctx, key, *value)

@@ -1,19 +1,21 @@
-"""What has to be sent so that another node gets the keys of some slots, while they change.
+"""Copies the keys of some slots to another node while clients change them, without a child process.
 
-No snapshot is made, and no child process. The keys are sent one after the other, each as it is when
-its turn comes, and one rule keeps both sides in step:
+A key is *in sync* if the target will have the same value, or also no such key, once it has run all
+that was sent. At the start, all keys that do not exist are in sync. The others are sent one by one,
+each as it is when its turn comes. One rule keeps both sides equal:
 
-    ``sent`` holds the keys that are the same there as here, once all that was said has been done.
-    A command all of whose keys are in ``sent`` is passed on. Of any other nothing is passed on, but
-    its keys leave ``sent`` and have their turn again.
+    A command is forwarded if it gives the same result on the target: all keys that it reads or
+    writes are in sync. Otherwise it is dropped, and the keys that it wrote become *stale*.
 
-So a change of a key that has not had its turn costs nothing, and one of a key that has had it costs
-what it would cost a replica. What a command makes of several keys is passed on only where the other
-node has all that went into it. The rule needs no list of the keys at the beginning: a key that
-comes later is one that has not been sent.
+Stale keys are sent again in the next *round*. There are at most ``ROUNDS_MAX`` of them while
+clients write, so the copy ends under any load. What is stale after that is sent in a final round,
+while writes are paused.
 
-As a feed this gets the effects of commands when they are complete. Keys are looked at only between
-the batches, for a batch may tell of its last effects after the keys have changed.
+A large value is copied in memory and then sent as a series of small commands, so that neither node
+blocks on it. Forwarded commands wait behind it in a backlog, which keeps their order.
+
+As a feed, ``Copy`` receives the effects of scripts and transactions as single commands. Keys are
+read only between batches, because a batch may report its last effects after the keys have changed.
 """
 
 from __future__ import annotations
@@ -21,121 +23,170 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster import keys
-from cluster.migration.wire import chunk
+from cluster.migration.wire import CHUNK_MAX_BYTES, chunk
 from cluster.routes import FIRST, key_places
 from cluster.slots import SLOTS, slot_of
 from pyredis.engine.hotpath import LENGTHS, LINES
+from pyredis.keyspace.database import STRING_TYPES
+from pyredis.persistence.aof.commands import commands_for
 from pyredis.persistence.rdb import payload
 from pyredis.protocol.resp import CRLF, RequestReader, encode_command
 from pyredis.specs.keys import find_keys
+from pyredis.types.streams import Stream
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from pyredis.engine.engine import Engine
+    from pyredis.keyspace.database import Value
 
-PAGE_KEYS: Final = 50
-PIECE_BYTES: Final = 16384  # commands that are sent, and run there, in one go
-SLICE_NS: Final = 2_000_000
+ROUNDS_MAX: Final = 3
+LARGE_ELEMENTS: Final = 2000  # DUMP and RESTORE of that many take a few milliseconds
+SLICE_BYTES: Final = 131072  # far below the smallest sensible output limit for replicas
 _EMPTYING: Final = frozenset(("FLUSHALL", "FLUSHDB"))
+_UNDECLARED_INPUTS: Final = frozenset(("SORT",))  # BY and GET read keys that match a pattern
 _ANY_SIZE: Final = 1 << 62
 
 
 class Copy:
-    """The keys of some slots on their way. Also the feed that tells of their changes."""
+    """The state of one copy. Also the feed that reports changes to its keys."""
 
     kind = "replicas"
 
     def __init__(self, engine: Engine, slots: int, send: Callable[[bytes], None]) -> None:
-        """``send`` gets what is for the other node."""
+        """``send`` receives the frames for the target. O(keys), but only to copy references."""
         self._engine = engine
         self._moves = bytes(slots >> slot & 1 for slot in range(SLOTS))
         self._places = key_places(engine.table)
         self._send = send
-        self._pages = keys.pages(engine.ks.dbs[0], slots, PAGE_KEYS)
-        self.sent: set[bytes] = set()
-        self.again: dict[bytes, None] = {}  # to be sent beside those of the pages
-        self.is_whole = False  # all keys of the pages have been sent
-        self.is_flushed = False  # all keys are gone, which the other node does not know
+        self._unsent = keys.candidates(engine.ks.dbs[0], slots)  # the rest of this round
+        self._stale: dict[bytes, None] = {}  # the keys of the next round
+        self._rounds_left = ROUNDS_MAX - 1
+        self._large: Iterator[bytes] | None = None  # the rest of the value that is being sent
+        self._backlog: list[bytes] = []  # forwarded commands that wait for it
+        self.backlog_bytes = 0
+        self.is_flushed = False  # all keys were deleted, and the target does not know
         self.sent_bytes = 0
 
-    # The changes
+    @property
+    def has_work(self) -> bool:
+        """Whether ``send_some`` has something to send."""
+        return bool(self._large or self._unsent or (self._stale and self._rounds_left))
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all keys are in sync."""
+        return not (self.has_work or self._stale)
+
+    def finish(self) -> None:
+        """Allow the final round: writes to the slots are paused now."""
+        self._rounds_left = _ANY_SIZE
+
+    # Changes
 
     def take(self, db_index: int, wire: bytes, head: bytes = b"") -> None:
-        """Commands have been run here."""
-        passed = [encode_command(argv) for argv in _requests(wire) if self._concerns(argv)]
-        if passed:
-            self._emit(b"".join(passed))
+        """Forward those of these commands that the target has to run."""
+        commands = b"".join([encode_command(argv) for argv in _requests(wire) if self._judge(argv)])
+        if self._large is None:
+            self._emit(commands)
+        elif commands:
+            self._backlog.append(commands)
+            self.backlog_bytes += len(commands)
 
-    def _concerns(self, argv: list[bytes]) -> bool:
-        """Whether the other node is to run a command."""
-        place = self._places.get(argv[0])
-        if place is FIRST:  # as with most
-            names = argv[1:2]
+    def _judge(self, argv: list[bytes]) -> bool:
+        """Whether to forward a command. If not, the keys that it wrote become stale."""
+        is_repeatable = True
+        if self._places.get(argv[0]) is FIRST:  # most commands
+            names = written = argv[1:2]
         else:
             entry = self._engine.table.find(argv)
             if entry is None:
                 return False
             self.is_flushed = self.is_flushed or entry.spec.name in _EMPTYING
-            names = [argv[found.at] for found in find_keys(entry.spec, argv)]
-        if not names or not self._moves[slot_of(names[0])]:
-            return False
-        if self.sent.issuperset(names):
+            is_repeatable = entry.spec.name not in _UNDECLARED_INPUTS
+            found = find_keys(entry.spec, argv)
+            names = [argv[key.at] for key in found]
+            written = [argv[key.at] for key in found if "RO" not in key.flags]
+        if is_repeatable and names and all(map(self._is_in_sync, names)):
             return True
-        self.sent.difference_update(names)
-        self.again.update(dict.fromkeys(names))
+        for key in written:
+            if self._is_in_sync(key):
+                self._stale[key] = None
         return False
 
-    # The keys
+    def _is_in_sync(self, key: bytes) -> bool:
+        moves = bool(self._moves[slot_of(key)])
+        return moves and key not in self._unsent and key not in self._stale
 
-    def send_some(self) -> None:
-        """Send the next keys: as many as make a piece, or as the time allows."""
-        end_ns = self._engine.clock_ns() + SLICE_NS
-        before = self.sent_bytes
-        while self.sent_bytes - before < PIECE_BYTES:
-            page = None if self.is_whole else next(self._pages, None)
-            if page is None:
-                self.is_whole = True
-                page = list(self.again)[:PAGE_KEYS]
-                if not page:
-                    return
-            self._send_keys(page)
-            if self._engine.clock_ns() >= end_ns:
-                return
+    # Keys
 
-    def send_all(self) -> None:
-        """Send whatever is missing."""
-        while not self.is_whole or self.again:
-            self.send_some()
+    def send_some(self, budget_ns: int) -> None:
+        """Send about ``SLICE_BYTES``, or as much as can be prepared in that time."""
+        clock_ns = self._engine.clock_ns
+        end_ns = clock_ns() + budget_ns
+        pieces, size = [], 0
+        while self.has_work and size < SLICE_BYTES:
+            pieces.append(self._next_piece())
+            size += len(pieces[-1])
+            if clock_ns() >= end_ns:
+                break
+        self._emit(b"".join(pieces))
 
-    def _send_keys(self, names: list[bytes]) -> None:
-        db, config = self._engine.ks.dbs[0], self._engine.config
-        commands: list[bytes] = []
-        size = 0
-        for key in names:
-            if key in self.sent:
-                continue
-            self.again.pop(key, None)
-            value = db.data.get(key)
-            if value is None or db.is_expired(key):
-                commands.append(encode_command((b"DEL", key)))
-                continue
-            self.sent.add(key)
-            dumped = payload.dump(value, config.rdb_version, config.rdbcompression)
-            expiry = b"%d" % (db.expiry(key) or 0)
-            commands.append(
-                encode_command((b"RESTORE", key, expiry, dumped, b"REPLACE", b"ABSTTL"))
-            )
-            size += len(dumped)
-            if size >= PIECE_BYTES:
-                self._emit(b"".join(commands))
-                commands, size = [], 0
-        if commands:
-            self._emit(b"".join(commands))
+    def _next_piece(self) -> bytes:
+        """The next bytes of the command stream; may be empty."""
+        if self._large is not None:
+            piece = next(self._large, None)
+            if piece is None:
+                piece = b"".join(self._backlog)
+                self._large, self._backlog, self.backlog_bytes = None, [], 0
+            return piece
+        if not self._unsent:
+            self._unsent, self._stale = self._stale, {}
+            self._rounds_left -= 1
+        key, _ = self._unsent.popitem()
+        return self._begin_key(key) if self._moves[slot_of(key)] else b""
+
+    def _begin_key(self, key: bytes) -> bytes:
+        """The command that gives the target a key; of a large value, the first bytes."""
+        db = self._engine.ks.dbs[0]
+        value, expiry_ms = db.data.get(key), db.expiry(key)
+        if value is None:
+            return encode_command((b"UNLINK", key))
+        if _count_elements(value) > LARGE_ELEMENTS:
+            self._large = _sliced(_rebuild(key, value.copy(), expiry_ms))
+            return encode_command((b"UNLINK", key))
+        dumped = payload.dump(value, self._engine.config.rdb_version, compresses=False)
+        expiry = b"%d" % (expiry_ms or 0)
+        command = encode_command((b"RESTORE", key, expiry, dumped, b"REPLACE", b"ABSTTL"))
+        if len(command) <= CHUNK_MAX_BYTES:
+            return command
+        self._large = _sliced([command])
+        return b""
 
     def _emit(self, commands: bytes) -> None:
-        self.sent_bytes += len(commands)
-        self._send(chunk(commands))
+        if commands:
+            self.sent_bytes += len(commands)
+            self._send(chunk(commands))
+
+
+def _count_elements(value: Value) -> int:
+    if type(value) in STRING_TYPES:
+        return 1
+    groups = value.groups.values() if type(value) is Stream else ()
+    return len(value) + sum(len(group.pending) for group in groups)
+
+
+def _rebuild(key: bytes, value: Value, expiry_ms: int | None) -> Iterator[bytes]:
+    """The commands that create a value, a few elements at a time."""
+    yield from commands_for(key, value)
+    if expiry_ms is not None:
+        yield encode_command((b"PEXPIREAT", key, b"%d" % expiry_ms))
+
+
+def _sliced(commands: Iterable[bytes]) -> Iterator[bytes]:
+    for command in commands:
+        for at in range(0, len(command), CHUNK_MAX_BYTES):
+            yield command[at : at + CHUNK_MAX_BYTES]
 
 
 def _requests(wire: bytes) -> Iterator[list[bytes]]:

@@ -6,7 +6,7 @@ and the changes of those that it has as they come (``copying.py``).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster import epochs, heartbeats
 from cluster.migration import exporting
@@ -22,6 +22,9 @@ if TYPE_CHECKING:
     from cluster.migration.tasks import Task
     from cluster.service import Service
     from pyredis.clients.session import Session
+
+SLICE_MIN_NS: Final = 2_000_000
+SLICE_MAX_NS: Final = 25_000_000
 
 
 class Taker:
@@ -47,6 +50,7 @@ class Departure:
         )
         self._taker: Session | None = None  # the other node, as a client of ours
         self._copy: Copy | None = None
+        self._sent_ns = 0  # when the last slice of the copy ended
         self._asked_ms: int | None = None  # when we wanted to know whether the slots are taken
         self._engine.partings.append(self._parted)
 
@@ -57,7 +61,7 @@ class Departure:
 
     def deadline(self) -> int | None:
         """When ``advance`` is wanted, though nothing happens."""
-        return self._machine.deadline()
+        return self._engine.steady_ms if self._can_send() else self._machine.deadline()
 
     def check(self, node_id: str, slots: int) -> None:
         """Raise Error if these slots cannot go to that node; NOTREADY if that is temporary."""
@@ -112,13 +116,14 @@ class Departure:
         if self.task is None:
             return
         self._send_keys()
-        copy, progress = self._copy, exporting.Progress(True, 0, 0)
+        copy, progress = self._copy, exporting.Progress(True, True, 0)
         if copy is not None:
             if copy.is_flushed:
                 self.cancel("Canceled due to flush")
                 return
-            may_end = not self._cluster.handover.is_pausing
-            progress = exporting.Progress(copy.is_whole, len(copy.again), copy.sent_bytes, may_end)
+            may_end = not (self._cluster.handover.is_pausing or self._engine.ks.unit.depth)
+            sent_bytes = copy.sent_bytes
+            progress = exporting.Progress(not copy.has_work, copy.is_complete, sent_bytes, may_end)
         self._do(self._machine.advance(self._engine.steady_ms, progress))
 
     def _tell(self, data: bytes) -> None:
@@ -128,16 +133,27 @@ class Departure:
             self._engine.queue_output(session)
             check_output(self._engine, session)
 
+    def _can_send(self) -> bool:
+        """Whether keys are waiting, and the socket has accepted all earlier output."""
+        copy, session = self._copy, self._taker
+        if copy is None or session is None or session.closing or self._engine.ks.unit.depth:
+            return False  # the effects of a running script have not been reported yet
+        return copy.has_work and not session.unsent_bytes
+
     def _send_keys(self) -> None:
-        """Send the next keys, if the other side has taken the last ones."""
-        copy, session, ks = self._copy, self._taker, self._engine.ks
-        if copy is None or session is None or ks.unit.depth:
-            return  # or a script is running, whose effects are not told yet
-        if ks.work_pending:
-            self._engine.close_unit()
-        if not (session.out or session.unsent_bytes):
-            copy.send_some()
-            session.refill = self._send_keys if session.out else None
+        engine, copy, session = self._engine, self._copy, self._taker
+        if copy is None or session is None:
+            return
+        if engine.ks.work_pending and not engine.ks.unit.depth:
+            engine.close_unit()
+        if self._can_send():
+            # The copy gets as much time as clients have had since its last slice.
+            others_ns = engine.clock_ns() - self._sent_ns
+            copy.send_some(min(max(others_ns, SLICE_MIN_NS), SLICE_MAX_NS))
+            self._sent_ns = engine.clock_ns()
+        if isinstance(session.replica, Taker):
+            session.replica.held_bytes = copy.backlog_bytes
+            check_output(engine, session)
 
     def _do(self, outcomes: Iterable[exporting.Outcome]) -> None:
         cluster = self._cluster
@@ -149,10 +165,11 @@ class Departure:
             elif isinstance(each, exporting.HoldWrites):
                 assert self.task is not None
                 self._service.hold(self.task.slots)
+                assert self._copy is not None
+                self._copy.finish()
+            elif isinstance(each, exporting.Promise):
                 cluster.now_ms = self._engine.steady_ms
                 epochs.adopt(cluster, each.epoch)
-                if self._copy is not None:
-                    self._copy.send_all()
                 self._end_copy()
             elif isinstance(each, exporting.TakeBack):
                 cluster.now_ms = self._engine.steady_ms
@@ -173,8 +190,6 @@ class Departure:
         if copy is not None:
             self._engine.feeds.remove(copy)
             self._engine.observe()
-        if self._taker is not None:
-            self._taker.refill = None
 
     def _may_take_back(self, node_id: str, since_ms: int) -> bool:
         """Whether it is sure that the other node has not claimed the slots."""

@@ -3,11 +3,12 @@
     none --begin--> send-bulk-and-stream --all keys are sent--> send-stream
     send-stream --the other side is close behind--> handoff --it claims the slots--> completed
     any of them --lost, silent, too slow--> failed          (the other node tries again)
-    any of them but handoff --cancel--> canceled
+    any of them, until EOF is sent --cancel--> canceled
 
-In ``handoff`` this node serves no writes to these slots. It has permitted the other one to claim
-them for half of the time that writes may be paused (``importing.py`` tells why). After the whole of
-it a claim that nobody has heard of will not come, or is too old: writes go on here, and a new
+In ``handoff`` this node serves no writes to these slots. It sends the keys that are still stale,
+and then EOF, which permits the other node to claim the slots for half of the remaining time that
+writes may be paused (``importing.py`` tells why). After the whole of that time,
+a claim that nobody has heard of will not come, or is too old: writes go on here, and a new
 config epoch sees to it that everybody agrees. But nobody may have heard because we were cut off, or
 stood still. So that counts only when the other node itself has spoken since, without a claim, or
 when a majority has found that it has failed: ``may_take_back``.
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
     from pyredis.config.config import Config
 
 PERIOD_MS: Final = 1000
-REST_KEYS_MAX: Final = 200  # so few may be missing when writes stop
 NEAR_BYTES: Final = 16384  # the other side is waited for until it is that close ...
 NEAR_MS: Final = 1000  # ... but no longer than that, if it is as close as the settings want
 
@@ -42,9 +42,13 @@ class Tell(NamedTuple):
 
 
 class HoldWrites(NamedTuple):
-    """Let nobody change a key of the slots; then send those that are missing."""
+    """Pause writes to the slots, and send the keys that are stale."""
 
-    epoch: int  # which is promised to the other node: use no other than a larger one
+
+class Promise(NamedTuple):
+    """The copy is complete, and the other node may claim the slots with this epoch."""
+
+    epoch: int
 
 
 class ResumeWrites(NamedTuple):
@@ -59,16 +63,16 @@ class End(NamedTuple):
     """The attempt is over: close the connection."""
 
 
-Outcome = Tell | HoldWrites | ResumeWrites | TakeBack | End | Log
+Outcome = Tell | HoldWrites | Promise | ResumeWrites | TakeBack | End | Log
 
 
 class Progress(NamedTuple):
     """How much of the keys has been sent."""
 
-    is_whole: bool  # all that there were at the beginning
-    missing: int  # those that have changed since, and are to be sent again
+    is_whole: bool  # all that is sent while clients write
+    is_complete: bool  # the keys that were left for the write pause, too
     sent_bytes: int
-    may_end: bool = True  # this node does not hand over to its replica at the same time
+    may_end: bool = True  # no script is running, and no manual failover
 
 
 class Exporter:
@@ -89,6 +93,7 @@ class Exporter:
         self._began_ms = self._heard_ms = self._told_ms = 0
         self._whole_ms = 0  # when all keys had been sent
         self._held_ms = 0  # when writes were stopped
+        self._is_promised = False  # EOF has been sent
         self._acked_bytes = self._epoch = self._stamp_ms = 0  # of the last ACK
         self._out: list[Outcome] = []
 
@@ -108,7 +113,7 @@ class Exporter:
         if self.task is None:
             return None
         end_ms = self._held_ms + self._settings.cluster_slot_migration_write_pause_timeout
-        if self.task.state is State.HANDOFF and self._told_ms < end_ms:
+        if self._is_promised and self._told_ms < end_ms:
             return end_ms
         return self._told_ms + PERIOD_MS
 
@@ -122,7 +127,7 @@ class Exporter:
         task, settings = self.task, self._settings
         if task is None:
             return []
-        if task.state is State.HANDOFF:
+        if self._is_promised:
             end_ms = self._held_ms + settings.cluster_slot_migration_write_pause_timeout
             if now_ms >= end_ms:
                 self._told_ms = now_ms
@@ -139,7 +144,9 @@ class Exporter:
             self._become(now_ms, State.SEND_STREAM)
         if task.state is State.SEND_STREAM:
             self._hand_off_if_close(now_ms, progress)
-        if now_ms - self._told_ms >= PERIOD_MS and self.task is not None:
+        if task.state is State.HANDOFF:
+            self._promise_if_complete(now_ms, progress)
+        if now_ms - self._told_ms >= PERIOD_MS and self.task is not None and not self._is_promised:
             self._told_ms = now_ms
             self._out.append(Tell(wire.PING))
         return self._take()
@@ -149,7 +156,7 @@ class Exporter:
         task = self.task
         if task is None:
             return []
-        if node_id == task.dest_id and task.state is State.HANDOFF:
+        if node_id == task.dest_id and self._is_promised:
             self._end(now_ms, State.COMPLETED)
         else:
             self._end(now_ms, State.CANCELED, "Canceled due to slots configuration updated")
@@ -163,13 +170,13 @@ class Exporter:
 
     def lost(self, now_ms: int) -> list[Outcome]:
         """The connection is gone."""
-        if self.task is not None and self.task.state is not State.HANDOFF:
+        if self.task is not None and not self._is_promised:
             self._end(now_ms, State.FAILED, "Connection lost")
         return self._take()
 
     def cancel(self, now_ms: int, reason: str) -> list[Outcome]:
-        """Keep the slots. In ``handoff`` they may be the other node's already: nothing happens."""
-        if self.task is not None and self.task.state is not State.HANDOFF:
+        """Keep the slots. After EOF they may be the other node's already: nothing happens."""
+        if self.task is not None and not self._is_promised:
             self._end(now_ms, State.CANCELED, reason)
         return self._take()
 
@@ -187,19 +194,26 @@ class Exporter:
         is_late = now_ms - self._whole_ms >= NEAR_MS
         limit_bytes = settings.cluster_slot_migration_handoff_max_lag_bytes
         is_close = lag_bytes <= (limit_bytes if is_late else min(limit_bytes, NEAR_BYTES))
-        is_ready = progress.may_end and progress.missing <= REST_KEYS_MAX and self._stamp_ms > 0
+        is_ready = progress.may_end and progress.is_whole and self._stamp_ms > 0
         if is_close and is_ready:
-            pause_ms = settings.cluster_slot_migration_write_pause_timeout
-            epoch = max(self._largest_epoch(), self._epoch) + 1
             self._held_ms = now_ms
-            self._out.append(HoldWrites(epoch))
-            self._out.append(Tell(wire.eof(epoch, self._stamp_ms, pause_ms // 2)))
+            self._out.append(HoldWrites())
             self._become(now_ms, State.HANDOFF)
             return
         copied_ms = self._whole_ms - self._began_ms
         limit_ms = max(settings.cluster_slot_migration_sync_buffer_drain_timeout, 2 * copied_ms)
         if now_ms - self._whole_ms >= limit_ms:
             self._end(now_ms, State.FAILED, "Sync buffer drain timeout")
+
+    def _promise_if_complete(self, now_ms: int, progress: Progress) -> None:
+        pause_ms = self._settings.cluster_slot_migration_write_pause_timeout
+        left_ms = self._held_ms + pause_ms - now_ms
+        if left_ms < pause_ms // 2:
+            self._end(now_ms, State.FAILED, "Write pause timeout")
+        elif progress.is_complete and progress.may_end:
+            epoch = max(self._largest_epoch(), self._epoch) + 1
+            self._is_promised = True
+            self._out += [Promise(epoch), Tell(wire.eof(epoch, self._stamp_ms, left_ms // 2))]
 
     def _become(self, now_ms: int, state: State, error: str = "") -> None:
         assert self.task is not None
@@ -211,12 +225,12 @@ class Exporter:
         if task.state is State.HANDOFF:
             task.write_pause_ms = now_ms - self._held_ms
             self._out.append(ResumeWrites())
-        elif error:
+        if error and not self._is_promised:
             self._out.append(Tell(f"-ERR {error}\r\n".encode()))
         self._out.append(End())
         self._become(now_ms, state, error)
         self._out.append(task.report())
-        self.task = None
+        self.task, self._is_promised = None, False
 
     def _take(self) -> list[Outcome]:
         out, self._out = self._out, []

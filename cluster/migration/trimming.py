@@ -14,10 +14,16 @@ key in one of them, where no client can reach it, so it gets into every file and
 of whatever make, before the keys that it tells of, and goes after them:
 
     {4829}:slots-to-trim    "0-100 5461"
+
+A replica hides the slots that the marks of its primary list. The mark is propagated as GETSET and
+GETDEL, which any Redis can run, but which never appear in a replication stream otherwise. So a
+replica has to watch only these two commands (``mirror``).
 """
 
 from __future__ import annotations
 
+from functools import reduce
+from operator import or_
 from typing import TYPE_CHECKING, Final
 
 from cluster import keys
@@ -28,6 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from pyredis.engine.engine import Engine
+    from pyredis.keyspace.database import Database
 
 SLICE_NS: Final = 1_000_000
 PAGE_KEYS: Final = 50  # between two looks at the clock
@@ -36,21 +43,20 @@ MARK: Final = b":slots-to-trim"
 
 
 class Trimmer:
-    """The slots of one primary whose keys do not count."""
+    """The slots of one node whose keys do not count."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.dropped = 0  # the slots whose keys are being deleted
         self.arriving = 0  # those whose keys are being copied to here
-        self.arrived = 0  # how many keys have come of them
+        self._mirrored: dict[bytes, int] = {}  # on a replica: the slots of each mark
         self._mark = b""
         self._pages: Iterator[list[bytes]] = iter(())
-        engine.replaced.append(self.forget)
 
     @property
     def void(self) -> int:
         """All slots whose keys do not count."""
-        return self.dropped | self.arriving
+        return reduce(or_, self._mirrored.values(), self.dropped | self.arriving)
 
     @property
     def is_marked(self) -> bool:
@@ -59,14 +65,20 @@ class Trimmer:
 
     def recall(self, owned: int) -> None:
         """Go on where an earlier life of this node, or our primary, has stopped. O(keys)."""
-        data, void = self._engine.ks.dbs[0].data, 0
-        for key in [key for key in data if key.endswith(MARK)]:
-            marked = _marked(key, data[key])
-            if marked:
-                void |= marked
-                self._delete([key])
+        marks, void = self._find_marks(), self.void
+        self._mirrored = {}
+        self._hide()
+        void = reduce(or_, marks.values(), void)
         if void & ~owned:
             self.drop(void & ~owned)
+        for key in marks:
+            if key != self._mark:
+                self._delete_mark(key)
+
+    def _find_marks(self) -> dict[bytes, int]:
+        data = self._engine.ks.dbs[0].data
+        found = {key: _marked(key, data[key]) for key in data if key.endswith(MARK)}
+        return {key: slots for key, slots in found.items() if slots}
 
     def drop(self, unwanted: int) -> None:
         """Begin to delete the keys of these slots. On a replica that is up to its primary."""
@@ -85,7 +97,7 @@ class Trimmer:
         stale = self.dropped & wanted
         if stale:
             self._delete(keys.within(self._engine.ks.dbs[0], stale))
-        if self.void & wanted:
+        if (self.dropped | self.arriving) & wanted:
             self.dropped &= ~wanted
             self.arriving &= ~wanted
             self._write_mark()
@@ -94,15 +106,41 @@ class Trimmer:
         """Keys of these slots are about to come; they count when ``keep`` is called."""
         self.keep(arriving)
         self.arriving |= arriving
-        self.arrived = 0
         self._write_mark()
 
-    def forget(self) -> None:
-        """All data are others', who see to this."""
-        self.dropped = self.arriving = self.arrived = 0
+    def follow(self, owned: int) -> None:
+        """Leave trimming to a primary that owns these slots, and hide what is marked. O(keys)."""
+        self.dropped = self.arriving = 0
         self._mark, self._pages = b"", iter(())
-        self._engine.ks.dbs[0].hidden = None
+        self._mirrored = {key: slots & ~owned for key, slots in self._find_marks().items()}
+        self._hide()
         self._set_jobs(False)
+
+    def mirror(self, key: bytes, value: bytes | None) -> bool:
+        """Apply the primary's GETSET, or with None its GETDEL; False if the key is no mark."""
+        db = self._engine.ks.dbs[0]
+        slots = _marked(key, value) if key.endswith(MARK) else 0
+        if value is not None and slots:
+            self.hide_for_primary(key, slots)
+            db.replace(key, value)
+        elif value is None and key in self._mirrored:
+            self.hide_for_primary(key, 0)
+            db.remove(key)
+        else:
+            return False
+        db.changed_unseen(key)
+        return True
+
+    def hide_for_primary(self, name: bytes, slots: int) -> None:
+        """On a replica: hide these slots, instead of those that were hidden under that name."""
+        self._mirrored[name] = slots
+        if not slots:
+            del self._mirrored[name]
+        self._hide()
+
+    def _hide(self) -> None:
+        db, void = self._engine.ks.dbs[0], self.void
+        db.hidden = HiddenSlots(db, void) if void else None
 
     def _set_jobs(self, wanted: bool) -> None:
         self._engine.due.set(Due.LINKS, self.step, wanted)
@@ -133,14 +171,22 @@ class Trimmer:
 
     def _write_mark(self) -> None:
         """Hide these keys, and have the mark tell the truth: a new one comes before the old one."""
-        self._engine.ks.dbs[0].hidden = HiddenSlots(self) if self.void else None
+        db, void = self._engine.ks.dbs[0], self.dropped | self.arriving
+        self._hide()
         old, self._mark = self._mark, b""
-        if self.void:
-            self._mark, value = _mark_for(self.void), describe(self.void).encode()
-            self._engine.ks.dbs[0].store(self._mark, value, "set")
-            self._tell((b"SET", self._mark, value))
+        if void:
+            self._mark, value = _mark_for(void), describe(void).encode()
+            db.store(self._mark, value, "set")
+            self._tell((b"GETSET", self._mark, value))
         if old and old != self._mark:
-            self._delete([old])
+            self._delete_mark(old)
+
+    def _delete_mark(self, key: bytes) -> None:
+        """Replicas are told even if a flush has deleted the mark: they still hide its slots."""
+        db = self._engine.ks.dbs[0]
+        db.remove(key)
+        db.changed_unseen(key)
+        self._tell((b"GETDEL", key))
 
     def _delete(self, names: Iterable[bytes]) -> None:
         ks = self._engine.ks
@@ -148,7 +194,7 @@ class Trimmer:
         for key in names:
             if key in db.data:
                 ks.free(db.remove(key))
-                db.changed(key, "del")
+                db.changed(key, "trimslot")  # for WATCH and tracking; no notification
                 self._tell((b"UNLINK", key))
 
     def _tell(self, argv: tuple[bytes, ...]) -> None:
@@ -164,17 +210,22 @@ class Trimmer:
 class HiddenSlots:
     """What KEYS and the like do not show, and what neither expires nor is evicted."""
 
-    def __init__(self, trimmer: Trimmer) -> None:
-        self._trimmer = trimmer
-        self._slots = trimmer.void
+    def __init__(self, db: Database, slots: int) -> None:
+        self._db = db
+        self._slots = slots
 
     def __contains__(self, key: object) -> bool:
         """Whether a key is hidden."""
         return isinstance(key, bytes) and bool(self._slots >> slot_of(key) & 1)
 
     def __len__(self) -> int:
-        """How many keys do not count yet, and the mark. Those of lost slots are not counted."""
-        return self._trimmer.arrived + 1 if self._trimmer.arriving else 0
+        """How many keys are hidden, with the mark. The first call builds the index by slot."""
+        return keys.count_within(self._db, self._slots)
+
+    def count_expiring(self) -> int:
+        """How many of them have a TTL. O(hidden keys) if any key has one."""
+        expires = self._db.expires
+        return sum(map(expires.__contains__, keys.within(self._db, self._slots))) if expires else 0
 
 
 def _mark_for(slots: int) -> bytes:

@@ -348,7 +348,7 @@ class Engine(Moments):
         """
         reader = session.reader
         bulk_max_bytes = self.config.proto_max_bulk_len
-        if session.from_primary:
+        if session.trusted:
             bulk_max_bytes = sys.maxsize  # what it has taken has to be taken here
         elif session.replica is not None:
             session.replica.acked_ms = self.steady_ms  # a newline is a sign of life, too
@@ -554,7 +554,7 @@ class Engine(Moments):
                     run(self.watches.touch, db, key)
                 if tracking is not None:
                     run(tracking.invalidate, key, self.running)
-            if notify and EVENT_CLASS[event] in notify:
+            if notify and EVENT_CLASS[event] in notify and not db.hides(key):
                 if "K" in notify:
                     channel = b"__keyspace@%d__:%b" % (db.index, key)
                     run(self.pubsub.publish, channel, event.encode())

@@ -69,8 +69,8 @@ def elements_wanted(engine: Engine, session: Session, count: int) -> int:
 
 def check_input(engine: Engine, session: Session) -> None:
     """Close a client whose unfinished request exceeds client-query-buffer-limit."""
-    if session.from_primary or session.closing:
-        return  # what our primary has taken has to be taken here
+    if session.trusted or session.closing:
+        return  # what another node has taken has to be taken here
     held = session.reader.held_bytes
     session.query_peak_bytes = max(session.query_peak_bytes, held)
     if held >= NOTABLE_BYTES and engine.client_memory.on:

@@ -90,6 +90,9 @@ class Hidden(Protocol):
     def __len__(self) -> int:
         """How many there are."""
 
+    def count_expiring(self) -> int:
+        """How many of them have a TTL."""
+
 
 class Database:
     """One numbered database. All methods are O(1) unless they say otherwise.
@@ -488,6 +491,14 @@ class Database:
             return keys
         expires, now_ms = self.expires, self.ks.now_ms
         return [key for key in keys if key not in expires or expires[key] >= now_ms]
+
+    def hides(self, key: bytes) -> bool:
+        """Whether a key is among the hidden ones."""
+        return self.hidden is not None and key in self.hidden
+
+    def count_expiring(self) -> int:
+        """How many keys have a TTL, without the hidden ones."""
+        return len(self.expires) - (0 if self.hidden is None else self.hidden.count_expiring())
 
     def _shown(self, keys: Iterable[bytes]) -> list[bytes]:
         hidden = self.hidden

@@ -44,6 +44,8 @@ from pyredis.memory.ledger import NO_LIMIT, evict
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from pyredis.clients.session import Session
     from pyredis.engine.engine import Engine
     from pyredis.keyspace.database import Database
@@ -100,9 +102,11 @@ class Evictor:
         "_engine",
         "_exceeded_since_ns",
         "_exceeded_total_ns",
+        "_is_suspended",
         "_memory",
         "_pool",
         "evicted_keys",
+        "exempt_bytes",
         "full",
         "on",
         "unfinished",
@@ -119,6 +123,8 @@ class Evictor:
         self._exceeded_since_ns: int | None = None
         self._exceeded_total_ns = 0
         self.evicted_keys = 0
+        self._is_suspended = False
+        self.exempt_bytes: Callable[[], int] = lambda: 0  # data that evict nothing yet: ``weigh``
         self.on = False  # a limit is set
         self.full = False  # the last attempt has found nothing to evict
         self.unfinished = False  # there is more to be done at the end of the next batch
@@ -193,7 +199,7 @@ class Evictor:
             return self._done(Outcome.FITS)
         config = engine.config
         self._clients_bytes = engine.client_memory.total
-        excess = self._memory.excess_bytes(config.maxmemory)
+        excess = self._memory.excess_bytes(config.maxmemory) - self.exempt_bytes()
         if excess <= 0:
             slack = 0 if config.maxmemory_policy == "noeviction" else SLACK_BYTES
             self._account.allow(-excess, slack - excess)
@@ -214,7 +220,32 @@ class Evictor:
         engine = self._engine
         if engine.role == "replica" and engine.config.replica_ignore_maxmemory:
             return False
-        return not engine.pause.pauses_writes
+        return not (engine.pause.pauses_writes or self._is_suspended)
+
+    def weigh(self, write: Callable[[], None]) -> int:
+        """Call ``write`` without evicting; returns the bytes of data it added, 0 without a limit.
+
+        For data that may be discarded again, which the caller reports in ``exempt_bytes``.
+        """
+        if not self._account.complete:
+            write()
+            return 0
+        before = self._memory.data_bytes() or 0
+        self._is_suspended = True
+        try:
+            write()
+        finally:
+            self._is_suspended, self.unfinished = False, True
+        return (self._memory.data_bytes() or 0) - before
+
+    def has_room_for_exempt(self) -> bool:
+        """Whether the exempt data will fit into ``maxmemory`` when they begin to count."""
+        config = self._engine.config
+        if not self._account.complete:
+            return True
+        if config.maxmemory_policy.startswith("allkeys"):  # any other key can be evicted for them
+            return self.exempt_bytes() <= config.maxmemory
+        return self._memory.excess_bytes(config.maxmemory) <= 0
 
     def _done(self, outcome: Outcome) -> Outcome:
         """Note how it ended, keep the time of being over the limit, set the gate."""

@@ -102,7 +102,7 @@ class MemoryMeter:
         clients = engine.client_memory.measure_all()
         others = self._other_bytes(clients) + self.not_counted_bytes()
         grown = self.startup_bytes + max(0, use.private_bytes - self._program_bytes)
-        data = self._data_bytes()
+        data = self.data_bytes()
         if data is None:
             tables = sum(each.bytes for each in tables_of(engine.ks))
             used = max(grown, others + tables)
@@ -121,11 +121,11 @@ class MemoryMeter:
         O(changed keys); what is no data is looked at ten times a second. The account has to be
         complete.
         """
-        data = self._data_bytes()
+        data = self.data_bytes()
         assert data is not None
         return data + self._other_bytes(self._engine.client_memory.total) - limit
 
-    def _data_bytes(self) -> int | None:
+    def data_bytes(self) -> int | None:
         """Keys, values and TTLs; None if they are too many to be weighed now."""
         engine = self._engine
         if self._account.complete:

@@ -497,7 +497,7 @@ def _keyspace(node: DataNode) -> Pairs:
         if count := db.count():
             yield (
                 f"db{db.index}",
-                f"keys={count},expires={len(db.expires)},avg_ttl={int(db.ttl_mean_ms)},"
+                f"keys={count},expires={db.count_expiring()},avg_ttl={int(db.ttl_mean_ms)},"
                 f"subexpiry={count_volatile(db)}",
             )
 

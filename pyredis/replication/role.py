@@ -66,6 +66,8 @@ if TYPE_CHECKING:
     from pyredis.replication.outcomes import Outcome
 
 _PIECE_BYTES: Final = 16384  # what the hot path likes; the driver reads more at once
+DIVERGED_AGAIN_MS: Final = 60_000
+_NOT_UNDERSTOOD: Final = ("ERR unknown", "ERR syntax error", "ERR wrong number", "EXECABORT")
 UNBLOCKED: Final = (
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
 )
@@ -102,6 +104,7 @@ class Replication(MachinePart):
         self._promised: tuple[str, int] | None = None  # the history of the snapshot on its way
         self._intake: IncomingSnapshot | None = None
         self._refused = ""  # what was wrong in the last snapshot
+        self._skipped_until_ms: dict[str, int] = {}  # the last error of the stream, while recent
         self._urgent = False  # whatever is held up
         self._owes_ack = False  # our primary has asked us
         self.primary.hands_over = lambda: self.failover.active
@@ -355,9 +358,11 @@ class Replication(MachinePart):
         finally:
             ks.ignore_expiry = False
             self.own_writes.end_stream()
-        if engine.stats.total_errors != errors:
-            self._tell_of_errors(session)
+        skipped = self._tell_of_errors(session) if engine.stats.total_errors != errors else ""
         session.out.clear()
+        if skipped and session is self.session:
+            self._diverged(skipped)
+            return
         if session.closing:
             if session is self.session:
                 self.has_history = False  # some of what came may be applied: nobody can go on
@@ -376,8 +381,26 @@ class Replication(MachinePart):
         if end:
             self.primary.pass_on(whole[:end])
 
-    def _tell_of_errors(self, session: Session) -> None:
-        config = self.engine.config
+    def _diverged(self, error: str) -> None:
+        """A command of the primary has failed here, so the data differ: get a full copy.
+
+        If the same error recurs soon, another full copy would only load the primary.
+        """
+        # Differs from Redis, which logs the error and keeps replicating with different data.
+        engine, now_ms = self.engine, self.engine.steady_ms
+        kind = error.partition(", with args")[0]
+        is_lasting = now_ms < self._skipped_until_ms.get(kind, now_ms)
+        self._skipped_until_ms = {kind: now_ms + DIVERGED_AGAIN_MS}
+        self.has_history = False
+        self.own_writes.found = True  # if this replica is promoted, its history is a new one
+        remedy = "Nothing more is tried until REPLICAOF" if is_lasting else "A full sync follows"
+        engine.log("warning", f"The primary's stream cannot be applied here: {error}. {remedy}.")
+        self._do((self.replica.rest if is_lasting else self.replica.drop)(now_ms, kind))
+        self.apply_gates()
+
+    def _tell_of_errors(self, session: Session) -> str:
+        """Log the errors that the stream has caused; returns the first that needs a full sync."""
+        config, skipped = self.engine.config, ""
         for reply in session.out:
             if reply.startswith(b"-"):
                 text = reply[1:].rstrip().decode("utf-8", "backslashreplace")
@@ -395,6 +418,9 @@ class Replication(MachinePart):
                         f"the command '{last}'",
                     )
                     self.engine.end(1, truthful=False)
+                elif config.replica_read_only or text.startswith(_NOT_UNDERSTOOD):
+                    skipped = skipped or text  # a writable replica may have its own key in the way
+        return skipped
 
     def _open_session(self) -> None:
         """The stream begins, or goes on: make the session that it is fed to."""

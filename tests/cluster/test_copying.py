@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from random import Random
 
 import pytest
 
-from cluster.migration.copying import Copy
+from cluster.migration.copying import SLICE_BYTES, Copy
 from cluster.migration.wire import Frames
-from cluster.slots import slot_of, span
+from cluster.slots import ALL, slot_of, span
 from pyredis.clients.session import Session
 from pyredis.engine.engine import Engine
 from pyredis.keyspace.digest import data_digest
 from pyredis.ports.machine import Address
 from pyredis.protocol.resp import encode_command
-from tests.support import new_client
+from tests.support import EngineClient, new_client
 
 COMMANDS = """\
 SET k v1|SET k 17|APPEND k x|INCR k|DEL k|RPUSH k a b c|LPOP k|LPUSH k x|SADD k a b|SPOP k|SREM k a
@@ -22,8 +23,11 @@ HSET k f 1 g 2|HINCRBY k f 3|HDEL k f|ZADD k 1 a 2 b|ZINCRBY k 2 a|XADD k * f v|
 EXPIRE k 100|PEXPIRE k 3|PERSIST k|GETDEL k|RENAME k o|COPY k o REPLACE|SUNIONSTORE k o p
 SINTERSTORE k o p|ZUNIONSTORE k 2 o p|LMOVE k o LEFT RIGHT|SMOVE k o a|MSET k 1 o 2|DEL k o p
 RPOPLPUSH o k|BITOP OR k o p|SORT o STORE k|PFADD k a b|PFMERGE k o p|GETSET k new|SETRANGE k 3 abc
-HEXPIRE k 100 FIELDS 1 f|SET k v PX 5|UNLINK k
+HEXPIRE k 100 FIELDS 1 f|SET k v PX 5|UNLINK k|ZRANGESTORE k o 0 -1|XGROUP CREATE k g 0
+SORT o BY {a}* GET {a}* STORE k|RPUSH k 1 2 3|SET k 5|XREADGROUP GROUP g c STREAMS k >
+MSET k 1 {c}0 2
 EVAL redis.call('RPUSH',KEYS[1],1)redis.call('DEL',KEYS[2])return(1) 2 k o"""
+SECOND_NS = 1_000_000_000
 CHOICES = COMMANDS.replace("\n", "|").split("|")
 
 
@@ -42,8 +46,8 @@ def run(commands: list[bytes], engine: Engine) -> None:
 
 @pytest.mark.parametrize("seed", range(30))
 def test_both_sides_are_equal(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cluster.migration.copying.PAGE_KEYS", 2)
-    monkeypatch.setattr("cluster.migration.copying.PIECE_BYTES", 1)
+    monkeypatch.setattr("cluster.migration.copying.SLICE_BYTES", 100)
+    monkeypatch.setattr("cluster.migration.copying.LARGE_ELEMENTS", 1 + seed % 2 * 1000)
     rng = Random(seed)
     client, other = new_client(), new_client().engine
     engine = client.engine
@@ -63,7 +67,7 @@ def test_both_sides_are_equal(seed: int, monkeypatch: pytest.MonkeyPatch) -> Non
     for _ in range(300):
         kind = rng.random()
         if kind < 0.3:
-            copy.send_some()
+            copy.send_some(SECOND_NS)
         elif kind < 0.4:
             client.tick(rng.randrange(4))
         elif kind < 0.6:  # many of one kind take another way
@@ -75,14 +79,80 @@ def test_both_sides_are_equal(seed: int, monkeypatch: pytest.MonkeyPatch) -> Non
             client("EXEC")
         else:
             client(*change())
-    assert copy.is_whole
-    copy.send_all()
+    finish(copy)
     run(sent, other)
-    db, twin = engine.ks.dbs[0], other.ks.dbs[0]
-    for key in list(db.data):
-        if db.is_expired(key):
-            twin.remove(key)
-        if db.is_expired(key) or not moving >> slot_of(key) & 1:
-            db.remove(key)
-    assert db.data.keys() == twin.data.keys()
-    assert data_digest([db]) == data_digest([twin])
+    db = engine.ks.dbs[0]
+    for key in [key for key in db.data if not moving >> slot_of(key) & 1]:
+        db.remove(key)
+    assert db.data.keys() == other.ks.dbs[0].data.keys()
+    assert data_digest([db]) == data_digest(other.ks.dbs[:1])
+
+
+def finish(copy: Copy) -> None:
+    copy.finish()
+    while not copy.is_complete:
+        copy.send_some(SECOND_NS)
+
+
+def copy_under_load(client: EngineClient, write: Callable[[int], object]) -> list[bytes]:
+    """Copy all keys with a write after each slice, compare both sides, and return the slices."""
+    sent: list[bytes] = []
+    copy, other = Copy(client.engine, ALL, sent.append), new_client().engine
+    client.engine.feeds.append(copy)
+    client.engine.observe()
+    for turn in range(200):
+        copy.send_some(SECOND_NS)
+        write(turn)
+    assert not copy.has_work, "the copy does not end"
+    finish(copy)
+    run(sent, other)
+    assert data_digest(client.engine.ks.dbs) == data_digest(other.ks.dbs)
+    return sent
+
+
+@pytest.mark.parametrize("option", ["BY w*", "GET w*"])
+def test_sort_is_not_replayed_without_its_inputs(
+    option: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster.migration.copying.SLICE_BYTES", 1)
+    client = new_client()
+    client("MSET", "w1", 3, "w2", 2, "w3", 1)
+    client("RPUSH", "list", 1, 2, 3)
+    copy_under_load(
+        client, lambda turn: turn or client("SORT", "list", *option.split(), "STORE", "d")
+    )
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["ZRANGESTORE top# board 0 9", "SORT board ALPHA LIMIT 0 9 STORE top", "ZINCRBY board 1 m#"],
+)
+def test_a_large_key_is_sent_once_whatever_reads_it(command: str) -> None:
+    client = new_client()
+    client("MSET", *(f"top{number // 2}" for number in range(400)))
+    client("ZADD", "board", *(word for n in range(2500) for word in (n, f"m{n:0100}")))
+    sent = copy_under_load(client, lambda turn: client(*command.replace("#", str(turn)).split()))
+    assert sum(map(len, sent)) < 1.5 * 2500 * 120
+
+
+def test_new_keys_do_not_prolong_the_copy(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.migration.copying.SLICE_BYTES", 1)
+    client = new_client()
+    client("MSET", "a", 1, "b", 2)
+    copy_under_load(client, lambda turn: client("MSET", f"x{turn}", 1, f"y{turn}", 2))
+
+
+@pytest.mark.parametrize(
+    "add", ["HSET k # @", "SADD k #@", "ZADD k 0.1 #@", "RPUSH k @", "XADD k * f @", "APPEND k @"]
+)
+def test_a_large_value_is_sent_in_slices_while_it_changes(add: str) -> None:
+    client = new_client()
+
+    def write(number: int) -> None:
+        client(*add.replace("#", str(number)).replace("@", "x" * 200).split())
+
+    for number in range(2100):
+        write(number)
+    client("EXPIRE", "k", 100)
+    client("HEXPIRE", "k", 50, "FIELDS", 1, 7)
+    assert max(map(len, copy_under_load(client, lambda turn: write(turn + 2050)))) < 2 * SLICE_BYTES

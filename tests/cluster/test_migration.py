@@ -122,15 +122,12 @@ def test_what_ends_an_import_leaves_no_key(how: str) -> None:
     assert client("DBSIZE") == (0 if how == "FLUSHALL" else 1)
 
 
-def test_a_node_that_does_not_know_such_moves_is_not_asked_again() -> None:
+def test_an_import_ends_when_the_source_turns_out_to_be_redis() -> None:
     node, client, other = importing()
-    part = node.service.migration
-    part.cancel(None)
-    task = part.add(1 << slot_of(b"a"), other)
+    (task,) = node.service.migration.tasks
+    node.service.migration.deliver(Lost(1))
+    other.is_pyredis = False
     client.tick(RETRY_MS)
-    client.tick()
-    part.deliver(Connected(2))
-    part.deliver(Received(2, b"-ERR Unknown subcommand or wrong number of arguments\r\n"))
     assert (task.state, task.retries) == (State.CANCELED, 0)
 
 

@@ -76,8 +76,9 @@ class Source:
                 self.world.down.append(each.data)
             elif isinstance(each, exporting.HoldWrites):
                 self.holds = True
-                self.epoch = max(self.epoch, each.epoch)
                 self.send()
+            elif isinstance(each, exporting.Promise):
+                self.epoch = max(self.epoch, each.epoch)
             elif isinstance(each, exporting.ResumeWrites):
                 self.holds = False
             elif isinstance(each, exporting.TakeBack):
@@ -89,7 +90,7 @@ class Source:
     def turn(self) -> None:
         if self.machine.task is not None and self.sent_bytes == 0:
             self.send()
-        progress = exporting.Progress(self.sent_bytes > 0, 0, self.sent_bytes)
+        progress = exporting.Progress(self.sent_bytes > 0, self.holds, self.sent_bytes)
         self.do(self.machine.advance(self.world.now_ms, progress))
 
 

@@ -224,6 +224,9 @@ def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
         one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         one("CLUSTER", "MEET", HOST, ports[1])
         settle([one, other])
+        one("SET", "a", 1)
+        assert one("MIGRATE", HOST, other.port, "a", 0, 500).startswith(b"IOERR"), "no TLS there"
+        assert b"replied with error: MOVED" in one("MIGRATE", HOST, ports[1], "a", 0, 20_000)
         other("CLUSTER", "REPLICATE", one("CLUSTER", "MYID"))
         until(lambda: other.info("replication")["master_link_status"] == "up", 20)
         files = {"--cacert": "ca.pem", "--cert": "node.pem", "--key": "node.pem"}

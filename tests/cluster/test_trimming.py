@@ -105,7 +105,7 @@ def test_the_mark_is_there_as_long_as_such_keys_are() -> None:
     assert db.data[mark] == describe(lost).encode()
     assert slot_of(mark) == 0
     rest = dict(db.data)
-    trimmer.forget()  # the end of this life; the next one finds the mark
+    trimmer.follow(ALL)  # the end of this life; the next one finds the mark
     db.clear()
     for key, value in rest.items():
         db.store(key, value, "set")

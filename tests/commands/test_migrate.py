@@ -31,7 +31,7 @@ def target(target_server: RealRedis) -> WireClient:
 
 @pytest.fixture
 def source(twin: Twin) -> Twin:
-    twin.ours.engine.host = UnixHost(lambda level, text: None, "/")
+    twin.ours.engine.host = UnixHost(lambda level, text: None, "/", lambda plain: plain)
     return twin
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.protocol.resp import encode_command
 from tests.group import Group
 
 
@@ -69,3 +70,22 @@ def test_large_values_come_whatever_the_limits_for_clients() -> None:
     primary("SET", "a", "x" * (3 << 20))
     group.wait_for_links()
     assert replica("STRLEN", "a") == 3 << 20
+
+
+@pytest.mark.parametrize(
+    "commands", ["NEWCOMMAND a", "SET a 2 NEWOPTION", "MULTI|SET a 2 NEWOPTION|EXEC", "SELECT 99"]
+)
+def test_a_command_that_is_not_understood_causes_one_full_sync(commands: str) -> None:
+    group = Group()
+    primary, replica = group.pair()
+    stream = b"".join(encode_command(each.encode().split()) for each in commands.split("|"))
+    primary.engine.ks.dbs[0].put(b"a", b"2")  # the effect that the command had there
+    group.wire(replica, primary).down.append(stream)
+    group.settle()
+    assert replica.said("A full sync follows")
+    group.wait_for_links()
+    assert replica("GET", "a") == b"2"
+    group.wire(replica, primary).down.append(stream)
+    group.wait(3000)
+    assert replica.said("Nothing more is tried")
+    assert not replica.replication.link_up
