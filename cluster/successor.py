@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster import redirects
+from cluster import internal
 from cluster.handover import LIMIT_MS
 from cluster.health import has_majority
 from cluster.nodes import Health
@@ -102,10 +102,7 @@ class Successor(MachinePart):
         self._link += 1
         self._unread = b""
         self._end_ms = self.engine.steady_ms + LIMIT_MS
-        host, port = redirects.data_address(self._cluster, node)
-        self.link_actions.append(
-            Connect(self._link, host, port, self.engine.config.tls_replication)
-        )
+        self.link_actions.append(Connect(self._link, *internal.address(self._cluster, node)))
         self.engine.log("notice", f"Replica {node.id} is to take over before this node ends.")
         self.schedule()
 
@@ -127,14 +124,14 @@ class Successor(MachinePart):
         if node is None or getattr(event, "link", self._link) != self._link:
             return
         if isinstance(event, Connected):
-            self._say()
+            self._say(node)
         elif isinstance(event, Received):
             self._hear(node, event.data)
         elif isinstance(event, Lost) or self.engine.steady_ms >= self._end_ms:
             self._ask_next()
 
-    def _say(self) -> None:
-        login = redirects.login(self._cluster)
+    def _say(self, node: Node) -> None:
+        login = internal.login(self._cluster, node)
         requests = encode_command((b"AUTH", *login)) if login else b""
         requests += encode_command((b"CLUSTER", b"FAILOVER"))
         self.link_actions.append(Send(self._link, requests))
