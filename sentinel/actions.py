@@ -44,6 +44,19 @@ class Persist(NamedTuple):
     lines: Sequence[tuple[str, str]]
 
 
+class Resolve(NamedTuple):
+    """Look up a host name in the background. Answered by exactly one ``Resolved``."""
+
+    name: str
+
+
+class Resolved(NamedTuple):
+    """An event: the IP addresses of a name, in the resolver's order; empty if the lookup failed."""
+
+    name: str
+    addresses: tuple[str, ...]
+
+
 class RunScript(NamedTuple):
     """Start a program. Answered by ``ScriptStarted`` and ``ScriptEnded``."""
 
@@ -78,7 +91,7 @@ class ScriptEnded(NamedTuple):
     signal: int = 0
 
 
-Action = LinkAction | Log | Publish | Persist | RunScript | KillScript | Exit
+Action = LinkAction | Log | Publish | Persist | Resolve | RunScript | KillScript | Exit
 
 
 class Outbox:

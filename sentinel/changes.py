@@ -19,7 +19,7 @@ from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import Error
 from pyredis.quorum import majority
 from sentinel.choice import candidates
-from sentinel.instances import is_ip
+from sentinel.names import RETRY_MS, is_ip
 from sentinel.settings import PERIODS, PORT_MAX
 
 if TYPE_CHECKING:
@@ -57,8 +57,8 @@ def _integer(text: str, low: int, high: int = 1 << 62) -> int | None:
 # Groups
 
 
-def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, quorum: str) -> None:
-    """Watch one more primary."""
+def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, quorum: str) -> bool:
+    """Monitor another primary. Returns False, with no change, while ``host`` is being resolved."""
     refuse_control("MONITOR", (name, host, port, quorum))
     votes, number = _integer(quorum, -(1 << 31)), _integer(port, -(1 << 31))
     if votes is None:
@@ -68,8 +68,12 @@ def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, qu
     if votes <= 0:
         raise Error("ERR Quorum must be 1 or greater.")
     if not is_ip(host):
-        may_resolve = sentinel.settings.resolve_hostnames
-        if not may_resolve or sentinel.shared.around.resolve(host) is None:
+        names, may_resolve = sentinel.shared.names, sentinel.settings.resolve_hostnames
+        if may_resolve:
+            names.request(now_ms, host, age_ms=RETRY_MS)
+            if names.is_pending(host) and not names.addresses(host):
+                return False
+        if not may_resolve or not names.addresses(host):
             raise Error("ERR Invalid IP address or hostname specified")
     if not 0 <= number <= PORT_MAX:
         raise Error("ERR Invalid port number.")
@@ -78,6 +82,7 @@ def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, qu
     group = sentinel.add_group(now_ms, name, host, number, votes)
     sentinel.shared.save()
     group.event("warning", "+monitor", group.primary, f"quorum {votes}")
+    return True
 
 
 def remove(sentinel: Sentinel, now_ms: int, name: str) -> None:
@@ -292,6 +297,11 @@ def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
         if attribute in new:
             raise Error(f"ERR Duplicate argument '{name}' to SENTINEL CONFIG SET")
         new[attribute] = value
+    if new.get("resolve_hostnames") is False:
+        # Differs from Redis: it accepts this, and writes a file that it cannot read again.
+        for member in (each for group in sentinel.groups.values() for each in group.members()):
+            if not member.link.ip:
+                raise Error(f"ERR Can't disable resolve-hostnames: '{member.host}' has no address")
     for attribute, value in new.items():
         setattr(sentinel.settings, attribute, value)
     if not new.keys().isdisjoint(("sentinel_user", "sentinel_pass")):

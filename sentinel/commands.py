@@ -13,6 +13,7 @@ import sys
 from collections.abc import Iterable
 from typing import Final
 
+from pyredis.clients.session import Block
 from pyredis.commands.args import integer, syntax_error
 from pyredis.commands.connection import acl, clients, connection, pubsub, tracking
 from pyredis.commands.help import help_reply
@@ -28,6 +29,7 @@ from sentinel.service import SentinelContext, Service
 
 command = CommandGroup("sentinel")
 
+_LOOKUP_POLL_MS: Final = 10
 _SHARED: Final = frozenset(
     "ACL AUTH CLIENT COMMAND HELLO INFO PING PSUBSCRIBE PUNSUBSCRIBE SHUTDOWN SUBSCRIBE "
     "UNSUBSCRIBE".split()
@@ -52,7 +54,8 @@ def _at(ctx: SentinelContext) -> tuple[Service, Sentinel, int]:
 
 def _saved(service: Service) -> Reply:
     """OK, once what has been changed is on disk."""
-    if service.finish() is not None:
+    service.finish()
+    if service.flush() is not None:
         raise Error("ERR Failed to save config file. Check server logs.")
     return OK
 
@@ -308,7 +311,9 @@ def is_master_down_by_addr(
 def monitor(ctx: SentinelContext, name: bytes, host: bytes, port: bytes, quorum: bytes) -> Reply:
     """Starts to monitor a primary."""
     service, machine, now_ms = _at(ctx)
-    changes.monitor(machine, now_ms, *map(decode, (name, host, port, quorum)))
+    if not changes.monitor(machine, now_ms, *map(decode, (name, host, port, quorum))):
+        # Only this client waits for the lookup; the command runs again until it has ended.
+        return Block((), 0, NULL_ARRAY, again_ms=now_ms + _LOOKUP_POLL_MS)
     return _saved(service)
 
 

@@ -9,9 +9,8 @@ Words are put between quotes only where they need it: older versions write none,
 
 The lines of ``fast-fail`` are ours; they are written only where it is in use.
 
-Whatever is written can be read again, also what others have said. They may announce host names
-though ``resolve-hostnames`` is off. Then the addresses are written; and while one is not known, its
-name, with the ``resolve-hostnames yes`` without which neither program would start.
+Every file that is written can be read again. Without ``resolve-hostnames`` it holds IP addresses
+only, also for servers that have announced a name (``identity.admits``).
 """
 
 from __future__ import annotations
@@ -22,7 +21,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import ConfigError, LineError, SentinelLine
 from pyredis.config.kinds import quoted
-from sentinel.instances import Instance, is_ip, node_name
+from sentinel.instances import Instance, node_name
+from sentinel.names import is_ip, normal_ip
 from sentinel.settings import PORT_MAX, GroupSettings, Periods
 from sentinel.votes import Ballot
 
@@ -80,7 +80,7 @@ def _port(text: str) -> int:
 def _host(reading: _Reading, text: str) -> str:
     if not is_ip(text) and not reading.sentinel.settings.resolve_hostnames:
         raise ConfigError("Can't resolve instance hostname.")
-    return text
+    return normal_ip(text) or text
 
 
 # What holds for all groups
@@ -287,14 +287,17 @@ def write(sentinel: Sentinel) -> list[tuple[str, str]]:
     lines = [("myid", settings.my_id)]
     if not settings.deny_scripts_reconfig:
         lines.append(("deny-scripts-reconfig", "no"))
-    members = (each for group in sentinel.groups.values() for each in group.members())
-    if settings.resolve_hostnames or not all(is_ip(each.ip) for each in members):
+    if settings.resolve_hostnames:
         lines.append(("resolve-hostnames", "yes"))
     if settings.announce_hostnames:
         lines.append(("announce-hostnames", "yes"))
+    head = _prefixed(lines)
     for group in sentinel.groups.values():
-        lines += _group_lines(group)
-    lines.append(("current-epoch", str(sentinel.shared.epoch)))
+        state = _saved_state(group)
+        if state != group.saved_lines[0]:
+            group.saved_lines = (state, _prefixed(_group_lines(group)))
+        head += group.saved_lines[1]
+    lines = [("current-epoch", str(sentinel.shared.epoch))]
     if settings.announce_ip:
         lines.append(("announce-ip", quoted(settings.announce_ip)))
     if settings.announce_port:
@@ -303,6 +306,22 @@ def write(sentinel: Sentinel) -> list[tuple[str, str]]:
         lines.append(("sentinel-user", word(settings.sentinel_user)))
     if settings.sentinel_pass:
         lines.append(("sentinel-pass", word(settings.sentinel_pass)))
+    return head + _prefixed(lines)
+
+
+def _saved_state(group: Group) -> object:
+    """Return all that ``_group_lines`` reads. The lines are rendered again only if it changes."""
+    settings = group.settings
+    return (
+        group.shared.settings.resolve_hostnames,
+        group.config_epoch,
+        group.ballot.epoch,
+        [*vars(settings).values(), *settings.renamed.items()],
+        [(each.name, each.link.host, each.link.ip, each.link.port) for each in group.members()],
+    )
+
+
+def _prefixed(lines: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
     return [(f"sentinel {option}", f"sentinel {option} {rest}") for option, rest in lines]
 
 

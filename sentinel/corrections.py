@@ -38,6 +38,8 @@ def correct(group: Group, now_ms: int) -> int:
     for node in group.replicas.values():
         if node.is_down or not node.link.is_open:
             continue
+        if node.is_same(group.primary) or _awaits_lookup(group, node):
+            continue
         known_ms = max(group.switched_ms, node.corrected_ms, node.link.commands.since_ms)
         if node.info_ms is None or node.info_ms <= known_ms:
             continue  # what it was then is no news
@@ -62,6 +64,12 @@ def correct(group: Group, now_ms: int) -> int:
         group.event("notice", event, node)
         group.wake()
     return next_ms
+
+
+def _awaits_lookup(group: Group, node: Node) -> bool:
+    """Return whether the name that a replica follows may yet turn out to be the primary's."""
+    host, names = node.report.primary[0], group.shared.names
+    return names.is_pending(host) and not names.addresses(host)
 
 
 def is_sane(group: Group, now_ms: int) -> bool:

@@ -137,7 +137,11 @@ def _sentinels(group: Group, now_ms: int) -> list[str]:
         line = f"{peer.name} at {peer.host}:{peer.port}: last hello {heard} ago"
         if peer.is_down:
             line += "; it is down, and counts as a voter until SENTINEL RESET"
+        if peer.link.reported_id not in ("", peer.run_id):
+            line += f"; the Sentinel at that address has the ID {peer.link.reported_id}"
         lines.append(line)
+    if group.shared.twin:
+        lines.append(f"the Sentinel at {group.shared.twin} has used the same ID as this one")
     return lines
 
 

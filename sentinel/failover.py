@@ -394,7 +394,7 @@ class Failover:
     def _redirect(self, now_ms: int, node: Node, event: str) -> None:
         """Have a server follow the new primary."""
         group = self._group
-        if not node.link.is_open:
+        if not node.link.is_open or node.is_same(group.primary):
             return
         orders.follow(now_ms, node, group.host_of(group.primary), group.primary.port)
         if node is not group.former:

@@ -17,11 +17,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from sentinel.failover import Failover
-from sentinel.instances import Instance, Node, Peer, is_ip, node_name
+from sentinel.instances import Instance, Node, Peer, node_name
 from sentinel.links import Link
 from sentinel.votes import Ballot, Record
 
 if TYPE_CHECKING:
+    from sentinel.hello import Hello
     from sentinel.settings import GroupSettings
     from sentinel.shared import Shared
 
@@ -50,6 +51,10 @@ class Group:
         self.primary.expect_change(now_ms)  # its replicas may come one after the other
         self.replicas: dict[str, Node] = {}  # by ``node_name``
         self.peers: dict[str, Peer] = {}  # by id
+        self.probes: dict[tuple[str, int], tuple[Link, int]] = {}  # see identity.py; with its end
+        self.deferred: dict[str, Hello] = {}  # by sender: hello messages that wait for a lookup
+        self.names_version = shared.names.version  # the lookups that the members reflect
+        self.saved_lines: tuple[object, list[tuple[str, str]]] = (None, [])  # see configuration.py
         self.config_epoch = 0  # the election that made the present primary
         self.former: Node | None = None  # the primary before that, as far as we have seen
         self.switched_ms = 0  # when we learned of the present one
@@ -79,7 +84,8 @@ class Group:
 
     def find(self, host: str, port: int) -> Node | None:
         """The replica at that address."""
-        return next((node for node in self.replicas.values() if node.is_at(host, port)), None)
+        found = (node for node in self.replicas.values() if node.is_at(host, port))
+        return self.replicas.get(node_name(host, port)) or next(found, None)
 
     @property
     def successor(self) -> Node | None:
@@ -99,22 +105,26 @@ class Group:
         return node
 
     def _node(self, now_ms: int, host: str, port: int) -> Node:
+        link = self.new_link(now_ms, host, port)
+        return Node(now_ms, node_name(link.host, port), link)
+
+    def new_link(self, now_ms: int, host: str, port: int, subscribes: bool = True) -> Link:
+        """Return a link to a data node, by default with a subscription to its hello channel."""
         shared = self.shared
         link = Link(
             now_ms,
             shared.outbox,
+            shared.names,
             shared.periods,
             host,
             port,
             shared.client_name,
             lambda: (self.settings.auth_user, self.settings.auth_pass),
             self.settings.renamed,
-            shared.hear,
+            shared.hear if subscribes else None,
         )
-        if not is_ip(host):
-            link.ip = shared.around.resolve(host) or ""
         link.users.append(self)
-        return Node(now_ms, node_name(host, port), link)
+        return link
 
     def add_peer(self, now_ms: int, run_id: str, host: str, port: int) -> Peer:
         """Know of another Sentinel. Groups that we both watch share the link to it."""
@@ -137,6 +147,8 @@ class Group:
         self.failover.give_up(now_ms)
         for instance in self.members():
             self.drop(instance)
+        for link, _ in self.probes.values():
+            link.close()
 
     def switch(self, now_ms: int, host: str, port: int, config_epoch: int) -> None:
         """Have the server at that address as the primary, as an election has decided.
@@ -196,6 +208,8 @@ class Group:
         primary.link.silent_since_ms = now_ms
         primary.down_since_ms = None
         primary.run_id = ""
+        primary.aliases.clear()
+        primary.report = primary.report._replace(replicas=())
         primary.asked_ms = 0
         self.event("warning", "+reset-master", primary)
         self.wake()

@@ -25,15 +25,19 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import decode, encode
+from sentinel import identity
+from sentinel.instances import node_name
 from sentinel.settings import PORT_MAX
 
 if TYPE_CHECKING:
     from sentinel.group import Group
     from sentinel.instances import Peer
     from sentinel.links import Link
+    from sentinel.shared import Shared
 
 _SEPARATOR = ","
 _FIELDS = 8
+DEFERRED_MAX: Final = 64  # for each group; a message that is dropped is repeated by its sender
 _WORD: Final = re.compile(r"[!-~]{1,255}")
 """What an id or a host may look like. They come from others, and go into a file made of lines."""
 
@@ -90,11 +94,31 @@ def greeting(group: Group, link: Link) -> bytes:
         group.primary.port,
         group.config_epoch,
     )
+    shared.announced.add((message.host, message.port))
     return encode(_SEPARATOR.join(map(str, message)))
+
+
+def check_own(shared: Shared, hello: Hello) -> None:
+    """Warn if a message with our ID comes from an address that we have never announced."""
+    if not shared.twin and (hello.host, hello.port) not in shared.announced:
+        shared.twin = node_name(hello.host, hello.port)
+        shared.log(
+            "warning",
+            f"WARNING: the Sentinel at {shared.twin} uses the same ID as this one. They count as "
+            "one voter. Remove the line 'sentinel myid' from one of the files and restart it.",
+        )
 
 
 def receive(group: Group, now_ms: int, hello: Hello) -> None:
     """Learn from a message that names this group."""
+    is_primary_admitted = identity.admits(group, now_ms, hello.primary_host)
+    if not identity.admits(group, now_ms, hello.host) or (
+        is_newer(group, hello) and not is_primary_admitted
+    ):
+        if len(group.deferred) < DEFERRED_MAX:
+            group.deferred[hello.run_id] = hello
+        return
+    group.deferred.pop(hello.run_id, None)
     peer = group.peers.get(hello.run_id)
     if peer is None or not peer.is_at(hello.host, hello.port):
         peer = _meet(group, now_ms, hello, peer)
@@ -103,6 +127,10 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
         group.tell("warning", "+new-epoch", str(group.shared.epoch))
     if is_newer(group, hello):
         _adopt(group, now_ms, hello, peer)
+    elif is_primary_admitted and hello.config_epoch == group.config_epoch:
+        address = hello.primary_host, hello.primary_port
+        if not group.primary.is_at(*address) and group.find(*address) is None:
+            identity.probe(group, now_ms, *address)
     peer.heard_ms = now_ms
 
 
@@ -123,7 +151,7 @@ def _meet(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> Peer:
                 group.event("notice", "+sentinel-invalid-addr", peer)
                 group.drop(peer)
     peer = group.add_peer(now_ms, hello.run_id, hello.host, hello.port)
-    group.shared.save()
+    group.shared.save_soon()
     if known is None:
         group.event("notice", "+sentinel", peer)
     else:

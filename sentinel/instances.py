@@ -12,7 +12,6 @@ Redis' documentation); ``group.odown_since_ms`` tells of the agreement with othe
 
 from __future__ import annotations
 
-import ipaddress
 from enum import Enum
 from typing import TYPE_CHECKING
 
@@ -38,7 +37,8 @@ class Instance:
     def __init__(self, now_ms: int, name: str, link: Link) -> None:
         self.name = name
         self.link = link
-        self.has_hostname = not is_ip(link.host)
+        self.run_id = ""  # of a data node: empty until its first INFO
+        self.aliases: set[tuple[str, int]] = set()  # other addresses with the same run ID
         self.down_since_ms: int | None = None
         self.up_since_ms = now_ms  # the end of the last time that it was down
         self.greeted_ms = 0  # when it last got a hello of ours; 0: it shall get one now
@@ -51,7 +51,7 @@ class Instance:
     @property
     def ip(self) -> str:
         """Its address; the name as long as that has not been resolved."""
-        return (self.link.ip or self.host) if self.has_hostname else self.host
+        return self.link.ip or self.host
 
     @property
     def port(self) -> int:
@@ -63,12 +63,28 @@ class Instance:
         """Whether we have given it up for now."""
         return self.down_since_ms is not None
 
-    def is_at(self, host: str, port: int) -> bool:
-        """Whether this is its address, given by name or by number."""
+    def is_at(self, host: str, port: int, run_id: str = "") -> bool:
+        """Return whether this is the server at that address, or the one with that run ID.
+
+        Names are compared by their last known IP addresses; no lookup is started.
+        """
         link = self.link
-        return port == link.port and (
-            host == link.host or host.lower() in (link.host.lower(), self.ip)
-        )
+        if (port == link.port and host == link.host) or (run_id and run_id == self.run_id):
+            return True
+        addresses = link.names.addresses
+        for own_host, own_port in ((link.host, link.port), *self.aliases):
+            if port == own_port and (
+                host.lower() == own_host.lower()
+                or any(ip in addresses(own_host) for ip in addresses(host))
+            ):
+                return True
+        return False
+
+    def is_same(self, other: Instance) -> bool:
+        """Return whether both entries stand for one server. Different run IDs decide against it."""
+        if self.run_id and other.run_id and self.run_id != other.run_id:
+            return False
+        return self.is_at(other.host, other.port, other.run_id)
 
 
 class Node(Instance):
@@ -76,7 +92,6 @@ class Node(Instance):
 
     def __init__(self, now_ms: int, name: str, link: Link) -> None:
         super().__init__(now_ms, name, link)
-        self.run_id = ""
         self.report = Report()
         self.info = b""  # the text of the last INFO with all sections
         self.whole_info_ms = 0  # when that came
@@ -95,6 +110,11 @@ class Node(Instance):
         self.is_deposed = False  # ... and it has not been seen as a replica since
         self.corrected_ms = 0  # when SLAVEOF was last sent outside a failover
         self.is_killing_script = False
+
+    def address_of(self, replica: Node) -> tuple[str, int]:
+        """Return the address under which this primary lists a replica; FAILOVER TO needs it."""
+        listed = (address for address in self.report.replicas if replica.is_at(*address))
+        return next(listed, (replica.ip, replica.port))
 
     def expect_change(self, now_ms: int) -> None:
         """INFO will show something new soon: ask at once, and again and again."""
@@ -115,15 +135,6 @@ class Peer(Instance):
         self.says_down = False  # its last answer
         self.ballot = Ballot()  # the last vote that we know of
         self.answered_epoch = 0  # the election for which it has answered our request
-
-
-def is_ip(host: str) -> bool:
-    """Whether this is an address, not a name."""
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
 
 
 def node_name(host: str, port: int) -> str:

@@ -15,6 +15,12 @@ Lost connections are opened again at once, then ever more slowly (``pace.py``), 
 the server counts as down: one that restarts within that time has not failed. Connections that exist
 but bring nothing are given up after a while: the other end may have forgotten them.
 
+Names. A link connects to IP addresses only, and tries those of a name in turn (``names.py``). The
+lookup is not part of a connection attempt, and silence counts from the end of the first lookup. A
+connection to an address that the name no longer has is closed.
+
+A link to a Sentinel starts with SENTINEL MYID, and is closed if another Sentinel answers.
+
 Departure from Redis, which tries to connect once a ping period and so learns late that a server is
 back, or that a new one is there at all.
 """
@@ -24,16 +30,18 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.config.config import encode
+from pyredis.config.config import decode, encode
 from pyredis.pace import NEVER, SHORTEST_MS, next_try
 from pyredis.protocol.replies import Failure, Reply, ReplyReader, Status
 from pyredis.protocol.resp import encode_command
+from sentinel.names import REFRESH_MS, RETRY_MS, normal_ip
 
 if TYPE_CHECKING:
     from pyredis.ports.machine import Address
     from sentinel.actions import Outbox
+    from sentinel.names import Names, Waiter
     from sentinel.settings import Periods
 
 HELLO_CHANNEL: Final = b"__sentinel__:hello"
@@ -48,13 +56,6 @@ OnReply = Callable[[int, Reply], None]
 
 Credentials = Callable[[], tuple[str, str]]
 """Gives user and password; both may be empty."""
-
-
-class User(Protocol):
-    """A group that uses a link, and hears when something has changed."""
-
-    def wake(self) -> None:
-        """Have its rules looked at before this step ends."""
 
 
 class Connection:
@@ -125,6 +126,7 @@ class Link:
         self,
         now_ms: int,
         outbox: Outbox,
+        names: Names,
         periods: Periods,
         host: str,
         port: int,
@@ -132,12 +134,21 @@ class Link:
         credentials: Credentials,
         renamed: Mapping[str, str] | None = None,
         on_message: Callable[[int, bytes], None] | None = None,
+        sentinel_id: str = "",
     ) -> None:
-        """``on_message`` gets what is said on the hello channel; without it nobody listens."""
-        self.host, self.port = host, port
-        self.ip = ""  # the other end, as the last open connection had it
+        """``on_message`` receives the messages of the hello channel; without it, no subscription.
+
+        ``sentinel_id`` is the ID that the other end must have, if it is a Sentinel.
+        """
+        self.host, self.port = normal_ip(host) or host, port
+        self.names = names
+        self.ip = next(
+            iter(names.addresses(host)), ""
+        )  # the address in use; empty if none is known
+        self.reported_id = ""  # the last reply to SENTINEL MYID
+        self.on_open: Callable[[], None] | None = None  # called when commands can be sent
         self.local_ip = ""  # our end
-        self.users: list[User] = []
+        self.users: list[Waiter] = []
         self.commands = Connection(outbox, self)
         self.messages = None if on_message is None else Connection(outbox, self, self._published)
         if self.messages is not None:
@@ -151,6 +162,13 @@ class Link:
         self.refused_since_ms = 0
         self.ping_error = ""  # what it answers PING with in place of PONG
         self.is_ours = False  # a Sentinel of this project, by its INFO
+        self._sentinel_id = sentinel_id
+        self._has_name = normal_ip(host) is None
+        self._awaits_lookup = self._has_name and not self.ip  # for the first lookup of the name
+        if self._awaits_lookup:
+            self.silent_since_ms = None  # the server has not been asked anything yet
+        self._attempts = 0  # failed since the last connection; selects the next address
+        self._attempt_ip = ""
         self._periods = periods
         self._client_name = client_name
         self._credentials = credentials
@@ -217,8 +235,29 @@ class Link:
         """Open what is closed, give up what is dead; returns when to call again."""
         if down_after_ms < self._patience_ms:
             self._patience_ms = down_after_ms
+        if self._has_name and not self._follow_name(now_ms):
+            return NEVER if self._awaits_lookup else now_ms + RETRY_MS
         at_ms = self._tend_commands(now_ms, down_after_ms)
         return min(at_ms, self._tend_messages(now_ms)) if self.messages is not None else at_ms
+
+    def _follow_name(self, now_ms: int) -> bool:
+        """Keep the lookup fresh and apply its result. Returns whether there is an address."""
+        age_ms = REFRESH_MS if self.is_open else RETRY_MS
+        if not self.names.request(now_ms, self.host, self.users, age_ms):
+            self._awaits_lookup = True
+            self.silent_since_ms = None
+            return False
+        if self._awaits_lookup:
+            self._awaits_lookup = False
+            self.silent_since_ms = self._lost_ms = now_ms
+            self._wake()
+        addresses = self.names.addresses(self.host)
+        if addresses and self.ip not in addresses:
+            self.ip = addresses[0]
+        if self.commands.is_wanted and self._attempt_ip not in addresses:
+            self.renew(now_ms)
+            self._wake()
+        return bool(addresses)
 
     def _tend_commands(self, now_ms: int, down_after_ms: int) -> int:
         commands = self.commands
@@ -237,6 +276,7 @@ class Link:
             if now_ms < at_ms:
                 return at_ms
             commands.close()
+            self.refusals = 0
         longest_ms = self._periods.ping_ms
         if self.silence_ms(now_ms) < down_after_ms:  # who is back in time is not to be missed
             longest_ms = min(longest_ms, down_after_ms // 10)
@@ -244,7 +284,10 @@ class Link:
         if now_ms < at_ms:
             return at_ms
         self._tried_ms = now_ms
-        commands.open(now_ms, self.host, self.port)
+        addresses = [self.ip, *(ip for ip in self.names.addresses(self.host) if ip != self.ip)]
+        self._attempt_ip = addresses[self._attempts % len(addresses)]
+        self._attempts += 1
+        commands.open(now_ms, self._attempt_ip, self.port)
         return now_ms + ATTEMPT_MS
 
     def _tend_messages(self, now_ms: int) -> int:
@@ -263,7 +306,7 @@ class Link:
         at_ms = messages.since_ms + self._periods.ping_ms  # if it was closed as soon as it was open
         if now_ms < at_ms:
             return at_ms
-        messages.open(now_ms, self.host, self.port)
+        messages.open(now_ms, self.ip, self.port)
         return NEVER
 
     # What has happened
@@ -281,12 +324,17 @@ class Link:
             connection.request(self._command("SUBSCRIBE", HELLO_CHANNEL), self._subscribed)
         else:
             if address is not None:
-                self.ip, self.local_ip = _host_of(address.peer), _host_of(address.local)
-            self.refusals = 0
+                self.local_ip = _host_of(address.local)
+            self.ip = self._attempt_ip
+            self.refusals = self._attempts = 0
             connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-cmd"))
+            if self._sentinel_id:  # first, so that no vote or PONG of another Sentinel is counted
+                self.request("SENTINEL", "MYID", on_reply=self._identified)
             self.ping(now_ms)
-            if self.messages is None:
+            if self._sentinel_id:
                 self.request("INFO", "server", on_reply=self._introduced)
+            if self.on_open is not None:
+                self.on_open()
         self._wake()
 
     def received(self, now_ms: int, connection: Connection, data: bytes) -> None:
@@ -349,11 +397,18 @@ class Link:
         if isinstance(reply, Failure):
             self._login_error = str(reply)[:ERROR_MAX]
 
+    def _identified(self, now_ms: int, reply: Reply) -> None:
+        # An error proves nothing: Redis before 6.2 lacks the command, and an ACL may deny it.
+        self.reported_id = decode(reply[:ERROR_MAX]) if isinstance(reply, bytes) else ""
+        if self.reported_id not in ("", self._sentinel_id):
+            self.lost(now_ms, self.commands)
+
     def _introduced(self, now_ms: int, reply: Reply) -> None:
         self.is_ours = isinstance(reply, bytes) and b"\r\npyredis_version:" in reply
 
     def _published(self, now_ms: int, reply: Any) -> None:
-        if isinstance(reply, list) and len(reply) == 3 and reply[0] == b"message":
+        is_message = isinstance(reply, list) and len(reply) == 3 and reply[0] == b"message"
+        if is_message and isinstance(reply[2], bytes):
             assert self._on_message is not None
             self._on_message(now_ms, reply[2])
 

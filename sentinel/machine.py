@@ -23,8 +23,9 @@ from typing import TYPE_CHECKING
 from pyredis.ports.machine import Connected, Lost, Received, Tick
 from pyredis.ports.machine import Event as LinkEvent
 from sentinel import configuration, election, hello
-from sentinel.actions import Action, ScriptEnded, ScriptStarted
+from sentinel.actions import Action, Persist, Resolved, ScriptEnded, ScriptStarted
 from sentinel.group import Group
+from sentinel.names import RETRY_MS
 from sentinel.rules import tend
 from sentinel.settings import GroupSettings, Settings
 from sentinel.shared import Shared, Surroundings
@@ -35,8 +36,9 @@ if TYPE_CHECKING:
     from pyredis.ports.system import Clock, Rng
 
 LATE_MS = 20  # a busy machine is late by so much all the time
+SAVE_DELAY_MS = 200  # minimum time between two writes that only record discovered members
 
-Event = LinkEvent | ScriptStarted | ScriptEnded
+Event = LinkEvent | Resolved | ScriptStarted | ScriptEnded
 
 
 class Sentinel:
@@ -53,6 +55,7 @@ class Sentinel:
         self.tilt = Tilt(self.shared)
         self._agenda: list[tuple[int, int, Group]] = []  # when the rules want a turn
         self._turns = 0
+        self._save_ms = 0  # the earliest time for a write that ``save_soon`` has asked for
         self._due_ms: int | None = None  # what ``deadline`` has said last
 
     # Life
@@ -98,6 +101,8 @@ class Sentinel:
             elif type(event) is Lost:
                 del self.shared.outbox.connections[event.link]
                 connection.link.lost(now_ms, connection, event.is_refused)
+        elif type(event) is Resolved:
+            self.shared.names.resolved(now_ms, event.name, event.addresses)
         elif type(event) is ScriptEnded:
             self.shared.scripts.ended(now_ms, event)
         elif type(event) is ScriptStarted:
@@ -114,12 +119,19 @@ class Sentinel:
         due_ms = self.shared.scripts.tend_ms
         if agenda and (due_ms is None or agenda[0][0] < due_ms):
             due_ms = agenda[0][0]
+        if self.shared.has_unsaved and (due_ms is None or self._save_ms < due_ms):
+            due_ms = self._save_ms
         self._due_ms = due_ms
         return due_ms
 
     def take(self) -> list[Action]:
-        """What is to be done now."""
-        return self.shared.outbox.take()
+        """Return the actions to carry out, in order. At most one of them is a ``Persist``."""
+        shared = self.shared
+        actions = shared.outbox.take()
+        if shared.save_at is not None:
+            actions.insert(shared.save_at, Persist(self.configuration()))
+            shared.save_at, shared.has_unsaved = None, False
+        return actions
 
     # For the parts
 
@@ -157,6 +169,9 @@ class Sentinel:
                 self._turns += 1
                 heapq.heappush(agenda, (group.tend_ms, self._turns, group))
         self.shared.scripts.tend(now_ms)
+        if self.shared.has_unsaved and now_ms >= self._save_ms:
+            self._save_ms = now_ms + SAVE_DELAY_MS
+            self.shared.save()
 
     def _is_valid(self, entry: tuple[int, int, Group]) -> bool:
         at_ms, _, group = entry
@@ -167,10 +182,11 @@ class Sentinel:
     def hello(self, now_ms: int, payload: bytes) -> None:
         """A hello has come, from a peer directly or by the channel, where our own come back."""
         message = hello.parse(payload)
-        if message is None or message.run_id == self.settings.my_id:
+        if message is None or (group := self.groups.get(message.group)) is None:
             return
-        group = self.groups.get(message.group)
-        if group is not None:
+        if message.run_id == self.settings.my_id:
+            hello.check_own(self.shared, message)
+        else:
             hello.receive(group, now_ms, message)
 
     def is_master_down(
@@ -187,6 +203,7 @@ class Sentinel:
             if group.primary.is_at(host, port):
                 break
         else:
+            self.shared.names.request(now_ms, host, age_ms=RETRY_MS)  # the peer will ask again
             return False, "", 0
         is_down = group.primary.is_down and not self.shared.in_tilt
         ballot = ("", 0)

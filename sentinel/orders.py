@@ -50,10 +50,11 @@ def hand_over(primary: Node, target: Node, timeout_ms: int, on_reply: OnReply) -
     Writes wait from now on, and go on waiting when it is done, until ``send_clients_away``:
     otherwise they would be refused by a server that is a replica by then.
     """
+    host, port = primary.address_of(target)
     _transaction(
         primary.link,
         ("CLIENT", "PAUSE", str(timeout_ms + _MARGIN_MS), "WRITE"),
-        ("FAILOVER", "TO", target.host, str(target.port), "TIMEOUT", str(timeout_ms)),
+        ("FAILOVER", "TO", host, str(port), "TIMEOUT", str(timeout_ms)),
         on_reply=on_reply,
     )
     primary.holds_writes = True

@@ -8,16 +8,16 @@ from __future__ import annotations
 
 import os
 import random
-import socket
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
 from pyredis.config.file import DiskFiles, rewrite_file
+from pyredis.net.resolver import Resolver
 from pyredis.ports.system import Rng, SystemClock
 from pyredis.process.programs import Programs
 from pyredis.programs.program import Program
-from sentinel.actions import ScriptEnded, ScriptStarted
+from sentinel.actions import Resolved, ScriptEnded, ScriptStarted
 from sentinel.commands import command_table
 from sentinel.machine import Event, Sentinel
 from sentinel.service import SentinelNode
@@ -44,6 +44,7 @@ class SentinelProcess(Program):
     def __init__(self, config: Config, log: Log, supervisor: Supervisor, home: str) -> None:
         super().__init__(config, log, supervisor, home)
         self._programs = Programs(self.loop, self._script_ended)
+        self._resolver = Resolver(self.loop)
 
     # What differs from other servers
 
@@ -69,9 +70,10 @@ class SentinelProcess(Program):
         """Why Sentinel cannot start with that configuration file, in Redis' words."""
         if path is None:
             return "Sentinel needs config file on disk to save state. Exiting..."
-        if not os.access(path, os.W_OK):
-            reason = "Permission denied" if os.path.exists(path) else "No such file or directory"
-            return f"Sentinel config file {path} is not writable: {reason}. Exiting..."
+        try:
+            os.close(os.open(path, os.O_WRONLY))
+        except OSError as error:
+            return f"Sentinel config file {path} is not writable: {error.strerror}. Exiting..."
         return ""
 
     def make_node(self) -> SentinelNode:
@@ -100,10 +102,14 @@ class SentinelProcess(Program):
             sentinel=lines,
         )
 
+    def resolve(self, name: str) -> None:
+        """Start a lookup in a background thread."""
+        self._resolver.look_up(name, lambda found, _: self._deliver(Resolved(name, found)))
+
     def run_script(self, job: int, argv: tuple[str, ...]) -> None:
         """Start a program; one that cannot be started has ended with status 2."""
         try:
-            process_id = self._programs.start(job, argv)
+            process_id = self._programs.start(job, (_script_path(self.config, argv[0]), *argv[1:]))
         except OSError:
             self.loop.call_soon(self._deliver, ScriptEnded(job, 2))
             return
@@ -128,17 +134,17 @@ class SentinelProcess(Program):
 class Surroundings:
     """This machine."""
 
-    def resolve(self, host: str) -> str | None:
-        """The first address of a host name; everything waits for the answer."""
-        try:
-            found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError):
-            return None
-        return str(found[0][4][0]) if found else None
+    def __init__(self, config: Config) -> None:
+        self._config = config
 
     def can_run(self, path: str) -> bool:
-        """Whether that is a program that we may start."""
-        return os.access(path, os.X_OK)
+        """Return whether a script exists and is executable."""
+        return os.access(_script_path(self._config, path), os.X_OK)
+
+
+def _script_path(config: Config, path: str) -> str:
+    """Return the absolute path of a script: relative to ``dir``, never searched in PATH."""
+    return os.path.join(config.dir, path)
 
 
 def new_machine(config: Config, rng: Rng) -> Sentinel:
@@ -150,6 +156,6 @@ def new_machine(config: Config, rng: Rng) -> Sentinel:
         loglevel=config.loglevel,
     )
     clock = SystemClock()
-    machine = Sentinel(settings, clock, rng, Surroundings())
+    machine = Sentinel(settings, clock, rng, Surroundings(config))
     machine.load(clock.steady_ns() // 1_000_000, config.sentinel_lines)
     return machine

@@ -14,11 +14,11 @@ from sentinel.election import ask, start_failover
 from sentinel.failover import advance
 from sentinel.group import Group
 from sentinel.health import judge
-from sentinel.upkeep import keep_links, listen
+from sentinel.upkeep import keep_identities, keep_links, listen
 
 Rule = Callable[[Group, int], int]
 
-ALWAYS: Final[tuple[Rule, ...]] = (keep_links, listen)
+ALWAYS: Final[tuple[Rule, ...]] = (keep_identities, keep_links, listen)
 """What goes on even in TILT: looking and listening."""
 
 RULES: Final[tuple[Rule, ...]] = (judge, start_failover, ask, advance, correct, *ALWAYS)

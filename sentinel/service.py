@@ -4,8 +4,9 @@
     links     -->  ``deliver``
     time      -->  ``deliver(Tick())`` at the end of a batch, when the machine's deadline has come
 
-The order of the actions is kept: a file is on disk before the next one is carried out. What is to
-be done with links waits for the end of the batch, as replies do, so it comes after all of that.
+The actions are carried out once, at the end of the batch, before replies and link traffic leave.
+So the file is written once for all changes of a batch, and no vote is revealed before it is on
+disk. A command that reports the result of the write calls ``flush`` itself.
 Both the process and the simulator have a ``Shell`` for what touches files and programs.
 """
 
@@ -16,12 +17,13 @@ from typing import TYPE_CHECKING, Protocol
 
 from pyredis.config.config import encode
 from pyredis.engine.machine_part import MachinePart
+from pyredis.engine.moments import Last
 from pyredis.node.context import NodeContext
 from pyredis.node.info import Section
 from pyredis.node.node import Node
 from pyredis.ports.machine import Action as LinkAction
 from sentinel import status
-from sentinel.actions import KillScript, Log, Persist, Publish, RunScript
+from sentinel.actions import KillScript, Log, Persist, Publish, Resolve, RunScript
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -33,6 +35,9 @@ class Shell(Protocol):
 
     def save(self, lines: Sequence[tuple[str, str]]) -> None:
         """Rewrite the configuration file; safe on disk on return. Raises OSError."""
+
+    def resolve(self, name: str) -> None:
+        """Start a lookup without waiting for it, and deliver ``Resolved`` in a later batch."""
 
     def run_script(self, job: int, argv: tuple[str, ...]) -> None:
         """Start a program; answered by events. Does not wait."""
@@ -52,6 +57,8 @@ class Service(MachinePart):
         self.machine = machine
         self.shell = shell
         self.schedule()
+        engine.last.set(Last.LOG, self.flush, True)
+        engine.work.endings.append(self._end)
 
     @property
     def now_ms(self) -> int:
@@ -61,28 +68,28 @@ class Service(MachinePart):
     def start(self) -> None:
         """Begin to watch."""
         self.machine.begin(self.now_ms)
-        self.finish()
+        self.flush()
 
     def deliver(self, event: Event) -> None:
         """Something has happened."""
         self.machine.hear(self.engine.ks.steady_ms, event)
-        if self.machine.shared.outbox.actions:
-            self._carry_out()
 
     def deadline(self) -> int | None:
         """When the machine wants the next ``Tick``; None if there is nothing to watch."""
         return self.machine.deadline()
 
-    def finish(self) -> OSError | None:
-        """Do what has come of a command or an event.
-
-        Returns the reason if the configuration could not be saved. Sentinel goes on all the same:
-        a group without failover would be worse than one whose next restart forgets something.
-        """
+    def finish(self) -> None:
+        """Apply the rules after a command. The actions wait for the end of the batch."""
         self.machine.tend(self.now_ms)
-        return self._carry_out()
 
-    def _carry_out(self) -> OSError | None:
+    def _end(self) -> None:
+        """The server is shutting down, and the current batch will not end."""
+        if self.machine.shared.has_unsaved:
+            self.machine.shared.save()
+        self.flush()
+
+    def flush(self) -> OSError | None:
+        """Carry out all pending actions. Returns the error if the file could not be saved."""
         failure: OSError | None = None
         for action in self.machine.take():
             if isinstance(action, LinkAction):
@@ -93,6 +100,8 @@ class Service(MachinePart):
                 self.engine.log(action.level, action.text)
             elif isinstance(action, Publish):
                 self.engine.pubsub.publish(encode(action.channel), encode(action.message))
+            elif isinstance(action, Resolve):
+                self.shell.resolve(action.name)
             elif isinstance(action, RunScript):
                 self.shell.run_script(action.job, action.argv)
             elif isinstance(action, KillScript):

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from sentinel.actions import Log, Outbox, Persist, Publish
+from sentinel.actions import Log, Outbox, Publish
 from sentinel.links import Link
+from sentinel.names import Names, normal_ip
 from sentinel.scripts import Scripts
 from sentinel.settings import Periods, Settings
 
@@ -21,18 +22,12 @@ if TYPE_CHECKING:
 class Surroundings(Protocol):
     """What the machine may not find out for itself."""
 
-    def resolve(self, host: str) -> str | None:
-        """The address of a host name; None if it has none."""
-
     def can_run(self, path: str) -> bool:
         """Whether that is a program that we may start."""
 
 
 class Owner(Protocol):
     """The Sentinel as a whole, for what concerns more than one group."""
-
-    def configuration(self) -> list[tuple[str, str]]:
-        """The lines of its file."""
 
     def hello(self, now_ms: int, payload: bytes) -> object:
         """Take a hello, whichever group it is about."""
@@ -49,6 +44,11 @@ class Shared:
         self.epoch = 0
         self.in_tilt = False  # we mistrust our own judgement: see tilt.py
         self.outbox = Outbox(settings.tls)
+        self.names = Names(self.outbox)
+        self.announced: set[tuple[str, int]] = set()  # our own addresses, as sent in hello messages
+        self.twin = ""  # the address of another Sentinel that uses our ID, if one was seen
+        self.save_at: int | None = None  # index in ``outbox.actions`` before which to save the file
+        self.has_unsaved = False  # a change waits for the next save
         self.scripts = Scripts(self.outbox, self.periods, self.publish)
         self.awake: list[Group] = []  # those whose rules have to be looked at
         self.peer_links: dict[tuple[str, str, int], Link] = {}  # by id, host and port
@@ -79,8 +79,16 @@ class Shared:
         return True
 
     def save(self) -> None:
-        """Have the configuration on disk before anything that is done after this."""
-        self.outbox.actions.append(Persist(self._sentinel.configuration()))
+        """Write the configuration to disk before any later action is carried out.
+
+        All calls before the next ``Sentinel.take`` share one write, of the state at that time.
+        """
+        if self.save_at is None:
+            self.save_at = len(self.outbox.actions)
+
+    def save_soon(self) -> None:
+        """Write the configuration within ``SAVE_DELAY_MS``: for facts that can be learned again."""
+        self.has_unsaved = True
 
     def hear(self, now_ms: int, payload: bytes) -> None:
         """Something was said on a hello channel."""
@@ -88,11 +96,19 @@ class Shared:
 
     def peer_link(self, now_ms: int, run_id: str, host: str, port: int) -> Link:
         """The link to another Sentinel: one for all groups."""
-        key = (run_id, host, port)
+        key = (run_id, normal_ip(host) or host, port)
         link = self.peer_links.get(key)
         if link is None:
             link = self.peer_links[key] = Link(
-                now_ms, self.outbox, self.periods, host, port, self.client_name, self._credentials
+                now_ms,
+                self.outbox,
+                self.names,
+                self.periods,
+                host,
+                port,
+                self.client_name,
+                self._credentials,
+                sentinel_id=run_id,
             )
         return link
 

@@ -18,13 +18,26 @@ from typing import TYPE_CHECKING
 
 from pyredis.pace import NEVER, next_try
 from pyredis.protocol.replies import Reply
-from sentinel.hello import greeting
+from sentinel import hello, identity
 from sentinel.instances import Instance, Node, Peer, Reconf
 from sentinel.links import HELLO_CHANNEL
 from sentinel.reports import Report, read
 
 if TYPE_CHECKING:
     from sentinel.group import Group
+
+
+def keep_identities(group: Group, now_ms: int) -> int:
+    """Apply what lookups and ID checks have shown about the members (``identity.py``)."""
+    if group.names_version != group.shared.names.version:
+        group.names_version = group.shared.names.version
+        identity.merge(group)
+        identity.discover(group, now_ms)
+        deferred, group.deferred = group.deferred, {}
+        for message in deferred.values():
+            hello.receive(group, now_ms, message)
+    identity.drop_self(group)
+    return identity.run_probes(group, now_ms) if group.probes else NEVER
 
 
 def keep_links(group: Group, now_ms: int) -> int:
@@ -86,7 +99,9 @@ def _greet(group: Group, member: Instance) -> None:
             member.acknowledged_epoch = epoch
             group.wake()
 
-    member.link.request("PUBLISH", HELLO_CHANNEL, greeting(group, member.link), on_reply=taken)
+    member.link.request(
+        "PUBLISH", HELLO_CHANNEL, hello.greeting(group, member.link), on_reply=taken
+    )
 
 
 def _info_due_ms(node: Node, period_ms: int, longest_ms: int) -> int:
@@ -120,11 +135,13 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
     if has_restarted:
         if node.run_id:
             group.event("notice", "+reboot", node)
+            node.aliases.clear()  # they were proven for the old process only
             if node is group.primary and group.settings.reboot_down_after_ms:
                 node.rebooted_ms = now_ms
         node.run_id = new.run_id
+    group.shared.names.request(now_ms, new.primary[0], (group,))
     if node is group.primary:
-        _discover(group, now_ms, new.replicas)
+        identity.discover(group, now_ms)
     if new.is_primary != old.is_primary:
         node.role_since_ms = node.follows_since_ms = now_ms
         sign = "+" if new.is_primary is (node is group.primary) else "-"
@@ -133,6 +150,8 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
     if new.primary != old.primary:
         node.follows_since_ms = now_ms
     _track(group, node)
+    if is_whole:
+        identity.merge(group)
     group.wake()
 
 
@@ -142,15 +161,6 @@ def is_promotion(group: Group, node: Node, new: Report, has_restarted: bool) -> 
     A server that restarts as a primary was not promoted, and may have lost its data.
     """
     return new.is_primary and group.primary.is_down and not has_restarted
-
-
-def _discover(group: Group, now_ms: int, replicas: tuple[tuple[str, int], ...]) -> None:
-    found = [group.add_replica(now_ms, host, port) for host, port in replicas]
-    if any(found):
-        group.shared.save()
-    for replica in found:
-        if replica is not None:
-            group.event("notice", "+slave", replica)
 
 
 def _track(group: Group, node: Node) -> None:

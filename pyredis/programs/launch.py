@@ -7,7 +7,6 @@ detach from the terminal, make room for its files. What it consists of is the af
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import os
 import platform
@@ -112,9 +111,7 @@ def load_config(arguments: Sequence[str], program: type[Program]) -> tuple[Confi
     for text in warnings:
         print(text, flush=True)
     try:
-        # Relative paths, such as those of Sentinel's scripts, are relative to "dir".
-        with contextlib.chdir(config.dir):
-            program.check(config)
+        program.check(config)
     except LineError as error:
         raise loader.refusal(error) from error
     return config, path

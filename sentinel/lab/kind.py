@@ -72,10 +72,7 @@ class SentinelKind:
 
 
 class _Anything:
-    """Surroundings in which every name and every program exists."""
-
-    def resolve(self, host: str) -> str | None:
-        return "10.0.0.1"
+    """Surroundings in which every program exists."""
 
     def can_run(self, path: str) -> bool:
         return True

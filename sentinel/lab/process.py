@@ -14,7 +14,7 @@ from pyredis.config.file import rewrite_file
 from pyredis.sim.host import ProcessEnd
 from pyredis.sim.node import Node
 from pyredis.sim.program import EngineProgram, Tables
-from sentinel.actions import ScriptEnded, ScriptStarted
+from sentinel.actions import Resolved, ScriptEnded, ScriptStarted
 from sentinel.commands import command_table
 from sentinel.machine import Sentinel
 from sentinel.service import SentinelNode as Parts
@@ -101,6 +101,17 @@ class SentinelProgram(EngineProgram):
         users = self.parts.acl.config_lines
         rewrite_file(self._node.path, self.config, self._node.files, users=users, sentinel=lines)
 
+    def resolve(self, name: str) -> None:
+        """Look up the address of a machine, and deliver the answer in a later batch."""
+        node = self._node
+        life = node.life
+
+        def deliver(address: str | None) -> None:
+            if node.is_in_life(life):
+                node.later(self.service.deliver, Resolved(name, (address,) if address else ()))
+
+        node.network.look_up(node.host, name, deliver)
+
     def run_script(self, job: int, argv: tuple[str, ...]) -> None:
         """Pretend to run a program: it takes a moment, and ends well."""
         node, deliver = self._node, self.service.deliver
@@ -117,13 +128,6 @@ class SentinelProgram(EngineProgram):
         raise ProcessEnd(f"exit {status}")
 
     # The surroundings
-
-    def resolve(self, host: str) -> str | None:
-        """The address of a machine, or None. The process blocks until the resolver answers."""
-        resolver = self._node.host.resolver
-        self._node.hold(resolver.delay_us)
-        found = None if resolver.fails else self._node.network.find(host)
-        return None if found is None else found.address
 
     def can_run(self, path: str) -> bool:
         """Every program is there."""

@@ -15,6 +15,7 @@ from pyredis.quorum import majority
 from pyredis.sim.safeguards import Safeguard
 from sentinel import choice, configuration, corrections, election, failover, health, hello, upkeep
 from sentinel.failover import Failover
+from sentinel.instances import Instance
 from sentinel.tilt import Tilt
 
 if TYPE_CHECKING:
@@ -120,6 +121,11 @@ def nobody_is_sane(group: Group, now_ms: int) -> bool:
     return False
 
 
+def same_text(instance: Instance, host: str, port: int, run_id: str = "") -> bool:
+    """A server is recognised only by the name that it was added with, or by its IP address."""
+    return port == instance.port and host.lower() in (instance.host.lower(), instance.ip)
+
+
 SAFEGUARDS: Final = (
     Safeguard(
         "persist-vote",
@@ -200,6 +206,11 @@ SAFEGUARDS: Final = (
         "config-updates",
         "Sentinels learn of a new primary from each other, or only the leader knows it.",
         *(hello, "is_newer", nothing_new),
+    ),
+    Safeguard(
+        "one-identity",
+        "A server has one entry under all its names, or it is told to replicate from itself.",
+        *(Instance, "is_at", same_text),
     ),
     Safeguard(
         "corrections",

@@ -31,11 +31,17 @@ class Shell:
         self.saved: list[str] = []
         self.scripts: list[tuple[str, ...]] = []
         self.is_full = False
+        self.saves = 0
+        self.lookups: list[str] = []
 
     def save(self, lines: Sequence[tuple[str, str]]) -> None:
         if self.is_full:
             raise OSError(28, "No space left on device")
         self.saved = [line for _, line in lines]
+        self.saves += 1
+
+    def resolve(self, name: str) -> None:
+        self.lookups.append(name)
 
     def run_script(self, job: int, argv: tuple[str, ...]) -> None:
         self.scripts.append(argv)
@@ -48,10 +54,7 @@ class Shell:
 
 
 class Surroundings:
-    """No names, and the programs of this machine."""
-
-    def resolve(self, host: str) -> str | None:
-        return None
+    """The programs of this machine."""
 
     def can_run(self, path: str) -> bool:
         return path.startswith("/bin/")

@@ -13,7 +13,9 @@ from pyredis.config.config import Config, LineError, SentinelLine
 from pyredis.config.file import DiskFiles, Loader, parse_command_line, rewrite_file
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.quoting import split_args
-from sentinel import changes
+from pyredis.protocol.resp import Error
+from sentinel import changes, identity
+from sentinel.actions import Resolve, Resolved
 from sentinel.configuration import write
 from sentinel.machine import Sentinel
 from sentinel.reports import read
@@ -27,9 +29,6 @@ M = "sentinel monitor m 127.0.0.1 6379 2\n"
 
 
 class Surroundings:
-    def resolve(self, host: str) -> str | None:
-        return {"localhost": "127.0.0.1"}.get(host)
-
     def can_run(self, path: str) -> bool:
         return path == "/bin/true"
 
@@ -178,6 +177,13 @@ def test_words_with_blanks_come_back() -> None:
     assert write(again) == write(first)
 
 
+def answer_lookups(sentinel: Sentinel) -> None:
+    for action in sentinel.take():
+        if isinstance(action, Resolve):
+            found = ("127.0.0.1",) if action.name == "localhost" else ()
+            sentinel.hear(0, Resolved(action.name, found))
+
+
 def assert_it_starts_again(sentinel: Sentinel) -> None:
     again = load(parse("\n".join(line for _, line in write(sentinel))))
     assert write(again) == write(sentinel)
@@ -193,14 +199,21 @@ def test_no_hello_makes_the_file_unreadable(odd: str) -> None:
         sentinel = load(parse(M))
         sentinel.hello(0, ",".join([*usual[:at], odd, *usual[at + 1 :]]).encode())
         assert_it_starts_again(sentinel)
+        answer_lookups(sentinel)
+        assert "resolve-hostnames" not in str(write(sentinel))
+        assert_it_starts_again(sentinel)
 
 
 @pytest.mark.parametrize("odd", ODD_WORDS)
 def test_no_replica_makes_the_file_unreadable(odd: str) -> None:
     sentinel = load(parse(M + "sentinel known-replica m 127.0.0.1 5"))
     info = f"role:master\nslave0:ip={odd},port=5\nslave1:ip=127.0.0.1,port={odd}"
-    for host, port in read(info.encode()).replicas:
-        sentinel.groups["m"].add_replica(0, host, port)
+    group = sentinel.groups["m"]
+    group.primary.report = read(info.encode())
+    identity.discover(group, 0)
+    assert_it_starts_again(sentinel)
+    answer_lookups(sentinel)
+    assert "resolve-hostnames" not in str(write(sentinel))
     assert_it_starts_again(sentinel)
 
 
@@ -210,6 +223,11 @@ def test_no_setting_makes_the_file_unreadable() -> None:
     for words in (["failover-timeout", str(1 << 62)], ["rename-command", "a b", "c d"]):
         changes.set_options(sentinel, 0, "m", words)
         assert_it_starts_again(sentinel)
+    with pytest.raises(Error, match="'nowhere' has no address"):
+        changes.set_settings(sentinel, 0, ["resolve-hostnames", "no"])
+    assert_it_starts_again(sentinel)
+    sentinel.start(0)
+    sentinel.step(0, Resolved("nowhere", ("10.0.0.1",)))
     changes.set_settings(sentinel, 0, ["resolve-hostnames", "no"])
     assert_it_starts_again(sentinel)
 
@@ -217,7 +235,7 @@ def test_no_setting_makes_the_file_unreadable() -> None:
 def test_what_holds_for_all_is_read_first() -> None:
     text = "sentinel monitor m localhost 5 1\nsentinel resolve-hostnames yes"
     group = load(parse(text)).groups["m"]
-    assert (group.primary.host, group.primary.ip) == ("localhost", "127.0.0.1")
+    assert group.primary.host == "localhost"
 
 
 def test_settings_of_our_own_are_written_where_they_are_used() -> None:

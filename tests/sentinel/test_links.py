@@ -9,6 +9,7 @@ from pyredis.ports.machine import Address, Close, Connect, Send
 from pyredis.protocol.resp import RequestReader
 from sentinel.actions import Outbox
 from sentinel.links import ATTEMPT_MS, Link
+from sentinel.names import Names
 from sentinel.settings import Periods
 
 ENDS = Address("10.0.0.1:6379", "10.0.0.9:5000")
@@ -25,6 +26,7 @@ class Story:
         self.link = Link(
             self.now_ms,
             self.outbox,
+            Names(self.outbox),
             Periods(),
             "10.0.0.1",
             6379,
@@ -119,7 +121,7 @@ def test_why_a_server_counts_as_silent() -> None:
     story.answer(b"-WRONGPASS invalid\r\n-NOAUTH needed\r\n-NOAUTH needed\r\n")
     assert link.ping_error == "WRONGPASS invalid"
     link.ping(story.now_ms)
-    story.answer(b"-NOAUTH needed\r\n+PONG\r\n")
+    story.answer(b"+PONG\r\n")
     assert link.ping_error == ""
     link.ping(story.now_ms)
     story.answer(b"-MISCONF no disk\r\n")

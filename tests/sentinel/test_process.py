@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 import trustme
 
+from pyredis.config.config import Config
 from pyredis.config.file import FatalConfigError
 from pyredis.programs.launch import launch, load_config
 from sentinel.process import SentinelProcess, Surroundings
@@ -92,11 +94,14 @@ def test_no_start_without_a_file_to_keep_things_in(
         assert end.returncode == 1
         assert f" # {reason}" in end.stdout
         assert ":X " in end.stdout
-    monkeypatch.setattr(os, "access", lambda path, mode: False)
-    (tmp_path / "file").touch()
-    assert SentinelProcess.objection(f"{tmp_path}/file") == (
-        f"Sentinel config file {tmp_path}/file is not writable: Permission denied. Exiting..."
-    )
+
+    def read_only(path: str, flags: int) -> int:
+        raise OSError(errno.EROFS, "Read-only file system")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "open", read_only)
+        reason = SentinelProcess.objection("file")
+    assert reason == "Sentinel config file file is not writable: Read-only file system. Exiting..."
 
 
 @pytest.fixture
@@ -263,11 +268,9 @@ def test_a_primary_that_is_known_by_name_is_replaced() -> None:
         group.wait_for_switch(old)
 
 
-def test_names_are_resolved() -> None:
-    around = Surroundings()
-    assert around.resolve("localhost") in ("127.0.0.1", "::1")
-    assert around.resolve("nobody.invalid") is None
-    assert around.resolve("x" * 70) is None
+def test_scripts_must_be_executable() -> None:
+    around = Surroundings(Config("/bin"))
+    assert around.can_run("sh")
     assert around.can_run("/bin/sh")
     assert not around.can_run("/etc/passwd")
     assert not around.can_run("/none")

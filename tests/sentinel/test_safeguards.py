@@ -34,7 +34,8 @@ MANY = "\n".join(
         *(f"config r{n}: replicaof {{p{n}}}" for n in GROUPS),
         *(f"monitor m{n} p{n} quorum 2 down-after 500ms" for n in GROUPS),
         *(f"at 3s kill p{n}" for n in GROUPS),
-        *(f"expect at 3650ms primary m{n} == r{n}" for n in GROUPS),
+        *(f"expect at 3950ms primary m{n} == r{n}" for n in GROUPS),
+        "network delay 1ms..12ms",  # so that a request is repeated before its reply arrives
         "end 4s",
     ]
 )
@@ -166,6 +167,17 @@ at 9s start s
         f"""{USUAL}
 at 5s kill a
 eventually from 5s within 4s primary mymaster in "b|c"
+""",
+    ),
+    "one-identity": (  # b is known by its IP address, and then announces its name
+        "expectation",
+        f"""{USUAL}
+config b: replica-priority 1
+config b: replica-announce-ip {{b.ip}}
+at 500ms b: CONFIG SET replica-announce-ip b
+at 500ms b: CLIENT KILL TYPE master
+at 3s kill a
+eventually from 5s within 1s agree mymaster
 """,
     ),
     "corrections": (

@@ -23,7 +23,7 @@ from pyredis.config.config import SentinelLine
 from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send, Tick
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import Error, RequestReader, Simple, encode
-from sentinel.actions import Exit, Log, Persist, Publish
+from sentinel.actions import Exit, Log, Persist, Publish, Resolve, Resolved
 from sentinel.machine import Sentinel
 from sentinel.settings import Settings
 
@@ -39,11 +39,18 @@ class Server:
         self.is_up = True
         self.is_frozen = False
         self.backlog: list[Callable[[], None]] = []  # what waits while it is frozen
+        self.other_ips: list[str] = []  # of further network interfaces
         self.readers: dict[Any, RequestReader] = {}
 
     @property
     def address(self) -> tuple[str, int]:
         return self.host, self.port
+
+    def is_at(self, address: tuple[str, int] | None) -> bool:
+        if address is None or address[1] != self.port:
+            return False
+        ips = self.world.names.get(address[0], (address[0],))
+        return any(ip in ips for ip in (self.host, *self.other_ips))
 
     def when_awake(self, job: Callable[[], None]) -> None:
         if self.is_frozen:
@@ -104,6 +111,7 @@ class Data(Server):
         self.run_id = f"{world.rng.getrandbits(160):040x}"
         self.primary = primary
         self.offset = 0
+        self.announced = host  # replica-announce-ip
         self.priority = 100
         self.subscribers: list[Wire] = []
         self.queued: dict[Wire, list[list[str]]] = {}
@@ -111,7 +119,7 @@ class Data(Server):
         self.is_paused = False
 
     def replicas(self) -> list[Data]:
-        return [data for data in self.world.data if data.primary == self.address and data.is_up]
+        return [data for data in self.world.data if self.is_at(data.primary) and data.is_up]
 
     def write(self) -> None:
         """A client writes; the replicas get it unless they are cut off."""
@@ -125,7 +133,7 @@ class Data(Server):
         if self.primary is None:
             lines += ["role:master", f"master_repl_offset:{self.offset}"]
             for number, each in enumerate(self.replicas()):
-                lines.append(f"slave{number}:ip={each.host},port={each.port},state=online")
+                lines.append(f"slave{number}:ip={each.announced},port={each.port},state=online")
         else:
             source = self.world.find(self.primary)
             is_linked = isinstance(source, Data) and source.is_up and not source.is_frozen
@@ -172,7 +180,8 @@ class Data(Server):
             self.world.story(f"{self.port} SLAVEOF {argv[1]} {argv[2]}")
             self.follow(None if is_alone else (argv[1], int(argv[2])))
         elif name == "FAILOVER" and argv[1] == "TO":
-            if self.refuses_hand_over or self.primary is not None:
+            listed = [[each.announced, str(each.port)] for each in self.replicas()]
+            if self.refuses_hand_over or self.primary is not None or argv[2:4] not in listed:
                 return Error("ERR FAILOVER target HOST and PORT is not a replica.")
             target = self.world.find((argv[2], int(argv[3])))
             assert isinstance(target, Data)
@@ -205,6 +214,7 @@ class Watcher(Server):
         self.wires: dict[int, Wire] = {}
         self.events: list[tuple[int, str, str]] = []
         self.log: list[str] = []
+        self.saves = 0
         self.calendar_offset_ms = 0
         self.exit_status: int | None = None
         self.start()
@@ -266,7 +276,10 @@ class Watcher(Server):
             elif isinstance(action, Close):
                 if action.link in self.wires:
                     self.wires.pop(action.link).is_open = False
+            elif isinstance(action, Resolve):
+                self.resolve(action.name)
             elif isinstance(action, Persist):
+                self.saves += 1
                 self.file = [line for _, line in action.lines]
                 world.saved(self)
             elif isinstance(action, Publish):
@@ -278,6 +291,15 @@ class Watcher(Server):
                 self.exit_status = action.status
                 world.kill(self)
         self.set_alarm()
+
+    def resolve(self, name: str) -> None:
+        world, machine = self.world, self.machine
+
+        def answer() -> None:
+            if machine is self.machine:
+                self.event(Resolved(name, () if world.lookups_fail else world.names.get(name, ())))
+
+        world.at(world.now_ms + world.lookup_ms, lambda: self.when_awake(answer))
 
     def set_alarm(self) -> None:
         due_ms = self.machine.deadline()
@@ -321,6 +343,8 @@ class Watcher(Server):
             return b"redis_mode:sentinel\r\npyredis_version:1\r\n"
         if name == "PUBLISH":
             self.machine.hello(now_ms, argv[2].encode())
+        elif argv == ["SENTINEL", "MYID"]:
+            return self.machine.settings.my_id.encode()
         elif name == "SENTINEL":
             assert argv[1] == "is-master-down-by-addr"
             host, port, epoch, candidate = argv[2:]
@@ -335,9 +359,6 @@ class Watcher(Server):
 
 class Surroundings:
     """What a Sentinel's machine may not find out for itself."""
-
-    def resolve(self, host: str) -> str | None:
-        return {"one.example": "10.0.1.1"}.get(host)
 
     def can_run(self, path: str) -> bool:
         return path.startswith("/bin/")
@@ -355,6 +376,9 @@ class World:
         down_after_ms: int = 1000,
         options: tuple[str, ...] = (),
     ) -> None:
+        self.names: dict[str, tuple[str, ...]] = {}  # the DNS
+        self.lookup_ms = 0
+        self.lookups_fail = False
         self.rng = Random(seed)
         self.now_ms = 1_000_000
         self.heap: list[tuple[int, int, Callable[[], None]]] = []
@@ -401,7 +425,7 @@ class World:
 
     def find(self, address: tuple[str, int] | None) -> Server | None:
         servers: list[Server] = [*self.data, *self.watchers]
-        return next((server for server in servers if server.address == address), None)
+        return next((server for server in servers if server.is_at(address)), None)
 
     def is_cut(self, one: Server, other: Server) -> bool:
         return frozenset((one.port, other.port)) in self.cuts
@@ -460,7 +484,7 @@ class World:
             return False
         primary = self.primary()
         return primary.is_up and all(
-            data.primary == (None if data is primary else primary.address)
+            data.primary is None if data is primary else primary.is_at(data.primary)
             for data in self.data
             if data.is_up and not data.is_frozen
         )
@@ -490,7 +514,11 @@ class World:
         """A configuration belongs to one election, and a Sentinel never goes back."""
         my_id = watcher.machine.settings.my_id
         for group in watcher.machine.groups.values():
-            epoch, where = group.config_epoch, f"{group.primary.host}:{group.primary.port}"
+            epoch, address = group.config_epoch, (group.primary.host, group.primary.port)
+            server = self.find(address)
+            if server is None:
+                continue  # a name without an address
+            where = f"the server at port {server.port}"
             assert epoch >= self.epochs[my_id], "the configuration goes back"
             self.epochs[my_id] = epoch
             assert self.configurations.setdefault(epoch, where) == where, f"two for epoch {epoch}"

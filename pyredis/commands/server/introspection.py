@@ -190,7 +190,7 @@ def _keys(ctx: Context, argv: tuple[bytes, ...]) -> list[KeyArg]:
 
 def _remembered(ctx: DataContext, kind: str, entry: Entry, make: Callable[[], Reply]) -> Reply:
     """What ``make`` returns for this entry, encoded the first time. Scripts get it as it is."""
-    if ctx.node.scripting.run is not None:
+    if ctx.session.in_script:
         return make()
     memo = ctx.engine.table.memo
     key = f"{kind} {entry.name} {ctx.resp3}"

@@ -1,0 +1,127 @@
+"""One entry for each server, however its address is spelled.
+
+A server is identified by its run ID and by its resolved, normalised address (``Instance.is_at``).
+A group that listed one server twice would promote one entry and tell the other to replicate from
+it, which leaves the group without a primary. A Sentinel that is listed twice would vote twice.
+
+Duplicates are prevented where possible and merged otherwise:
+
+- A name that another server announces is admitted only after its lookup (``admits``).
+- Two entries of a data node are merged when a lookup or an INFO shows that they are one server.
+  The entry that remains keeps the other address as an alias.
+- A peer may know the primary by an address that no lookup connects with ours, for example that of
+  a second network interface. That address is asked for its run ID (``probe``).
+- A link to a Sentinel asks for the Sentinel's ID before anything else (``links.py``). An entry that
+  leads to this Sentinel itself is removed. One that leads to a different Sentinel stays
+  disconnected and counts as a voter, until a hello message corrects it.
+
+Redis compares addresses only.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import combinations
+from typing import TYPE_CHECKING, Final
+
+from pyredis.pace import NEVER
+from sentinel.reports import read
+
+if TYPE_CHECKING:
+    from pyredis.protocol.replies import Reply
+    from sentinel.group import Group
+    from sentinel.instances import Node
+    from sentinel.links import Link
+
+PROBES_MAX: Final = 8  # for each group
+PROBE_MS: Final = 10_000  # lifetime of a probe, and so the time between two probes of one address
+
+
+def admits(group: Group, now_ms: int, host: str) -> bool:
+    """Return whether a host that another server has announced can be used now.
+
+    Starts the lookup of a name; the group is woken when it ends. Without ``resolve-hostnames`` the
+    configuration file can hold addresses only, so a name without an address is not admitted.
+    """
+    shared = group.shared
+    if not shared.names.request(now_ms, host, (group,)):
+        return False
+    # Differs from Redis: it ignores every announced name unless resolve-hostnames is on.
+    return shared.settings.resolve_hostnames or bool(shared.names.addresses(host))
+
+
+def discover(group: Group, now_ms: int) -> None:
+    """Add the replicas that the primary lists in its last INFO."""
+    for host, port in group.primary.report.replicas:
+        if admits(group, now_ms, host) and (replica := group.add_replica(now_ms, host, port)):
+            group.shared.save_soon()
+            group.event("notice", "+slave", replica)
+            group.wake()
+
+
+def merge(group: Group) -> None:
+    """Remove the entries of data nodes that duplicate another entry."""
+    for first, second in combinations(group.nodes(), 2):
+        # A last known address may belong to another server by now, so it proves nothing.
+        if first.is_same(second) and all(
+            group.shared.names.is_current(each.host) for each in (first, second)
+        ):
+            kept, duplicate = sorted((first, second), key=partial(_rank, group))
+            if duplicate is group.failover.target:
+                continue  # merged when the failover has ended
+            group.event("notice", "-dup-slave", duplicate, f"#same server as {kept.name}")
+            kept.aliases |= {(duplicate.host, duplicate.port), *duplicate.aliases}
+            if group.former is duplicate:
+                group.former = None if kept is group.primary else kept
+            group.drop(duplicate)
+            group.shared.save_soon()
+            group.wake()
+            merge(group)
+            return
+
+
+def _rank(group: Group, node: Node) -> tuple[bool, ...]:
+    """Sort key for two entries of one server: the smaller one is kept."""
+    is_target = node is group.failover.target
+    return node is not group.primary, not is_target, not node.holds_writes, not node.link.is_open
+
+
+def probe(group: Group, now_ms: int, host: str, port: int) -> None:
+    """Find out whether an address that a peer uses for the primary leads to a known server."""
+    if (host, port) not in group.probes and len(group.probes) < PROBES_MAX:
+        link = group.new_link(now_ms, host, port, subscribes=False)
+        link.on_open = lambda: link.request(
+            "INFO", "server", on_reply=partial(_probed, group, link)
+        )
+        group.probes[host, port] = (link, now_ms + PROBE_MS)
+        group.wake()
+
+
+def run_probes(group: Group, now_ms: int) -> int:
+    """Connect the probes, and end the old ones. Returns the next deadline."""
+    at_ms = NEVER
+    for address, (link, end_ms) in list(group.probes.items()):
+        if now_ms >= end_ms:
+            link.close()
+            del group.probes[address]
+        elif link.users:  # not answered yet
+            at_ms = min(at_ms, link.tend(now_ms, PROBE_MS))
+    return at_ms
+
+
+def _probed(group: Group, link: Link, now_ms: int, reply: Reply) -> None:
+    link.close()
+    link.users.clear()
+    run_id = read(reply).run_id if isinstance(reply, bytes) else ""
+    for node in group.nodes():
+        if run_id and node.run_id == run_id:
+            node.aliases.add((link.host, link.port))
+
+
+def drop_self(group: Group) -> None:
+    """Remove the peers that have turned out to be this Sentinel, as in a copied file."""
+    for peer in list(group.peers.values()):
+        if group.shared.settings.my_id in (peer.run_id, peer.link.reported_id):
+            group.event("warning", "-dup-sentinel", peer, "#this Sentinel itself")
+            group.drop(peer)
+            group.shared.save()
