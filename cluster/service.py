@@ -297,8 +297,13 @@ class Service(MachinePart):
         return self.engine.now_ms
 
     def offset(self) -> int:
-        """How far the data are; 0 for a replica whose first copy is not complete."""
-        return self.node.replication.history.offset if self._has_copy() else 0
+        """The replication offset; 0 for a replica that is loading or has no complete copy yet.
+
+        Nodes leave a replica with offset 0 out of CLUSTER SLOTS, so clients do not read from it.
+        """
+        replication = self.node.replication
+        is_loading = self.engine.loading and replication.address is not None
+        return replication.history.offset if self._has_copy() and not is_loading else 0
 
     def _has_copy(self) -> bool:
         """Whether the data are those of our shard, as of some time.

@@ -63,7 +63,7 @@ class Server(Protocol):
         """Unix time in milliseconds; may jump."""
 
     def offset(self) -> int:
-        """The replication offset of the data that are here; 0 while a first copy is on its way."""
+        """The replication offset of the data that are here; 0 while a replica has none to serve."""
 
     def silence_ms(self) -> int:
         """For a replica: how long it has heard nothing from its primary."""

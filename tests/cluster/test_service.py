@@ -89,6 +89,24 @@ def test_data_of_another_shard_count_for_nothing() -> None:
     assert (service.offset(), service.silence_ms()) == (0, LONG_MS)
 
 
+def test_a_replica_is_hidden_from_clients_while_it_loads_a_later_snapshot() -> None:
+    node, clock = make()
+    service, replication = node.service, node.replication
+    service.start()
+    primary = know(node, "a")
+    service.cluster.assign(ALL, primary)
+    roles.follow(service.cluster, primary)
+    service.finish()
+    clock.advance(5)
+    node.engine.begin_batch()
+    replication.history.offset = 7
+    replication.replica.down_since_ms = service.engine.steady_ms
+    for is_loading, offset, listed in ((False, 7, 2), (True, 0, 1), (False, 7, 2)):
+        node.engine.loading = is_loading
+        assert service.offset() == offset
+        assert len(EngineClient(node.engine)("CLUSTER", "SLOTS")[0][2:]) == listed
+
+
 def test_asking_holds_for_what_a_script_calls() -> None:
     node, clock = make()
     service, cluster, slot = node.service, node.service.cluster, slot_of(b"a")
