@@ -68,6 +68,12 @@ class ResumeWrites(NamedTuple):
     """Let clients write again."""
 
 
+class DeferWrites(NamedTuple):
+    """Start or stop holding back writes while it is unknown whether we are still the primary."""
+
+    is_on: bool
+
+
 class DropKeys(NamedTuple):
     """Delete the keys in these slots, here and on our replicas: somebody else has the slots."""
 
@@ -111,6 +117,7 @@ Action = (
     | Lead
     | PauseWrites
     | ResumeWrites
+    | DeferWrites
     | DropKeys
     | DropData
     | Deliver

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from enum import Enum
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.actions import ResumeWrites
 
@@ -76,3 +76,11 @@ class Handover:
             cluster.actions.append(ResumeWrites())
         self.state = state
         cluster.wake()
+
+
+class Stall(NamedTuple):
+    """A stop of this primary's process that was long enough for a failover (``state.py``)."""
+
+    resumed_ms: int
+    epoch: int  # the current epoch before the stop
+    is_failed: bool = False  # another node has declared us failed

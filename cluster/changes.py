@@ -65,6 +65,7 @@ def _take(cluster: Cluster, chosen: list[int]) -> Reply:
     for slot in chosen:
         cluster.importing.pop(slot, None)
     cluster.assign(wanted, cluster.myself)
+    claims.withhold(cluster, wanted)
     return OK
 
 
@@ -161,7 +162,7 @@ def _primary(node: Node) -> Node:
 
 
 def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
-    """Close a slot: the move is over."""
+    """SETSLOT NODE: finish a move, or give it up."""
     myself, was_mine = cluster.myself, bool(cluster.myself.slots >> slot & 1)
     if was_mine and owner is not myself and cluster.server.slots_with_keys() >> slot & 1:
         raise Error(
@@ -170,9 +171,11 @@ def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
         )
     if owner is myself and slot in cluster.importing:
         _require_free_epoch(cluster)
-    source = cluster.importing.pop(slot, None)
+    if slot in cluster.migrating and not cluster.server.count_keys(slot):
+        del cluster.migrating[slot]
     cluster.assign(1 << slot, owner)
-    if source is not None and owner is myself:
+    # If the move is given up, the target stays importing: ASK must still reach the keys it has.
+    if owner is myself and (source := cluster.importing.pop(slot, None)) is not None:
         claims.claim_imported(cluster, slot, source)
     is_empty = was_mine and not myself.slots
     if is_empty and cluster.settings.cluster_allow_replica_migration:

@@ -1,48 +1,56 @@
-"""Who has which slots.
+"""Slot ownership: which of two claims to a slot wins, and what the loser does.
 
 Nobody assigns slots centrally. Every primary claims its own in each message, together with its
-*config epoch*, and whoever hears two claims for one slot believes the larger epoch. Since an epoch
-belongs to one primary only (``epochs.py``), all come to the same view, in whatever order they hear.
+*config epoch*, and a node that sees two claims for one slot accepts the larger epoch. Since an
+epoch belongs to one primary only (``epochs.py``), all nodes reach the same view in any order.
 
-A claim for a slot is accepted if nobody has the slot, or its owner claims it no longer, or has a
-smaller config epoch. If we are just importing the slot, we go on with the new owner:
-``open_slots.py``.
+A claim for a slot is accepted if the slot has no owner, or its owner has *released* it (claims it
+no longer), or has a smaller config epoch. If we are importing the slot, we go on with the new
+owner: ``open_slots.py``.
 
-Whoever claims slots that others have with a larger epoch is out of date: it was away during a
+A node that claims slots which others have with a larger epoch is out of date: it was away during a
 failover, for example. It gets an UPDATE with the claim of the new owner. So does a replica that
 does not know the last claim of its primary: it could not win an election.
 
-Whoever loses its last slot becomes a replica: of the new primary of its shard after a failover,
-else of the one that took the slot. Of a primary that loses some slots only, the keys in these are
-deleted, as others have the right ones.
+A shard that loses its last slot follows the new primary of that shard after a failover, otherwise
+the node that took the slot. A primary that loses only some slots deletes their keys.
 
-Departure from Redis. The old owner of a slot that we have just imported may still claim it, in a
-message that is on its way, and with an epoch that it has taken for another reason. To believe that
+**Only a first-hand claim deletes data.** An UPDATE is a third node's view, which can pair a new
+epoch with an old set of slots. It changes the routing at once, but the slots stay *unconfirmed*,
+and their keys stay, until the named primary sends its own claim. If that lacks the slots, we take
+them back. The slots in a replica's header are never treated as a claim.
+
+Differs from Redis. The old owner of a slot that we have just imported may still claim it, in a
+message that is on its way, and with an epoch that it has taken for another reason. Accepting that
 would delete the only copy of the keys. So for one node timeout we answer with a larger epoch.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from cluster import epochs, messages, open_slots, roles, slots
+from cluster import epochs, heartbeats, messages, open_slots, roles, slots
 from cluster.actions import DropKeys
+from pyredis.pace import NEVER
 
 if TYPE_CHECKING:
     from cluster.nodes import Node
     from cluster.view import Cluster
 
+WITHHOLD_MS: Final = 2000
+
 
 def hear(cluster: Cluster, sender: Node, profile: messages.Profile) -> bool:
     """Compare what a node says of itself with what we believe; returns whether we agree now."""
-    if profile.primary_id:
-        claim = messages.Update(profile.primary_id, profile.config_epoch, profile.slots)
-        learn(cluster, claim)
+    if profile.primary_id == cluster.myself.id:
+        _remember(cluster, profile)
     old = sender.primary
     if not roles.hear(cluster, sender, profile):
         return False
     if sender is cluster.myself.primary:
         cluster.lost &= profile.slots
+    if cluster.withheld:
+        cluster.wake()
     if not sender.is_replica:
         if profile.config_epoch > sender.config_epoch:
             sender.config_epoch = profile.config_epoch
@@ -55,12 +63,21 @@ def hear(cluster: Cluster, sender: Node, profile: messages.Profile) -> bool:
 
 
 def accept(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) -> None:
-    """Hear the claim of a primary, and believe what is new and true of it."""
+    """Act on the claim that a primary has sent itself."""
+    _apply(cluster, claimant, config_epoch, claimed)
+    if config_epoch >= claimant.config_epoch:  # not a delayed, older header
+        confirm(cluster, claimant)
+
+
+def _apply(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) -> None:
+    """Apply a claim to the slot table. What our shard loses is unconfirmed until ``confirm``."""
     myself, shard = cluster.myself, cluster.myself.shard
     if claimant is myself:
         return
-    if config_epoch >= claimant.config_epoch:
-        claimant.released = claimant.slots & ~claimed
+    released = claimant.slots & ~claimed
+    if config_epoch >= claimant.config_epoch and released != claimant.released:
+        claimant.released = released
+        cluster.changed()
     wanted = claimed & ~claimant.slots
     if not wanted:
         return
@@ -75,19 +92,103 @@ def accept(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) ->
             if owner.config_epoch >= config_epoch:
                 contested &= owner.released
             granted |= contested
-            if contested == owner.slots:
+            if owner.claimed and not owner.claimed & ~contested:
                 open_slots.replace(cluster, owner, claimant)
-    lost = shard.slots & granted
-    left = myself.slots & granted
+    if lost := shard.claimed & granted:
+        if not cluster.unconfirmed:
+            cluster.unconfirmed_epoch = myself.config_epoch
+        cluster.unconfirmed |= lost
+        _keep_unmoved_keys(cluster, claimant, lost)
     cluster.assign(granted, claimant)
-    if lost and not shard.slots and _may_join(cluster, claimant, lost):
-        heir = _heir(cluster, claimant)
-        cluster.log("warning", f"All our slots belong to {heir.id} now: we become its replica")
-        roles.follow(cluster, heir)
-    elif left:
-        cluster.actions.append(DropKeys(left))
+
+
+def _keep_unmoved_keys(cluster: Cluster, claimant: Node, lost: int) -> None:
+    """Mark as importing the slots that their migration target claims before it has all keys.
+
+    Differs from Redis, which deletes these keys although they exist nowhere else. An open slot is
+    reported by ``redis-cli --cluster check``, and ``fix`` moves its keys.
+    """
+    for slot, target in cluster.migrating.items():
+        if target is claimant and lost >> slot & 1 and cluster.server.count_keys(slot):
+            cluster.log("warning", f"Slot {slot} went to {claimant.id} before all of its keys did")
+            cluster.importing[slot] = claimant
+
+
+def confirm(cluster: Cluster, claimant: Node) -> None:
+    """Act on the slots that our shard has lost to a primary whose own claim has just arrived."""
+    myself = cluster.myself
+    lost, denied = cluster.unconfirmed & claimant.claimed, cluster.unconfirmed & claimant.released
+    cluster.unconfirmed &= ~claimant.slots
+    # With a newer epoch than we had then, our claim could beat that of a legitimate later owner.
+    if denied and not myself.is_replica and myself.config_epoch == cluster.unconfirmed_epoch:
+        cluster.log("warning", f"{claimant.id} does not claim {slots.describe(denied)}: still ours")
+        for slot in slots.members(denied & slots.of(cluster.importing)):
+            del cluster.importing[slot]
+        cluster.assign(denied, myself)
+    if not lost:
+        return
+    if not myself.shard.claimed and (heir := _heir(cluster, claimant, lost)) is not None:
+        _follow(cluster, heir)
     elif myself.is_replica:
         cluster.lost |= lost
+    elif stale := lost & ~slots.of(cluster.importing):
+        cluster.actions.append(DropKeys(stale))
+
+
+def _heir(cluster: Cluster, claimant: Node, lost: int) -> Node | None:
+    """The primary to follow now that our shard has no slots; None to stay as we are."""
+    heir = _successor(cluster, claimant)
+    if heir is not None:
+        return heir
+    if cluster.unconfirmed or any(map(cluster.server.count_keys, cluster.importing)):
+        return None  # a full sync would delete keys that may exist nowhere else
+    is_allowed = cluster.settings.cluster_allow_replica_migration or claimant.slots == lost
+    return claimant if is_allowed else None
+
+
+def _successor(cluster: Cluster, claimant: Node) -> Node | None:
+    """The primary that has replaced ours in a failover, if there is one."""
+    myself = cluster.myself
+    others = (node for node in (claimant, *cluster.voters()) if node is not myself.shard)
+    return next((node for node in others if node.shard_id == myself.shard_id), None)
+
+
+def _follow(cluster: Cluster, heir: Node) -> None:
+    cluster.log("warning", f"All our slots belong to {heir.id} now: we become its replica")
+    roles.follow(cluster, heir)
+
+
+def withhold(cluster: Cluster, taken: int) -> None:
+    """Delay our claim to slots from ADDSLOTS while another primary still claims them.
+
+    ``redis-cli --cluster fix`` gives a slot to the node with most of its keys, and only then makes
+    the old owner release it. An old owner that sees the new claim in between deletes its keys.
+    Redis usually wins that race, because it sends the claim only with its next regular ping.
+    """
+    if contested := taken & _claimed_by_others(cluster):
+        cluster.withheld |= contested
+        cluster.withheld_until_ms = cluster.now_ms + WITHHOLD_MS
+
+
+def end_withholding(cluster: Cluster) -> int:
+    """A rule: claim withheld slots once they are released or the time is up."""
+    if not cluster.withheld:
+        return NEVER
+    is_over = cluster.now_ms >= cluster.withheld_until_ms
+    left = 0 if is_over else cluster.withheld & _claimed_by_others(cluster)
+    if left != cluster.withheld:
+        cluster.withheld = left
+        cluster.changed()
+    return cluster.withheld_until_ms if left else NEVER
+
+
+def _claimed_by_others(cluster: Cluster) -> int:
+    """The slots in the last headers of the primaries that are connected."""
+    found = 0
+    for node in cluster.nodes.values():
+        if node.profile is not None and not node.is_replica and node.is_connected:
+            found |= node.profile.slots
+    return found
 
 
 def claim_imported(cluster: Cluster, slot: int, source: Node) -> None:
@@ -105,17 +206,6 @@ def _just_given(cluster: Cluster, source: Node) -> int:
     return source.given & cluster.myself.slots & ~leaving
 
 
-def _heir(cluster: Cluster, claimant: Node) -> Node:
-    """The primary of our shard if it has one, else the claimant of its last slot."""
-    nodes = (claimant, *cluster.voters())
-    return next((node for node in nodes if node.shard_id == cluster.myself.shard_id), claimant)
-
-
-def _may_join(cluster: Cluster, claimant: Node, lost: int) -> bool:
-    """Without replica migration a node stays with its shard: whoever has just its slots."""
-    return cluster.settings.cluster_allow_replica_migration or claimant.slots == lost
-
-
 def correct(cluster: Cluster, sender: Node, config_epoch: int, claimed: int) -> bool:
     """Inform a node that is out of date who has its slots; returns whether it does."""
     shard = sender.shard
@@ -123,37 +213,47 @@ def correct(cluster: Cluster, sender: Node, config_epoch: int, claimed: int) -> 
     newer = [
         owner
         for owner in owners
-        if owner is not sender and owner.config_epoch > config_epoch and owner.slots & claimed
+        if owner is not sender
+        and owner.config_epoch > config_epoch
+        and owner.slots & ~cluster.withheld & claimed
     ]
     for owner in newer:
-        body = messages.Update(owner.id, owner.config_epoch, owner.slots)
+        body = messages.Update(owner.id, owner.config_epoch, owner.claimed & ~cluster.withheld)
         cluster.tell([sender], messages.UPDATE, body)
     return bool(newer)
 
 
 def learn(cluster: Cluster, update: messages.Update) -> None:
-    """Hear of a claim from somebody else: by an UPDATE, or from a replica of the claimant."""
-    node = cluster.nodes.get(update.node_id)
-    if node is None or node.config_epoch >= update.config_epoch:
-        return
-    if node is cluster.myself:
-        _remember(cluster, update)
+    """Apply an UPDATE: a primary's claim as a third node knows it. Deletes nothing."""
+    myself, node = cluster.myself, cluster.nodes.get(update.node_id)
+    if node is None or node is myself or node.config_epoch >= update.config_epoch:
         return
     old = node.primary
     roles.set_primary_of(cluster, node, None)
     node.config_epoch = update.config_epoch
     cluster.changed()
-    accept(cluster, node, update.config_epoch, update.slots)
+    _apply(cluster, node, update.config_epoch, update.slots)
     if old is not None and node.slots:
         roles.tell_switch(cluster, old, node)
+    if not cluster.unconfirmed & node.slots:
+        return
+    if not myself.shard.claimed and (heir := _successor(cluster, node)) is not None:
+        _follow(cluster, heir)  # a failover: only a sync from that node itself replaces our data
+    else:
+        heartbeats.ping(cluster, node)
 
 
-def _remember(cluster: Cluster, update: messages.Update) -> None:
-    """Our replicas know a newer claim of ours than we do: the file that we started with is old."""
+def _remember(cluster: Cluster, replica: messages.Profile) -> None:
+    """Resume a claim of ours that a replica knows and we do not: we started from an old file.
+
+    Differs from Redis, which exits when it cannot write ``nodes.conf`` and so has no such file.
+    """
+    if replica.config_epoch <= cluster.myself.config_epoch or not replica.slots:
+        return
     if any(
-        owner.slots & update.slots and owner.config_epoch > update.config_epoch
+        owner.claimed & replica.slots and owner.config_epoch > replica.config_epoch
         for owner in cluster.voters()
     ):
-        return  # it was true once
-    cluster.log("warning", f"Others know our claim of epoch {update.config_epoch}: we keep it")
-    roles.lead(cluster, update.slots, update.config_epoch)
+        return  # the claim has been superseded
+    cluster.log("warning", f"Others know our claim of epoch {replica.config_epoch}: we keep it")
+    roles.lead(cluster, replica.slots, replica.config_epoch)

@@ -24,8 +24,9 @@ if TYPE_CHECKING:
     from cluster.view import Cluster
 
 _ADDRESS: Final = re.compile(r"(.*):(\d{1,5})(?:@(\d{1,5}))?")
-_SLOTS: Final = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?")
-_MOVING: Final = re.compile(r"\[(\d{1,5})-([<>])-([0-9a-f]{40})\]")
+_EPOCH_MAX: Final = (1 << 64) - 1  # the limits of the fields in a packet
+_PORT_MAX: Final = 65535
+_MOVING: Final = re.compile(r"\[(\d{1,5})-([<>])-([0-9a-z]{40})\]")
 _FLAGS: Final = {
     "myself": 0,
     "master": messages.PRIMARY,
@@ -72,7 +73,7 @@ def describe(
             str(0 if pong_ms == LONG_AGO else pong_ms + shift_ms),
             str(0 if node is None else node.shard.config_epoch),
             "connected" if is_connected else "disconnected",
-            *_slots(cluster, node),
+            *_slots(cluster, node, is_file),
         ]
     )
 
@@ -113,10 +114,13 @@ def _address(cluster: Cluster, contact: Contact, is_tls: bool, is_file: bool) ->
     return ",".join(fields)
 
 
-def _slots(cluster: Cluster, node: Node | None) -> Iterator[str]:
+def _slots(cluster: Cluster, node: Node | None, is_file: bool) -> Iterator[str]:
     if node is None or node.is_replica:
         return
-    if node.slots:
+    if is_file and node.released:
+        # The file cannot mark a slot as released; read back, it would be claimed with this epoch.
+        yield from slots.describe(node.claimed).split()
+    elif node.slots:
         yield node.slots_text
     if node is cluster.myself:
         for slot, target in sorted(cluster.migrating.items()):
@@ -133,7 +137,9 @@ def read(cluster: Cluster, text: str) -> None:
 
     For a cluster that knows nobody yet: the node gets its id from the file.
     """
-    rows = [line.split() for line in text.splitlines() if line.strip()]
+    # A file that was extended before a power cut can end with zero bytes.
+    rows = [words for line in text.split("\n") if (words := line.partition("\0")[0].split())]
+    rows = [words for words in rows if "handshake" not in _flag_words(words)]  # its id is made up
     _find_myself(cluster, [words for words in rows if words[0] != "vars"])
     for words in rows:
         try:
@@ -145,15 +151,35 @@ def read(cluster: Cluster, text: str) -> None:
 
 def _read_line(cluster: Cluster, words: list[str]) -> None:
     if words[0] == "vars":
-        values = dict(zip(words[1::2], map(int, words[2::2]), strict=True))
-        cluster.epoch, cluster.vote_epoch = values["currentEpoch"], values["lastVoteEpoch"]
+        values = dict(zip(words[1::2], words[2::2], strict=False))
+        cluster.epoch = _number(values.get("currentEpoch", "0"), _EPOCH_MAX)
+        cluster.vote_epoch = _number(values.get("lastVoteEpoch", "0"), _EPOCH_MAX)
     else:
         _read_node(cluster, words)
 
 
+def _flag_words(words: list[str]) -> list[str]:
+    return words[2].split(",") if len(words) > 2 else []
+
+
+def _number(text: str, largest: int) -> int:
+    if not 0 <= int(text) <= largest:
+        raise ValueError(text)
+    return int(text)
+
+
+def _named(cluster: Cluster, node_id: str) -> Node:
+    """The node that a line refers to. As in Redis, one without a line is known by its id alone."""
+    if not messages.is_id(node_id):
+        raise ValueError(node_id)
+    if node_id not in cluster.nodes:
+        members.add(cluster, Node(node_id))
+    return cluster.nodes[node_id]
+
+
 def _find_myself(cluster: Cluster, rows: list[list[str]]) -> None:
     """Know all ids first: a line may name nodes that come later."""
-    found = [words[0] for words in rows if len(words) > 2 and "myself" in words[2].split(",")]
+    found = [words[0] for words in rows if "myself" in _flag_words(words)]
     if len(found) != 1:
         raise ConfigurationError("no node, or several, are marked 'myself'")
     del cluster.nodes[cluster.myself.id]
@@ -173,27 +199,24 @@ def _read_node(cluster: Cluster, words: list[str]) -> None:
     bits = sum(_FLAGS[word] for word in flag_words.split(","))
     node.is_replica = bool(bits & messages.REPLICA)
     node.never_leads = bool(bits & messages.NOFAILOVER)
-    node.config_epoch = int(epoch)
+    node.config_epoch = _number(epoch, _EPOCH_MAX)
     if bits & messages.NOADDR:
         node.host = ""
-    if bits & messages.FAILED:
+    if bits & messages.FAILED and node is not cluster.myself and node.health is Health.OK:
         health.become(cluster, node, Health.FAIL)
-    if primary_id != "-":
-        node.primary = cluster.nodes[primary_id]
+    if node.is_replica and primary_id not in ("-", node_id):
+        node.primary = _named(cluster, primary_id)
         node.primary.had_replicas = True
+    owned = slots.parse(" ".join(word for word in rest if word[0] != "["))
+    if not node.is_replica:  # slots in the line of a replica are ignored: its primary claims them
+        cluster.table.assign(owned & ~cluster.table.owned, node)
     for word in rest:
-        if moving := _MOVING.fullmatch(word):
-            table = cluster.migrating if moving[2] == ">" else cluster.importing
-            table[int(moving[1])] = cluster.nodes[moving[3]]
-        elif found := _SLOTS.fullmatch(word):
-            first, last = int(found[1]), int(found[2] or found[1])
-            if not first <= last < slots.SLOTS:
+        if word[0] == "[":
+            if (moving := _MOVING.fullmatch(word)) is None:
                 raise ValueError(word)
-            if node.is_replica:
-                raise ValueError("a replica has no slots")
-            cluster.table.assign(slots.span(first, last), node)
-        else:
-            raise ValueError(word)
+            slot, other = _number(moving[1], slots.SLOTS - 1), _named(cluster, moving[3])
+            if node is cluster.myself and not node.is_replica:
+                (cluster.migrating if moving[2] == ">" else cluster.importing)[slot] = other
     if node is not cluster.myself:
         members.add(cluster, node)
 
@@ -204,8 +227,10 @@ def _read_address(node: Node, text: str, is_tls: bool) -> None:
     found = _ADDRESS.fullmatch(address)
     if found is None:
         raise ValueError(text)
-    node.host, node.port = found[1], int(found[2])
+    node.host, node.port = found[1], _number(found[2], _PORT_MAX)
     node.bus_port = int(found[3] or node.port + members.BUS_PORT_OFFSET)
+    if node.bus_port > _PORT_MAX:
+        raise ValueError(text)
     node.hostname = fields[0] if fields else ""
     for field in fields[1:]:
         name, _, value = field.partition("=")
@@ -214,9 +239,9 @@ def _read_address(node: Node, text: str, is_tls: bool) -> None:
         elif name == "nodename":
             node.human_name = value
         elif name == ("tcp-port" if is_tls else "tls-port"):
-            node.other_port = int(value)
+            node.other_port = _number(value, _PORT_MAX)
         elif name in ("tcp-port", "tls-port") and int(value) not in (0, node.port):
-            node.port, node.other_port = int(value), node.port
+            node.port, node.other_port = _number(value, _PORT_MAX), node.port
 
 
 # The next run
@@ -228,6 +253,8 @@ def resume(cluster: Cluster) -> None:
     myself.shard_id = myself.shard_id or cluster.new_id()
     if cluster.settings.cluster_announce_ip:
         myself.host = cluster.settings.cluster_announce_ip
+    for node in cluster.failed:
+        node.health_since_ms = cluster.now_ms
     if myself.primary is not None and myself.primary.host:
         cluster.actions.append(Follow(*data_address(cluster, myself.primary)))
     cluster.save(is_urgent=True)  # the id must not change any more

@@ -67,7 +67,7 @@ def objection(cluster: Cluster) -> str | None:
         return None
     if primary.health is not Health.FAIL:
         return "its primary has not failed"
-    if not primary.slots:
+    if not primary.claimed:
         return "its primary has no slots"
     if settings.cluster_replica_no_failover:
         return "cluster-replica-no-failover is set"
@@ -229,7 +229,9 @@ def _win(cluster: Cluster, epoch: int) -> None:
 def take_over(cluster: Cluster, config_epoch: int) -> None:
     """Be the primary of our shard."""
     before = cluster.myself.shard
-    roles.lead(cluster, before.slots, config_epoch)
+    # Differs from Redis: a released slot is not inherited. Its keys have left, and our new epoch
+    # would make the node that has them delete them.
+    roles.lead(cluster, before.claimed, config_epoch)
     open_slots.inherit(cluster, before)
     roles.tell_switch(cluster, before, cluster.myself)
     cluster.election = Election()

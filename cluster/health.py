@@ -8,7 +8,7 @@ A suspicion is one node's opinion. Its only effect is that others hear of it. Fa
 agreement: the voters send their suspicions, each remembers who said what for twice the node
 timeout, and whoever counts a majority informs everybody. Those need not count any more.
 
-A process that was stopped suspects everybody, and the reports that have waited for it are old. So
+The reports that have waited for a process that was stopped are old. So after a stop
 it declares nobody failed until all have had a node timeout to answer.
 
 **Coming back.** A replica, or a primary without slots, is OK as soon as it answers. The owner of
@@ -134,6 +134,8 @@ def agree(cluster: Cluster, node: Node) -> None:
 def hear_failure(cluster: Cluster, sender: Node, failure: Failure) -> None:
     """Somebody has counted a majority."""
     node = cluster.nodes.get(failure.node_id)
+    if node is cluster.myself and cluster.stall is not None:
+        cluster.stall = cluster.stall._replace(is_failed=True)
     if node is None or node is cluster.myself or node.health is Health.FAIL:
         return
     cluster.log("notice", f"FAIL message received from {sender.id} about {node.id}")

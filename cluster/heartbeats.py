@@ -20,6 +20,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster import claims, epochs, gossip, health, internal, members, messages, open_slots
+from cluster.actions import DeferWrites
+from cluster.attempts import Stall
 from cluster.messages import Extension, Heartbeat, Message
 from cluster.nodes import LONG_AGO, Contact, Handshake, Health, Node
 from pyredis.pace import NEVER, next_try
@@ -82,6 +84,8 @@ def _keep_link(cluster: Cluster, contact: Contact) -> int:
             return at_ms
         lost(cluster, link)
         cluster.bus.close(link)
+    if contact.owes_since_ms is None:  # also a node from nodes.conf, and one without an address
+        contact.owes_since_ms = now_ms
     if not contact.host:
         return NEVER
     longest_ms = max(RANDOM_PING_MS, patience_ms // 2)
@@ -155,17 +159,29 @@ def lost(cluster: Cluster, link: Link) -> None:
 
 
 def was_suspended(cluster: Cluster, since_ms: int) -> None:
-    """This process has been stopped for so long that others may have taken its place.
+    """Ask all nodes again: this process was stopped for long enough to have been replaced.
 
-    What we knew was true then. So everybody owes us an answer since that instant, and until a
-    majority has given one, no clients are served (``state.py``).
+    The silence was ours, so it counts against no other node. A primary holds back writes until a
+    majority has answered (``state.end_stall``).
     """
-    cluster.log("warning", f"No time passed here for {cluster.now_ms - since_ms} milliseconds")
-    cluster.unsure_until_ms = cluster.now_ms + cluster.node_timeout_ms
+    now_ms = cluster.now_ms
+    cluster.log("warning", f"No time passed here for {now_ms - since_ms} milliseconds")
+    cluster.unsure_until_ms = now_ms + cluster.node_timeout_ms
     for node in cluster.nodes.values():
-        if node is not cluster.myself:
-            node.owes_since_ms = since_ms if node.owes_since_ms is None else node.owes_since_ms
-            cluster.wake_for(node)
+        if node is cluster.myself:
+            continue
+        if node.link is not None:
+            cluster.bus.close(node.link)  # a PONG waiting in it could be older than a failover
+        if node.health is Health.OK:
+            node.owes_since_ms = now_ms
+        node.pong_ms = min(node.pong_ms, since_ms)
+        node.lost_ms, node.tried_ms = now_ms, LONG_AGO
+        cluster.wake_for(node)
+    if cluster.myself.is_voter:
+        earlier = cluster.stall or Stall(now_ms, cluster.epoch)
+        cluster.stall = earlier._replace(resumed_ms=now_ms)
+        cluster.actions.append(DeferWrites(True))
+        cluster.wake()
 
 
 # Speaking
@@ -255,7 +271,7 @@ def hear(cluster: Cluster, link: Link, sender: Node | None, message: Message) ->
     if contact is not None and message.type == messages.PONG:
         assert isinstance(contact, Node)
         contact.pong_ms, contact.owes_since_ms = cluster.now_ms, None
-        if cluster.answered_ms == NEVER:
+        if cluster.answered_ms == NEVER or cluster.stall is not None:
             cluster.wake()
         if contact.health is Health.OK:  # nothing is due before the next PING
             cluster.agenda.move(_ping_ms(cluster, contact), contact)

@@ -175,6 +175,7 @@ def reset(cluster: Cluster, is_hard: bool) -> None:
         if node is not myself:
             remove(cluster, node)
     cluster.assign(myself.slots, None)
+    cluster.lost = cluster.unconfirmed = 0
     cluster.forgotten.clear()
     myself.had_replicas = False
     if is_hard:

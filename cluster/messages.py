@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
-_ID: Final = re.compile(r"[0-9a-f]{40}")
+_ID: Final = re.compile(r"[0-9a-z]{40}")
 _WORD: Final = re.compile(r"[!-+\--~]*")  # printable ASCII but for the comma
 
 # Types. The names are those of the specification.

@@ -112,6 +112,11 @@ class Node(Contact):
         self.id, self.raw_id = node_id, node_id.encode("latin-1")
 
     @property
+    def claimed(self) -> int:
+        """The slots that belong with its config epoch. Only these are passed on or inherited."""
+        return self.slots & ~self.released
+
+    @property
     def slots_text(self) -> str:
         """Its slots as in CLUSTER NODES (``0-5460 5462``); rendered again only after a change."""
         if self._slots_text[0] != self.slots:

@@ -28,7 +28,7 @@ def follow(cluster: Cluster, primary: Node) -> None:
     cluster.assign(myself.slots, None)
     cluster.migrating.clear()
     cluster.importing.clear()
-    cluster.lost = 0
+    cluster.lost = cluster.unconfirmed = 0
     myself.is_replica = True
     set_primary_of(cluster, myself, primary)
     cluster.reroute()
@@ -82,7 +82,7 @@ def hear(cluster: Cluster, node: Node, profile: Profile) -> bool:
         node.doubted_ms = None
         set_primary_of(cluster, node, None)
         return True
-    if node.slots & ~node.released:
+    if node.claimed:
         if node.doubted_ms is None:
             node.doubted_ms = cluster.now_ms
         if cluster.now_ms - node.doubted_ms < cluster.node_timeout_ms // 2:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from cluster import election, handover, heartbeats, inquiry, spares, state
+from cluster import claims, election, handover, heartbeats, inquiry, spares, state
 
 if TYPE_CHECKING:
     from cluster.view import Cluster
@@ -21,7 +21,9 @@ RULES: Final[tuple[Rule, ...]] = (
     inquiry.ask_about_suspects,
     handover.advance,
     election.run,
+    state.end_stall,
     state.update,
+    claims.end_withholding,
     spares.migrate,
     heartbeats.ping_at_random,
     heartbeats.announce_changes,

@@ -20,6 +20,7 @@ from cluster import changes, configuration, handover, internal, keys
 from cluster.actions import (
     OVERFLOW,
     Accepted,
+    DeferWrites,
     Deliver,
     DropData,
     DropKeys,
@@ -56,6 +57,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
 
 PAUSE: Final = "cluster failover"
+STALL_PAUSE: Final = "cluster stall"
 LONG_MS: Final = 1 << 48
 SETTINGS: Final = tuple(
     row.name
@@ -237,6 +239,13 @@ class Service(MachinePart):
         self.engine.serving.lift_pause(PAUSE)
         self.node.replication.moving.stay()
 
+    def _defer_writes(self, action: DeferWrites) -> None:
+        serving = self.engine.serving
+        if action.is_on:
+            serving.set_pause(STALL_PAUSE, self.engine.steady_ms + LONG_MS, all_commands=False)
+        else:
+            serving.lift_pause(STALL_PAUSE)
+
     def _tell_switch(self, action: Switched) -> None:
         self.notices.tell_switch(action)
 
@@ -358,6 +367,7 @@ _JOBS: Final[dict[type, Callable[..., None]]] = {
     Lead: Service._lead,
     PauseWrites: Service._pause,
     ResumeWrites: Service._resume,
+    DeferWrites: Service._defer_writes,
     Deliver: Service._deliver,
     DropKeys: Service._drop_keys,
     DropData: Service._drop_data,

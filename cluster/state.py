@@ -10,15 +10,20 @@ A primary that was among too few waits for one more node timeout, between half a
 before it serves again: it will hear in this time if somebody has taken its place. For the same
 reason it waits for two seconds after its start. Who has just been elected need not wait.
 
-Departure from Redis. A primary that starts while it is cut off suspects nobody for a node timeout,
+Differs from Redis. A primary that starts while it is cut off suspects nobody for a node timeout,
 and there it takes writes for so long, though it may have been replaced long ago. Here it waits
 until a majority of the voters has answered, and half a second more.
+
+Also unlike Redis, a primary whose process was stopped for a node timeout (a long script, a paused
+VM) holds back writes until a majority has answered: one round trip. Every election needs a vote
+from that majority, so if the current epoch is unchanged, nobody has replaced it.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.actions import DeferWrites
 from cluster.health import has_majority, living_voters
 from cluster.slots import ALL
 from pyredis.pace import NEVER
@@ -56,17 +61,34 @@ def ready_ms(cluster: Cluster) -> int:
     return max(cluster.started_ms + START_MS, answered_ms, cluster.minority_ms + rejoin_ms)
 
 
-def _has_answers(cluster: Cluster) -> bool:
-    """Whether a majority of the voters has answered since our start, or there are none."""
+def _has_answers(cluster: Cluster, since_ms: int) -> bool:
+    """Whether a majority of the voters has answered since that time, or there are none."""
     voters = cluster.voters()
-    answers = sum(node is cluster.myself or node.pong_ms >= cluster.started_ms for node in voters)
+    answers = sum(node is cluster.myself or node.pong_ms >= since_ms for node in voters)
     return not voters or answers >= majority(len(voters))
+
+
+def end_stall(cluster: Cluster) -> int:
+    """A rule: let writes run again after a stop, or refuse them if a failover may be under way."""
+    myself, stall = cluster.myself, cluster.stall
+    if stall is None:
+        return NEVER
+    is_answered = _has_answers(cluster, stall.resumed_ms)
+    if myself.is_voter and has_majority(cluster) and not is_answered:
+        return NEVER  # an answer wakes us, and so does the loss of the majority
+    is_in_doubt = stall.is_failed or stall.epoch != cluster.epoch
+    if is_in_doubt and myself.is_voter and cluster.replicas(myself):
+        cluster.minority_ms = cluster.now_ms
+        _become(cluster, is_ok=False)
+    cluster.stall = None
+    cluster.actions.append(DeferWrites(False))
+    return NEVER
 
 
 def update(cluster: Cluster) -> int:
     """Change the state when it is time; returns when to look again."""
     reason = objection(cluster)
-    if cluster.answered_ms == NEVER and _has_answers(cluster):
+    if cluster.answered_ms == NEVER and _has_answers(cluster, cluster.started_ms):
         cluster.answered_ms = cluster.now_ms
     if cluster.voters() and not has_majority(cluster):
         cluster.is_minority = True
@@ -77,8 +99,14 @@ def update(cluster: Cluster) -> int:
         return NEVER
     if reason is None and cluster.now_ms < ready_ms(cluster):
         return ready_ms(cluster)
-    cluster.is_ok = reason is None
-    cluster.version += 1
-    cluster.tell_routes()
-    cluster.log("warning", "Cluster state changed: " + ("ok" if reason is None else "fail"))
+    _become(cluster, is_ok=reason is None)
     return NEVER
+
+
+def _become(cluster: Cluster, is_ok: bool) -> None:
+    if is_ok != cluster.is_ok:
+        cluster.is_ok = is_ok
+        cluster.version += 1
+        cluster.wake()
+        cluster.tell_routes()
+        cluster.log("warning", "Cluster state changed: " + ("ok" if is_ok else "fail"))

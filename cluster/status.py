@@ -98,15 +98,20 @@ def offset(cluster: Cluster, node: Node) -> int:
 
 def shards(cluster: Cluster) -> Reply:
     """CLUSTER SHARDS"""
-    found: dict[str, list[Node]] = {}
-    for node in sorted(cluster.nodes.values(), key=lambda node: node.is_replica):
-        found.setdefault(node.shard.id, []).append(node)
+    # A primary without slots is listed with the node that has replaced it: same shard id.
+    serving = {node.shard_id: node for node in cluster.voters() if node.shard_id}
+    found: dict[Node, list[Node]] = {}
+    for node in sorted(cluster.nodes.values(), key=lambda node: (not node.slots, node.is_replica)):
+        primary = node.shard
+        if not primary.slots and primary.shard_id:
+            primary = serving.setdefault(primary.shard_id, primary)
+        found.setdefault(primary, []).append(node)
     return [
         {
-            b"slots": [edge for run in slots.ranges(cluster.nodes[shard_id].slots) for edge in run],
+            b"slots": [edge for run in slots.ranges(primary.slots) for edge in run],
             b"nodes": [_shard_member(cluster, node) for node in members],
         }
-        for shard_id, members in found.items()
+        for primary, members in found.items()
     ]
 
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from cluster.actions import Action, RoutesChanged
 from cluster.agenda import Agenda
-from cluster.attempts import Election, Handover
+from cluster.attempts import Election, Handover, Stall
 from cluster.bus import Bus
 from cluster.members import BUS_PORT_OFFSET
 from cluster.messages import (
@@ -111,6 +111,10 @@ class Cluster:
         self.lost = 0  # for a replica: slots of its shard that are others' now, if its primary does
         # not know that yet: it has not had us delete the keys
         self.secret = b""  # the password for internal connections to this node: internal.py
+        self.unconfirmed = 0  # slots that our shard has lost only by an UPDATE: see claims.py
+        self.unconfirmed_epoch = 0  # our config epoch when the first of them was lost
+        self.withheld = 0  # slots of ours that we do not claim yet: see claims.withhold
+        self.withheld_until_ms = 0
         self.held = 0  # our slots to which writes wait, since another node is taking them over
         self.epoch = 0  # the largest number of an election that we know of
         self.vote_epoch = 0  # that of our last vote
@@ -123,6 +127,7 @@ class Cluster:
         self.is_minority = False  # we see too few voters alive to decide anything
         self.minority_ms = LONG_AGO  # when that ended
         self.unsure_until_ms = LONG_AGO  # after a stop of this process: see health.py
+        self.stall: Stall | None = None  # writes wait after a stop of this process: see state.py
         self.election = Election()
         self.handover = Handover()
         self.suspects: list[Node] = []  # all whose health is PFAIL
@@ -195,6 +200,8 @@ class Cluster:
         if node is not None and any(n.had_replicas and n.slots & slots for n in self.voters()):
             node.had_replicas = True
         self.table.assign(slots, node)
+        self.unconfirmed &= ~shard.slots
+        self.withheld &= myself.slots
         for slot in [slot for slot in self.migrating if not myself.slots >> slot & 1]:
             del self.migrating[slot]
         if shard.slots != before:
@@ -267,7 +274,7 @@ class Cluster:
         return Profile(
             node_id=myself.id,
             config_epoch=myself.shard.config_epoch,
-            slots=myself.shard.slots,
+            slots=myself.shard.claimed & ~self.withheld,
             primary_id="" if primary is None else primary.id,
             host=self.settings.cluster_announce_ip,
             port=port,

@@ -25,17 +25,18 @@ from cluster import (
     votes,
 )
 from cluster.actions import PauseWrites
+from cluster.messages import Update
 from cluster.migration.part import Migration
 from cluster.migration.tasks import IMPORT
+from cluster.nodes import Node
 from pyredis.sim.safeguards import Safeguard
 
 if TYPE_CHECKING:
-    from cluster.messages import Message
-    from cluster.nodes import Node
+    from cluster.messages import Message, Profile
     from cluster.view import Cluster
 
 _write, _no_vote, _no_candidate = configuration.write, votes.objection, election.objection
-_accept = claims.accept
+_accept, _hear, _learn = claims.accept, claims.hear, claims.learn
 
 
 def without_votes(cluster: Cluster) -> str:
@@ -109,6 +110,20 @@ def whoever_speaks_last(cluster: Cluster, claimant: Node, config_epoch: int, cla
 def nobody_is_corrected(cluster: Cluster, sender: Node, config_epoch: int, claimed: int) -> bool:
     """A node that was away is not told what has changed."""
     return False
+
+
+def replicas_claim_too(cluster: Cluster, sender: Node, profile: Profile) -> bool:
+    """A replica's header counts as its primary's claim, released slots included."""
+    if profile.primary_id:
+        claims.learn(cluster, Update(profile.primary_id, profile.config_epoch, profile.slots))
+    return _hear(cluster, sender, profile)
+
+
+def without_confirmation(cluster: Cluster, update: Update) -> None:
+    """Keys are deleted on a third node's report."""
+    _learn(cluster, update)
+    if update.node_id in cluster.nodes:
+        claims.confirm(cluster, cluster.nodes[update.node_id])
 
 
 def for_no_time(duration_ms: int) -> PauseWrites:
@@ -201,6 +216,15 @@ SAFEGUARDS: Final = (
         "updates",
         "Whoever claims slots that he has lost is told who has them.",
         *(claims, "correct", nobody_is_corrected),
+    ),
+    Safeguard(
+        "first-hand-claims",
+        "Keys are deleted only on the new owner's own claim: other nodes may be out of date.",
+        *(claims, "hear", replicas_claim_too),
+        also=(
+            (claims, "learn", without_confirmation),
+            (Node, "claimed", property(lambda node: node.slots)),
+        ),
     ),
     Safeguard(
         "pause",

@@ -21,16 +21,22 @@ class Safeguard(NamedTuple):
     place: Any  # the module or class of the function
     function: str
     unprotected: Callable[..., Any]
+    also: tuple[tuple[Any, str, Any], ...] = ()  # more replacements: place, name, value
 
 
 @contextmanager
 def without(safeguards: Iterable[Safeguard]) -> Iterator[None]:
     """Leave these out. The whole process does without them until the end of the block."""
-    replaced = [(each, getattr(each.place, each.function)) for each in safeguards]
+    changes = [
+        change
+        for each in safeguards
+        for change in ((each.place, each.function, each.unprotected), *each.also)
+    ]
+    originals = [(place, name, getattr(place, name)) for place, name, _ in changes]
     try:
-        for each, _ in replaced:
-            setattr(each.place, each.function, each.unprotected)
+        for change in changes:
+            setattr(*change)
         yield
     finally:
-        for each, protected in reversed(replaced):
-            setattr(each.place, each.function, protected)
+        for original in reversed(originals):
+            setattr(*original)

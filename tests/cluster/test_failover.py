@@ -145,7 +145,9 @@ def test_a_frozen_primary_does_not_come_back_as_one() -> None:
     world.freeze(victim)
     assert world.run(6000, lambda: shard(world, victim) == [] and world.is_served())
     world.thaw(victim)
-    assert not victim.cluster.is_ok, "it has to hear first what has happened"
+    assert victim.server.is_deferring or not victim.is_primary, (
+        "it has to hear first what has happened"
+    )
     assert world.run(10_000, world.is_settled)
     assert not victim.is_primary
 

@@ -111,6 +111,22 @@ end 5s
         f"{SMALL}at 4s kill a1\nat 7s start a1\neventually from 7s within 5s agree\nend 13s\n",
     ),
     "updates": ("replaced", f"{CUT_OFF}at 9s partition a1 from a2\nend 12s\n"),
+    "first-hand-claims": (  # a2 pairs a1's new epoch with a slot that has gone to b1
+        "expectation",
+        """\
+cluster 3 x 2
+config *: cluster-node-timeout 5000
+load w to slot 0 rate 50 from 3s until 5s mix none
+at 6s partition {b1,b2} -> {a2}
+at 6050ms b1: CLUSTER MIGRATION IMPORT 0 0
+at 6150ms partition a1 -> {b1}
+at 6200ms a1: CLUSTER MIGRATION IMPORT 12000 12000
+at 6400ms heal
+expect lost-writes == 0
+expect owner 0 == b1
+end 9s
+""",
+    ),
     "pause": (
         "lost-write",
         f"{SMALL}load w to slot 0 rate 500 from 2s until 5s mix none\n"

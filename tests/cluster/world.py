@@ -21,6 +21,7 @@ from typing import Any
 from cluster import members, roles, slots
 from cluster.actions import (
     Accepted,
+    DeferWrites,
     DropKeys,
     Follow,
     Lead,
@@ -48,7 +49,7 @@ class Server:
         self.primary: tuple[str, int] | None = None
         self.heard_ms = 0
         self.keys = 0  # the slots that have some
-        self.is_paused = False
+        self.is_paused = self.is_deferring = False
         self.loads = False
 
     def calendar_ms(self) -> int:
@@ -116,7 +117,7 @@ class Member:
         self.accepted = 0
         self.waiting: list[tuple[Any, ...]] = []
         self.alarm_ms = -1
-        self.server.primary = None
+        self.server.primary, self.server.is_deferring = None, False
         self.server.heard_ms = world.now_ms
         self.machine = Machine(self.config, Random(world.rng.random()), self.server, self.file)
         self.cluster = self.machine.cluster
@@ -197,6 +198,8 @@ class Member:
                 self.server.is_paused = True
             elif kind is ResumeWrites:
                 self.server.is_paused = False
+            elif kind is DeferWrites:
+                self.server.is_deferring = action.is_on
             elif kind is RoutesChanged:
                 self.routes = self.served()
             elif kind is DropKeys:
@@ -368,6 +371,7 @@ class World:
         for member in self.members:
             cluster = member.cluster
             can_write = cluster.is_ok and cluster.myself.slots and not member.server.is_paused
+            can_write = can_write and not member.server.is_deferring
             if member.is_up and member.is_primary and can_write:
                 member.server.written += 1
         for member in self.members:
