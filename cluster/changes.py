@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster import claims, election, epochs, handover, heartbeats, members, roles, slots
 from cluster.nodes import Health, Node
+from cluster.packets import EPOCH_END
 from pyredis.commands.args import c_string, integer, syntax_error
 from pyredis.protocol.resp import OK, Error, Reply, Simple
 
@@ -202,7 +203,7 @@ def bumpepoch(cluster: Cluster) -> Reply:
 def set_config_epoch(cluster: Cluster, text: bytes) -> Reply:
     """CLUSTER SET-CONFIG-EPOCH config-epoch"""
     epoch = integer(text)
-    if epoch < 0:
+    if not 0 <= epoch < EPOCH_END // 2:  # leave room to count on
         raise Error(f"ERR Invalid config epoch specified: {epoch}")
     if len(cluster.nodes) > 1:
         raise Error(

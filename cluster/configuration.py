@@ -18,13 +18,14 @@ from typing import TYPE_CHECKING, Final
 from cluster import gossip, health, members, messages, slots
 from cluster.actions import Follow
 from cluster.nodes import LONG_AGO, Contact, Handshake, Health, Node
+from cluster.packets import EPOCH_END
 from cluster.redirects import client_port, data_address
 
 if TYPE_CHECKING:
     from cluster.view import Cluster
 
 _ADDRESS: Final = re.compile(r"(.*):(\d{1,5})(?:@(\d{1,5}))?")
-_EPOCH_MAX: Final = (1 << 64) - 1  # the limits of the fields in a packet
+_EPOCH_MAX: Final = EPOCH_END - 1  # the limits of the fields in a packet
 _PORT_MAX: Final = 65535
 _MOVING: Final = re.compile(r"\[(\d{1,5})-([<>])-([0-9a-z]{40})\]")
 _FLAGS: Final = {

@@ -66,6 +66,12 @@ def asked(cluster: Cluster, replica: Node) -> None:
     heartbeats.ping(cluster, replica)
 
 
+def invited(cluster: Cluster, primary: Node) -> None:
+    """Our primary is shutting down and asks us to take over (``successor.py``)."""
+    if cluster.handover.state is State.IDLE and not cluster.settings.cluster_replica_no_failover:
+        ask(cluster, primary, is_forced=False)
+
+
 def resume(cluster: Cluster) -> None:
     """No slots are being handed to another shard any more."""
     replica, cluster.handover.next = cluster.handover.next, None

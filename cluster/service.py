@@ -38,7 +38,7 @@ from cluster.migration.part import Migration
 from cluster.migration.trimming import Trimmer
 from cluster.notices import Notices
 from cluster.slots import of, slot_of
-from cluster.successor import Successor
+from cluster.successor import ClusterSuccessor
 from pyredis.commands.data.databases import flush
 from pyredis.config.config import TABLE
 from pyredis.engine.gates import Place
@@ -92,7 +92,6 @@ class Service(MachinePart):
         self.trimmer = Trimmer(self.engine)
         self.migration = Migration(self)
         self.notices = Notices(self.engine, self.cluster)
-        self.successor = Successor(self)
         self.save_error = ""  # why the last attempt to write nodes.conf has failed
         self._is_complete = False  # for a replica: its data have been those of its primary
         self._shard_id = ""  # whose data these are
@@ -382,7 +381,8 @@ class ClusterNode(DataNode):
     def __init__(self, engine: Engine, shell: Shell) -> None:
         super().__init__(engine)
         self.service = Service(self, shell)
-        self.link_users += [self.service, self.service.migration, self.service.successor]
+        self.link_users += [self.service, self.service.migration]
+        self.successor = ClusterSuccessor(self, self.service)
         engine.ctx = ClusterContext(engine, self)
 
     def bus_buffers(self) -> list[int]:
@@ -402,23 +402,6 @@ class ClusterNode(DataNode):
         """Close links of the bus. Raises Error for an unknown direction or node."""
         changes.kill_links(self.service.machine.at(self.engine.steady_ms), direction, node_id)
         self.service.finish()
-
-    def has_successor(self) -> bool:
-        """Whether one of our replicas can take over."""
-        return self.service.successor.is_possible()
-
-    def hand_over(self) -> None:
-        """Have a replica take over, by an election."""
-        self.service.successor.begin()
-
-    def stay(self) -> None:
-        """The node does not end after all."""
-        self.service.successor.stop()
-
-    def is_awaited(self) -> bool:
-        """Whether somebody is to take over, or to catch up."""
-        successor = self.service.successor
-        return not successor.send_away() if successor.has_taken_over else super().is_awaited()
 
 
 class ClusterContext(DataContext):

@@ -1,148 +1,93 @@
-"""A primary that ends has a replica take its place first, so that its slots are always served.
+"""``auto-failover-on-shutdown`` in a cluster; ``pyredis/node/successor.py`` chooses the replica.
 
-    SHUTDOWN, SIGTERM --> writes wait --> the best replica is told: CLUSTER FAILOVER
-        --it is the primary now--> writes are sent there (MOVED), and this node ends
-        --it refuses, is gone, or is not done in time--> the next one
-        --there is none left--> this node ends as it always did
-
-The replica is asked as an operator would ask it, by its port for clients, so it may be of any make.
-All that follows is an ordinary handover (``handover.py``), in which nothing is lost. It may take as
-long as ``shutdown-timeout`` allows.
+The primary sends MFSTART to that replica, which then acts as if it had got CLUSTER FAILOVER. The
+rest is an ordinary manual failover (``handover.py``), so no write is lost, and no password or ACL
+rule is involved. Redis ignores MFSTART from a primary: a Redis replica is passed over.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster import internal
-from cluster.handover import LIMIT_MS
+from cluster import messages
 from cluster.health import has_majority
 from cluster.nodes import Health
-from pyredis.engine.machine_part import MachinePart
+from cluster.redirects import data_address
 from pyredis.node.shutdown import PAUSE
-from pyredis.ports.machine import Close, Connect, Connected, Lost, Received, Send
-from pyredis.protocol.resp import encode_command
+from pyredis.node.successor import Successor
 
 if TYPE_CHECKING:
     from cluster.nodes import Node
-    from cluster.service import Service
-    from pyredis.ports.machine import Event
+    from cluster.service import ClusterNode, Service
+    from pyredis.replication.downstream import AttachedReplica
 
-LONG_LINE_BYTES: Final = 4096
+ANSWER_MS: Final = 1000  # for the replica to start the failover
 
 
-class Successor(MachinePart):
-    """The replica that is to take over before this node ends."""
+class ClusterSuccessor(Successor):
+    """The replica that takes over the slots before this node exits."""
 
-    def __init__(self, service: Service) -> None:
-        super().__init__(service.engine)
+    def __init__(self, node: ClusterNode, service: Service) -> None:
+        super().__init__(node)
+        self._service = service
         self._cluster = service.cluster
-        self._notices = service.notices
-        self._asked: Node | None = None
-        self._tried: set[str] = set()
-        self._link = 0  # to whom we ask
-        self._unread = b""
-        self._end_ms = 0
-        self._are_sent_away = False  # clients whose writes have waited
+        self._asked_ms: int | None = None
+        self._are_redirected = False  # the clients whose writes were paused
 
-    def is_possible(self) -> bool:
-        """Whether a replica can take over, or is about to."""
-        cluster = self._cluster
-        return (
-            self.engine.config.auto_failover_on_shutdown != "no"
-            and cluster.myself.is_voter
-            and has_majority(cluster)
-            and (self._asked is not None or bool(self._candidates()))
-        )
+    def is_pending(self) -> bool:
+        """As outside a cluster, but also for one more batch after the failover, for MOVED."""
+        if self._has_taken_over():
+            return not self._are_redirected
+        return super().is_pending()
 
-    @property
-    def has_taken_over(self) -> bool:
-        """Whether the replica has our place."""
-        return self._asked is not None and not self._cluster.myself.is_voter
-
-    def send_away(self) -> bool:
-        """Let clients whose writes have waited be sent there; returns whether that is done."""
-        if not self._are_sent_away:
-            self._are_sent_away = True
-            if (primary := self._cluster.myself.primary) is not None:
-                self._notices.tell_end(primary)
-            self.engine.serving.lift_pause(PAUSE)
-            return False
-        return True
-
-    def begin(self) -> None:
-        """Ask the best replica."""
-        self._ask_next()
+    def advance(self) -> None:
+        """Ask a replica; once it is the primary, redirect the paused clients to it."""
+        if not self._has_taken_over():
+            super().advance()
+        elif not self._are_redirected:
+            self._are_redirected = True
+            self._service.notices.tell_end(self._cluster.myself.shard)
+            self._engine.serving.lift_pause(PAUSE)
 
     def stop(self) -> None:
-        """This node stays after all: ask nobody else. Who has been asked may still take over."""
-        self._stop_asking()
-        self._tried.clear()
-        self._are_sent_away = False
+        """The shutdown is called off."""
+        super().stop()
+        self._asked_ms, self._are_redirected = None, False
 
-    def _candidates(self) -> list[Node]:
-        """All that could take over and were not asked yet, the best one first."""
+    def _has_taken_over(self) -> bool:
+        return self._asked_ms is not None and self._cluster.myself.is_replica
+
+    def _member(self, replica: AttachedReplica) -> Node | None:
+        """The node behind a replication link; None if it cannot be told from another one."""
+        cluster = self._cluster
         found = [
             node
-            for node in self._cluster.replicas(self._cluster.myself)
-            if node.health is Health.OK
-            and node.is_connected
-            and not node.never_leads
-            and node.id not in self._tried
+            for node in cluster.replicas(cluster.myself)
+            if data_address(cluster, node)[1] == replica.port
         ]
-        return sorted(found, key=lambda node: (-node.offset, node.id))
+        if len(found) > 1:
+            found = [node for node in found if node.host in (replica.host, replica.announced_host)]
+        return found[0] if len(found) == 1 else None
 
-    def _ask_next(self) -> None:
-        self._stop_asking()
-        candidates = self._candidates()
-        if not candidates or not self.is_possible():
-            return
-        node = self._asked = candidates[0]
-        self._tried.add(node.id)
-        self._link += 1
-        self._unread = b""
-        self._end_ms = self.engine.steady_ms + LIMIT_MS
-        self.link_actions.append(Connect(self._link, *internal.address(self._cluster, node)))
-        self.engine.log("notice", f"Replica {node.id} is to take over before this node ends.")
-        self.schedule()
+    def _may_ask(self) -> bool:
+        return self._cluster.myself.is_voter and has_majority(self._cluster)
 
-    def _stop_asking(self) -> None:
-        if self._asked is not None:
-            self._asked = None
-            self.link_actions.append(Close(self._link))
-            self.schedule(False)
+    def _may_lead(self, replica: AttachedReplica) -> bool:
+        node = self._member(replica)
+        if node is None or node.never_leads:
+            return False
+        return node.health is Health.OK and node.is_connected
 
-    # As a part with links
+    def _is_asking(self) -> bool:
+        if self._asked_ms is None:
+            return False
+        handover = self._cluster.handover
+        is_under_way = handover.is_pausing or handover.next is not None
+        return is_under_way or self._engine.steady_ms < self._asked_ms + ANSWER_MS
 
-    def deadline(self) -> int | None:
-        """When the one that was asked has had its time."""
-        return None if self._asked is None else self._end_ms
-
-    def deliver(self, event: Event) -> None:
-        """Something has come from the one that was asked, or its time is over."""
-        node = self._asked
-        if node is None or getattr(event, "link", self._link) != self._link:
-            return
-        if isinstance(event, Connected):
-            self._say(node)
-        elif isinstance(event, Received):
-            self._hear(node, event.data)
-        elif isinstance(event, Lost) or self.engine.steady_ms >= self._end_ms:
-            self._ask_next()
-
-    def _say(self, node: Node) -> None:
-        login = internal.login(self._cluster, node)
-        requests = encode_command((b"AUTH", *login)) if login else b""
-        requests += encode_command((b"CLUSTER", b"FAILOVER"))
-        self.link_actions.append(Send(self._link, requests))
-
-    def _hear(self, node: Node, data: bytes) -> None:
-        *lines, self._unread = (self._unread + data).split(b"\r\n")
-        for line in lines:
-            if not line.startswith(b"+"):
-                reason = line.decode("utf-8", "replace")
-                self.engine.log("warning", f"Replica {node.id} does not take over: {reason}")
-                self._ask_next()
-                return
-        if len(self._unread) > LONG_LINE_BYTES:
-            self._ask_next()
+    def _ask(self, replica: AttachedReplica) -> None:
+        node = self._member(replica)
+        assert node is not None
+        self._asked_ms = self._engine.steady_ms
+        self._service.machine.at(self._asked_ms).tell([node], messages.MFSTART)
+        self._service.finish()

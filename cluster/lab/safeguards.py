@@ -29,6 +29,7 @@ from cluster.messages import Update
 from cluster.migration.part import Migration
 from cluster.migration.tasks import IMPORT
 from cluster.nodes import Node
+from cluster.successor import ClusterSuccessor
 from pyredis.sim.safeguards import Safeguard
 
 if TYPE_CHECKING:
@@ -124,6 +125,11 @@ def without_confirmation(cluster: Cluster, update: Update) -> None:
     _learn(cluster, update)
     if update.node_id in cluster.nodes:
         claims.confirm(cluster, cluster.nodes[update.node_id])
+
+
+def always_hands_over(successor: ClusterSuccessor) -> bool:
+    """Every primary that shuts down is replaced by a replica, whatever that has on disk."""
+    return True
 
 
 def for_no_time(duration_ms: int) -> PauseWrites:
@@ -225,6 +231,12 @@ SAFEGUARDS: Final = (
             (claims, "learn", without_confirmation),
             (Node, "claimed", property(lambda node: node.slots)),
         ),
+    ),
+    Safeguard(
+        "no-shutdown-failover",
+        "A shutdown promotes no replica without files, or a restart empties the old primary.",
+        *(ClusterSuccessor, "is_enabled", always_hands_over),
+        also=((ClusterSuccessor, "needs_disk", lambda successor: False),),
     ),
     Safeguard(
         "pause",

@@ -377,8 +377,7 @@ class Settings:
     repl_backlog_size: int = size(_MB, 1, clamp=(16 * _KB, LONG_MAX))
     repl_backlog_ttl: int = number(3600, 0, LONG_MAX)
     startup_guard: bool = yes_no(False)  # ours: see replication/guard.py
-    # Valkey's, which has no "cluster": yes for nodes of a cluster only.
-    auto_failover_on_shutdown: str = choice("cluster", "yes no cluster")
+    auto_failover_on_shutdown: bool = yes_no(False)  # Valkey's: see node/successor.py
     min_replicas_to_write: int = number(0, aliases=("min-slaves-to-write",))
     min_replicas_max_lag: int = number(10, aliases=("min-slaves-max-lag",))
     propagation_error_behavior: str = choice("ignore", "ignore panic panic-on-replicas")

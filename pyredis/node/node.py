@@ -23,10 +23,10 @@ from pyredis.node.context import DataContext, NodeContext
 from pyredis.node.info import common_sections, data_sections
 from pyredis.node.rates import Metrics
 from pyredis.node.shutdown import Shutdown, ShutdownOptions
+from pyredis.node.successor import Successor
 from pyredis.persistence.child import ChildKeeper
 from pyredis.persistence.saver import Saver
 from pyredis.protocol.resp import Error
-from pyredis.replication.downstream import Phase
 from pyredis.replication.role import Replication
 from pyredis.scripting.manager import Scripting
 
@@ -89,6 +89,9 @@ class Node:
     def hurry(self) -> None:
         """Ask the replicas at once how far they are: the node is about to end."""
 
+    def go_on_ending(self) -> None:
+        """Called after each batch in which the shutdown still waits."""
+
     def stay(self) -> None:
         """The node does not end after all."""
 
@@ -117,6 +120,7 @@ class DataNode(Node):
         self.scripting = Scripting(engine, self.guard, self.saver, self.evictor)
         self.replication = Replication(engine, self.saver)
         self.link_users.append(self.replication)
+        self.successor = Successor(self)
         self.sections |= data_sections(self)
         primary = self.replication.primary
         self.memory.reporters += [
@@ -164,7 +168,7 @@ class DataNode(Node):
 
     def is_awaited(self) -> bool:
         """Whether replicas lag behind, or one of them is to take over and has not yet."""
-        if self.replication.failover.active or self.has_successor():
+        if self.successor.is_pending():
             return True
         offset = self.replication.history.offset
         return any(
@@ -174,26 +178,21 @@ class DataNode(Node):
 
     def hurry(self) -> None:
         """Ask replicas how far they are; have one take over, where that is wanted."""
-        if self.has_successor():
-            self.hand_over()
+        self.successor.begin()
         self.replication.want_acks(urgent=True)
 
-    def hand_over(self) -> None:
-        """Have a replica take the place of this node."""
-        self.replication.failover.start(None, False, None)
+    def go_on_ending(self) -> None:
+        """Take the next step of the handover."""
+        self.successor.advance()
 
-    def has_successor(self) -> bool:
-        """Whether a replica is to be the primary before this node ends."""
-        replication = self.replication
-        return (
-            self.engine.config.auto_failover_on_shutdown == "yes"
-            and replication.address is None
-            and any(each.phase is Phase.ONLINE for each in replication.primary.replicas.values())
-        )
+    def stay(self) -> None:
+        """Call the handover off."""
+        self.successor.stop()
 
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
         """Save what is to be saved. Raises Error if that fails, unless the end is forced."""
         self.replication.primary.tell_who_lags()
+        self.successor.log_failure()
         self.saver.prepare_exit(wanted.save, wanted.nosave, wanted.force)
         # A log that could not be written as promised has ended the server already.
         return int(self.aof.lacks_changes)

@@ -39,7 +39,7 @@ class Shutdown:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._engine = node.engine
-        self._wanted = ShutdownOptions()
+        self.wanted = ShutdownOptions()
         self.end_ms: int | None = None  # until when replicas are waited for
         self._asked: ShutdownOptions | None = None  # put off to the next turn of the cron
         self._engine.cron_jobs.append(self._cron)
@@ -73,7 +73,7 @@ class Shutdown:
             return False
         engine.log("notice", "User requested shutdown...")
         engine.host.tell_supervisor("STOPPING=1\n")
-        self._wanted = wanted
+        self.wanted = wanted
         limit_s = engine.config.shutdown_timeout
         if wanted.now or not limit_s or engine.loading or not self._node.is_awaited():
             self._finish()
@@ -103,9 +103,10 @@ class Shutdown:
 
     def _check(self) -> None:
         """Go, if the replicas have caught up or have had their time."""
-        if self.end_ms is None or (
-            self._engine.steady_ms < self.end_ms and self._node.is_awaited()
-        ):
+        if self.end_ms is None:
+            return
+        if self._engine.steady_ms < self.end_ms and self._node.is_awaited():
+            self._node.go_on_ending()
             return
         self._wait_until(None)
         try:
@@ -126,7 +127,7 @@ class Shutdown:
     def _finish(self) -> None:
         engine = self._engine
         try:
-            status = self._node.prepare_exit(self._wanted)
+            status = self._node.prepare_exit(self.wanted)
         except Error:
             engine.log(
                 "warning",

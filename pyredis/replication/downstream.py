@@ -48,6 +48,7 @@ class AttachedReplica:
         "by_stream",
         "capabilities",
         "fsynced_offset",
+        "has_aof",
         "heard",
         "held",
         "held_bytes",
@@ -73,6 +74,7 @@ class AttachedReplica:
         self.by_stream = False  # its snapshot comes through the pipe
         self.acked_offset = 0
         self.fsynced_offset = 0
+        self.has_aof = False  # its last ACK had an FACK
         self.acked_ms = steady_ms
         self.since_ms = steady_ms
         self.starts_on_ack = False

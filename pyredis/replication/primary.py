@@ -429,6 +429,7 @@ class Primary:
         if downstream is None:
             return
         downstream.acked_offset = max(downstream.acked_offset, offset)
+        downstream.has_aof = fsynced is not None
         if fsynced is not None:
             downstream.fsynced_offset = max(downstream.fsynced_offset, fsynced)
         downstream.acked_ms = self.engine.steady_ms

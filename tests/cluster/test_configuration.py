@@ -115,3 +115,46 @@ def test_the_name_of_a_port_tells_its_kind(address: str, is_tls: bool) -> None:
     read(cluster, REDIS_8_6.replace("15203@26203,,tls-port=0", address))
     node = cluster.nodes[B]
     assert (node.port, node.other_port) == ((2, 1) if is_tls else (1, 2))
+
+
+E = "e" * 40
+ODD_FILES = {
+    "unlisted primary": REDIS_7_0.replace(f"nofailover {C}", f"nofailover {E}"),
+    "unlisted end of a move": REDIS_7_0.replace(f"->-{B}", f"->-{E}"),
+    "slots on a replica": REDIS_7_0.replace("3 disconnected\n", "3 disconnected 5460\n"),
+    "no lastVoteEpoch": REDIS_7_0.replace(" lastVoteEpoch 5", ""),
+    "unknown variable": REDIS_7_0.replace("lastVoteEpoch 5", "lastVoteEpoch 5 colour red"),
+    "zeros at the end": REDIS_7_0 + "\0" * 100,
+    "letters beyond f": REDIS_7_0.replace(D, "z" * 40),
+    "handshake": REDIS_7_0 + f"{'1' * 40} 127.0.0.1:9@10009 handshake - 0 0 0 disconnected\n",
+    "a line twice": REDIS_7_0 + REDIS_7_0.splitlines()[2] + "\n",
+    "a slot twice": REDIS_7_0.replace("10923-16383", "5460 10923-16383"),
+    "CRLF": REDIS_7_0.replace("\n", "\r\n"),
+}
+
+
+@pytest.mark.parametrize("name", ODD_FILES)
+def test_a_node_starts_from_a_file_that_redis_accepts(name: str) -> None:
+    world = World(primaries=1, replicas=0)
+    member = world.members[0]
+    member.file = ODD_FILES[name]
+    member.start()
+    world.run(3000)
+    cluster = load(member.file)
+    assert (cluster.myself.id, cluster.epoch) == (A, 8)
+    assert cluster.table.owners[5460] is cluster.nodes[B]
+    assert len(cluster.nodes) == 4 + name.startswith("unlisted")
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("currentEpoch 8", f"currentEpoch {2**64}"),
+        (" 7 connected", " -7 connected"),
+        ("@34103", "@99999"),
+        ("[5->", "[16384->"),
+    ],
+)
+def test_numbers_that_fit_no_packet_are_refused(old: str, new: str) -> None:
+    with pytest.raises(ConfigurationError):
+        load(REDIS_7_0.replace(old, new))

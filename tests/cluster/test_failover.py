@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
-from cluster import changes, election, handover, health, inquiry, roles, votes
-from cluster.nodes import Node
+from cluster import changes, election, handover, health, heartbeats, inquiry, roles, status, votes
+from cluster.nodes import Health, Node
 from cluster.view import Cluster
 from tests.cluster.world import Member, World
 
@@ -329,3 +331,70 @@ def test_old_packets_that_come_again_undo_no_failover(seed: int) -> None:
         assert heir.is_primary
         assert world.is_settled()
     world.check_settled()
+
+
+@pytest.mark.parametrize("flags", ["master,fail", "master,fail,noaddr", "master,noaddr"])
+def test_a_dead_owner_in_nodes_conf_is_not_taken_for_alive(flags: str) -> None:
+    world = World(replicas=0)
+    world.form()
+    member, _, dead = world.members
+    world.kill(dead)
+    world.run(3000)
+    world.kill(member)
+    assert "master,fail" in member.file
+    member.file = member.file.replace("master,fail", flags)
+    member.start()
+    assert not world.run(10_000, lambda: member.cluster.is_ok)
+    assert member.cluster.nodes[dead.id].health is Health.FAIL
+    assert not [line for line in member.log if "reachable again" in line]
+
+
+def test_a_replaced_primary_is_listed_in_its_shard() -> None:
+    world = formed()
+    victim, observer = world.members[:2]
+    world.kill(victim)
+    assert world.run(5000, world.is_settled)
+    shards: Any = status.shards(observer.cluster)
+    assert [len(each[b"nodes"]) for each in shards] == [2, 2, 2]
+    (own,) = [each for each in shards if each[b"slots"] == [0, 5460]]
+    assert [node[b"health"] for node in own[b"nodes"]] == [b"online", b"fail"]
+
+
+@pytest.mark.parametrize(("replicas", "stopped"), [(0, 1), (0, 3), (1, 6)])
+def test_writes_go_on_one_round_trip_after_a_stop(replicas: int, stopped: int) -> None:
+    """A long script on a primary that cannot be replaced, or a laptop that sleeps."""
+    world = World(replicas=replicas)
+    world.form()
+    member = world.members[0]
+    for each in world.members[:stopped]:
+        world.freeze(each)
+    world.run(6000)
+    member.log.clear()
+    world.heal()
+    assert member.server.is_deferring
+    assert world.run(20, lambda: not member.server.is_deferring)
+    assert member.cluster.is_ok
+    assert not [line for line in member.log if "state changed" in line]
+
+
+@pytest.mark.parametrize("is_cut_off", [False, True])
+def test_a_stopped_primary_that_was_replaced_takes_no_write(is_cut_off: bool) -> None:
+    """It hears nothing of the failover, except answers to its new pings or old, buffered ones."""
+    world = formed()
+    victim, heir = world.members[0], world.members[3]
+    for node in victim.cluster.voters():
+        victim.command(lambda n=node: heartbeats.ping(victim.cluster, n))
+    world.freeze(victim)
+    world.run(10)
+    world.part([victim], world.members)
+    assert world.run(6000, lambda: heir.is_primary)
+    if not is_cut_off:
+        world.cuts.clear()
+        world.part([victim], [heir])
+    world.thaw(victim)
+
+    def takes_writes() -> bool:
+        return victim.is_primary and victim.cluster.is_ok and not victim.server.is_deferring
+
+    assert not world.run(6000, takes_writes)
+    assert not victim.server.is_deferring, "clients get an answer in the end"

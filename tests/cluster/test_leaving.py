@@ -6,21 +6,17 @@ import contextlib
 from pathlib import Path
 from typing import Any
 
-import pytest
 import redis
 from redis.cluster import ClusterNode, RedisCluster
 
 from tests.cluster.groups import my_id, settle, shards
-from tests.sentinel.groups import OURS, REDIS, until
-from tests.support import REDIS_SERVER, WireClient
+from tests.sentinel.groups import OURS, until
+from tests.support import WireClient
 
 
-@pytest.mark.parametrize("heir", [OURS, REDIS])
-def test_a_primary_that_ends_hands_over_first(tmp_path: Path, heir: str) -> None:
-    if heir == REDIS and REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
-    kinds = [(OURS, heir), (OURS, OURS), (OURS, OURS)]
-    with shards(tmp_path, kinds, "cluster-node-timeout 20000") as (shard, other, _):
+def test_a_primary_that_ends_hands_over_first(tmp_path: Path) -> None:
+    lines = "cluster-node-timeout 20000", "auto-failover-on-shutdown yes"
+    with shards(tmp_path, [(OURS, OURS)] * 3, *lines) as (shard, other, _):
         old, new = shard.primary, shard.replica
         listener = redis.Redis(port=other.replica.port).pubsub(ignore_subscribe_messages=True)
         listener.subscribe("+switch-master")

@@ -151,3 +151,22 @@ def owner(group: list[Process], key: str) -> Process:
 @pytest.mark.skipif(REDIS_SERVER is None or REDIS_CLI is None, reason="redis is not installed")
 def test_redis_cli_does_to_ours_what_it_does_to_redis(tmp_path: Path) -> None:
     assert story(tmp_path / "ours", OURS) == story(tmp_path / "redis", REDIS)
+
+
+@pytest.mark.skipif(REDIS_SERVER is None or REDIS_CLI is None, reason="redis is not installed")
+@pytest.mark.parametrize("kinds", [(REDIS, OURS), (OURS, REDIS)], ids="-to-".join)
+def test_fix_keeps_all_keys_of_a_half_moved_slot(tmp_path: Path, kinds: tuple[str, str]) -> None:
+    """The target has most of the keys, so redis-cli gives it the slot before it moves the rest."""
+    with nodes(tmp_path, [*kinds, kinds[0]]) as group:
+        source, target, _ = group
+        create(group)
+        keys = [f"{{b}}{number}" for number in range(5)]
+        slot = slot_of(b"b")
+        for key in keys:
+            assert source("SET", key, "value") == b"OK"
+        target("CLUSTER", "SETSLOT", slot, "IMPORTING", my_id(source))
+        source("CLUSTER", "SETSLOT", slot, "MIGRATING", my_id(target))
+        source("MIGRATE", target.host, target.port, "", 0, 5000, "KEYS", *keys[:3])
+        cli("fix", place(target), "--cluster-yes")
+        until(lambda: is_agreed(source), 30)
+        assert target("MGET", *keys) == [b"value"] * 5

@@ -127,6 +127,19 @@ expect owner 0 == b1
 end 9s
 """,
     ),
+    "no-shutdown-failover": (  # a restart of the whole shard, its primary first
+        "expectation",
+        f"""\
+{SMALL}config a1: appendonly yes
+load w to slot 0 rate 50 from 3s until 4s mix none
+at 5s stop a1
+at 5500ms stop a2
+at 5600ms start a2
+at 5600ms start a1
+expect lost-writes == 0
+end 13s
+""",
+    ),
     "pause": (
         "lost-write",
         f"{SMALL}load w to slot 0 rate 500 from 2s until 5s mix none\n"

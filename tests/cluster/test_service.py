@@ -8,7 +8,6 @@ from random import Random
 import pytest
 
 from cluster import changes, nodes, roles
-from cluster.bus import Link
 from cluster.commands import command_table
 from cluster.nodes import Node
 from cluster.service import LONG_MS, ClusterNode
@@ -16,10 +15,8 @@ from cluster.slots import ALL, slot_of
 from cluster.view import SAVE_AGAIN_MS, SYNC_DELAY_MS
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
-from pyredis.node.shutdown import ShutdownOptions
-from pyredis.ports.machine import Close, Connect, Connected, Lost, Send
+from pyredis.ports.machine import Send
 from pyredis.ports.system import ManualClock
-from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient
 
 
@@ -189,37 +186,6 @@ def test_moving_slots_does_not_wait_for_the_disk() -> None:
     assert not shell.is_synced
     assert client("CLUSTER", "BUMPEPOCH").startswith(b"BUMPED")
     assert shell.is_synced
-
-
-def test_a_node_that_stays_after_all_asks_no_other_replica_to_take_over() -> None:
-    node, _ = make()
-    service, successor = node.service, node.service.successor
-    service.cluster.assign(ALL, service.cluster.myself)
-    for number, letter in enumerate("bc"):
-        replica = know(node, letter)
-        roles.set_primary_of(service.cluster, replica, service.cluster.myself)
-        replica.link = Link(number, 0, replica, replica.host)
-        replica.link.is_open = True
-    service.start()
-    assert not node.shutdown.ask(ShutdownOptions())
-    (first,) = successor.take_actions()
-    assert isinstance(first, Connect)
-    node.engine.config.set([("masteruser", "one"), ("masterauth", "secret")])
-    successor.deliver(Connected(first.link))
-    requests = (
-        encode_command((b"AUTH", b"one", b"secret")),
-        encode_command((b"CLUSTER", b"FAILOVER")),
-    )
-    assert successor.take_actions() == [Send(first.link, b"".join(requests))]
-    successor.deliver(Lost(first.link))
-    _, second = successor.take_actions()  # the first link is closed
-    assert isinstance(second, Connect)
-    node.shutdown.abort()
-    assert successor.take_actions() == [Close(second.link)]
-    successor.deliver(Lost(second.link))
-    assert not successor.take_actions()
-    assert not node.shutdown.ask(ShutdownOptions())  # and now both can be asked again
-    assert [type(action) for action in successor.take_actions()] == [Connect]
 
 
 def test_nodes_conf_is_written_once_for_a_batch() -> None:

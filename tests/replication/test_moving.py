@@ -157,3 +157,16 @@ def test_a_primary_again_sends_nobody_away() -> None:
 def test_bad_requests(words: str, reply: bytes) -> None:
     client = Group().add("node").connect()
     assert client("CLIENT", "MAINT_NOTIFICATIONS", *words.split()) == ReplyError(reply)
+
+
+@pytest.mark.parametrize("appendonly", ["yes", "no"])
+def test_a_primary_with_files_hands_over_only_to_a_replica_with_an_aof(appendonly: str) -> None:
+    group = Group()
+    primary, replica = group.pair(auto_failover_on_shutdown="yes", appendonly=appendonly)
+    primary("CONFIG", "SET", "save", "3600 1")
+    primary("SET", "a", 1)
+    group.wait(1100)
+    primary.client.send("SHUTDOWN")
+    group.wait(3000)
+    assert primary.engine.exit_status == 0
+    assert replica("ROLE")[0] == (b"master" if appendonly == "yes" else b"slave")

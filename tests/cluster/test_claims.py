@@ -1,0 +1,228 @@
+"""Only the new owner's own claim deletes keys or turns a primary into another shard's replica."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster import changes, claims, election, messages
+from cluster.messages import Update
+from cluster.nodes import Node
+from cluster.redirects import settled
+from cluster.slots import span
+from tests.cluster.test_commands import run
+from tests.cluster.world import Member, World
+
+SLOT = 1  # as a set: slot 0, of the first member
+
+
+def formed() -> World:
+    world = World(node_timeout_ms=5000)
+    world.form()
+    return world
+
+
+def seen_by(member: Member, other: Member) -> Node:
+    return member.cluster.nodes[other.id]
+
+
+def report(member: Member, claimant: Member, slots: int) -> None:
+    """The member gets an UPDATE in which a new epoch of the claimant comes with these slots."""
+    run(claimant, "BUMPEPOCH")
+    myself = claimant.cluster.myself
+    update = Update(myself.id, myself.config_epoch, myself.slots | slots)
+    member.command(lambda: claims.learn(member.cluster, update))
+
+
+@pytest.mark.parametrize("slots", [SLOT, span(0, 5460)], ids=["one", "all"])
+def test_a_false_update_deletes_nothing_and_is_undone(slots: int) -> None:
+    world = formed()
+    owner, other = world.members[:2]
+    owner.server.keys = SLOT
+    report(owner, other, slots)
+    assert not settled(owner.cluster) & SLOT, "it may be true: no more writes"
+    assert world.run(100, world.is_settled)
+    assert owner.is_primary
+    assert owner.server.keys == owner.cluster.myself.slots & SLOT == SLOT
+
+
+def test_a_true_update_deletes_the_keys_when_the_claimant_confirms_it() -> None:
+    world = formed()
+    owner, other = world.members[:2]
+    owner.server.keys = SLOT
+    world.part([owner], [other])
+    run(other, "SETSLOT", 0, "IMPORTING", owner.id)
+    run(other, "SETSLOT", 0, "NODE", other.id)
+    assert world.run(4000, lambda: not owner.cluster.myself.slots & SLOT)
+    assert owner.server.keys == SLOT
+    world.heal()
+    assert world.run(10_000, lambda: not owner.server.keys)
+
+
+def test_a_slot_is_not_taken_back_with_a_newer_epoch() -> None:
+    world = formed()
+    owner, other = world.members[:2]
+    owner.server.keys = SLOT
+    report(owner, other, SLOT)
+    run(owner, "BUMPEPOCH")
+    world.run(100)
+    assert not owner.cluster.myself.slots & SLOT
+    assert owner.server.keys == SLOT
+
+
+@pytest.mark.parametrize("slots", [SLOT, span(0, 5460)], ids=["one", "all"])
+def test_a_replica_keeps_its_keys_after_a_false_update(slots: int) -> None:
+    world = formed()
+    owner, other, _, replica = world.members[:4]
+    replica.server.keys = SLOT
+    report(replica, other, slots)
+    assert replica.cluster.myself.primary is seen_by(replica, owner)
+    run(replica, "FAILOVER", "TAKEOVER")
+    assert replica.server.keys == SLOT
+
+
+def test_the_header_of_a_replica_is_no_claim() -> None:
+    world = formed()
+    owner, other, _, _, replica, _ = world.members
+    profile = replica.cluster.profile()._replace(config_epoch=99, slots=span(0, 10_000))
+    owner.command(lambda: claims.hear(owner.cluster, seen_by(owner, replica), profile))
+    assert owner.cluster.myself.slots == span(0, 5460)
+    assert seen_by(owner, other).config_epoch < 99
+
+
+def release_behind_the_replica(world: World) -> None:
+    """Slot 0 moves away; the source's replica sees it released, and then a newer epoch."""
+    source, target, _, replica = world.members[:4]
+    world.part([replica], [m for m in world.members if m not in (source, replica)])
+    target.server.keys = SLOT
+    run(target, "SETSLOT", 0, "IMPORTING", source.id)
+    run(source, "SETSLOT", 0, "NODE", target.id)
+    run(target, "SETSLOT", 0, "NODE", target.id)
+    world.run(50)
+    run(source, "BUMPEPOCH")
+    world.run(600)
+    assert seen_by(replica, source).released == SLOT
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_released_slot_is_neither_passed_on_nor_inherited(restarts: bool) -> None:
+    world = formed()
+    source, target, _, replica = world.members[:4]
+    release_behind_the_replica(world)
+    world.kill(source)
+    if restarts:
+        world.kill(replica)
+        replica.start()
+    assert not replica.cluster.profile().slots & SLOT
+    run(replica, "FAILOVER", "TAKEOVER")
+    world.heal()
+    assert world.run(20_000, world.is_settled)
+    assert target.server.keys == target.cluster.myself.slots & SLOT == SLOT
+
+
+def test_an_update_names_no_released_slot(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = formed()
+    source, target, _, replica = world.members[:4]
+    release_behind_the_replica(world)
+    sent: list[Update] = []
+    monkeypatch.setattr(replica.cluster, "tell", lambda nodes, kind, body: sent.append(body))
+    claims.correct(replica.cluster, seen_by(replica, target), 0, span(0, 9))
+    assert [(each.node_id, each.slots) for each in sent] == [(source.id, span(1, 5460))]
+
+
+def test_a_primary_that_starts_from_an_old_file_resumes_its_claim() -> None:
+    world = formed()
+    old, heir = world.members[0], world.members[3]
+    heir.disk_fails = True
+    run(heir, "FAILOVER")
+    assert world.run(1000, lambda: not old.is_primary)
+    world.kill(heir)
+    heir.disk_fails = False
+    heir.start()
+    assert not heir.is_primary
+    assert world.run(10_000, world.is_settled)
+    assert heir.is_primary
+    world.check_settled()
+
+
+def test_a_late_claim_of_the_source_is_outbid_only_for_a_node_timeout() -> None:
+    world = formed()
+    source, target = world.members[:2]
+    cluster = target.cluster
+    run(target, "SETSLOT", 0, "IMPORTING", source.id)
+    run(target, "SETSLOT", 0, "NODE", target.id)
+    world.run(5100)
+    epoch = cluster.epoch + 1
+    target.command(lambda: claims.accept(cluster, seen_by(target, source), epoch, span(0, 5460)))
+    assert not cluster.myself.slots & SLOT
+
+
+# Moves that are cut off or given up
+
+
+def half_moved(world: World) -> tuple[Member, Member]:
+    source, target = world.members[:2]
+    source.server.keys = target.server.keys = SLOT
+    run(target, "SETSLOT", 0, "IMPORTING", source.id)
+    run(source, "SETSLOT", 0, "MIGRATING", target.id)
+    return source, target
+
+
+@pytest.mark.parametrize("is_last_slot", [False, True])
+def test_keys_that_have_not_moved_survive_an_early_claim(is_last_slot: bool) -> None:
+    world = formed()
+    source, target = half_moved(world)
+    if is_last_slot:
+        run(source, "DELSLOTSRANGE", 1, 5460)
+    run(target, "SETSLOT", 0, "NODE", target.id)
+    world.run(100)
+    assert (source.is_primary, source.server.keys) == (True, SLOT)
+    assert source.cluster.importing == {0: seen_by(source, target)}
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+def test_addslots_is_not_announced_while_the_old_owner_claims_the_slot(is_released: bool) -> None:
+    """The steps of ``redis-cli --cluster fix`` for a target that has most of the keys."""
+    world = formed()
+    source, target = half_moved(world)
+    for words in (["DELSLOTS", 0], ["ADDSLOTS", 0], ["BUMPEPOCH"]):
+        run(target, *words)
+    world.run(claims.WITHHOLD_MS - 100)
+    assert source.cluster.myself.slots & SLOT
+    if is_released:
+        run(source, "DELSLOTS", 0)
+    world.run(20 if is_released else 120)
+    assert source.cluster.table.owners[0] is seen_by(source, target)
+
+
+@pytest.mark.parametrize("source_has_keys", [False, True])
+def test_a_move_that_is_given_up_leaves_all_keys_reachable(source_has_keys: bool) -> None:
+    world = formed()
+    source, target = half_moved(world)
+    source.server.keys = SLOT if source_has_keys else 0
+    for member in world.members[:3]:
+        assert run(member, "SETSLOT", 0, "NODE", source.id) == b"OK"
+    assert bool(source.cluster.migrating) == source_has_keys
+    assert 0 in target.cluster.importing
+
+
+# Epochs and votes
+
+
+def test_a_config_epoch_that_cannot_grow_is_refused() -> None:
+    member = World(primaries=1, replicas=0).members[0]
+    assert run(member, "SET-CONFIG-EPOCH", 2**63 - 1).startswith(b"ERR Invalid config epoch")
+    assert run(member, "SET-CONFIG-EPOCH", 2**61) == b"OK"
+
+
+def test_the_vote_of_a_node_without_slots_is_not_counted() -> None:
+    world = formed()
+    _, voter, _, candidate, slotless, _ = world.members
+    run(candidate, "FAILOVER", "FORCE")
+    cluster = candidate.cluster
+    for member in (slotless, voter):
+        vote = messages.Message(messages.AUTH_ACK, member.cluster.profile(), cluster.epoch, 0)
+        candidate.command(
+            lambda m=member, v=vote: election.hear_vote(cluster, seen_by(candidate, m), v)
+        )
+    assert not candidate.is_primary
+    assert cluster.election.votes[cluster.epoch] == {voter.id}
