@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster import changes, claims, election, messages
+from cluster import claims, election, messages
 from cluster.messages import Update
 from cluster.nodes import Node
 from cluster.redirects import settled

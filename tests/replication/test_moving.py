@@ -167,6 +167,8 @@ def test_a_primary_with_files_hands_over_only_to_a_replica_with_an_aof(appendonl
     primary("SET", "a", 1)
     group.wait(1100)
     primary.client.send("SHUTDOWN")
-    group.wait(3000)
+    for _ in range(30):
+        group.wait(100)
+        replica.disk.finish_syncs()
     assert primary.engine.exit_status == 0
     assert replica("ROLE")[0] == (b"master" if appendonly == "yes" else b"slave")
