@@ -229,10 +229,13 @@ class Replication(MachinePart):
     def _unblock_all(self) -> None:
         """Whoever waits here waits in the wrong place: these clients are to find the right one."""
         engine = self.engine
+        hands_over = engine.config.auto_failover_on_shutdown
         for session in list(engine.waiters.blocked):
             state = session.blocked
             if state is not None and state.block.freed:
                 engine.serving.unblock(session)  # what it asked for has been done
+            elif hands_over and state is not None and state.entry.spec.name == "SHUTDOWN":
+                continue  # the role has changed for its sake, and it ends with the process
             elif not self.moving.keeps(session) and engine.serving.unblock(session, UNBLOCKED):
                 engine.close(session)
 

@@ -131,6 +131,7 @@ end 9s
         "expectation",
         f"""\
 {SMALL}config a1: appendonly yes
+config a2: save ""
 load w to slot 0 rate 50 from 3s until 4s mix none
 at 5s stop a1
 at 5500ms stop a2

@@ -7,7 +7,7 @@ import pytest
 from cluster import handover
 from tests.cluster.test_lab import run
 
-ON = "config *: auto-failover-on-shutdown yes\n"
+ON = 'config *: auto-failover-on-shutdown yes\nconfig *: save ""\n'
 WRITER = "load w to slot 0 rate 50 from 2500ms until 4s mix none\n"
 AOF, RDB = "appendonly yes", "save 3600 1"
 
@@ -43,7 +43,7 @@ def test_a_power_cut_at_the_replica_after_the_shutdown_loses_nothing(
 def test_the_successor_is_asked_only_after_its_fsync() -> None:
     text = f"""
         config *: {AOF}
-        at 4s stop a1
+        at 4s a1: SHUTDOWN
         always from 4s until 4020ms owner 0 == a1
         expect at 6500ms down a1
         expect log a2 contains "Manual failover user request accepted"
@@ -68,6 +68,7 @@ def test_a_replica_that_ignores_the_request_is_passed_over(monkeypatch: pytest.M
     text = """
         at 4s stop a1
         expect at 5300ms down a1
+        expect log a1 contains "is asked to take over"
         expect log a1 contains "No replica has taken over"
         end 5400ms
     """
@@ -80,6 +81,7 @@ def test_an_aborted_shutdown_asks_no_replica() -> None:
         at 4100ms stop a1
         at 4200ms a1: SHUTDOWN ABORT
         at 4300ms resume a2
+        expect log a1 lacks "is asked to take over"
         expect a1: SET {3560}k v == OK
         end 6s
     """

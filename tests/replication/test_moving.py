@@ -123,6 +123,7 @@ def test_a_node_that_ends_hands_over_first_if_that_is_wanted(wanted: str) -> Non
     assert primary.engine.exit_status == 0
     assert replica("GET", "a") == b"1"
     assert replica("ROLE")[0] == (b"master" if wanted == "yes" else b"slave")
+    assert primary.client.replies() == [], "SHUTDOWN has succeeded: no error"
     assert (MOVING in notices(client)) == (wanted == "yes")
 
 
