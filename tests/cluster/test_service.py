@@ -101,7 +101,7 @@ def test_a_replica_is_hidden_from_clients_while_it_loads_a_later_snapshot() -> N
     for is_loading, offset, listed in ((False, 7, 2), (True, 0, 1), (False, 7, 2)):
         node.engine.loading = is_loading
         assert service.offset() == offset
-        assert len(EngineClient(node.engine)("CLUSTER", "SLOTS")[0][2:]) == listed
+        assert len(EngineClient(node, clock)("CLUSTER", "SLOTS")[0][2:]) == listed
 
 
 def test_asking_holds_for_what_a_script_calls() -> None:
