@@ -376,6 +376,10 @@ class ClusterChecks:
                 reached += not any(way.blocked for way in ways)
         return reached >= majority(len(voters)) or not voters
 
+    def unsettled(self) -> str:
+        """The checks of a cluster do not extend a run."""
+        return ""
+
     def finish(self, complete: bool) -> None:
         """The run is over."""
         if not complete:

@@ -45,6 +45,7 @@ class Calm:
         """When something has last happened to anybody."""
         return max(
             *(max(each.calm_us, each.commanded_us) for each in self._machines.values()),
+            *(each.host.resolver.changed_us for each in self._machines.values()),
             *(route.calm_us for route in self._network.routes.values()),
         )
 
@@ -58,12 +59,18 @@ class Calm:
         felt = [routes[way] for way in ways if way in routes]
         return max([node.calm_us, *(now_us if each.is_faulty else each.calm_us for each in felt)])
 
+    def resolves_since_us(self, node: Node) -> int:
+        """Since when the resolver of a machine has been healthy; the present time if it is not."""
+        resolver = node.host.resolver
+        return resolver.changed_us if resolver.is_healthy else node.world.now_us
+
     def stable(self, since_us: int) -> set[str]:
         """Machines that run and reach each other, all without a fault since then."""
         left = {
             each.name
             for each in self._machines.values()
-            if each.state is State.UP and max(each.calm_us, each.commanded_us) <= since_us
+            if each.state is State.UP
+            and max(each.calm_us, each.commanded_us, self.resolves_since_us(each)) <= since_us
         }
         while True:
             apart = [

@@ -7,6 +7,7 @@ does not run is not asked; one that runs and does not answer fulfils no conditio
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, Protocol
 
@@ -57,6 +58,21 @@ def describe(lab: Asked, kind: str, group: str) -> tuple[str, str]:
     if len(set(said.values())) > 1:
         return "", ", ".join(f"{name} says {value}" for name, value in said.items())
     return next(iter(said.values())), ""
+
+
+def aimed(lab: Asked, words: tuple[str, ...]) -> tuple[str, ...]:
+    """An action, with the server that most Sentinels name in place of ``primary of GROUP``.
+
+    Returns no words if no Sentinel names a server that runs.
+    """
+    if words[1:3] != ("primary", "of"):
+        return words
+    asked = filter(lab.is_up, lab.watchers())
+    replies = (_fields(lab.ask(each, ["SENTINEL", "MASTER", words[3]])) for each in asked)
+    named = Counter(lab.node_at(each["ip"], each["port"]) for each in replies if each)
+    # ``node_at`` returns host and port for an address that no server has.
+    running = (name for name, _ in named.most_common(1) if ":" not in name and lab.is_up(name))
+    return next(((words[0], name) for name in running), ())
 
 
 def disagreement(lab: Asked, group: str) -> str:

@@ -474,6 +474,9 @@ class _Parser:
             if other == (one,):
                 self._fail("two different nodes", one)
             return ("cut", one, *other)
+        if verb in _ACTIONS_ON_NODE and words.accept("primary"):
+            words.require("of")
+            return verb, "primary", "of", self._group_name(words.next("a group's name"))
         if verb in _ACTIONS_ON_NODE:
             return verb, self._machine(words.next("a node"))
         if verb == "clock":
@@ -573,9 +576,7 @@ class _Parser:
             slot = str(self._slot(words.next("a slot")))
             return first, slot, *self._comparison(words.rest())
         if first in OF_GROUPS:
-            group = words.next("a group's name")
-            if group not in self._groups():
-                self._fail("one of " + (", ".join(self._groups()) or "'monitor NAME ...'"), group)
+            group = self._group_name(words.next("a group's name"))
             return first, group, *(() if first == "agree" else self._comparison(words.rest()))
         if first == "events":
             (event,) = self._arguments([words.next("an event, as +switch-master")])
@@ -651,6 +652,11 @@ class _Parser:
 
     def _groups(self) -> list[str]:
         return list(dict.fromkeys(monitored(each.text for each in self.config)))
+
+    def _group_name(self, name: str) -> str:
+        if name not in self._groups():
+            self._fail("one of " + (", ".join(self._groups()) or "'monitor NAME ...'"), name)
+        return name
 
     def _known_nodes(self) -> list[str]:
         if not self.nodes:

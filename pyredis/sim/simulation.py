@@ -11,6 +11,7 @@ violation.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final, cast
 
 from pyredis.commands.table import command_table
@@ -20,7 +21,7 @@ from pyredis.sim.checkers import Checkers
 from pyredis.sim.clients import Client
 from pyredis.sim.expect import NOTHING_ACKED, check_condition
 from pyredis.sim.faults import draw_faults
-from pyredis.sim.groups import SENTINEL_PORT
+from pyredis.sim.groups import SENTINEL_PORT, aimed
 from pyredis.sim.judge import VIOLATION
 from pyredis.sim.kinds import Checks, Kind
 from pyredis.sim.names import first_address, spell_addresses
@@ -235,6 +236,9 @@ class Simulation:
 
     def _take(self, step: Step) -> None:
         """Carry out a step of the scenario."""
+        step = replace(step, words=aimed(self, step.words))
+        if not step.words:
+            return
         verb, *args = step.words
         state = self.machines[args[0]].state if verb in _ACTS_ON else None
         if (
@@ -337,7 +341,9 @@ class Simulation:
         arguments = self._arguments(argv)
         if argv[0].upper() in NAMING:
             by_address = argv[0].upper() == "FAILOVER"  # it knows replicas by their addresses
-            arguments = " ".join(self._address(arg, by_address) for arg in arguments).split()
+            arguments = self._arguments(
+                " ".join(self._address(a, by_address) for a in argv).split()
+            )
 
         def on_reply(reply: Reply) -> None:
             self.trace.add(self.world.now_us, "ask", name, " ".join(argv), show(reply))

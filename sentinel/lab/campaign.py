@@ -1,13 +1,18 @@
-"""Random groups: every seed is another group, another load and other faults.
+"""Random scenarios with Sentinels: each seed has its own deployment, operations and faults.
 
-A run has a few *crises*. In each of them the primary is lost, or seems to be, and the Sentinels
-have to act. Right then other things go wrong as well: a Sentinel crashes in the middle of the
-election, the network falls into two parts, a replica has missed the last writes, two operators ask
-for a failover at once. A protection that matters in one case of a thousand needs such a case to be
-missed. So some faults are aimed: at the instant behind a vote, or at the one in which a PING is on
-its way.
+A run has up to four phases:
 
-In the end all is repaired, and the group has to come to order.
+1. **Maintenance** of the healthy deployment (``deployment.py``): SENTINEL RESET, REMOVE and
+   MONITOR, erased disks, new names and addresses, restarts in turn, resolver faults.
+2. **Crises.** In each a primary is lost or seems to be, or an operator asks for a switch. Other
+   things fail at the same time: a Sentinel crashes during the election, the network splits, a
+   replica has missed the last writes. Some faults are aimed at the instant after a vote, or at a
+   PING in flight, because some safeguards matter only then. All machines come back afterwards.
+3. **A planned switch that fails.**
+4. **The final loss**: the primaries of that moment fail and stay down.
+
+The run lasts until the liveness checks (``liveness.py``) have decided. The campaign does not help:
+it never sends REPLICAOF after the start, and never restarts the victim of the final loss.
 """
 
 from __future__ import annotations
@@ -16,154 +21,243 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final
 
-from pyredis.sim.clients import Load
-from pyredis.sim.crises import Crises
 from pyredis.sim.render import with_steps
-from pyredis.sim.scenario import Directive, Expectation, Scenario, Step
+from pyredis.sim.scenario import Expectation, Scenario, Step
 from pyredis.sim.world import US_PER_MS, US_PER_S, World
+from sentinel.lab.deployment import Deployment, command
 
-NAME: Final = "mymaster"
-_START_US: Final = 4 * US_PER_S  # all know each other by then
-_LONG_US: Final = 80 * US_PER_S
-_SETTLE_US: Final = 120 * US_PER_S
+_START_US: Final = 3 * US_PER_S  # all know each other by then
+_REDISCOVERY_US: Final = 2500 * US_PER_MS  # a hello period, and some slack
+_SETTLE_US: Final = 3600 * US_PER_S  # longer than every bound of the liveness checks
+_ACL: Final = ("ACL", "SETUSER", "default")
+_OBSTACLES: Final = {
+    "acl": ((*_ACL, "-failover"), (*_ACL, "+@all")),
+    "promotion": ((*_ACL, "-slaveof", "-replicaof"), (*_ACL, "+@all")),
+    "masterauth": (("CONFIG", "SET", "masterauth", "wrong"), ("CONFIG", "SET", "masterauth", "")),
+}
+"""Commands for all servers that make a planned switch fail, and those that undo them."""
+
+Episode = Callable[[int], Iterator[Step]]
+"""Draws the steps of something that begins at a given time."""
 
 
 def random_scenario(seed: int) -> Scenario:
-    """The scenario of a seed. To be run under the same seed."""
+    """The scenario of a seed. Run it with the same seed."""
     return _Draw(World(seed).stream("group")).scenario(seed)
 
 
-class _Draw(Crises):
-    """One group being drawn."""
+class _Draw(Deployment):
+    """Draws one scenario. ``end_us`` is the end of the phase that is being drawn."""
 
     def __init__(self, rng: Random) -> None:
         super().__init__(rng)
-        self.nodes = tuple("abcd"[: self.one_of(2, 3, 3, 3, 4)])
-        self.sentinels = tuple("stuvw"[: self.one_of(1, 2, 3, 3, 3, 3, 4, 5)])
-        self.machines = (*self.nodes, *self.sentinels)
-        self.down_after_ms = self.one_of(300, 1000, 1000, 3000)
-        # Some checks need a group that was well for a while, or has had time to become so.
-        self.is_long = self.one_of(True, *[False] * 9)
-        self.delay_us = self.one_of(50, 200, 2000)
-        self.start_us = _START_US + (_LONG_US // 4 if self.is_long else 0)
-        self.end_us = self.start_us + rng.randrange(4, 16) * US_PER_S
+        self.end_us = _START_US
+        self.name, self.nodes = next(iter(self.groups.items()))  # the group in focus
+        self.primary = self.nodes[0]  # its primary, as far as that can be predicted
 
     def scenario(self, seed: int) -> Scenario:
-        """All of it."""
-        order = Expectation(("agree", NAME), within_us=_SETTLE_US, line=1)
-        equal = Expectation(("equal", *self.nodes), within_us=_SETTLE_US, line=2)
+        """The whole scenario."""
+        is_single = len(self.groups) == 1
+        steps = list(self.first_steps())
+        if self.chance(1, 2):
+            steps += self._maintenance()
+        has_crises = self.chance(3 if is_single else 1, 4)
+        if has_crises:
+            steps += self._crises()
+        if not has_crises or self.chance(1, 2):
+            self.end_us += self._ms(1100, 4000)
+            if self.chance(1, 3):
+                steps += self._failed_switch(self.end_us)
+            steps += self._final_loss(self.end_us)
         scenario = Scenario(
             source=f"group, seed {seed}",
             title=f"group {seed}",
-            nodes=self.nodes,
+            nodes=self.servers,
             sentinels=self.sentinels,
-            config=tuple(self._config()),
-            network=tuple(self._network()),
-            loads=tuple(self._loads()),
-            expectations=(order, equal),
-            end_us=self.end_us + (_LONG_US if self.is_long else 10 * US_PER_S),
+            config=tuple(self.config()),
+            network=tuple(self.network()),
+            loads=tuple(self.loads(self.end_us + US_PER_S)),
+            expectations=(Expectation(("settled",), within_us=_SETTLE_US, line=1),),
+            end_us=self.end_us + 2 * US_PER_S,
         )
-        faults = [step for step in self._crises() if step.time_us < self.end_us]
-        return with_steps(scenario, [*faults, *self.repairs()])
+        return with_steps(scenario, steps)
 
-    def _config(self) -> Iterator[Directive]:
-        """Who follows whom, and how the group is watched."""
-        by_address, has_priorities = self.one_of(True, False), self.one_of(True, False, False)
-        for node in self.nodes:
-            if node != "a":
-                yield Directive(node, "replicaof {a}")
-            yield Directive(node, "repl-diskless-sync-delay 0")
-            yield Directive(node, f"repl-timeout {self.rng.randrange(3, 10)}")
-            if by_address:
-                yield Directive(node, 'replica-announce-ip ""')
-            if has_priorities:
-                yield Directive(node, f"replica-priority {self.one_of(0, 10, 100)}")
-            if self.one_of(True, False):
-                yield Directive(node, "appendonly yes")
-                yield Directive(node, "aof-load-corrupt-tail-max-size 65536")
-        settings = {
-            "monitor": f"{{a}} {1 + self.rng.randrange(len(self.sentinels))}",
-            "down-after-milliseconds": self.down_after_ms,
-            "failover-timeout": self.rng.randrange(2, 8) * 1000,
-            "parallel-syncs": self.one_of(1, 2),
-            "fast-fail": self.one_of("yes", "no", "no", "no"),
-        }
-        for sentinel in self.sentinels:
-            if by_address:
-                yield Directive(sentinel, "sentinel announce-hostnames no")
-                yield Directive(sentinel, 'sentinel announce-ip ""')
-            for option, value in settings.items():
-                yield Directive(sentinel, f"sentinel {option} {NAME} {value}")
+    def _ms(self, low: int, high: int) -> int:
+        """A random duration between so many milliseconds, in microseconds."""
+        return self.rng.randrange(low, high) * US_PER_MS
 
-    def _network(self) -> Iterator[tuple[str, ...]]:
-        yield "delay", str(self.delay_us), str(self.delay_us * self.rng.randrange(2, 10))
-        if self.one_of(True, *[False] * 5):
-            yield "loss", str(self.rng.randrange(1, 5000))
+    def _some(self, names: tuple[str, ...], count: int = 0) -> list[str]:
+        """So many of these in random order; by default at least one."""
+        return self.rng.sample(names, count or 1 + self.rng.randrange(len(names)))
 
-    def _loads(self) -> Iterator[Load]:
-        """A client that asks the Sentinels, and perhaps one that looks for the primary itself."""
-        wait = self.one_of(None, (1, self.rng.randrange(20, 200)))
-        loads = [Load("x", self.sentinels, finds_primary=True, group=NAME, wait=wait)]
-        if self.one_of(True, False):
-            loads.append(Load("y", self.nodes, finds_primary=True))
-        for load in loads:
-            interval_us = self.rng.randrange(50, 200) * US_PER_MS
-            yield load._replace(interval_us=interval_us, start_us=2 * US_PER_S, end_us=self.end_us)
+    def _repairs(self) -> Iterator[Step]:
+        """End the faults of a phase. A server that was told to stop may take a moment."""
+        yield from (step for step in self.repairs() if step.time_us <= self.end_us + US_PER_S)
+        self.end_us += US_PER_S
 
-    # What goes wrong
+    # Maintenance
+
+    def _maintenance(self) -> Iterator[Step]:
+        """One or two operations, one after the other."""
+        episodes: list[Episode] = [self._forget, self._replace_disk, self._restart_in_turn]
+        if self.naming != "address":
+            episodes += (self._respell, self._disturb_resolvers)
+        if self.naming != "ipv6":
+            episodes.append(self._move)
+        for _ in range(self.one_of(1, 1, 2)):
+            time_us, self.end_us = self.end_us, self.end_us + _SETTLE_US
+            steps = list(self.one_of(*episodes)(time_us))
+            yield from steps
+            # A Sentinel that knows no peers is a majority by itself, unless the quorum prevents it.
+            pause_us = _REDISCOVERY_US if self.quorum < self.majority else 0
+            self.end_us = max(step.time_us for step in steps) + pause_us + self._ms(100, 2500)
+
+    def _forget(self, time_us: int) -> Iterator[Step]:
+        """Sentinels are reset one after the other, or remove the group and monitor it again."""
+        for sentinel in self._some(self.sentinels):
+            if self.chance(1, 2):
+                yield command(time_us, sentinel, "SENTINEL", "RESET", self.one_of("*", self.name))
+            else:
+                yield command(time_us, sentinel, "SENTINEL", "REMOVE", self.name)
+                time_us += self._ms(0, 500)
+                address = self.spelled(self.primary), f"{{{self.primary}.port}}"
+                words = "MONITOR", self.name, *address, str(self.quorum)
+                yield command(time_us, sentinel, "SENTINEL", *words)
+                for option, value in self.group_options().items():
+                    yield command(
+                        time_us, sentinel, "SENTINEL", "SET", self.name, option, str(value)
+                    )
+            time_us += self._ms(0, 1500)
+
+    def _replace_disk(self, time_us: int) -> Iterator[Step]:
+        """A machine comes back with an empty disk and its first configuration file."""
+        machine = self.one_of(*self.nodes, *self.sentinels)
+        yield Step(time_us, (self.one_of("kill", "power-off"), machine))
+        yield Step(time_us + 1, ("erase", machine))
+        yield Step(self.until(time_us, 300, 3000), ("start", machine))
+
+    def _restart_in_turn(self, time_us: int) -> Iterator[Step]:
+        """An upgrade: the servers, the Sentinels, or all of them restart one after the other."""
+        machines = self.one_of(self.nodes, self.sentinels, (*self.nodes, *self.sentinels))
+        for machine in self._some(machines, len(machines)):
+            yield Step(time_us, ("restart", machine))
+            time_us += self._ms(150, 1500)
+
+    def _respell(self, time_us: int) -> Iterator[Step]:
+        """Machines begin to announce themselves in another spelling."""
+        for machine in self._some((*self.nodes, *self.sentinels)):
+            host = f"{{{machine}.host}}.lab" if self.naming == "name" else self.spelled(machine)
+            if machine in self.sentinels:
+                yield command(time_us, machine, "SENTINEL", "CONFIG", "SET", "announce-ip", host)
+            else:
+                yield command(time_us, machine, "CONFIG", "SET", "replica-announce-ip", host)
+                yield Step(time_us + 1, ("cut", machine))
+            time_us += self._ms(0, 500)
+
+    def _disturb_resolvers(self, time_us: int) -> Iterator[Step]:
+        """Lookups are slow or fail on some machines, and a server loses its connections."""
+        until_us = time_us + self._ms(1000, 6000)
+        delay_us, fails = self.one_of(0, self._ms(10, 500), self._ms(500, 5000)), self.chance(1, 2)
+        for machine in self.one_of(self.sentinels, self._some(self.machines)):
+            if delay_us:
+                yield Step(time_us, ("slow-resolver", machine, str(delay_us)))
+                yield Step(until_us, ("slow-resolver", machine, "0"))
+            if fails or not delay_us:
+                yield Step(time_us, ("break-resolver", machine))
+                yield Step(until_us, ("repair-resolver", machine))
+        yield Step(time_us + self._ms(1, 500), ("cut", self.one_of(self.primary, *self.nodes)))
+
+    def _move(self, time_us: int) -> Iterator[Step]:
+        """A machine gets a new address, running or with a restart, as a container does."""
+        machine = self.one_of(*self.nodes, *self.sentinels)
+        if self.chance(1, 2):
+            yield Step(time_us, ("kill", machine))
+            yield Step(self.until(time_us, 300, 3000), ("start", machine))
+        yield Step(time_us + 1, ("new-address", machine))
+
+    # Crises
 
     def _crises(self) -> Iterator[Step]:
-        time_us = self.start_us
-        primary = "a"  # as far as can be foretold
-        causes = [self.lose, self.lose, self.lose, self.cut_off, self._switch, self._freeze]
+        time_us = self.end_us
+        self.end_us += self.rng.randrange(4, 12) * US_PER_S
+        causes: list[Episode] = [self._lose, self._lose, self._outage, self._outage]
+        causes += (self._cut_off, self._switch, self._freeze)
         if len(self.sentinels) > 2:
             causes.append(self._compete)
+        steps: list[Step] = []
         while time_us < self.end_us:
-            cause: Callable[[str, int], Iterator[Step]] = self.one_of(*causes)
-            yield from cause(primary, time_us)
+            steps += self.one_of(*causes)(time_us)
             election_us = time_us + self.down_after_ms * US_PER_MS
-            if self.one_of(True, False, False):
-                yield from self.split(election_us - self.rng.randrange(500) * US_PER_MS)
-            for _ in range(self.one_of(0, 1, 2)):
-                yield from self._hurt_sentinel(
-                    election_us + self.rng.randrange(-20, 80) * US_PER_MS
-                )
-            time_us = election_us + self.rng.randrange(300, 8000) * US_PER_MS
-            primary = self.one_of(*self.nodes)
+            steps += self._side_faults(election_us)
+            time_us = election_us + self._ms(300, 8000)
+            self.name, self.nodes = self.one_of(*self.groups.items())
+            self.primary = self.one_of(*self.nodes)
+        yield from (step for step in steps if step.time_us < self.end_us)
+        yield from self._repairs()
 
-    def _switch(self, primary: str, time_us: int) -> Iterator[Step]:
-        """Somebody wants another primary; perhaps two want it at once, and a third one crashes."""
+    def _side_faults(self, election_us: int) -> Iterator[Step]:
+        """What else goes wrong at the time of an election."""
+        if self.chance(1, 4):
+            yield from self.split(election_us - self._ms(0, 500))
+        for _ in range(self.one_of(0, 0, 1, 2)):
+            yield from self._hurt_sentinel(election_us + self._ms(-20, 80))
+
+    def _lose(self, time_us: int) -> Iterator[Step]:
+        return self.lose(self.primary, time_us)
+
+    def _cut_off(self, time_us: int) -> Iterator[Step]:
+        return self.cut_off(self.primary, time_us)
+
+    def _outage(self, time_us: int) -> Iterator[Step]:
+        """A zone fails: the primary, a replica, and Sentinels. They return in any order."""
+        replica = self.one_of(*(node for node in self.nodes if node != self.primary))
+        count = self.one_of(1, len(self.sentinels) - self.majority + 1, self.majority)
+        how = self.one_of("kill", "power-off")
+        # A replica that fails first misses the last writes.
+        yield Step(time_us - self._ms(0, 800), (how, replica))
+        others = [self.primary, *self._some(self.sentinels, count)]
+        yield from (Step(time_us, (how, machine)) for machine in others)
+        if self.chance(1, 3):
+            yield Step(time_us + 1, ("erase", replica))
+        order = self._some(tuple(others), len(others))
+        order.insert(self.one_of(0, self.rng.randrange(len(order) + 1)), replica)
+        time_us += self.one_of(0, 2, 2) * self.down_after_ms * US_PER_MS
+        for machine in order:
+            time_us += self._ms(20, 1500)
+            yield Step(time_us, ("start", machine))
+
+    def _ask_for_switch(self, time_us: int, sentinel: str, *mode: str) -> Step:
+        return command(time_us, sentinel, "SENTINEL", "FAILOVER", self.name, *mode)
+
+    def _switch(self, time_us: int) -> Iterator[Step]:
+        """One or two operators ask for a switch at once; a Sentinel may crash meanwhile."""
         for _ in range(self.one_of(1, 2, 2)):
-            sentinel = self.one_of(*self.sentinels)
-            mode = self.one_of((), (), ("COORDINATED",))
-            words = ("command", sentinel, "", "SENTINEL", "FAILOVER", NAME, *mode)
-            yield Step(time_us + self.rng.randrange(3000), words)
-        if self.one_of(True, False):
+            sentinel, mode = self.one_of(*self.sentinels), self.one_of((), ("COORDINATED",))
+            yield self._ask_for_switch(time_us + self.rng.randrange(3000), sentinel, *mode)
+        if self.chance(1, 2):
             yield from self._hurt_sentinel(time_us + self.rng.randrange(8000))
 
-    def _compete(self, primary: str, time_us: int) -> Iterator[Step]:
+    def _compete(self, time_us: int) -> Iterator[Step]:
         """Two Sentinels that cannot reach each other want the same vote, and its voter crashes."""
-        left = list(self.sentinels)
-        one, other, voter = (left.pop(self.rng.randrange(len(left))) for _ in range(3))
+        one, other, voter = self._some(self.sentinels, 3)
         rest = [each for each in self.machines if each not in (other, voter)]
         yield Step(time_us, ("partition", other, ",".join(rest)))
         for sentinel in (one, other):
-            words = ("command", sentinel, "", "SENTINEL", "FAILOVER", NAME)
-            yield Step(time_us + self.rng.randrange(self.delay_us), words)
+            yield self._ask_for_switch(time_us + self.rng.randrange(self.delay_us), sentinel)
         yield from self._crash(voter, time_us + self.rng.randrange(2, 12) * self.delay_us, 40)
         yield Step(self.until(time_us, 1000, 8000), ("heal",))
 
-    def _freeze(self, primary: str, time_us: int) -> Iterator[Step]:
-        """One Sentinel loses time, or all at once; perhaps several times, or it is told another."""
+    def _freeze(self, time_us: int) -> Iterator[Step]:
+        """One Sentinel or all are paused or get another clock, perhaps several times."""
         round_us = min(1000, self.down_after_ms // 2) * US_PER_MS
         frozen = self.one_of(self.sentinels, (self.one_of(*self.sentinels),))
         time_us += -time_us % round_us  # a round of PINGs begins
         for _ in range(self.one_of(1, 2, 5)):
-            time_us += self.rng.randrange(1, 2 * self.delay_us)  # ... and nobody has answered yet
+            time_us += self.rng.randrange(1, 2 * self.delay_us)  # ... and has no replies yet
             lasts_us = self.rng.randrange(1, 5) * self.down_after_ms * US_PER_MS
             until_us = max(time_us, min(self.end_us, time_us + lasts_us))
             for sentinel in frozen:
-                if self.one_of(True, True, False):
+                if self.chance(2, 3):
                     yield Step(time_us, ("pause", sentinel))
                     yield Step(until_us, ("resume", sentinel))
                 else:
@@ -172,10 +266,50 @@ class _Draw(Crises):
             time_us = until_us + self.rng.randrange(1, 4) * round_us  # the rounds begin anew
 
     def _hurt_sentinel(self, time_us: int) -> Iterator[Step]:
-        """A Sentinel crashes."""
         yield from self._crash(self.one_of(*self.sentinels), time_us, 40, 400, 4000)
 
     def _crash(self, sentinel: str, time_us: int, *longest_ms: int) -> Iterator[Step]:
-        """It crashes, perhaps while it writes down its vote, and is back soon."""
+        """A Sentinel crashes, perhaps while it saves its vote, and restarts soon."""
         how = self.one_of("kill", "power-off", "cut-write")
         yield from self.hurt(sentinel, how, time_us, *longest_ms)
+
+    # The end
+
+    def _failed_switch(self, time_us: int) -> Iterator[Step]:
+        """An operator asks for a switch that cannot succeed; the obstacle is removed later."""
+        self.end_us = until_us = time_us + self.one_of(self._ms(300, 1000), self._ms(1000, 7000))
+        mode: tuple[str, ...] = ("COORDINATED",)
+        obstacle = self.one_of("acl", "renamed", "masterauth", "promotion", "target", "target")
+        if obstacle == "renamed":
+            self.renamed = "FAILOVER"
+        elif obstacle == "target":
+            mode = self.one_of((), mode)
+            how = self.one_of("kill", "power-off", "pause")
+            fails_us = time_us + self.rng.randrange(12 * self.delay_us)
+            yield from self.hurt(self.one_of(*self.nodes[1:]), how, fails_us, 1000, 7000)
+        else:
+            mode = () if obstacle == "promotion" else mode
+            begin, end = _OBSTACLES[obstacle]
+            for node in self.nodes:
+                yield command(time_us - 1, node, *begin)
+                yield command(until_us, node, *end)
+                # A failover in between has written the obstacle to the file.
+                yield command(until_us, node, "CONFIG", "REWRITE")
+        yield self._ask_for_switch(time_us, self.one_of(*self.sentinels), *mode)
+        self.end_us += self._ms(1100, 4000)
+
+    def _final_loss(self, time_us: int) -> Iterator[Step]:
+        """The primary fails for good; if there are several groups, usually all primaries do."""
+        how = self.one_of("kill", "kill", "power-off", "stop")
+        for name in self.groups if self.chance(4, 5) else (self.name,):
+            yield Step(time_us, (how, "primary", "of", name))
+        election_us = time_us + self.down_after_ms * US_PER_MS
+        self.end_us = election_us + US_PER_S
+        spare = len(self.sentinels) - max(self.majority, self.quorum)
+        if self.chance(1, 5):
+            yield from self._side_faults(election_us)
+            for sentinel in self.sentinels:
+                yield Step(self.end_us, ("cut-write", sentinel, "0"))
+                yield Step(self.end_us + 1, ("start", sentinel))
+        elif spare and self.chance(1, 5):
+            yield Step(time_us + self._ms(0, 2 * self.down_after_ms), (how, self.sentinels[-1]))

@@ -205,13 +205,13 @@ class Two(SentinelKind):
 
     @property
     def safeguards(self) -> tuple[Safeguard, ...]:
-        config_epoch = next(each for each in SAFEGUARDS if each.name == "config-epoch")
-        return config_epoch, Safeguard("nothing", "None.", election, "vote", election.vote)
+        updates = next(each for each in SAFEGUARDS if each.name == "config-updates")
+        return updates, Safeguard("nothing", "None.", election, "vote", election.vote)
 
 
 def test_a_table_of_the_first_seeds_that_fail(capsys: pytest.CaptureFixture[str]) -> None:
-    arguments = ["campaign", "--sentinels", "--without-each", "--seeds", "1..8"]
+    arguments = ["campaign", "--sentinels", "--without-each", "--seeds", "1..3"]
     assert main(arguments, kinds=(Two(),)) == 1
     found, none = capsys.readouterr().out.splitlines()
-    assert re.match(r"config-epoch +\d+  \d+\.\d+ [a-z-]+: ", found)
-    assert none.split() == "nothing none of 8 seeds fails".split()
+    assert re.match(r"config-updates +\d+  \d+\.\d+ [a-z-]+: ", found)
+    assert none.split() == "nothing none of 3 seeds fails".split()

@@ -30,6 +30,7 @@ from pyredis.protocol.replies import NO_ANSWER, Failure, Reply, show
 from pyredis.sim.clients import NEVER_US, Client, Mark
 from pyredis.sim.expect import NOTHING_ACKED, check_condition
 from pyredis.sim.faults import draw_faults
+from pyredis.sim.groups import aimed
 from pyredis.sim.kinds import Kind
 from pyredis.sim.network import Network
 from pyredis.sim.outcome import Outcome, Violation
@@ -309,8 +310,9 @@ class RealRun(Servers):
         def batch(words: tuple[str, ...]) -> tuple[str, ...]:
             return words[: 2 if words[0] == "command" else 1]
 
-        self.count_syncs(step.words[1] for step in steps if step.words[0] in _SILENCING)
-        for (verb, *place), group in itertools.groupby((step.words for step in steps), batch):
+        taken = [words for step in steps if (words := aimed(self, step.words))]
+        self.count_syncs(words[1] for words in taken if words[0] in _SILENCING)
+        for (verb, *place), group in itertools.groupby(taken, batch):
             actions = list(group)
             for words in actions:
                 self._note("fault", show_action(words))

@@ -1,0 +1,470 @@
+"""Liveness checks: a group recovers within a time that follows from its settings.
+
+    failover-time  A primary that fails in a healthy group is replaced right after down-after.
+    liveness       After the last fault, all Sentinels name one server, that server accepts writes,
+                   and no other server of the group is a primary.
+    agreement      After the last fault, all other servers replicate from that primary.
+
+The last two also hold for a majority of the Sentinels while the others are down or cut off, and
+while servers stay down, provided that a replica can be promoted. Nothing has to be repaired first.
+
+**The bounds**, with the default periods in parentheses:
+
+    failover-time  1.5 x down-after   a host without power is missed at the next PING
+                   + 1.5 s            the election, the promotion, and their disk writes
+
+    liveness       INFO period (10 s)                   a primary is seen to report the wrong role
+                   + down-after + 2 INFO periods (20 s) it is SDOWN for that reason (``health.py``)
+                   + election timeout (at most 10 s)    an election in progress ends without result
+                   + 1.5 s                              as above
+
+    agreement      liveness + failover-timeout          a replica that follows the wrong server is
+                                                        corrected after so long (``corrections.py``)
+
+A second primary is demoted after an INFO period and four hello periods (18 s), concurrently.
+
+**Two things postpone the start of a bound**, and nothing else does:
+
+1. TILT, on a Sentinel that the scenario has stalled or whose clock it has changed.
+2. The backoff of twice ``failover-timeout`` after a failover attempt that failed for a reason:
+   a fault hit the group during the attempt, or its leader could promote no replica. For a planned
+   switch only a fault among the Sentinels counts, because otherwise its leader can tell the voters.
+   The backoff counts only while the group needs a failover.
+
+So with the default ``failover-timeout`` an unjustified backoff (360 s) exceeds the liveness bound
+(41.5 s + down-after) by far, and with any other it exceeds the bound of ``failover-time``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.protocol.replies import text
+from pyredis.sim.losses import seconds
+from pyredis.sim.node import State
+from pyredis.sim.world import US_PER_MS, US_PER_S
+from sentinel.election import votes_needed
+
+if TYPE_CHECKING:
+    from pyredis.sim.calm import Calm
+    from pyredis.sim.node import Node
+    from pyredis.sim.server import DataNode
+    from pyredis.sim.simulation import Simulation
+    from sentinel.group import Group
+    from sentinel.lab.process import SentinelNode
+
+SLACK_US: Final = 1500 * US_PER_MS
+_PERIOD_US: Final = US_PER_S  # between two looks at a group
+_DESYNC_US: Final = US_PER_S  # the random part of the backoff
+_LINK_DOWN_FACTOR: Final = 8  # Sentinel allows 10 x down-after; the rest covers rounding
+_STALLING: Final = ("pause", "clock", "drift", "slow-disk")
+
+
+class _Attempt(NamedTuple):
+    """A failover attempt that has not ended yet."""
+
+    life: int  # of the candidate
+    epoch: int
+    started_us: int
+    is_planned: bool
+
+
+@dataclass
+class _Record:
+    """What the checks remember of one group."""
+
+    name: str
+    attempts: dict[SentinelNode, _Attempt] = field(default_factory=dict)
+    backoff_us: int = 0  # the end of the last justified backoff
+    tilt_us: int = 0  # the end of the last justified TILT
+    excused_us: int = 0  # the bounds start no earlier
+    watched_us: dict[str, int] = field(default_factory=dict)  # by Sentinel: since when
+    seen: dict[str, dict[str, str]] = field(default_factory=dict)  # by Sentinel ID: node, address
+    primary: DataNode | None = None  # when the group was last healthy
+    healthy_us: int = 0  # ... which was then
+    timed_us: int = 0  # the last ``healthy_us`` after which a failure was timed
+    counted_us: dict[str, int] = field(default_factory=dict)  # by check: the fault last judged
+
+
+class _View(NamedTuple):
+    """The part of a group that is judged."""
+
+    record: _Record
+    groups: dict[SentinelNode, Group]
+    nodes: list[DataNode]
+
+    @property
+    def any_group(self) -> Group:
+        return next(iter(self.groups.values()))
+
+    @property
+    def down_after_us(self) -> int:
+        return max(each.settings.down_after_ms for each in self.groups.values()) * US_PER_MS
+
+    @property
+    def has_majority(self) -> bool:
+        return len(self.groups) >= max(map(votes_needed, self.groups.values()), default=1)
+
+
+class Liveness:
+    """The liveness checks of one run."""
+
+    def __init__(self, run: Simulation, calm: Calm, sentinels: Sequence[SentinelNode]) -> None:
+        self._run = run
+        self._world = run.world
+        self._calm = calm
+        self._sentinels = sentinels
+        self._records: dict[str, _Record] = {}
+        self._stalled = {
+            words[1].partition("/")[0]
+            for words in (step.words for step in run.scenario.steps)
+            if words[0] in _STALLING or "SLEEP" in words
+        }
+        self._unsettled: str | None = None  # computed at most once after each look
+        self._world.after(_PERIOD_US, self._look)
+
+    # Events of the Sentinels
+
+    def on_event(self, node: SentinelNode, group: Group, event: str) -> None:
+        """Take note of an event that a Sentinel has logged for a group."""
+        record, now_us = self._record(group.name), self._world.now_us
+        if event == "+try-failover":
+            self._end_attempt(record, node)
+            failover = group.failover
+            is_planned = failover.is_forced or failover.is_coordinated
+            record.attempts[node] = _Attempt(node.life, failover.epoch, now_us, is_planned)
+        elif event.startswith("-failover-abort"):
+            self._end_attempt(record, node, has_led=event != "-failover-abort-not-elected")
+        elif event == "+promoted-slave":
+            record.attempts.pop(node, None)
+            self._time_failover(record, record.healthy_us, is_replaced=True)
+        elif event in ("+monitor", "+reset-master", "+switch-master"):
+            record.watched_us[node.name] = now_us
+        if event == "+reset-master":
+            record.seen.pop(node.sentinel.settings.my_id, None)
+
+    def _record(self, name: str) -> _Record:
+        if name not in self._records:
+            self._records[name] = _Record(name)
+        return self._records[name]
+
+    def _end_attempt(self, record: _Record, node: SentinelNode, has_led: bool = False) -> None:
+        """Decide whether an attempt that has ended justifies a backoff."""
+        attempt = record.attempts.pop(node, None)
+        if attempt is not None and (
+            (has_led and not attempt.is_planned) or self._was_disturbed(record, attempt)
+        ):
+            self._allow_backoff(record, attempt)
+
+    def _allow_backoff(self, record: _Record, attempt: _Attempt) -> None:
+        groups = self._watching(record.name, self._sentinels).values()
+        if groups and min(each.config_epoch for each in groups) < attempt.epoch:
+            timeout_us = max(each.settings.failover_timeout_ms for each in groups) * US_PER_MS
+            record.backoff_us = self._world.now_us + 2 * timeout_us + _DESYNC_US
+
+    def _was_disturbed(self, record: _Record, attempt: _Attempt) -> bool:
+        """Whether a fault has hit the machines that an attempt depends on."""
+        groups = self._watching(record.name, self._sentinels)
+        if not groups:
+            return False
+        machines: list[Node] = [*self._sentinels]
+        if not attempt.is_planned:
+            primaries = {self._name_of(each) for each in groups.values()}
+            members = self._members(record, groups)
+            machines += (each for each in members if {each.name} != primaries)
+        down_after_us = _View(record, groups, []).down_after_us
+        return self._felt_us(machines, 2 * down_after_us) >= attempt.started_us
+
+    def _felt_us(self, machines: Sequence[Node], detection_us: int) -> int:
+        """Until when a fault was felt among these; one that is down, until that was detected."""
+        running = [each for each in machines if each.state is State.UP]
+        return max(
+            max(self._calm.since_us(each, running), self._calm.resolves_since_us(each))
+            if each.state is State.UP
+            else each.calm_us + detection_us
+            for each in machines
+        )
+
+    # The periodic look
+
+    def _look(self) -> None:
+        self._world.after(_PERIOD_US, self._look)
+        self._unsettled = None
+        for record in self._records.values():
+            self._follow(record)
+            view = self._view(record, self._running())
+            if view.groups:
+                self._note_excuse(view)
+                self._note_health(view)
+                self._check_recovery(view)
+
+    def _follow(self, record: _Record) -> None:
+        """Update the record with what has happened without an event."""
+        groups = self._watching(record.name, self._sentinels)
+        for node, attempt in list(record.attempts.items()):
+            if not node.is_in_life(attempt.life) or node not in groups:
+                del record.attempts[node]
+                self._allow_backoff(record, attempt)
+            elif not groups[node].failover.is_active:
+                self._end_attempt(record, node)
+        seen = {}
+        for node, group in groups.items():
+            my_id = node.sentinel.settings.my_id
+            seen[my_id] = record.seen.get(my_id, {})
+            seen[my_id].update((each.name, each.host.address) for each in self._known(group))
+            if node.name in self._stalled and node.sentinel.shared.in_tilt:
+                record.tilt_us = self._world.now_us + _PERIOD_US
+        record.seen = seen
+
+    def _note_excuse(self, view: _View) -> None:
+        """Postpone the bounds while one of the two reasons above holds."""
+        record, now_us = view.record, self._world.now_us
+        primary = self._latest_primary(view)
+        needs_failover = primary is None or primary not in view.nodes or not serves(primary)
+        is_waiting = now_us < record.backoff_us or any(
+            self._was_disturbed(record, each) for each in record.attempts.values()
+        )
+        if now_us < record.tilt_us or (needs_failover and is_waiting):
+            record.excused_us = now_us + _PERIOD_US
+
+    # failover-time
+
+    def _note_health(self, view: _View) -> None:
+        """Remember a healthy group; start the clock when its primary has failed since."""
+        record = view.record
+        old = record.primary
+        if old is not None and old.state is not State.UP:
+            if record.timed_us < record.healthy_us:
+                record.timed_us = record.healthy_us
+                at_us = old.calm_us + _failover_limit_us(view)
+                self._world.at(at_us, self._time_failover, record, record.healthy_us, False)
+        elif self._is_healthy(view):
+            record.primary = self._run.nodes[self._name_of(view.any_group)]
+            record.healthy_us = self._world.now_us
+            if len(view.groups) == len(self._sentinels) and self._has_switched(view):
+                record.backoff_us = 0
+
+    def _has_switched(self, view: _View) -> bool:
+        """Whether a failover has succeeded since the last vote, which ends every backoff."""
+        return all(each.ballot.epoch <= each.config_epoch for each in view.groups.values())
+
+    def _is_healthy(self, view: _View) -> bool:
+        """Whether the primary serves, and every Sentinel could lead a failover at once."""
+        groups = view.groups.values()
+        if not view.has_majority or any(each.failover.is_active for each in groups):
+            return False
+        if any(len(each.peers) + 1 < len(view.groups) for each in groups) or self._outage(view):
+            return False
+        primary = self._name_of(view.any_group)
+        ready = [
+            node
+            for node in view.nodes
+            if node.engine.config.replica_priority and self._follows(node, primary)
+        ]
+        return all(any(node in ready for node in self._known(each)) for each in groups)
+
+    def _time_failover(self, record: _Record, healthy_us: int, is_replaced: bool) -> None:
+        """Judge the time since the primary of a healthy group failed, if nothing else has."""
+        old, now_us = record.primary, self._world.now_us
+        if old is None or record.healthy_us != healthy_us:
+            return
+        record.primary = None
+        view, failed_us = self._view(record, self._running()), old.calm_us
+        if old.state is State.UP or self._calm.is_lossy or not view.groups:
+            return
+        others = [*self._sentinels, *self._members(record, view.groups)]
+        others = [each for each in others if each is not old]
+        # A request for a vote can wait in a stalled connection, and start a backoff that late.
+        stall_us = view.any_group.shared.periods.link_age_ms * US_PER_MS
+        if (
+            not healthy_us <= failed_us <= healthy_us + _PERIOD_US
+            or self._felt_us(others, 2 * view.down_after_us) > healthy_us
+            or max(each.commanded_us for each in others) >= healthy_us
+            or (record.backoff_us and record.backoff_us + stall_us > failed_us)
+            or record.tilt_us > failed_us
+        ):
+            return
+        self._run.checkers.checks_made["failover-time"] += 1
+        limit_us = _failover_limit_us(view)
+        if not is_replaced or now_us - failed_us > limit_us:
+            said = f"{record.name} has no new primary {seconds(limit_us)} after {old.name} failed"
+            self._run.checkers.fail("failover-time", said)
+
+    # liveness and agreement
+
+    def _check_recovery(self, running: _View, is_last: bool = False) -> None:
+        """Judge a group whose bound has passed. At the end of a run, count one that was faster."""
+        record, now_us = running.record, self._world.now_us
+        changed_us = self._calm.changed_us()
+        for check, find_problem in (("liveness", self._outage), ("agreement", self._disorder)):
+            bound_us = max(_bound_us(check, each) for each in running.groups.values())
+            since_us = now_us - bound_us
+            is_counted = record.counted_us.get(check) == changed_us
+            if since_us < record.excused_us:
+                if is_counted or not is_last or find_problem(running):
+                    continue
+            elif is_counted and not find_problem(running):
+                continue
+            if is_last and not find_problem(running):
+                since_us = now_us
+            view = self._view(record, self._calm.stable(since_us))
+            if not self._can_recover(view, since_us):
+                continue
+            record.counted_us[check] = changed_us
+            self._run.checkers.checks_made[check] += 1
+            if problem := find_problem(view):
+                said = f"{record.name}, {seconds(bound_us)} after the last fault: {problem}"
+                self._run.checkers.fail(check, said)
+                return
+
+    def _can_recover(self, view: _View, since_us: int) -> bool:
+        """Whether these machines can do without the others, which have been down since then."""
+        if not view.groups or not view.has_majority:
+            return False
+        missing = [
+            each for each in self._members(view.record, view.groups) if each not in view.nodes
+        ]
+        if any(each.state is not State.DOWN or each.calm_us > since_us for each in missing):
+            return False
+        primary = self._latest_primary(view)
+        replicas = [
+            each
+            for each in view.nodes
+            if each is not primary and each.engine.config.replica_priority
+        ]
+        if primary in view.nodes:
+            return primary.engine.role == "master" or bool(replicas)
+        # A Sentinel promotes no replica that lost its primary long before the Sentinel did.
+        lost_us = min(view.record.watched_us[node.name] for node in view.groups)
+        lost_us = max(lost_us, since_us if primary is None else primary.calm_us)
+        oldest_us = lost_us - _LINK_DOWN_FACTOR * view.down_after_us
+        return any(self._was_current_us(each) >= max(0, oldest_us) for each in replicas)
+
+    def _was_current_us(self, node: DataNode) -> int:
+        """When a server last replicated, by its INFO; negative if it has not since its start."""
+        lines = text(node.ask_now("INFO", "replication")).split()
+        facts = dict(line.split(":", 1) for line in lines if ":" in line)
+        if facts.get("role") != "slave":
+            is_promoted = facts.get("second_repl_offset", "-1") != "-1"
+            return self._world.now_us if is_promoted else -1
+        down_s = int(facts.get("master_link_down_since_seconds", 0))
+        return -1 if down_s < 0 else self._world.now_us - (down_s + 1) * US_PER_S
+
+    def _outage(self, view: _View) -> str:
+        """Why the group does not serve writes by exactly one primary; "" if it does."""
+        named = {node.name: self._name_of(group) for node, group in view.groups.items()}
+        if len(set(named.values())) != 1:
+            return ", ".join(f"{node} names {primary}" for node, primary in named.items())
+        name = self._name_of(view.any_group)
+        primary = self._run.nodes.get(name)
+        if primary not in view.nodes:
+            return f"all name {name}, which cannot be reached"
+        if not serves(primary):
+            return f"all name {name}, which accepts no writes: {text(primary.ask_now('ROLE'))}"
+        for node in view.nodes:
+            if node is not primary and node.engine.role == "master":
+                return f"all name {name}, but {node.name} is a primary too"
+        return ""
+
+    def _disorder(self, view: _View) -> str:
+        """As ``_outage``, and all other servers must replicate from the primary."""
+        if problem := self._outage(view):
+            return problem
+        primary = self._name_of(view.any_group)
+        for node in view.nodes:
+            if node.name != primary and not self._follows(node, primary):
+                return (
+                    f"{primary} is the primary, and {node.name} says {text(node.ask_now('ROLE'))}"
+                )
+        return ""
+
+    def _follows(self, node: DataNode, primary: str) -> bool:
+        words = text(node.ask_now("ROLE")).split()
+        is_connected = words[0] == "slave" and words[3] == "connected"
+        return is_connected and self._run.node_at(words[1], words[2]) == primary
+
+    # The end of a run
+
+    def unsettled(self) -> str:
+        """What the checks still wait for; "" if each group has recovered or cannot recover."""
+        if self._unsettled is None:
+            self._unsettled = next(filter(None, map(self._pending, self._records.values())), "")
+        return self._unsettled
+
+    def _pending(self, record: _Record) -> str:
+        now_us = self._world.now_us
+        if self._calm.changed_us() + _PERIOD_US > now_us:
+            return "a fault is still felt"
+        view = self._view(record, self._calm.stable(now_us))
+        if not self._can_recover(view, now_us):
+            return ""
+        if record.attempts:
+            return f"a failover of {record.name} is in progress"
+        if problem := self._disorder(view):
+            return problem
+        is_equal = len({self._run.position(node.name) for node in view.nodes}) == 1
+        return "" if is_equal else f"the offsets in {record.name} differ"
+
+    def finish(self) -> None:
+        """The run has reached its end."""
+        for record in self._records.values():
+            view = self._view(record, self._running())
+            if view.groups:
+                self._check_recovery(view, is_last=True)
+
+    # Who belongs to a group
+
+    def _running(self) -> set[str]:
+        return {name for name, each in self._run.machines.items() if each.state is State.UP}
+
+    def _view(self, record: _Record, names: set[str]) -> _View:
+        groups = self._watching(record.name, (n for n in self._sentinels if n.name in names))
+        nodes = [each for each in self._members(record, groups) if each.name in names]
+        return _View(record, groups, nodes)
+
+    def _watching(self, name: str, nodes: Iterable[SentinelNode]) -> dict[SentinelNode, Group]:
+        started = (node for node in nodes if node.life)
+        return {n: n.sentinel.groups[name] for n in started if name in n.sentinel.groups}
+
+    def _members(self, record: _Record, groups: dict[SentinelNode, Group]) -> list[DataNode]:
+        """The servers that these Sentinels know, or have forgotten without being told to."""
+        found = {each.name for group in groups.values() for each in self._known(group)}
+        for node in groups:
+            seen = record.seen.get(node.sentinel.settings.my_id, {})
+            found.update(n for n, at in seen.items() if self._run.nodes[n].host.address == at)
+        return [self._run.nodes[name] for name in sorted(found)]
+
+    def _known(self, group: Group) -> list[DataNode]:
+        names = (self._run.node_at(each.host, str(each.port)) for each in group.nodes())
+        return [self._run.nodes[name] for name in names if name in self._run.nodes]
+
+    def _latest_primary(self, view: _View) -> DataNode | None:
+        """The primary by the latest election; None if its address belongs to no server."""
+        latest = max(view.groups.values(), key=lambda group: group.config_epoch)
+        return self._run.nodes.get(self._name_of(latest))
+
+    def _name_of(self, group: Group) -> str:
+        return self._run.node_at(group.primary.host, str(group.primary.port))
+
+
+def _failover_limit_us(view: _View) -> int:
+    return view.down_after_us * 3 // 2 + SLACK_US
+
+
+def _bound_us(check: str, group: Group) -> int:
+    """The bound of ``liveness`` or ``agreement``, as derived above."""
+    settings, periods = group.settings, group.shared.periods
+    bound_ms = 3 * periods.info_ms + settings.down_after_ms
+    bound_ms += min(periods.election_ms, settings.failover_timeout_ms)
+    if check == "agreement":
+        bound_ms += settings.failover_timeout_ms
+    return bound_ms * US_PER_MS + SLACK_US
+
+
+def serves(node: DataNode) -> bool:
+    """Whether a server answers like a healthy primary when it is asked directly."""
+    engine = node.engine
+    takes_writes = engine.role == "master" and not engine.pause.reasons
+    return takes_writes and node.ask_now("PING") == "PONG"
