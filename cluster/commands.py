@@ -85,7 +85,7 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     for name, refusal in _REFUSALS.items():
         entry = table.entries[name]
         entry.handler = _unless(refusal, entry.handler)
-    migration_commands.watch_marks(table)
+    migration_commands.adapt_to_stream(table)
     table.entries["AUTH"].handler = partial(_auth, table.entries["AUTH"].handler)
     for old, new in renamed:
         table.rename(encode(old), encode(new))

@@ -144,9 +144,11 @@ def _note_redis_task(ctx: ClusterContext, option: bytes, task: bytes) -> None:
     The format is ``id:source:target:operation:state:slots``. The keys of an unfinished import are
     hidden here, and are deleted if this replica takes over.
     """
-    *_, operation, state, slots = task.decode().split(":")
+    if option.upper() == b"SLOT-INFO":
+        return  # the number of keys to expect, so that Redis can size its tables
     if option.upper() != b"ASM-TASK":
         raise ValueError(option)
+    *_, operation, state, slots = task.decode().split(":")
     is_importing = operation == IMPORT and state not in ("completed", "canceled", "failed")
     ctx.node.service.trimmer.hide_for_primary(b"ASM-TASK", parse(slots) if is_importing else 0)
 
@@ -182,16 +184,24 @@ def trimslots(ctx: ClusterContext, word: bytes, count: bytes, *edges: bytes) -> 
     return OK
 
 
-def watch_marks(table: Table) -> None:
-    """Let a replica see when its primary sets or deletes a mark: see ``trimming.py``."""
+def adapt_to_stream(table: Table) -> None:
+    """Wrap the commands that have another meaning when they come from the primary."""
+    setslot = table.entries["CLUSTER"].children[b"SETSLOT"]
+    setslot.handler = partial(_setslot_or_skip, setslot.handler)
     for name in ("GETSET", "GETDEL"):
         entry = table.entries[name]
         entry.handler = partial(_mirror_or_run, entry.handler)
 
 
+def _setslot_or_skip(handler: Callable[..., Reply], ctx: ClusterContext, *words: bytes) -> Reply:
+    """Valkey 8 replicates SETSLOT. It changes no key, and the bus reports the slot's new owner."""
+    return OK if ctx.session.from_primary else handler(ctx, *words)
+
+
 def _mirror_or_run(
     handler: Callable[..., Reply], ctx: ClusterContext, key: bytes, *value: bytes
 ) -> Reply:
+    """GETSET and GETDEL may set and delete a mark: see ``trimming.py``."""
     if ctx.session.from_primary and ctx.node.service.trimmer.mirror(key, next(iter(value), None)):
         return None
     return handler(ctx, key, *value)

@@ -227,6 +227,8 @@ def test_the_migration_commands_of_a_redis_8_primary_are_applied() -> None:
     node, client, primary = following()
     report = ("CLUSTER", "SYNCSLOTS", "CONF", "ASM-TASK")
     primary.send(*report, f"1:2:3:import:none:{SLOT}-{SLOT}")
+    primary.send("CLUSTER", "SYNCSLOTS", "CONF", "SLOT-INFO", f"{SLOT}:2:0")
+    assert primary("CLUSTER", "SETSLOT", 1, "MIGRATING", "f" * 40) == b"OK", "as Valkey sends it"
     primary("MSET", "b", 1, "a", 1)
     assert client("KEYS", "*") == [b"a"]
     primary.send(*report, f"1:2:3:import:completed:{SLOT}-{SLOT}")
