@@ -14,6 +14,7 @@ from cluster import epochs, internal
 from cluster.migration import importing
 from cluster.nodes import Health
 from pyredis.ports.machine import Address, Close, Connect, Send
+from pyredis.replication.downstream import Phase
 from pyredis.replication.outcomes import Log
 
 if TYPE_CHECKING:
@@ -194,14 +195,29 @@ class Arrival:
         """The largest epoch that this node knows of."""
         return epochs.largest(self._cluster)
 
-    def config_epoch(self) -> int:
-        """That of its own slots."""
-        return self._cluster.myself.config_epoch
+    def used_epoch(self) -> int:
+        """The largest epoch in which this node has claimed slots or voted."""
+        return max(self._cluster.myself.config_epoch, self._cluster.vote_epoch)
+
+    def _needs_replica(self) -> bool:
+        """Whether a replica could take over, so that it must have the keys before the claim."""
+        cluster = self._cluster
+        has_served = self._service.node.replication.primary.backlog is not None
+        return any(
+            node.health is not Health.FAIL and (has_served or node.offset > 0)
+            for node in cluster.replicas(cluster.myself)
+        )
+
+    def is_replicated(self) -> bool:
+        """Whether a replica is receiving the stream of this node, or there is none that could."""
+        replicas = self._service.node.replication.primary.replicas.values()
+        is_online = any(e.phase is Phase.ONLINE and not e.session.closing for e in replicas)
+        return is_online or not self._needs_replica()
 
     def is_copied(self) -> bool:
         """Whether a replica has all that was run, or there is none that could."""
-        cluster, replication = self._cluster, self._service.node.replication
-        if all(node.health is Health.FAIL for node in cluster.replicas(cluster.myself)):
+        replication = self._service.node.replication
+        if not self._needs_replica():
             return True
         if replication.primary.count_acked(self._run_offset):
             return True

@@ -28,6 +28,7 @@ from cluster.routes import FIRST, key_places
 from cluster.slots import SLOTS, slot_of
 from pyredis.engine.hotpath import LENGTHS, LINES
 from pyredis.keyspace.database import STRING_TYPES
+from pyredis.memory.ledger import value_bytes
 from pyredis.persistence.aof.commands import commands_for
 from pyredis.persistence.rdb import payload
 from pyredis.protocol.resp import CRLF, RequestReader, encode_command
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
 
 ROUNDS_MAX: Final = 3
 LARGE_ELEMENTS: Final = 2000  # DUMP and RESTORE of that many take a few milliseconds
+LARGE_BYTES: Final = 262144
 SLICE_BYTES: Final = 131072  # far below the smallest sensible output limit for replicas
 _EMPTYING: Final = frozenset(("FLUSHALL", "FLUSHDB"))
 _UNDECLARED_INPUTS: Final = frozenset(("SORT",))  # BY and GET read keys that match a pattern
@@ -152,8 +154,9 @@ class Copy:
         value, expiry_ms = db.data.get(key), db.expiry(key)
         if value is None:
             return encode_command((b"UNLINK", key))
-        if _count_elements(value) > LARGE_ELEMENTS:
-            self._large = _sliced(_rebuild(key, value.copy(), expiry_ms))
+        if _is_large(value):
+            snapshot = bytes(value) if type(value) in STRING_TYPES else value.copy()
+            self._large = _sliced(_rebuild(key, snapshot, expiry_ms))
             return encode_command((b"UNLINK", key))
         dumped = payload.dump(value, self._engine.config.rdb_version, compresses=False)
         expiry = b"%d" % (expiry_ms or 0)
@@ -169,16 +172,22 @@ class Copy:
             self._send(chunk(commands))
 
 
-def _count_elements(value: Value) -> int:
-    if type(value) in STRING_TYPES:
-        return 1
-    groups = value.groups.values() if type(value) is Stream else ()
-    return len(value) + sum(len(group.pending) for group in groups)
+def _is_large(value: Value) -> bool:
+    """Whether a value is too large for one RESTORE. Its size is estimated from a few elements."""
+    if type(value) not in STRING_TYPES:
+        groups = value.groups.values() if type(value) is Stream else ()
+        if len(value) + sum(len(group.pending) for group in groups) > LARGE_ELEMENTS:
+            return True
+    return value_bytes(value, samples=8) > LARGE_BYTES
 
 
 def _rebuild(key: bytes, value: Value, expiry_ms: int | None) -> Iterator[bytes]:
-    """The commands that create a value, a few elements at a time."""
-    yield from commands_for(key, value)
+    """The commands that create a value, a part at a time."""
+    if type(value) is bytes:
+        for part in _sliced([value]):
+            yield encode_command((b"APPEND", key, part))
+    else:
+        yield from commands_for(key, value)
     if expiry_ms is not None:
         yield encode_command((b"PEXPIREAT", key, b"%d" % expiry_ms))
 

@@ -203,7 +203,8 @@ class Exporter:
         copied_ms = self._whole_ms - self._began_ms
         limit_ms = max(settings.cluster_slot_migration_sync_buffer_drain_timeout, 2 * copied_ms)
         if now_ms - self._whole_ms >= limit_ms:
-            self._end(now_ms, State.FAILED, "Sync buffer drain timeout")
+            reason = "" if self._stamp_ms else ": no replica of the target is online"
+            self._end(now_ms, State.FAILED, f"Sync buffer drain timeout{reason}")
 
     def _promise_if_complete(self, now_ms: int, progress: Progress) -> None:
         pause_ms = self._settings.cluster_slot_migration_write_pause_timeout

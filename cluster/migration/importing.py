@@ -86,8 +86,11 @@ class Facts(Protocol):
     def largest_epoch(self) -> int:
         """The largest epoch that this node knows of."""
 
-    def config_epoch(self) -> int:
-        """That of its own slots."""
+    def used_epoch(self) -> int:
+        """The largest epoch in which this node has claimed slots or voted."""
+
+    def is_replicated(self) -> bool:
+        """Whether a replica is receiving the stream of this node, or there is none that could."""
 
     def is_copied(self) -> bool:
         """Whether a replica has all that was run, or there is none that could."""
@@ -159,8 +162,9 @@ class Importer:
         if task.state is State.TAKEOVER:
             if now_ms >= self._end_ms:
                 self._end(State.FAILED, "No replica of this node has confirmed the keys in time")
-            elif self._facts.config_epoch() >= self._epoch:
-                self._end(State.FAILED, "The config epoch of this node has changed meanwhile")
+            elif self._facts.used_epoch() >= self._epoch:
+                # The vote may have gone to a replica of the source, which would outbid the claim.
+                self._end(State.FAILED, "This node has used the promised epoch meanwhile")
             elif self._facts.is_copied():
                 self._out.append(Claim(task.slots, self._epoch))
                 self._end(State.COMPLETED)
@@ -168,7 +172,8 @@ class Importer:
             self._owes_ack or now_ms - self._told_ms >= PERIOD_MS
         ):
             self._told_ms, self._owes_ack = now_ms, False
-            self._say("ACK", self._run_bytes, self._facts.largest_epoch(), now_ms)
+            stamp_ms = now_ms if self._facts.is_replicated() else 0
+            self._say("ACK", self._run_bytes, self._facts.largest_epoch(), stamp_ms)
         return self._take()
 
     def fail(self, reason: str) -> list[Outcome]:

@@ -3,7 +3,8 @@
 It is an internal connection (``cluster/internal.py``). After AUTH, only COPY gets a reply:
 
     CLUSTER SYNCSLOTS COPY <task id> <node id> <slots>     "0-100 200"
-    CLUSTER SYNCSLOTS ACK <bytes run> <epoch> <time>       after each read, and each second
+    CLUSTER SYNCSLOTS ACK <bytes run> <epoch> <time>       after each read, and each second; time 0
+                                                           means: do not pause writes yet
     CLUSTER SYNCSLOTS GIVEUP                               these slots remain yours
 
 Back come lines, and commands to run in bulk strings:

@@ -11,7 +11,7 @@ import redis
 from cluster import epochs, handover, roles
 from cluster.migration.part import RETRY_MS
 from cluster.migration.tasks import State
-from cluster.migration.wire import chunk
+from cluster.migration.wire import SNAPSHOT, chunk, eof
 from cluster.nodes import Node
 from cluster.service import ClusterNode
 from cluster.slots import slot_of, span
@@ -193,3 +193,13 @@ def test_the_config_epoch_is_frozen_during_a_handoff() -> None:
     assert cluster.version > version, "the collision has to be looked at again"
     epochs.resolve_collision(cluster, other)
     assert cluster.myself.config_epoch == 1
+
+
+@pytest.mark.parametrize(("vote_epoch", "state"), [(6, State.COMPLETED), (7, State.FAILED)])
+def test_no_claim_follows_a_vote_in_the_promised_epoch(vote_epoch: int, state: State) -> None:
+    node, client, _ = importing()
+    (task,) = node.service.migration.tasks
+    node.service.cluster.vote_epoch = vote_epoch
+    node.service.migration.deliver(Received(1, SNAPSHOT + eof(7, node.engine.steady_ms, 5000)))
+    client.tick()
+    assert task.state is state

@@ -139,14 +139,27 @@ def test_values_larger_than_the_output_limit_move() -> None:
         for number in range(3):
             ask("a1", "RPUSH", "{b}list", str(number) * 600_000)
             yield 100
-        ask("a1", "CONFIG", "SET", "client-output-buffer-limit", "replica 1mb 0 0")
+        for name in ("a1", "b1"):
+            ask(name, "CONFIG", "SET", "client-output-buffer-limit", "replica 1mb 0 0")
         before = data_digest(simulation.nodes["a1"].engine.ks.dbs)
         ask("b1", *IMPORT)
-        yield 1000
+        yield 8000  # the list overflows the link to b2, which then needs a full sync
         assert (task(simulation).state.value, task(simulation).retries) == ("completed", 0)
-        assert data_digest(simulation.nodes["b1"].engine.ks.dbs) == before
+        assert task(simulation, "a1").write_pause_ms < 100
+        for name in ("b1", "b2"):
+            assert data_digest(simulation.nodes[name].engine.ks.dbs) == before
 
-    play(script, end_s=5)
+    play(script, end_s=12)
+
+
+def test_a_replica_that_has_never_synced_is_not_waited_for() -> None:
+    def script(ask: Ask, simulation: Simulation) -> Iterator[int]:
+        assert b"master_link_status:down" in ask("b2", "INFO", "replication")
+        ask("b1", *IMPORT)
+        yield 500
+        assert task(simulation).state.value == "completed"
+
+    play(script, "config b2: masterauth wrong", end_s=4)
 
 
 @pytest.mark.parametrize(

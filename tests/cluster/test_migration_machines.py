@@ -117,8 +117,11 @@ class Target:
     def largest_epoch(self) -> int:
         return self.claimed
 
-    def config_epoch(self) -> int:
+    def used_epoch(self) -> int:
         return self.claimed
+
+    def is_replicated(self) -> bool:
+        return True
 
     def is_copied(self) -> bool:
         return self.has_copy

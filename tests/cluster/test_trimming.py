@@ -164,3 +164,15 @@ def test_a_replica_deletes_what_its_primary_has_not_lived_to_delete() -> None:
     node.service.finish()
     run(node)
     assert len(node.engine.ks.dbs[0].data) < 3
+
+
+def test_a_replica_hides_the_marked_keys_of_a_snapshot() -> None:
+    node, clock = serving()
+    fill(node, 3000)
+    lose(node, ALL >> 1)
+    client = EngineClient(node, clock)
+    shown = client("KEYS", "*")
+    node.engine.data_replaced()
+    assert not node.service.trimmer.dropped
+    assert len(node.engine.ks.dbs[0].data) > 500
+    assert (client("KEYS", "*"), client("DBSIZE")) == (shown, len(shown))
