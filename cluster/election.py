@@ -18,8 +18,9 @@ theirs first. As soon as all that are alive have answered, nothing is left to wa
 is the first by both terms asks at once. All terms are calculated again whenever something changes:
 a shard that is served again lets the next one move up.
 
-**Requests.** A voter knows of the failure before it is asked, for FAIL goes out before the request,
-by the same link. Who does not answer is asked again: its link may have been down.
+**Requests.** A voter that does not answer is asked again: its link may have been down, or the FAIL
+message may not have reached it yet. The candidate does not repeat that message. Its own FAIL flag
+can be out of date, and would make the voters replace a healthy primary.
 
 **Fresh data.** A replica that has not heard from its primary for much longer than the failure
 explains does not ask for votes: ``cluster-replica-validity-factor``.
@@ -32,7 +33,6 @@ from typing import TYPE_CHECKING, Final
 from cluster import heartbeats, messages, open_slots, roles
 from cluster.attempts import Election
 from cluster.health import has_majority, living_voters
-from cluster.messages import Failure
 from cluster.nodes import LONG_AGO, Health, Node
 from pyredis.pace import NEVER, next_try
 from pyredis.quorum import majority
@@ -201,10 +201,6 @@ def _ask_for_votes(cluster: Cluster) -> None:
 
 
 def _request(cluster: Cluster, nodes: list[Node]) -> None:
-    primary = cluster.election.primary
-    assert primary is not None
-    if primary.health is Health.FAIL:
-        cluster.tell(nodes, messages.FAIL, Failure(primary.id))
     marks = messages.FORCEACK if cluster.handover.is_electing else 0
     cluster.tell(nodes, messages.AUTH_REQUEST, marks=marks)
 

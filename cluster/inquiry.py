@@ -8,7 +8,7 @@ repeated after half the time that the matter has lasted. The replicas of the sus
 they are the ones who have to act. If nothing is decided after a tenth of a second, so do all other
 nodes: the voters may all be Redis' nodes, which do not ask.
 
-Departure from Redis, whose nodes send suspicions with their next regular ping only. They
+Differs from Redis, whose nodes send suspicions with their next regular ping only. They
 understand ours all the same, and answer. But they begin to count at their next ping, not when the
 link breaks, and so suspect up to half a node timeout later. For so long the pauses stay short.
 """

@@ -6,7 +6,7 @@ that have gone, or know nothing of those that have come. So a primary informs it
 its slots are open, with every heartbeat and at once after a change, and a replica that takes over
 goes on with them. The node at the other end notices who has all slots of the one that it knew.
 
-Departure from Redis, where a failover forgets the move, and ``redis-cli --cluster fix`` has to
+Differs from Redis, where a failover forgets the move, and ``redis-cli --cluster fix`` has to
 guess. Its nodes skip this information.
 """
 

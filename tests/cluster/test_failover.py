@@ -398,3 +398,36 @@ def test_a_stopped_primary_that_was_replaced_takes_no_write(is_cut_off: bool) ->
 
     assert not world.run(6000, takes_writes)
     assert not victim.server.is_deferring, "clients get an answer in the end"
+
+
+def test_an_old_fail_flag_of_a_replica_replaces_no_healthy_primary() -> None:
+    world = formed()
+    primary, replica = world.members[0], world.members[3]
+    world.part([primary], [replica])
+    flagged = replica.cluster.nodes[primary.id]
+    replica.command(lambda: health.become(replica.cluster, flagged, Health.FAIL))
+    assert not world.run(10_000, lambda: replica.is_primary)
+    assert replica.cluster.election.attempts > 1
+
+
+def test_links_that_break_again_and_again_replace_nobody() -> None:
+    world = formed()
+    primary = world.members[0]
+    for _ in range(20):
+        for member in world.members:
+            member.command(lambda m=member: changes.kill_links(m.cluster, b"all", b"all"))
+        world.run(300)
+    assert primary.is_primary
+    assert not [line for member in world.members for line in member.log if "failing" in line]
+
+
+def test_more_open_slots_than_a_heartbeat_holds() -> None:
+    world = formed()
+    source, target, _, heir = world.members[:4]
+    for slot in range(150):
+        words = b"%d" % slot, b"MIGRATING", target.id.encode()
+        source.command(lambda w=words: changes.setslot(source.cluster, *w))
+    world.run(10)
+    world.kill(source)
+    assert world.run(5000, world.is_settled)
+    assert sorted(heir.cluster.migrating) == list(range(100))

@@ -6,12 +6,13 @@ import contextlib
 from pathlib import Path
 from typing import Any
 
+import pytest
 import redis
 from redis.cluster import ClusterNode, RedisCluster
 
 from tests.cluster.groups import my_id, settle, shards
-from tests.sentinel.groups import OURS, until
-from tests.support import WireClient
+from tests.sentinel.groups import OURS, REDIS, until
+from tests.support import REDIS_SERVER, WireClient
 
 
 def test_a_primary_that_ends_hands_over_first(tmp_path: Path) -> None:
@@ -61,3 +62,14 @@ def test_clients_are_told_of_slots_that_leave(tmp_path: Path) -> None:
         assert told.keys() == {b"FAILING_OVER", b"SMIGRATED", b"FAILED_OVER"}
         assert told[b"SMIGRATED"][2] == [[source, heir, b"0-6,8-5460"]]
         client.close()
+
+
+@pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
+def test_a_redis_replica_ignores_the_request_to_take_over(tmp_path: Path) -> None:
+    kinds = [(OURS, REDIS), (OURS, OURS), (OURS, OURS)]
+    with shards(tmp_path, kinds, "cluster-node-timeout 20000") as (shard, *_):
+        assert shard.primary("CONFIG", "SET", "auto-failover-on-shutdown", "yes") == b"OK"
+        assert shard.primary("SET", shard.key, 1) == b"OK"
+        assert shard.primary.end() == 0
+        assert b"cluster_stats_messages_mfstart_received:1" in shard.replica("CLUSTER", "INFO")
+        assert (shard.replica("ROLE")[0], shard.replica("DBSIZE")) == (b"slave", 1)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from enum import Enum
 from pathlib import Path
 
@@ -29,3 +30,19 @@ def test_every_file_is_in_the_reading_order() -> None:
     folder = Path(cluster.__file__).parent
     names = {path.name for path in folder.glob("*.py")} - {"__init__.py"}
     assert not {name for name in names if f"`{name}`" not in README}
+
+
+def test_every_difference_from_redis_names_attacks_that_exist() -> None:
+    section = README.partition("## Differences from Redis")[2].partition("\n## ")[0]
+    _, *rows = [line.split(" | ") for line in section.splitlines() if line.startswith("| ")]
+    assert rows
+    here = Path(__file__).parent
+    for *_, attacks in rows:
+        names = re.findall(r"`([^`]+)`", attacks)
+        assert names, attacks
+        for name in names:
+            module, _, function = name.partition("::")
+            if function:
+                assert f"\ndef {function}(" in (here / f"{module}.py").read_text(), name
+            else:
+                assert (here / "scenarios" / name).is_file(), name
