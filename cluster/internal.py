@@ -34,12 +34,12 @@ def extensions_for(cluster: Cluster, node: Node) -> tuple[Extension, ...]:
     return ()
 
 
-def login(cluster: Cluster, node: Node) -> list[bytes]:
-    """The arguments of AUTH for a node: its secret, else ``masterauth``; empty without either."""
+def login(node: Node) -> list[bytes]:
+    """The arguments of AUTH for a node: empty until its secret has arrived."""
     for each in node.extensions:
         if each.type == messages.SECRET:
             return [USER, each.data]
-    return redirects.login(cluster)
+    return []
 
 
 def address(cluster: Cluster, node: Node) -> tuple[str, int, bool]:

@@ -25,7 +25,6 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.slots import of, slot_of
-from pyredis.config.config import encode
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -142,9 +141,3 @@ def client_port(cluster: Cluster, node: Node, is_tls: bool) -> int:
 def data_address(cluster: Cluster, node: Node) -> tuple[str, int]:
     """Where a replica gets the data of a node: as a client, with TLS if tls-replication is set."""
     return node.host, client_port(cluster, node, cluster.settings.tls_replication)
-
-
-def login(cluster: Cluster) -> list[bytes]:
-    """What to say there after AUTH; empty if there is no password."""
-    user, password = encode(cluster.settings.masteruser), encode(cluster.settings.masterauth)
-    return [*([user] if user else []), password] if password else []

@@ -189,7 +189,7 @@ class Arrival:
     def login(self) -> Sequence[bytes]:
         """The arguments of AUTH for the source."""
         source = self._cluster.nodes.get(self.task.source_id) if self.task is not None else None
-        return () if source is None else internal.login(self._cluster, source)
+        return () if source is None else internal.login(source)
 
     def largest_epoch(self) -> int:
         """The largest epoch that this node knows of."""

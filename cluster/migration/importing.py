@@ -81,7 +81,7 @@ class Facts(Protocol):
         """After so long without a byte a link counts as dead."""
 
     def login(self) -> Sequence[bytes]:
-        """What to say after AUTH; empty if there is no password."""
+        """What to say after AUTH; empty if the secret of the other node is not known yet."""
 
     def largest_epoch(self) -> int:
         """The largest epoch that this node knows of."""
