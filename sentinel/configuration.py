@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
+from decimal import Decimal
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import ConfigError, LineError, SentinelLine
@@ -31,7 +32,8 @@ if TYPE_CHECKING:
     from sentinel.machine import Sentinel
 
 _PLAIN: Final = re.compile(r"[!$-&(-\[\]-~]+")  # no blank, quote, backslash or "#"
-_NUMBER: Final = re.compile(r"[+-]?\d{1,20}")
+_INTEGER: Final = re.compile(r"\s*[+-]?[0-9]{1,20}")
+_FLOAT: Final = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?[eE]\+?0?[0-9]")
 _UNKNOWN: Final = "Unrecognized sentinel configuration statement."
 
 
@@ -51,17 +53,29 @@ class _Reading(NamedTuple):
 # Values. All raise ConfigError.
 
 
-def _number(text: str) -> int:
-    if not _NUMBER.fullmatch(text):
-        raise ConfigError(f"'{text}' is not a number.")
-    return int(text)
+def _number(reading: _Reading, text: str) -> int:
+    """Read an integer as leniently as Redis, whose files are often made by templates.
+
+    The leading digits count (``5000ms``, ``60000.0``), and no digits mean 0.
+    """
+    if _FLOAT.fullmatch(text):
+        # Differs from Redis: it reads 1.8e+06, which is how Helm prints 1800000, as 1.
+        return int(Decimal(text))
+    digits = _INTEGER.match(text)
+    number = int(digits[0]) if digits else 0
+    if text and not _INTEGER.fullmatch(text):
+        reading.sentinel.shared.log("warning", f"'{text}' in the configuration is read as {number}")
+    return number
 
 
-def _period(text: str) -> int:
-    """A time of at least a millisecond."""
-    if not _NUMBER.fullmatch(text) or int(text) <= 0:
+def _period(reading: _Reading, text: str) -> int:
+    """Read a time of at least one millisecond."""
+    period_ms = _number(reading, text)
+    if period_ms <= 0:
+        if not _INTEGER.match(text):
+            raise ConfigError(f"'{text}' is not a number.")
         raise ConfigError("negative or zero time parameter.")
-    return int(text)
+    return period_ms
 
 
 def _yes(option: str, text: str, tail: str = "option") -> bool:
@@ -70,8 +84,8 @@ def _yes(option: str, text: str, tail: str = "option") -> bool:
     return text.lower() == "yes"
 
 
-def _port(text: str) -> int:
-    port = _number(text)
+def _port(reading: _Reading, text: str) -> int:
+    port = _number(reading, text)
     if not 0 <= port <= PORT_MAX:
         raise ConfigError("Invalid port number.")
     return port
@@ -93,7 +107,7 @@ def _my_id(reading: _Reading, text: str) -> None:
 
 
 def _current_epoch(reading: _Reading, text: str) -> None:
-    reading.sentinel.shared.adopt_epoch(_number(text))
+    reading.sentinel.shared.adopt_epoch(_number(reading, text))
 
 
 def _announce_ip(reading: _Reading, text: str) -> None:
@@ -101,7 +115,7 @@ def _announce_ip(reading: _Reading, text: str) -> None:
 
 
 def _announce_port(reading: _Reading, text: str) -> None:
-    reading.sentinel.settings.announce_port = _port(text)
+    reading.sentinel.settings.announce_port = _port(reading, text)
 
 
 def _sentinel_user(reading: _Reading, text: str) -> None:
@@ -129,12 +143,12 @@ def _announce_hostnames(reading: _Reading, text: str) -> None:
 
 
 def _monitor(reading: _Reading, name: str, host: str, port: str, quorum: str) -> None:
-    if _number(quorum) <= 0:
+    if _number(reading, quorum) <= 0:
         raise ConfigError("Quorum must be 1 or greater.")
     if name in reading.sentinel.groups:
         raise ConfigError("Duplicate master name.")
     reading.sentinel.add_group(
-        reading.now_ms, name, _host(reading, host), _port(port), _number(quorum)
+        reading.now_ms, name, _host(reading, host), _port(reading, port), _number(reading, quorum)
     )
 
 
@@ -142,15 +156,15 @@ def _monitor(reading: _Reading, name: str, host: str, port: str, quorum: str) ->
 
 
 def _down_after(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).settings.down_after_ms = _period(text)
+    reading.group(name).settings.down_after_ms = _period(reading, text)
 
 
 def _failover_timeout(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).settings.failover_timeout_ms = _period(text)
+    reading.group(name).settings.failover_timeout_ms = _period(reading, text)
 
 
 def _parallel_syncs(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).settings.parallel_syncs = _number(text)
+    reading.group(name).settings.parallel_syncs = _number(reading, text)
 
 
 def _notification_script(reading: _Reading, name: str, path: str) -> None:
@@ -177,9 +191,9 @@ def _auth_user(reading: _Reading, name: str, text: str) -> None:
 
 def _reboot_down_after(reading: _Reading, name: str, text: str) -> None:
     group = reading.group(name)
-    if _number(text) < 0:
+    if _number(reading, text) < 0:
         raise ConfigError("negative time parameter.")
-    group.settings.reboot_down_after_ms = _number(text)
+    group.settings.reboot_down_after_ms = _number(reading, text)
 
 
 def _fast_fail(reading: _Reading, name: str, text: str) -> None:
@@ -187,24 +201,24 @@ def _fast_fail(reading: _Reading, name: str, text: str) -> None:
 
 
 def _fast_fail_grace(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).settings.fast_fail_grace_ms = _period(text)
+    reading.group(name).settings.fast_fail_grace_ms = _period(reading, text)
 
 
 def _config_epoch(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).config_epoch = _number(text)
-    reading.sentinel.shared.adopt_epoch(_number(text))
+    reading.group(name).config_epoch = _number(reading, text)
+    reading.sentinel.shared.adopt_epoch(_number(reading, text))
 
 
 def _leader_epoch(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).ballot = Ballot("", _number(text))
-    reading.sentinel.shared.adopt_epoch(_number(text))
+    reading.group(name).ballot = Ballot("", _number(reading, text))
+    reading.sentinel.shared.adopt_epoch(_number(reading, text))
 
 
 def _known_replica(reading: _Reading, name: str, host: str, port: str) -> None:
-    group = reading.group(name)
-    if node_name(_host(reading, host), _port(port)) in group.replicas:
+    group, address = reading.group(name), (_host(reading, host), _port(reading, port))
+    if node_name(*address) in group.replicas:
         raise ConfigError("Duplicate hostname and port for replica.")
-    group.add_replica(reading.now_ms, host, int(port))
+    group.add_replica(reading.now_ms, *address)
 
 
 def _known_sentinel(reading: _Reading, name: str, host: str, port: str, run_id: str = "") -> None:
@@ -213,7 +227,7 @@ def _known_sentinel(reading: _Reading, name: str, host: str, port: str, run_id: 
         return  # a form of old versions, which told no ids: that Sentinel will say hello
     if run_id in group.peers:
         raise ConfigError("Duplicate runid for sentinel.")
-    group.add_peer(reading.now_ms, run_id, _host(reading, host), _port(port))
+    group.add_peer(reading.now_ms, run_id, _host(reading, host), _port(reading, port))
 
 
 def _rename_command(reading: _Reading, name: str, command: str, new: str) -> None:

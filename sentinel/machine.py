@@ -56,6 +56,8 @@ class Sentinel:
         self._agenda: list[tuple[int, int, Group]] = []  # when the rules want a turn
         self._turns = 0
         self._save_ms = 0  # the earliest time for a write that ``save_soon`` has asked for
+        self._poll_ms: int | None = None  # when the event loop should next read its sockets
+        self._forgiven_ms = 0  # time up to this instant has been taken off the links' silence
         self._due_ms: int | None = None  # what ``deadline`` has said last
 
     # Life
@@ -143,17 +145,29 @@ class Sentinel:
         group.wake()
         return group
 
+    def polled(self, now_ms: int, period_ms: int) -> None:
+        """Note that the event loop has completed a turn, and should do so again in ``period_ms``.
+
+        Deadlines are also met in the middle of a long turn, while replies wait unread in the
+        sockets. A driver that calls this has that time counted as lost.
+        """
+        self.look_at_clock(now_ms)
+        self._poll_ms = now_ms + period_ms
+
     def look_at_clock(self, now_ms: int) -> None:
         """Notice lost time, before anything is judged by it."""
         due_ms = self._due_ms if self.groups else None
+        if due_ms is not None and self._poll_ms is not None and self._poll_ms < due_ms:
+            due_ms = self._poll_ms
         if self.tilt.watch(now_ms, self._clock.now_ms(), due_ms):
             for group in self.groups.values():
                 group.wake()
-        if self.tilt.lost_ms > LATE_MS:
-            self._due_ms = now_ms  # it is lost once, however many events have waited
+        lost_ms = min(self.tilt.lost_ms, now_ms - self._forgiven_ms)  # each interval counts once
+        if lost_ms > LATE_MS:
+            self._due_ms = self._forgiven_ms = now_ms
             members = [each for group in self.groups.values() for each in group.members()]
             for link in {id(each.link): each.link for each in members}.values():
-                link.forgive_silence(now_ms, self.tilt.lost_ms)
+                link.forgive_silence(now_ms, lost_ms)
 
     def tend(self, now_ms: int) -> None:
         """Apply the rules where something has happened or time has come."""

@@ -87,6 +87,7 @@ class SentinelProcess(Program):
     def begin(self) -> None:
         """Watch."""
         self.server.batch(self.node.service.start)
+        self.engine.cron_jobs.append(self.node.service.polled)
         self.ready()
 
     # The shell of the service

@@ -30,6 +30,7 @@ can be read again whatever it includes.
 import errno
 import glob
 import os
+import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -122,8 +123,13 @@ def parse_command_line(args: Sequence[str]) -> CommandLine:
     return CommandLine(path, from_stdin, "\n".join(options), "--sentinel" in args)
 
 
+_UNQUOTED = re.compile(r"[ !#-&(-~]*")  # printable ASCII without quotes
+
+
 def _words(line: str) -> list[str]:
     """The words of a line; none if its quotes are unbalanced."""
+    if _UNQUOTED.fullmatch(line):  # a Sentinel's file has thousands of such lines
+        return line.split()
     try:
         return [decode(word) for word in split_args(encode(line))]
     except ValueError:
@@ -462,7 +468,7 @@ def rewrite_file(
         content = ""
     lines = content.split("\n") if content else []
     present, included = None, Included()
-    if any(_words(line)[:1] == ["include"] for line in lines):
+    if any("include" in line and _words(line)[:1] == ["include"] for line in lines):
         present = Loader(Config(config.home, config.resolve_dir), files, "", "", sentinel=True)
         present.read(content)
         included = present.included
@@ -485,6 +491,9 @@ def rewrite_file(
 # --- shell: everything below touches the disk ---------------------------------------------
 
 
+_CANNOT_RENAME = (errno.EBUSY, errno.EXDEV, errno.EROFS, errno.EACCES, errno.EPERM)
+
+
 class DiskFiles:
     """The real disk."""
 
@@ -500,11 +509,37 @@ class DiskFiles:
             pass
 
     def replace(self, path: str, content: bytes) -> None:
-        """Another content for a file, all or nothing, safe on disk on return; keeps the mode.
+        """Replace the content of a file and sync it. Raises OSError.
 
-        A new file gets mode 0644, less what the umask takes.
+        The change is atomic wherever the file can be renamed over. The mode is kept; a new file
+        gets 0644, less the umask.
         """
         path = os.path.realpath(path)  # a link stays a link
+        try:
+            self._replace_by_rename(path, content)
+        except OSError as error:
+            # Differs from Redis: it never saves a file that is a mount point (EBUSY), as the files
+            # of most containers are, or one whose directory is not writable.
+            if error.errno not in _CANNOT_RENAME or not os.access(path, os.W_OK):
+                raise
+            self._overwrite(path, content)
+
+    @staticmethod
+    def _overwrite(path: str, content: bytes) -> None:
+        """Write in place. Not atomic if the power fails, but a full disk leaves the old content."""
+        with open(path, "r+b") as file:
+            # Empty lines are valid at the end of both contents. They reserve the space first, and
+            # then cover the old tail, so the file is valid between any two system calls.
+            size = file.seek(0, os.SEEK_END)
+            file.write(b"\n" * (len(content) - size))
+            file.seek(0)
+            file.write(content.ljust(size, b"\n"))
+            file.flush()
+            os.fsync(file.fileno())
+            file.truncate(len(content))
+
+    @staticmethod
+    def _replace_by_rename(path: str, content: bytes) -> None:
         temporary = f"{path}.{os.getpid()}.tmp"
         with suppress(FileNotFoundError):
             os.unlink(temporary)

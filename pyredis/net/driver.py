@@ -5,8 +5,10 @@ Shell. A machine asks with ``Connect``, ``Send``, ``Hold``, ``Resume`` and ``Clo
 delivered in a batch of its own, from a callback of the loop: never from inside ``perform``, which
 runs at the end of a batch and must not begin another.
 
-Names are resolved by the loop's resolver, which has threads of its own, anew for each link. All
-addresses of a name are tried in turn; if it cannot be resolved, those that it had last.
+Names are resolved in the background (``resolver.py``), anew for each link, and all addresses of a
+name are tried in turn. If the lookup fails or takes longer than ``LOOKUP_WAIT_S``, the link uses
+the last known addresses. A lookup outlives its link: when a machine gives up an attempt because the
+resolver is slow, the next attempt has the answer.
 
 What the kernel does not take at once is kept, without limit: links carry requests and
 acknowledgements, and the machine that sends too much has itself to blame.
@@ -36,6 +38,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyredis.net.connection import close_notify, end_input, joined, keep_alive
 from pyredis.net.listeners import Listener
 from pyredis.net.poller import WRITABLE, Ready, best_poller
+from pyredis.net.resolver import Resolver
 from pyredis.net.tls import TLSError, client_context, server_context
 from pyredis.ports.machine import (
     Action,
@@ -59,6 +62,9 @@ READ_BYTES: Final = 28 << 10
 
 ACCEPTS_MAX: Final = 100
 """So many links are taken in one turn of the loop."""
+
+LOOKUP_WAIT_S: Final = 0.25
+"""How long a link waits for a fresh answer when its host has last known addresses."""
 
 _LOG_AGAIN_S: Final = 60
 """What keeps links from being taken is met in each turn of the loop, and logged so often."""
@@ -84,7 +90,8 @@ class Driver:
         self.loop = loop
         self.deliver = deliver
         self.log = log
-        self.found: dict[tuple[str, int], list[AddressInfo]] = {}  # the last answers for names
+        self.resolver = Resolver(loop)
+        self.found: dict[str, tuple[str, ...]] = {}  # the last known addresses of each name
         self._links: dict[int, Link] = {}
         self._poller = best_poller(loop, self._on_ready)
         self._watched: dict[int, Link] = {}  # by descriptor
@@ -233,7 +240,7 @@ class Link:
         self._driver = driver
         self._loop = driver.loop
         self._host, self._port = action.host, action.port
-        self._resolving: asyncio.Future[Any] | None = None
+        self._is_resolving = False
         self._addresses: deque[AddressInfo] = deque()
         self._sock: socket.socket | None = None
         self._unsent: deque[bytes] = deque()
@@ -248,33 +255,32 @@ class Link:
 
     def open(self) -> None:
         """Begin to connect."""
-        try:  # an address needs no resolver, so nothing waits for one
-            found = socket.getaddrinfo(
-                self._host, self._port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
-            )
-        except (OSError, UnicodeError):
-            self._resolving = asyncio.ensure_future(
-                self._loop.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM),
-                loop=self._loop,
-            )
-            self._resolving.add_done_callback(self._resolved)
+        if self._add_address(self._host):
+            self._try_next()
             return
-        self._addresses.extend(found)
-        self._try_next()
+        self._is_resolving = True
+        self._driver.resolver.look_up(self._host, self._resolved)
+        if self._host in self._driver.found:
+            self._loop.call_later(LOOKUP_WAIT_S, self._resolved, (), "")
 
-    def _resolved(self, future: asyncio.Future[Any]) -> None:
-        if future.cancelled():
-            return
-        self._resolving = None
-        error, found = future.exception(), self._driver.found
-        name = self._host, self._port
-        if error is None:
-            found[name] = future.result()
-        elif name not in found:
-            self.lose(_reason(error) if isinstance(error, OSError) else str(error))
-            return
-        self._addresses.extend(found[name])
-        self._try_next()
+    def _add_address(self, host: str) -> bool:
+        """Queue an IP address for connecting. Returns False for a name; never waits."""
+        try:
+            self._addresses += socket.getaddrinfo(
+                host, self._port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
+            )
+        except (OSError, ValueError):
+            return False
+        return True
+
+    def _resolved(self, addresses: tuple[str, ...], reason: str) -> None:
+        if addresses:
+            self._driver.found[self._host] = addresses
+        if self._is_resolving:
+            self._is_resolving = False
+            for address in self._driver.found.get(self._host, ()):
+                self._add_address(address)
+            self._try_next(reason)
 
     def _try_next(self, reason: str = "the host has no address", is_refused: bool = False) -> None:
         """Connect to the next address; ``reason`` is what the last one failed with."""
@@ -435,9 +441,7 @@ class Link:
 
     def close(self) -> None:
         """End the link: what the kernel has taken goes out, the rest does not."""
-        if self._resolving is not None:
-            self._resolving.cancel()
-            self._resolving = None
+        self._is_resolving = False
         self._forget_socket()
 
     def _forget_socket(self) -> None:

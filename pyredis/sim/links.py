@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     from pyredis.sim.network import Side
     from pyredis.sim.node import Node
 
+_LOOKUP_WAIT_US = 250_000  # then the last known address is used, as in net/driver.py
+
 
 class Links:
     """All links of one program. The ``state`` of a link's side is the number of the link."""
@@ -59,6 +61,8 @@ class Links:
             else:
                 self._resolving.add(action.link)
                 node.network.look_up(node.host, action.host, partial(self._resolved, action))
+                if action.link in self._resolving and action.host in self._addresses:
+                    node.world.after(_LOOKUP_WAIT_US, self._resolved, action, None)
             return
         if isinstance(action, Close):
             self._resolving.discard(action.link)
@@ -78,14 +82,15 @@ class Links:
             found.close()
 
     def _resolved(self, action: Connect, address: str | None) -> None:
+        if address is not None:  # also kept if the link has been closed meanwhile
+            self._addresses[action.host] = address
         if action.link not in self._resolving or not self._node.is_in_life(self._life):
             return
-        address = address or self._addresses.get(action.host)
+        address = self._addresses.get(action.host)
         if address is None:
             self._node.world.after(0, self._node.later, self._unresolved, action.link)
         else:
             self._resolving.remove(action.link)
-            self._addresses[action.host] = address
             self._connect(action, address)
 
     def _unresolved(self, number: int) -> None:

@@ -7,9 +7,11 @@ import contextlib
 import socket
 import ssl
 import struct
+import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from socket import getaddrinfo as _getaddrinfo
 from typing import Any
 
 import pytest
@@ -221,7 +223,7 @@ def test_nobody_listens(bench: Bench) -> None:
 
 
 def test_a_name_that_nobody_has(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    found = resolver(bench, monkeypatch, socket.gaierror(-2, "Name or service not known"))
+    found = resolver(monkeypatch, socket.gaierror(-2, "Name or service not known"))
     bench.driver.perform([Connect(1, "nobody.example", 1)])
     assert bench.until(1) == Lost(1, "Name or service not known")
     assert found == ["nobody.example"]
@@ -230,46 +232,66 @@ def test_a_name_that_nobody_has(bench: Bench, monkeypatch: pytest.MonkeyPatch) -
 def test_a_name_that_cannot_be_resolved_has_the_address_that_it_had(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    resolver(
-        bench, monkeypatch, [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", bench.port))]
-    )
+    resolver(monkeypatch, ["127.0.0.1"])
     bench.connect("one.example")
-    resolver(bench, monkeypatch, socket.gaierror(-3, "Temporary failure in name resolution"))
+    resolver(monkeypatch, socket.gaierror(-3, "Temporary failure in name resolution"))
     bench.connect("one.example", link=2)
 
 
+def test_a_slow_lookup_serves_the_next_attempt(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each attempt is given up before its lookup ends, as with a short repl-timeout."""
+    monkeypatch.setattr("pyredis.net.driver.LOOKUP_WAIT_S", 0)
+    gate = threading.Semaphore(0)
+    resolver(monkeypatch, ["127.0.0.1"], gate)
+    bench.driver.perform([Connect(1, "slow.example", bench.port), Close(1)])
+    answered = bench.loop.create_future()
+    bench.driver.resolver.look_up("slow.example", lambda *_: answered.set_result(None))
+    gate.release()
+    bench.loop.run_until_complete(asyncio.wait_for(answered, 10))
+    bench.connect("slow.example", link=2)
+    gate.release()
+
+
+def test_slow_names_do_not_delay_others(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    gate = threading.Semaphore(0)
+    resolver(monkeypatch, ["127.0.0.1"], gate)
+    bench.driver.perform([Connect(10 + n, f"slow{n}.example", 1) for n in range(20)])
+    bench.connect("one.example")
+    gate.release(20)
+
+
 def test_all_addresses_of_a_name_are_tried(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    infos = [
-        (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", port))
-        for port in (free_port(), bench.port)
-    ]
-    resolver(bench, monkeypatch, infos)
+    resolver(monkeypatch, ["::1", "127.0.0.1"])
     bench.connect("two.example")
-    resolver(bench, monkeypatch, infos[:1])
-    bench.driver.perform([Connect(2, "one.example", 1)])
+    bench.driver.perform([Connect(2, "two.example", free_port())])
     assert bench.until(2) == Lost(2, "Connection refused", is_refused=True)
-    resolver(bench, monkeypatch, [])
+    resolver(monkeypatch, [])
     bench.driver.perform([Connect(3, "none.example", 1)])
     assert bench.until(3) == Lost(3, "the host has no address")
 
 
-def resolver(bench: Bench, monkeypatch: pytest.MonkeyPatch, answer: Any) -> list[str]:
-    """Have every name resolved to ``answer``, or failing with it; returns the names asked for."""
+def resolver(
+    monkeypatch: pytest.MonkeyPatch, answer: Any, gate: threading.Semaphore | None = None
+) -> list[str]:
+    """Resolve every name to the addresses ``answer``, or fail with it; return the names asked for.
+
+    Names that begin with "slow" wait for the gate.
+    """
     names: list[str] = []
 
-    async def getaddrinfo(host: str, port: int, **hints: Any) -> Any:
+    def getaddrinfo(host: str, port: int | None, **hints: Any) -> Any:
+        if hints.get("flags"):
+            return _getaddrinfo(host, port, **hints)
         names.append(host)
+        if gate is not None and host.startswith("slow"):
+            gate.acquire(timeout=30)
         if isinstance(answer, Exception):
             raise answer
-        return answer
+        return [each for ip in answer for each in _getaddrinfo(ip, port, **hints)]
 
-    class Resolving:
-        def __getattr__(self, name: str) -> Any:
-            return getaddrinfo if name == "getaddrinfo" else getattr(bench.loop, name)
-
-    resolving: Any = Resolving()
-    monkeypatch.setattr(bench.driver, "loop", resolving)
-    monkeypatch.setattr(asyncio, "ensure_future", lambda task, loop: bench.loop.create_task(task))
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     return names
 
 

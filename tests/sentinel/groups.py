@@ -188,9 +188,13 @@ class Process:
 
     def kill(self) -> None:
         """SIGKILL, and wait for the end."""
+        self.signal_kill()
+        self.wait()
+
+    def signal_kill(self) -> None:
+        """Send SIGKILL without waiting."""
         assert self._process is not None
         self._process.kill()
-        self.wait()
 
     def end(self) -> int:
         """SIGTERM, and wait for the end; returns the exit status."""
