@@ -146,9 +146,9 @@ class Sentinel:
         return group
 
     def polled(self, now_ms: int, period_ms: int) -> None:
-        """Note that the event loop has completed a turn, and should do so again in ``period_ms``.
+        """Note that the driver has read all its links, and should do so again in ``period_ms``.
 
-        Deadlines are also met in the middle of a long turn, while replies wait unread in the
+        Deadlines are also met while the process is so busy that replies wait unread in the
         sockets. A driver that calls this has that time counted as lost.
         """
         self.look_at_clock(now_ms)

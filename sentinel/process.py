@@ -87,7 +87,13 @@ class SentinelProcess(Program):
     def begin(self) -> None:
         """Watch."""
         self.server.batch(self.node.service.start)
-        self.engine.cron_jobs.append(self.node.service.polled)
+        self.engine.cron_jobs.append(self._note_poll)
+
+    def _note_poll(self) -> None:
+        """Tell the machine that all links have been read, unless input is still waiting."""
+        service = self.node.service
+        if not self.server.driver_of(service).is_behind:
+            service.machine.polled(service.now_ms, 1000 // self.config.hz)
         self.ready()
 
     # The shell of the service

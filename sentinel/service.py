@@ -78,10 +78,6 @@ class Service(MachinePart):
         """When the machine wants the next ``Tick``; None if there is nothing to watch."""
         return self.machine.deadline()
 
-    def polled(self) -> None:
-        """Tell the machine that the event loop runs. A cron job, for a shell with real sockets."""
-        self.machine.polled(self.now_ms, 1000 // self.engine.config.hz)
-
     def finish(self) -> None:
         """Apply the rules after a command. The actions wait for the end of the batch."""
         self.machine.tend(self.now_ms)

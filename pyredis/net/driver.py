@@ -37,7 +37,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.net.connection import close_notify, end_input, joined, keep_alive
 from pyredis.net.listeners import Listener
-from pyredis.net.poller import WRITABLE, Ready, best_poller
+from pyredis.net.poller import SMALL_BATCH, WRITABLE, Ready, best_poller
 from pyredis.net.resolver import Resolver
 from pyredis.net.tls import TLSError, client_context, server_context
 from pyredis.ports.machine import (
@@ -90,6 +90,7 @@ class Driver:
         self.loop = loop
         self.deliver = deliver
         self.log = log
+        self.is_behind = False  # the last batch was full, so more links may have unread input
         self.resolver = Resolver(loop)
         self.found: dict[str, tuple[str, ...]] = {}  # the last known addresses of each name
         self._links: dict[int, Link] = {}
@@ -197,7 +198,8 @@ class Driver:
             self._poller.remove(link.fd)
 
     def _on_ready(self, ready: Ready) -> bool:
-        """Serve the links that are ready. Returns True: there are few, so take all at once."""
+        """Serve the links that are ready. Returns False: small batches let clients in between."""
+        self.is_behind = len(ready) >= SMALL_BATCH
         for link, events in [(self._watched.get(fd), events) for fd, events in ready]:
             if link is not None and self._watched.get(link.fd) is link:
                 try:
@@ -205,7 +207,7 @@ class Driver:
                     self._poller.again(link.fd)
                 except Exception as error:
                     self._failed(link.number, error)
-        return True
+        return False
 
     def _failed(self, number: int, error: Exception) -> None:
         """A defect of ours costs the link that it was met at."""

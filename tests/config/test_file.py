@@ -1,5 +1,6 @@
 """Reading configuration files and command lines, and CONFIG REWRITE."""
 
+import errno
 import fnmatch
 import os
 import subprocess
@@ -429,3 +430,21 @@ def test_errors_as_a_real_server(text: str, tmp_path: Path) -> None:
         loader.load(CommandLine(str(path)))
     theirs = done.stderr.strip().splitlines()
     assert str(caught.value).splitlines()[1:] == theirs[1:]
+
+
+@pytest.mark.parametrize("content", [b"short\n", b"much longer than the old content\n"])
+@pytest.mark.parametrize(("call", "code"), [("rename", errno.EBUSY), ("open", errno.EROFS)])
+def test_a_mounted_file_is_written_in_place(
+    content: bytes, call: str, code: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*args: object) -> None:
+        raise OSError(code, os.strerror(code))
+
+    path = tmp_path / "mounted.conf"
+    path.write_bytes(b"the old content\n")
+    inode = path.stat().st_ino
+    with monkeypatch.context() as patch:
+        patch.setattr(os, call, refuse)
+        DiskFiles().replace(str(path), content)
+    assert (path.read_bytes(), path.stat().st_ino) == (content, inode)
+    assert list(tmp_path.iterdir()) == [path]

@@ -245,3 +245,21 @@ def test_settings_of_our_own_are_written_where_they_are_used() -> None:
     lines = [line for _, line in write(load(parse(changed)))]
     assert "sentinel fast-fail m yes" in lines
     assert "sentinel fast-fail-grace m 50" in lines
+
+
+@pytest.mark.parametrize(
+    ("text", "value", "warns"),
+    [("5000ms", 5000, True), ("60000.0", 60_000, True), ("1.8e+06", 1_800_000, False)],
+)
+def test_numbers_from_templates(text: str, value: int, warns: bool) -> None:
+    lines = f'sentinel announce-port ""\nsentinel failover-timeout m {text}\n'
+    sentinel = load(parse(f"{M}{lines}sentinel known-replica m 1.2.3.4 6380.0"))
+    group = sentinel.groups["m"]
+    assert (group.settings.failover_timeout_ms, sentinel.settings.announce_port) == (value, 0)
+    assert list(group.replicas) == ["1.2.3.4:6380"]
+    assert (f"'{text}' in the configuration is read as {value}" in str(sentinel.take())) == warns
+
+
+def test_a_time_without_digits_is_reported_as_such() -> None:
+    with pytest.raises(LineError, match="'soon' is not a number"):
+        load(parse(M + "sentinel failover-timeout m soon"))

@@ -274,3 +274,16 @@ def test_scripts_must_be_executable() -> None:
     assert around.can_run("/bin/sh")
     assert not around.can_run("/etc/passwd")
     assert not around.can_run("/none")
+
+
+def test_a_script_with_a_bare_name_runs_from_dir(tmp_path: Path) -> None:
+    lines = [f"sentinel monitor {NAME} {HOST} 7 2", f"sentinel notification-script {NAME} n.sh"]
+    sentinel = Process(SENTINELS[OURS], tmp_path / "s", HOST, quiet_port(), lines)
+    script = sentinel.folder / "n.sh"
+    script.write_text("#!/bin/sh\ntouch ran\n")
+    script.chmod(0o755)
+    try:
+        sentinel.start()
+        until((sentinel.folder / "ran").exists, 30)
+    finally:
+        sentinel.close()

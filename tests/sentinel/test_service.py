@@ -1,0 +1,157 @@
+"""The Sentinel inside a server: writes of its file, lookups, shared commands, lost time."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyredis.ports.machine import Received, Tick
+from pyredis.protocol.resp import encode_command
+from sentinel import configuration
+from sentinel.actions import Resolved
+from sentinel.machine import SAVE_DELAY_MS
+from tests.sentinel.test_commands import NAME, new_sentinel
+from tests.sentinel.world import World
+
+OTHER = "6" * 40
+
+
+class Bench:
+    """A Sentinel with groups g0, g1, ... at the ports 100, 101, ..."""
+
+    def __init__(self, groups: int = 0) -> None:
+        self.client, self.shell = new_sentinel()
+        node: Any = self.client.node
+        self.engine, self.service, self.machine = node.engine, node.service, node.service.machine
+        for number in range(groups):
+            self.client("SENTINEL", "MONITOR", f"g{number}", "127.0.0.1", 100 + number, 2)
+        self.shell.saves = 0
+
+    def feed(self, *commands: str) -> None:
+        """Begin a batch with these commands; the caller ends it."""
+        self.engine.begin_batch()
+        data = b"".join(encode_command(each.encode().split()) for each in commands)
+        self.engine.feed(self.client.session, data)
+
+    def batch(self, event: Any, after_ms: int = 0) -> None:
+        self.client.clock.advance(after_ms)
+        self.engine.begin_batch()
+        self.service.deliver(event)
+        self.engine.end_batch()
+
+
+def hello(group: int, epoch: int = 0) -> str:
+    text = f"127.0.0.1,5,{OTHER},{epoch},g{group},127.0.0.1,{100 + group},{epoch}"
+    return f"PUBLISH __sentinel__:hello {text}"
+
+
+def test_the_changes_of_a_batch_are_saved_once_before_it_ends() -> None:
+    bench = Bench(30)
+    bench.feed(*(hello(number, epoch=number + 1) for number in range(30)))
+    bench.engine.end_batch()
+    assert bench.shell.saves == 1
+    assert "sentinel config-epoch g29 30" in bench.shell.saved
+
+
+def test_a_shutdown_in_the_batch_of_a_vote_saves_the_vote() -> None:
+    bench = Bench(1)
+    bench.feed(f"SENTINEL IS-MASTER-DOWN-BY-ADDR 127.0.0.1 100 7 {OTHER}", "SHUTDOWN")
+    bench.engine.end_batch()
+    assert bench.engine.exit_status == 0
+    assert "sentinel leader-epoch g0 7" in bench.shell.saved
+
+
+def test_discovered_members_are_saved_together() -> None:
+    bench = Bench(30)
+    for number in range(30):
+        bench.feed(hello(number))
+        bench.engine.end_batch()
+    assert bench.shell.saves == 1
+    assert bench.service.deadline() <= bench.service.now_ms + SAVE_DELAY_MS
+    bench.batch(Tick(), SAVE_DELAY_MS)
+    assert bench.shell.saves == 2
+    assert str(bench.shell.saved).count("known-sentinel") == 30
+
+
+def test_only_groups_that_changed_are_rendered(monkeypatch: pytest.MonkeyPatch) -> None:
+    bench = Bench(5)
+    rendered, render = [], configuration._group_lines
+
+    def counting(group: Any) -> Any:
+        rendered.append(group.name)
+        return render(group)
+
+    monkeypatch.setattr(configuration, "_group_lines", counting)
+    for words in (("quorum", 3), ("rename-command", "a", "b"), ("rename-command", "a", "c")):
+        bench.client("SENTINEL", "SET", "g3", *words)
+    assert rendered == ["g3"] * 3
+    assert "sentinel rename-command g3 A c" in bench.shell.saved
+
+
+@pytest.mark.parametrize(("answer", "reply"), [(("10.0.0.1",), b"+OK"), ((), b"-ERR Invalid IP")])
+def test_monitor_with_a_name_blocks_only_its_client(answer: tuple[str, ...], reply: bytes) -> None:
+    bench = Bench()
+    bench.client("SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes")
+    bench.feed("SENTINEL MONITOR new Db0 6379 2")
+    bench.engine.end_batch()
+    bench.batch(Tick(), 1500)
+    assert (bench.shell.lookups, bench.client.session.out) == (["db0"], [])
+    bench.batch(Resolved("db0", answer))
+    bench.batch(Tick(), 20)
+    assert b"".join(bench.client.session.out).startswith(reply)
+    assert ("new" in bench.machine.groups) == bool(answer)
+
+
+def test_monitor_stores_the_canonical_form_of_an_address() -> None:
+    client = Bench().client
+    client("SENTINEL", "MONITOR", "new", "0:0::1", 6379, 2)
+    assert client("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "new") == [b"::1", b"6379"]
+
+
+@pytest.mark.parametrize("resp", [2, 3])
+def test_no_command_fails_with_an_internal_error(resp: int) -> None:
+    arguments = ("", NAME, "sentinel", "default", "1", "on", "sentinel myid", f"{NAME} 1 1 1")
+    for entry in list(Bench().engine.table.all()):
+        bench = Bench()
+        bench.client("HELLO", resp)
+        for words in arguments:
+            bench.feed(f"{entry.spec.name} {words}")
+            bench.engine.end_batch()
+        assert b"internal error" not in b"".join(bench.client.session.out), entry.spec.name
+
+
+def test_command_describes_the_commands_of_a_sentinel() -> None:
+    client = Bench().client
+    assert len(client("COMMAND")) == client("COMMAND", "COUNT")
+    assert client("COMMAND", "INFO", "sentinel", "get")[0][0] == b"sentinel"
+    assert client("COMMAND", "DOCS", "sentinel")[0] == b"sentinel"
+
+
+@pytest.mark.parametrize("body", [b":1", b"$-1", b"*1\r\n:1", b"+x", b"-ERR", b"*0"])
+def test_replies_of_any_type_are_tolerated(body: bytes) -> None:
+    world = World()
+    world.run(3000)
+    watcher = world.watchers[0]
+    message = b"*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n%s\r\n" % body
+    for member in watcher.group.nodes():
+        member.expect_change(world.now_ms)
+    watcher.group.greet()
+    watcher.serve()
+    for number in list(watcher.machine.shared.outbox.connections):
+        watcher.event(Received(number, (body + b"\r\n") * 3 + message))
+    assert watcher.group.config_epoch == 0
+
+
+@pytest.mark.parametrize(("busy_ms", "is_tilt"), [(1800, False), (2500, True)])
+def test_time_without_reading_the_links_is_lost_time(busy_ms: int, is_tilt: bool) -> None:
+    """The Sentinel meets every deadline, but is too busy to read the replies to its PINGs."""
+    world = World(sentinels=1, quorum=1)
+    world.run(3000)
+    watcher = world.watchers[0]
+    watcher.machine.polled(world.now_ms, 100)
+    for now_ms in range(world.now_ms, world.now_ms + busy_ms, 10):
+        watcher.machine.step(now_ms, Tick())
+        watcher.machine.deadline()
+        assert not any(each.is_down for each in watcher.group.members())
+    assert watcher.machine.shared.in_tilt == is_tilt
