@@ -21,13 +21,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from cluster.members import BUS_PORT_OFFSET
 from compat.tcl.known import Known
 from compat.tcl.results import Results, parse, pattern
 from compat.workshop import ROOT, cache
 
 PORT_COUNT: Final = 200
-# A cluster node also listens 10000 above its port. Both stay below Linux' ephemeral ports.
-PORT_RANGES: Final = range(11000, 20000, PORT_COUNT)
+# These ports and their cluster bus ports are below Linux' ephemeral ports.
+PORT_RANGES: Final = range(13000, 20000, PORT_COUNT)
 _HELPER_PORTS: Final = 40  # test_helper.tcl listens on one of the 32 ports below its base port
 OUTPUT: Final = "output.txt"
 
@@ -134,12 +135,16 @@ def port_range() -> Iterator[int]:
     """Reserve ``PORT_COUNT - 1`` ports against other runs, and yield the first.
 
     The reservation is a socket bound to the port below them, so it also holds between processes
-    and ends with its owner. The tests themselves skip ports that other programs use.
+    and ends with its owner. A range in which another program listens is skipped: the tests' own
+    check accepts a port that is free for IPv6 only.
     """
     for port in PORT_RANGES:
         with socket.socket() as lock:
             try:
                 lock.bind(("127.0.0.1", port))
+                for each in range(port + 1, port + PORT_COUNT):
+                    socket.create_server(("127.0.0.1", each)).close()
+                    socket.create_server(("127.0.0.1", each + BUS_PORT_OFFSET)).close()
             except OSError:
                 continue
             yield port + 1

@@ -112,6 +112,14 @@ def test_port_ranges_do_not_overlap() -> None:
         assert abs(first - second) >= PORT_COUNT
 
 
+@pytest.mark.parametrize("offset", [5, 10_005])
+def test_a_range_is_skipped_if_one_of_its_ports_or_bus_ports_is_in_use(offset: int) -> None:
+    with port_range() as first:
+        listener = socket.create_server(("127.0.0.1", first + offset))
+    with listener, port_range() as second:
+        assert second != first
+
+
 @pytest.mark.skipif(shutil.which("tclsh") is None, reason="tclsh is not installed")
 def test_a_file_that_hangs_is_ended_with_the_processes_that_it_started(tmp_path: Path) -> None:
     tests = tmp_path / "source"
