@@ -152,7 +152,6 @@ def _reassign(slot: int, owner: str, owner_id: str, claimants: Iterable[str]) ->
     delete = f"CLUSTER DELSLOTS {slot}"
     yield owner, f"CLUSTER SETSLOT {slot} STABLE"
     yield owner, "MULTI", delete, f"CLUSTER ADDSLOTS {slot}", "CLUSTER BUMPEPOCH", "EXEC"
-    yield owner, "CLUSTER BUMPEPOCH"
     for name in claimants:
         if name != owner:
             yield from tell_all([name], delete)

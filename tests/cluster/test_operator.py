@@ -1,0 +1,68 @@
+"""The operator's procedures in the simulator, and the random campaign that uses them."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster.lab.campaign import random_scenario
+from pyredis.sim.parser import parse_scenario
+from pyredis.sim.render import render, show_action
+from tests.cluster.test_lab import run
+
+CLOSED = 'expect a1: CLUSTER NODES lacks "->-"\nexpect b1: CLUSTER NODES lacks "-<-"\nend 5s\n'
+TWELVE_KEYS = "at 3s a1: MSET " + " ".join(f"{{06S}}{n} v" for n in range(12)) + "\n"  # in slot 0
+
+
+@pytest.mark.parametrize(
+    ("steps", "owner"), [(1, "a1"), (2, "b1"), (4, "b1"), (6, "b1"), (8, "b1"), (9, "b1")]
+)
+def test_fix_closes_a_move_that_was_interrupted_at_any_stage(steps: int, owner: str) -> None:
+    run(
+        f"{TWELVE_KEYS}at 3s reshard 0 to b1 steps {steps}\nat 4s fix\nexpect owner 0 == {owner}\n"
+        f"expect {owner}: DBSIZE == 12\n{CLOSED}"
+    )
+
+
+def test_fix_assigns_no_uncovered_slot() -> None:
+    run(
+        "at 3s a1: CLUSTER DELSLOTS 0\nat 4s fix\nexpect a1: GET {06S} contains CLUSTERDOWN\nend 5s"
+    )
+
+
+def test_nodes_join_and_leave() -> None:
+    run(
+        """\
+nodes x y
+at 3s add-node x
+at 3s add-replica y to b2
+at 3s a1: SET {06S} v
+at 4s reshard 0 to x
+at 4s del-node c2
+expect x: CLUSTER COUNTKEYSINSLOT 0 == 1
+expect y INFO replication master_host == 10.0.0.3
+expect a1: CLUSTER INFO contains cluster_known_nodes:7
+expect c2: CLUSTER INFO contains cluster_known_nodes:1
+end 5s
+"""
+    )
+
+
+def test_an_erased_node_replaces_its_former_id() -> None:
+    run(
+        "at 3s kill a2\nat 3s erase a2\nat 3s start a2\nat 4s add-replica a2 to a1\n"
+        "expect agree\nexpect c1: CLUSTER INFO contains cluster_known_nodes:6\nend 6s\n"
+    )
+
+
+def test_the_campaign_draws_everything_that_operators_do() -> None:
+    scenarios = [random_scenario(seed) for seed in range(1, 201)]
+    texts = ["\n".join(show_action(step.words) for step in each.steps) for each in scenarios]
+    for action in (
+        *("reshard", "abort", "fix", "add-node", "add-replica", "del-node", "restart", "stop"),
+        *("erase", "new-address", "delay {", "IMPORT", "CANCEL", "RESET", "BUMPEPOCH", "FAILOVER"),
+    ):
+        assert sum(action in text for text in texts) >= 4, action
+    for each in scenarios[:20]:
+        assert [step.words for step in parse_scenario(render(each)).steps] == [
+            step.words for step in each.steps
+        ]
