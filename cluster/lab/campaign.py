@@ -156,7 +156,7 @@ class _Draw(Routines):
         maintenance: list[Episode] = [
             *(self.switch, self.restart_in_turn) * 2,
             *(self.grow, self.shrink, self.rejoin, self.replace_disk, self.relocate),
-            *(self.move_and_lose, self.bump_epoch),
+            *(self.drain, self.move_and_lose, self.bump_epoch),
         ]
         while time_us < self.end_us:
             if self.theme is Theme.MOVES:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from cluster.lab.faults import ClusterFaults
+from cluster.lab.forming import shares
 from pyredis.sim.scenario import Step
 from pyredis.sim.world import US_PER_MS, US_PER_S
 
@@ -44,7 +45,7 @@ class Routines(ClusterFaults):
     def _move(self, time_us: int, slot: int, target: str, is_whole: bool) -> Step:
         """Move a client's slot, perhaps with its neighbours."""
         self.owners[slot] = target
-        last = slot + self.one_of(0, 0, 1, 3)
+        last = slot + self.chance(8) * self.one_of(1, 3)
         if is_whole:
             return _command(time_us, target, f"CLUSTER MIGRATION IMPORT {slot} {last}")
         return Step(time_us, ("reshard", f"{slot}-{last}", "to", target))
@@ -159,6 +160,13 @@ class Routines(ClusterFaults):
         """A replica is removed, by a tool that may be killed half way."""
         steps = ("steps", str(self.rng.randrange(1, 4))) if self.chance(4) else ()
         yield Step(time_us, ("del-node", self._replica(), *steps))
+
+    def drain(self, time_us: int) -> Iterator[Step]:
+        """A primary gives all its slots to another in one move, and is removed."""
+        (first, last), shard = self.one_of(*zip(shares(len(self.shards)), self.shards, strict=True))
+        self.owners[first] = target = self._other_primary(first)
+        yield _command(time_us, target, f"CLUSTER MIGRATION IMPORT {first} {last}")
+        yield Step(self.soon(time_us + 100 * US_PER_MS, 1000), ("del-node", shard[0]))
 
     def rejoin(self, time_us: int) -> Iterator[Step]:
         """A replica is reset, and joins again, perhaps in another shard."""
