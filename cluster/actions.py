@@ -48,7 +48,7 @@ class Persist(NamedTuple):
 
 
 class Follow(NamedTuple):
-    """Be a replica of the server at this address."""
+    """Be a replica of the server at this address; with an empty host, wait for an address."""
 
     host: str
     port: int

@@ -55,12 +55,14 @@ def collect(cluster: Cluster, receiver: str) -> tuple[Gossip, ...]:
     chosen = [
         node
         for node in dict.fromkeys(about)
-        if node.host
+        if (node.host or node.health is not _OK)
         and node.id != receiver
         and node.health is not _PFAIL
         and (node.slots or node.is_connected)
     ]
-    chosen[wanted:] = [node for node in cluster.suspects if node.host]
+    # Differs from Redis, which never mentions a node without an address. So a primary at whose
+    # address another node answers is never declared failed there, and never replaced.
+    chosen[wanted:] = cluster.suspects
     shift_ms = cluster.calendar_shift_ms()
     return tuple([_entry(node, shift_ms) for node in chosen])
 

@@ -20,7 +20,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster import claims, epochs, gossip, health, internal, members, messages, open_slots
-from cluster.actions import DeferWrites
+from cluster.actions import DeferWrites, Follow
 from cluster.attempts import Stall
 from cluster.messages import Extension, Heartbeat, Message
 from cluster.nodes import LONG_AGO, Contact, Handshake, Health, Node
@@ -323,6 +323,8 @@ def _somebody_else(cluster: Cluster, contact: Contact) -> None:
         contact.is_sought_by_name = True
         return
     contact.host, contact.port, contact.bus_port = "", 0, 0
+    if contact is cluster.myself.primary:
+        cluster.actions.append(Follow("", 0))  # the other node's data must not replace ours
     cluster.changed()
 
 

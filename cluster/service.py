@@ -220,7 +220,10 @@ class Service(MachinePart):
             self._followed_ms = self.engine.steady_ms
         self._shard_id = shard_id
         self._leave_trimming()
-        replication.follow(*address)
+        if action.host or replication.address is None:
+            replication.follow(*address)
+        else:
+            replication.rest("the address of the primary is not known")
 
     def _leave_trimming(self) -> None:
         self.trimmer.follow(self.cluster.myself.shard.slots)
@@ -384,6 +387,16 @@ class ClusterNode(DataNode):
         self.link_users += [self.service, self.service.migration]
         self.successor = ClusterSuccessor(self, self.service)
         engine.ctx = ClusterContext(engine, self)
+        self.replication.primary.may_full_sync = self._may_full_sync
+
+    def _may_full_sync(self, has_history: bool) -> str | None:
+        """None if a replica may copy this node, else the error to reply."""
+        cluster = self.service.cluster
+        if len(cluster.nodes) == 1 and not cluster.myself.slots:
+            # Differs from Redis, where a primary that returns with an erased disk empties the
+            # replicas of its former ID before they can take over.
+            return "NOMASTERLINK this node has no slots and is not part of a cluster yet"
+        return self.replication.guard.may_full_sync(has_history)
 
     def bus_buffers(self) -> list[int]:
         """The bytes that wait to be sent, for each link of the bus."""

@@ -377,8 +377,8 @@ class ClusterChecks:
         return reached >= majority(len(voters)) or not voters
 
     def unsettled(self) -> str:
-        """The checks of a cluster do not extend a run."""
-        return ""
+        """What the liveness checks still wait for; "" if nothing."""
+        return "" if self._liveness.is_settled() else "the cluster has not recovered yet"
 
     def finish(self, complete: bool) -> None:
         """The run is over."""

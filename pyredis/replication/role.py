@@ -158,6 +158,11 @@ class Replication(MachinePart):
         self._do(self.replica.follow(engine.steady_ms, host, port, failover))
         self.apply_gates()
 
+    def rest(self, reason: str) -> None:
+        """Close the link to the primary, and keep the data until the next ``follow``."""
+        self._do(self.replica.rest(self.engine.steady_ms, reason))
+        self.apply_gates()
+
     def begin_as_replica(self, host: str, port: int) -> None:
         """Be a replica from the start. What is loaded is not ours to delete; then ``begin``."""
         self.address = host, port
