@@ -87,6 +87,7 @@ class SentinelProcess(Program):
     def begin(self) -> None:
         """Watch."""
         self.server.batch(self.node.service.start)
+        self.server.batch(self._note_poll)  # the links may be behind from their first event on
         self.engine.cron_jobs.append(self._note_poll)
 
     def _note_poll(self) -> None:
