@@ -89,13 +89,13 @@ class SentinelProcess(Program):
         self.server.batch(self.node.service.start)
         self.server.batch(self._note_poll)  # the links may be behind from their first event on
         self.engine.cron_jobs.append(self._note_poll)
+        self.ready()
 
     def _note_poll(self) -> None:
         """Tell the machine that all links have been read, unless input is still waiting."""
         service = self.node.service
         if not self.server.driver_of(service).is_behind:
             service.machine.polled(service.now_ms, 1000 // self.config.hz)
-        self.ready()
 
     # The shell of the service
 
