@@ -115,7 +115,7 @@ def failover(sentinel: Sentinel, now_ms: int, name: str, mode: str = "") -> None
         raise Error("NOGOODPRIMARY Primary does not support FAILOVER command")
     if group.failover.is_active:
         raise Error("INPROG Failover already in progress")
-    if not candidates(group, now_ms, is_coordinated):
+    if not candidates(group, now_ms, is_coordinated, is_forced=not is_coordinated):
         raise Error("NOGOODSLAVE No suitable replica to promote")
     kind = "coordinated " if is_coordinated else ""
     sentinel.shared.log("warning", f"Executing user requested {kind}FAILOVER of '{name}'")

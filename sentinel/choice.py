@@ -4,21 +4,28 @@ A replica is eligible if
 
 1. it is not down, and its command link is open;
 2. it has answered a PING within the last five ping periods;
-3. its INFO is fresh: five ping periods if the primary is down, else three INFO periods;
+3. its INFO comes from the current connection, and is fresh: five ping periods if the primary is
+   down, else three INFO periods;
 4. its priority is not 0, which means *never*;
-5. it has not been without its primary for much longer than we have: ten times down-after more. A
-   primary that says it is a replica counts as down much later than its replicas may lose it, so
-   then our time counts from the last INFO before. Redis' Sentinel may find no replica in this case.
+5. it is not empty or foreign (``lineage.py``) while a server with the data may be alive;
+6. it has been connected to the primary, or the primary has been silent for all of down-after. With
+   ``fast-fail``, a replica that starts before its primary would otherwise win with older data;
+7. it has not been without its primary for much longer than we have: ten times down-after more.
 
-Of those, the best has the smallest key:
+If no replica is eligible, SENTINEL FAILOVER waives rules 6 and 7 for a primary that is down, and
+rule 5 if no server with the data answers. A stranded primary (``health.py``) is a candidate too.
 
-1. one that has taken over already: it says that it is a primary, and our own one follows it, or it
-   has become one under our eyes since ours is down, or with more of the data than any replica has.
-   A failover that lost its leader did that, or an operator;
-2. a replica. Any other that says it is a primary has data of its own, so it comes last;
-3. the lowest priority;
-4. the largest offset, so that as little as possible is lost;
-5. the smallest run id, so that all Sentinels would choose the same.
+Of the eligible servers, the best has the smallest key:
+
+1. one that has taken over already: it reports the primary role, and our primary follows it, or we
+   saw its promotion while our primary was down, or it had more data than any replica has. An
+   operator did that, or a failover that lost its leader;
+2. the best evidence that it has the group's data (``lineage.py``);
+3. a replica. Any other server that reports the primary role has writes of its own;
+4. one that is not known to be out of date (``_is_stale``);
+5. the lowest priority;
+6. the largest offset, so that as little as possible is lost;
+7. the smallest run ID, so that all Sentinels would choose the same.
 
 INFO is asked as soon as the primary is down, and the choice waits for the answers for a moment
 (``is_informed``): an offset that is ten seconds old would choose by accident.
@@ -29,8 +36,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from sentinel.health import responds
+from sentinel.health import is_stranded, responds
 from sentinel.instances import Node
+from sentinel.lineage import Standing, follows_outsider, has_data, standing, useful_offset
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -38,73 +46,127 @@ if TYPE_CHECKING:
 INFO_WAIT_MS: Final = 200  # a replica that needs longer for an INFO is judged by the last one
 
 
-def objection(group: Group, now_ms: int, replica: Node) -> str | None:
-    """Why a replica cannot be promoted; None if it can."""
+def objection(group: Group, now_ms: int, replica: Node, is_forced: bool = False) -> str | None:
+    """Return why a server cannot be promoted, or None if it can."""
     periods, primary = group.shared.periods, group.primary
-    down_ms = 0 if primary.down_since_ms is None else now_ms - primary.down_since_ms
-    if not primary.report.is_primary:
-        down_ms = max(down_ms, now_ms - primary.role_since_ms + periods.info_ms)
     info_ms = 5 * periods.ping_ms if primary.is_down else 3 * periods.info_ms
-    without_primary_ms = down_ms + 10 * group.settings.down_after_ms
-    if replica.is_down:
+    if is_lost(group, now_ms, replica):
         return "it is down"
     if not replica.link.is_open:
         return "it is disconnected"
     if now_ms - replica.link.good_ms > 5 * periods.ping_ms:
         return "it has not answered PING lately"
-    if replica.info_ms is None or now_ms - replica.info_ms > info_ms:
+    if not _has_reported(replica, now_ms - info_ms):
         return "its last INFO is too old"
     if replica.report.priority == 0:
         return "its priority is 0"
-    if replica.report.link_down_ms > without_primary_ms:
-        return f"it has been without its primary for {replica.report.link_down_ms // 1000} seconds"
+    if not has_data(group, replica) and (keeper := _keeper(group, now_ms, replica, is_forced)):
+        what = "is empty" if standing(group, replica) is Standing.EMPTY else "has foreign data"
+        return f"it {what}, and {keeper.name} may have the group's data"
+    return None if is_forced and primary.is_down else _outdated(group, now_ms, replica)
+
+
+def is_lost(group: Group, now_ms: int, node: Node) -> bool:
+    """Return whether a candidate is down. A stranded primary is SDOWN although it answers."""
+    return not responds(group, now_ms, node) if node is group.primary else node.is_down
+
+
+def _has_reported(node: Node, since_ms: int) -> bool:
+    """Return whether an INFO has come since then. An older connection may be to another process."""
+    return node.info_ms is not None and node.info_ms >= max(since_ms, node.link.commands.since_ms)
+
+
+def _keeper(group: Group, now_ms: int, replica: Node, is_forced: bool) -> Node | None:
+    """Return a server that would lose the group's data to an empty or foreign ``replica``."""
+    is_empty = standing(group, replica) is Standing.EMPTY
+    for node in group.nodes():
+        # A silent server may be frozen or partitioned. Only a refused connection proves it dead.
+        may_live = responds(group, now_ms, node) if is_forced else not node.link.refusals
+        if may_live and has_data(group, node) and (is_empty or node.info_ms is not None):
+            return node
+    return None
+
+
+def _outdated(group: Group, now_ms: int, replica: Node) -> str | None:
+    """Return why a replica's data may be much older than the primary's, or None."""
+    primary, report, down_after_ms = group.primary, replica.report, group.settings.down_after_ms
+    is_early = primary.link.refusals > 0 and primary.link.silence_ms(now_ms) < down_after_ms
+    is_detached = report.is_primary and not has_taken_over(group, replica)
+    if is_early and (report.has_never_synced or is_detached):
+        return "it has not been connected to the primary, which may still be starting"
+    # Replicas lose a primary that restarts or is demoted long before it counts as down.
+    lost_ms = now_ms if primary.down_since_ms is None else primary.down_since_ms
+    if not primary.report.is_primary:
+        lost_ms = min(lost_ms, primary.role_since_ms - group.shared.periods.info_ms)
+    if primary.rebooted_ms is not None and primary.link.pong_ms <= primary.rebooted_ms:
+        lost_ms = min(lost_ms, primary.link.pong_ms)
+    if report.link_down_ms > now_ms - lost_ms + 10 * down_after_ms:
+        return f"it has been without its primary for {report.link_down_ms // 1000} seconds"
     return None
 
 
 def has_taken_over(group: Group, replica: Node) -> bool:
     """Whether a replica is the primary by now, though no failover that we know of made it so."""
-    if replica is group.successor:
-        return True
-    return replica.report.is_primary and (replica.has_risen or _had_most(group, replica))
+    if not replica.report.is_primary or not has_data(group, replica):
+        return False
+    return replica is group.successor or replica.has_risen or _had_most(group, replica)
 
 
 def _had_most(group: Group, promoted: Node) -> bool:
     """Whether it had the data of all other replicas when it became a primary, and more."""
     replid, offset = promoted.report.copied
-    living = [each.report for each in group.replicas.values() if not each.is_down]
-    others = [each.copied for each in living if not each.is_primary]
+    others = [each.report.copied for each in _rivals(group) if not each.report.is_primary]
     return bool(others) and all(its_id == replid and end < offset for its_id, end in others)
 
 
-def sort_key(group: Group, replica: Node) -> tuple[bool, bool, int, int, bool, str]:
-    """What the smallest is the best by; a missing run id comes last."""
+def _rivals(group: Group) -> list[Node]:
+    return [each for each in group.replicas.values() if not each.is_down and has_data(group, each)]
+
+
+def _is_stale(group: Group, replica: Node) -> bool:
+    """Return whether a good priority must not outweigh what is known about a replica's data."""
+    report = replica.report
+    if follows_outsider(group, replica):
+        return True  # a full sync may replace its data at any moment
+    # It has restarted from an old file, or has dropped its offset for a full sync.
+    is_cut_off = report.has_never_synced or (not report.is_synced and report.offset <= 1)
+    offset = useful_offset(group, replica)
+    return is_cut_off and any(useful_offset(group, each) > offset for each in _rivals(group))
+
+
+def sort_key(group: Group, replica: Node) -> tuple[int | str, ...]:
+    """Return the key by which the smallest candidate is the best; a missing run ID comes last."""
     report = replica.report
     return (
         not has_taken_over(group, replica),
+        standing(group, replica),
         report.is_primary,
+        _is_stale(group, replica),
         report.priority,
-        -report.offset,
+        -useful_offset(group, replica),
         not replica.run_id,
         replica.run_id.lower(),
     )
 
 
-def candidates(group: Group, now_ms: int, is_coordinated: bool = False) -> list[Node]:
-    """The eligible replicas, the best first.
+def candidates(
+    group: Group, now_ms: int, is_coordinated: bool = False, is_forced: bool = False
+) -> list[Node]:
+    """Return the eligible servers, the best first.
 
-    A primary hands over (``is_coordinated``) only to one that receives its stream.
+    A primary hands over (``is_coordinated``) only to a replica that receives its stream.
     """
-    eligible = (
-        node
-        for node in group.replicas.values()
-        if not objection(group, now_ms, node) and (node.report.is_synced or not is_coordinated)
-    )
+    nodes = group.nodes() if is_stranded(group) else list(group.replicas.values())
+    if is_coordinated:
+        nodes = [node for node in nodes if node.report.is_synced]
+    eligible = [node for node in nodes if not objection(group, now_ms, node)]
+    if is_forced and not eligible:
+        eligible = [node for node in nodes if not objection(group, now_ms, node, True)]
     return sorted(eligible, key=partial(sort_key, group))
 
 
-def ranking(group: Group, now_ms: int, is_coordinated: bool = False) -> list[str]:
-    """For people: the ``candidates`` with what orders them, and why the others are none."""
-    eligible = candidates(group, now_ms, is_coordinated)
+def ranking(group: Group, now_ms: int, eligible: list[Node]) -> list[str]:
+    """Describe the ``eligible`` servers in their order, and why the other replicas are not."""
     lines = []
     for rank, node in enumerate(eligible, 1):
         report = node.report
@@ -112,10 +174,12 @@ def ranking(group: Group, now_ms: int, is_coordinated: bool = False) -> list[str
         if report.is_primary:
             role = "has taken over" if has_taken_over(group, node) else "has data of its own"
             facts = f"a primary that {role}, {facts}"
+        elif _is_stale(group, node):
+            facts = f"a replica that is out of date, {facts}"
         lines.append(f"{rank}. {node.name}: {facts}")
     for node in group.replicas.values():
         if node not in eligible:
-            reason = objection(group, now_ms, node) or "its link to the primary is down"
+            reason = objection(group, now_ms, node) or node.refusal or "its link is down"
             lines.append(f"-. {node.name}: {reason}")
     return lines
 
@@ -123,7 +187,7 @@ def ranking(group: Group, now_ms: int, is_coordinated: bool = False) -> list[str
 def is_informed(group: Group, now_ms: int, since_ms: int) -> bool:
     """Whether all replicas that can answer have sent an INFO since that instant."""
     return all(
-        replica.info_ms is not None and replica.info_ms >= since_ms
+        _has_reported(replica, since_ms)
         for replica in group.replicas.values()
         if responds(group, now_ms, replica)
     )

@@ -290,6 +290,8 @@ def is_master_down_by_addr(
     number, asked_epoch = integer(port), integer(epoch)
     candidate = decode(run_id)
     changes.refuse_control("IS-MASTER-DOWN-BY-ADDR", ("", "", "", candidate))
+    if candidate != "*":
+        service.candidates.append(ctx.session)
     is_down, leader, leader_epoch = machine.is_master_down(
         now_ms, decode(host), number, asked_epoch, candidate
     )

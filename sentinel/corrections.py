@@ -36,12 +36,17 @@ def correct(group: Group, now_ms: int) -> int:
         return NEVER
     next_ms = NEVER
     for node in group.replicas.values():
-        if node.is_down or not node.link.is_open:
+        if not node.link.is_open:
+            continue
+        is_blocked = node.report.is_failing_over and node.link.silent_since_ms is not None
+        if is_blocked and node.link.commands.since_ms < group.switched_ms:
+            node.link.renew(now_ms)  # an order would wait behind a hello that its FAILOVER blocks
+            group.wake()
             continue
         if node.is_same(group.primary) or _awaits_lookup(group, node):
             continue
         known_ms = max(group.switched_ms, node.corrected_ms, node.link.commands.since_ms)
-        if node.info_ms is None or node.info_ms <= known_ms:
+        if node.is_down or node.info_ms is None or node.info_ms <= known_ms:
             continue  # what it was then is no news
         if node.report.is_primary:
             since_ms, wait_ms = node.role_since_ms, 4 * group.shared.periods.hello_ms

@@ -14,12 +14,13 @@ same time all the same (their views may differ), the third decides; and if the v
 good, which shows as soon as the last answer is in, the next epoch begins after a random time that
 doubles with each split.
 
-**Patience.** Whoever has voted leaves the failover to its leader for twice ``failover-timeout``,
-as Redis' Sentinels do, with which we share elections; a leader that is down itself is not waited
-for. Nobody starts while too few are alive to elect anybody: it would only use up epochs.
+**Patience.** A voter leaves the failover to the leader for as long as that leader is at work, and
+for twice ``failover-timeout`` at most. It asks the leader with SENTINEL MASTER, which Redis'
+Sentinels answer too. So an attempt that has failed, or whose leader is down, delays no later one.
+No Sentinel starts while too few are alive to elect a leader: that would only use up epochs.
 
-Departures from Redis, which starts at the next of its ticks, waits out the election timeout after
-a split vote (10 s), then twice ``failover-timeout`` (6 minutes).
+Differs from Redis: it starts at its next tick, waits for the election timeout after a split vote
+(10 s), and then for twice ``failover-timeout`` (6 minutes), however the attempt has ended.
 """
 
 from __future__ import annotations
@@ -28,18 +29,22 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.pace import NEVER, next_try
-from pyredis.protocol.replies import Reply
+from pyredis.protocol.replies import Failure, Reply
 from pyredis.quorum import is_split, majority, winner
+from sentinel import orders
 from sentinel.choice import candidates
 from sentinel.health import responds
 from sentinel.instances import Peer
-from sentinel.votes import Ballot, Record, may_grant
+from sentinel.votes import Ballot, Record, is_plausible, may_grant
 
 if TYPE_CHECKING:
     from sentinel.group import Group
 
 TURN_MS: Final = 50  # enough for a vote to be written to disk and sent
 SPLITS_MAX: Final = 5  # ... the random part of the delay grows no more after so many
+FAILURES_MAX: Final = 20  # doublings of the backoff after failed promotions
+PROBE_DELAY_MS: Final = 50  # most failovers end before their leader is asked about them
+SETTLE_MS: Final = 200  # lets a primary answer again after a failed switch has paused it
 FORCED_STEPS: Final = 1000
 DESYNC_MS: Final = 1000  # Redis' random part of the time until the next attempt
 
@@ -71,14 +76,65 @@ def place(group: Group, now_ms: int) -> int:
     return (row.index(my_id) - epoch_of(group)) % len(row)
 
 
-def patience_ends_ms(group: Group) -> int:
-    """Until when the failover is left to whoever began the last one."""
-    if group.attempt_ms is None:
-        return 0
-    leader = group.peers.get(group.ballot.leader)
-    if leader is not None and leader.down_since_ms is not None:
-        return leader.down_since_ms
-    return group.attempt_ms + 2 * group.settings.failover_timeout_ms
+# Waiting for another leader
+
+
+def wait_for(group: Group, now_ms: int, leader: str) -> None:
+    """Leave the failover to the Sentinel with that ID."""
+    turn = group.turn
+    turn.leader, turn.voted_ms, turn.probed_ms = leader, now_ms, now_ms + PROBE_DELAY_MS
+    turn.free_ms = now_ms + 2 * group.settings.failover_timeout_ms
+    turn.free_ms += group.shared.rng.randrange(DESYNC_MS)
+
+
+def watch_leader(group: Group, now_ms: int) -> int:
+    """Ask the awaited leader whether it is still at work; return when to look again."""
+    turn, periods = group.turn, group.shared.periods
+    if not turn.leader:
+        return NEVER
+    peer = group.peers.get(turn.leader)
+    if peer is None:  # a live Sentinel would introduce itself within this time
+        end_ms = min(turn.free_ms, turn.voted_ms + 2 * periods.hello_ms)
+    else:
+        end_ms = now_ms if peer.is_down else turn.free_ms
+    if end_ms <= now_ms:
+        if peer is not None and peer.is_down:  # it cannot end a pause that it has ordered
+            orders.resume_writes(group.primary)
+        _stop_waiting(group, now_ms, now_ms)
+        return NEVER
+    if peer is None or not peer.link.is_open:
+        return end_ms
+    longest_ms = min(periods.ask_ms, group.settings.down_after_ms // 4)
+    if next_try(turn.voted_ms, turn.probed_ms, longest_ms) <= now_ms:
+        turn.probed_ms = now_ms
+        if not peer.link.is_overloaded:
+            on_reply = partial(_probed, group, turn.voted_ms)
+            peer.link.request("SENTINEL", "MASTER", group.name, on_reply=on_reply)
+    return min(end_ms, next_try(turn.voted_ms, turn.probed_ms, longest_ms))
+
+
+def _probed(group: Group, voted_ms: int, now_ms: int, reply: Reply) -> None:
+    if group.turn.leader and group.turn.voted_ms == voted_ms and is_idle(group, reply):
+        _stop_waiting(group, now_ms, now_ms + SETTLE_MS)
+
+
+def is_idle(group: Group, reply: Any) -> bool:
+    """Return whether a reply to SENTINEL MASTER shows no failover, and no result that we lack."""
+    if isinstance(reply, Failure):
+        return "No such" in reply
+    if not isinstance(reply, list) or not all(isinstance(each, bytes) for each in reply):
+        return False
+    fields = dict(zip(reply[::2], reply[1::2], strict=False))
+    epoch = fields.get(b"config-epoch", b"")[:19]
+    is_known = epoch.isdigit() and int(epoch) <= group.config_epoch
+    return is_known and b"failover_in_progress" not in fields.get(b"flags", b"")
+
+
+def _stop_waiting(group: Group, now_ms: int, free_ms: int) -> None:
+    group.turn.leader, group.turn.free_ms = "", free_ms
+    for node in group.nodes():  # the leader may have changed roles before it stopped
+        node.expect_change(now_ms)
+    group.wake()
 
 
 # Starting
@@ -86,37 +142,46 @@ def patience_ends_ms(group: Group) -> int:
 
 def draw_turn(group: Group, now_ms: int) -> None:
     """Take our place in the order; after a split vote, with a random delay."""
-    spread_ms = TURN_MS << min(group.splits, SPLITS_MAX) if group.splits else 0
-    delay_ms = group.shared.rng.randrange(spread_ms) if spread_ms else 0
-    group.turn_ms = now_ms + place(group, now_ms) * TURN_MS + delay_ms
+    splits = group.turn.splits
+    delay_ms = group.shared.rng.randrange(TURN_MS << min(splits, SPLITS_MAX)) if splits else 0
+    group.turn.start_ms = now_ms + place(group, now_ms) * TURN_MS + delay_ms
+
+
+def back_off(group: Group, now_ms: int) -> None:
+    """Delay our next attempt after a failed promotion: one ping period, doubled each time."""
+    turn = group.turn
+    delay_ms = group.shared.periods.ping_ms << min(turn.failures, FAILURES_MAX)
+    turn.retry_ms = now_ms + min(delay_ms, 2 * group.settings.failover_timeout_ms)
+    turn.failures += 1
 
 
 def start_failover(group: Group, now_ms: int) -> int:
     """Start a failover when it is our turn; returns when to look again."""
+    turn = group.turn
+    if not group.primary.is_down:
+        turn.forget_outage()
     if group.odown_since_ms is None or group.failover.is_active:
         return NEVER
     if 1 + len(living(group, now_ms)) < votes_needed(group):
-        return NEVER  # whoever comes back wakes the group
-    free_ms = group.odown_since_ms  # from when on anybody may start
-    if group.waits_for_replica:
-        if not candidates(group, now_ms):
-            return NEVER  # an INFO that changes this wakes the group
-    else:
-        free_ms = max(free_ms, patience_ends_ms(group))
-        if free_ms > now_ms:
-            _log_delay(group, now_ms, free_ms)
-            return free_ms
-    if group.turn_ms < free_ms:
+        return NEVER  # a peer that returns wakes the group
+    if turn.waits_for_replica and not candidates(group, now_ms):
+        turn.start_ms = 0
+        return NEVER  # an INFO that changes this wakes the group
+    free_ms = max(group.odown_since_ms, turn.free_ms, turn.retry_ms)
+    if free_ms > now_ms:
+        _log_delay(group, now_ms, free_ms)
+        return free_ms
+    if turn.start_ms < free_ms:
         draw_turn(group, now_ms)
-    if group.turn_ms > now_ms:
-        return group.turn_ms
+    if turn.start_ms > now_ms:
+        return turn.start_ms
     group.failover.start(now_ms)
     return NEVER
 
 
 def _log_delay(group: Group, now_ms: int, free_ms: int) -> None:
-    if group.logged_delay_ms != free_ms:
-        group.logged_delay_ms = free_ms
+    if group.turn.logged_ms != free_ms:
+        group.turn.logged_ms = free_ms
         wait_s = (free_ms - now_ms) / 1000
         text = f"Next failover delay: I will not start a failover for {wait_s:.1f} seconds"
         group.shared.log("warning", text)
@@ -127,11 +192,7 @@ def is_first_candidate(group: Group) -> bool:
 
     A forced failover needs no majority; this tells which of two goes on.
     """
-    epoch = group.failover.epoch
-    ballots = [group.ballot, *(peer.ballot for peer in group.peers.values())]
-    return group.shared.settings.my_id == min(
-        each.leader for each in ballots if each.epoch == epoch
-    )
+    return all(group.shared.settings.my_id <= leader for leader in _votes(group))
 
 
 def forced_epoch(group: Group) -> int:
@@ -198,6 +259,8 @@ def _answered(
     peer.answered_ms = now_ms
     peer.says_down = is_down == 1
     peer.answered_epoch = max(peer.answered_epoch, epoch)
+    if is_plausible(leader_epoch, group.shared.epoch):
+        group.shared.adopt_epoch(leader_epoch)  # our next attempt must exceed it, and saves it
     if leader != b"*":
         ballot = Ballot(leader.decode("latin-1"), leader_epoch)
         if ballot != peer.ballot:
@@ -217,15 +280,15 @@ def _is_answer(reply: Reply) -> bool:
 def vote(group: Group, now_ms: int, epoch: int, candidate: str) -> Ballot:
     """Answer a request for our vote: by that vote, or by the one given before."""
     shared = group.shared
+    if not is_plausible(epoch, shared.epoch):
+        return group.ballot
     is_news = shared.adopt_epoch(epoch)
     is_granted = may_grant(group.ballot, epoch_of(group), epoch) and not group.failover.is_leading
     if is_granted:
-        group.ballot = Ballot(candidate, epoch)
-        group.attempt_ms = now_ms + shared.rng.randrange(DESYNC_MS)
-        group.waits_for_replica = False
-    if is_news or is_granted:
-        shared.save()
+        cast_vote(group, candidate, epoch)
+        wait_for(group, now_ms, candidate)
     if is_news:
+        shared.save()
         group.tell("warning", "+new-epoch", str(epoch))
     if is_granted:
         group.tell("warning", "+vote-for-leader", f"{candidate} {epoch}")
@@ -234,6 +297,25 @@ def vote(group: Group, now_ms: int, epoch: int, candidate: str) -> Ballot:
     group.record(Record(shared.settings.my_id, candidate, epoch, group.ballot))
     group.wake()
     return group.ballot
+
+
+def cast_vote(group: Group, candidate: str, epoch: int) -> None:
+    """Record our vote, and have it saved before it is sent."""
+    group.ballot = Ballot(candidate, epoch)
+    group.shared.unsaved_votes.append(group)
+    group.shared.save()
+
+
+def withdraw_vote(group: Group) -> None:
+    """Take back a vote that could not be saved. Its epoch stays used, as after a restart.
+
+    Differs from Redis: it sends such a vote, and may vote again in that epoch after a restart.
+    """
+    epoch = group.ballot.epoch
+    group.ballot = Ballot("", epoch)
+    text = f"The vote for {group.name} in epoch {epoch} is withdrawn: it could not be saved"
+    group.shared.log("warning", text)
+    group.wake()
 
 
 def ask_again(group: Group, now_ms: int) -> None:
@@ -254,18 +336,18 @@ def ask_again(group: Group, now_ms: int) -> None:
 # Counting
 
 
+def _votes(group: Group) -> list[str]:
+    """Return the candidate of each known vote in the epoch of our failover."""
+    ballots = (group.ballot, *(peer.ballot for peer in group.peers.values()))
+    return [each.leader for each in ballots if each.leader and each.epoch == group.failover.epoch]
+
+
 def count(group: Group, now_ms: int) -> str | None:
     """The leader in the epoch of our failover.
 
     Returns its id, None while that is open, and "" if there can be none any more.
     """
-    epoch = group.failover.epoch
-    votes = [
-        ballot.leader
-        for ballot in (group.ballot, *(peer.ballot for peer in group.peers.values()))
-        if ballot.epoch == epoch
-    ]
-    needed = votes_needed(group)
+    epoch, votes, needed = group.failover.epoch, _votes(group), votes_needed(group)
     leader = winner(votes, needed)
     if leader is None:
         outstanding = sum(peer.answered_epoch < epoch for peer in living(group, now_ms))

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 
 from pyredis.pace import NEVER
 from sentinel import election
-from sentinel.choice import ranking
+from sentinel.choice import candidates, ranking
 from sentinel.failover import State
-from sentinel.health import agrees, down_at_ms
+from sentinel.health import agrees, down_at_ms, has_lost_data, is_stranded
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -25,9 +25,13 @@ STEP_MS = 10  # of an election or a promotion, in a network where answers take a
 def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
     """Text, or lists of texts, by topic."""
     answers: dict[str, str | list[str]] = {
-        "failover": _failover(group, tilt, now_ms) + _trouble(group),
+        "failover": _failover(group, tilt, now_ms) + _trouble(group) + _disk(group),
         "expected-time": _expected(group),
-        "replicas": ranking(group, now_ms),
+        "replicas": ranking(group, now_ms, candidates(group, now_ms)),
+        "last-attempt": group.failover.outcome,
+        "refused-orders": [
+            f"{each.name}: {each.refusal}" for each in group.nodes() if each.refusal
+        ],
         "last-choice": group.failover.ranking,
         "sentinels": _sentinels(group, now_ms),
         "votes": _votes(group),
@@ -75,9 +79,18 @@ def _trouble(group: Group) -> str:
     primary, link = group.primary, group.primary.link
     if link.ping_error:
         return f"; the primary answers PING with: {link.ping_error}"
+    if has_lost_data(group):
+        return "; the primary has restarted empty, and startup-guard protects its replicas"
+    if is_stranded(group):
+        return "; the primary has become a replica of a server that cannot serve it"
     if primary.is_down and primary.info_ms is None:
         return f"; {primary.name} has not answered since this Sentinel began to watch it"
     return ""
+
+
+def _disk(group: Group) -> str:
+    error = group.shared.save_error
+    return f"; this Sentinel cannot vote while its file cannot be saved: {error}" if error else ""
 
 
 def _start(group: Group, now_ms: int) -> str:
@@ -86,18 +99,17 @@ def _start(group: Group, now_ms: int) -> str:
     needed = election.votes_needed(group)
     if living < needed:
         return f"{living} of {len(group.peers) + 1} Sentinels can vote, {needed} votes are needed"
-    if group.waits_for_replica:
+    turn = group.turn
+    if turn.waits_for_replica and not candidates(group, now_ms):
+        if candidates(group, now_ms, is_forced=True):
+            return "no replica can be promoted safely: see below; SENTINEL FAILOVER overrides this"
         return f"no replica can be promoted: {'see below' if group.replicas else 'none is known'}"
-    wait_ms = election.patience_ends_ms(group) - now_ms
-    if wait_ms > 0:
-        leader = group.ballot.leader
-        who = (
-            "the last attempt"
-            if leader == group.shared.settings.my_id
-            else f"the vote for {leader}"
-        )
-        return f"earliest retry in {seconds(wait_ms)} = 2 x failover-timeout after {who}"
-    return f"this Sentinel stands for election in {max(0, group.turn_ms - now_ms)} ms"
+    if turn.leader:
+        return f"left to {turn.leader} while it is at work, for {seconds(turn.free_ms - now_ms)}"
+    if turn.retry_ms > now_ms:
+        return f"earliest retry in {seconds(turn.retry_ms - now_ms)}: {group.failover.outcome}"
+    wait_ms = max(0, turn.start_ms - now_ms, turn.free_ms - now_ms)
+    return f"this Sentinel stands for election in {wait_ms} ms"
 
 
 def _progress(group: Group, now_ms: int) -> str:

@@ -12,12 +12,14 @@ MASTER shows as ``failover-state``.
 
 The new primary counts from the moment it says so: its address and the epoch of the election go to
 disk, then to everybody as a hello; nothing can undo it but a later election. Before that moment a
-replica that is lost is replaced by the next best, and any other trouble ends the attempt.
+replica that is lost, restarts or rejects the order is replaced by the next best, and any other
+trouble ends the attempt.
 
 **Coordinated** (SENTINEL FAILOVER name COORDINATED): the old primary is well and hands over by its
 own FAILOVER command. It holds writes back until the replica has everything, so none is lost. If it
 refuses or does not come to its end in time, it stays the primary; if it dies on the way, the
-failover goes on as an ordinary one.
+failover goes on as an ordinary one. Once it follows the replica, the switch is complete, even if
+that replica has died since: an ordinary failover then replaces the replica.
 
 **Forced** (SENTINEL FAILOVER name): it takes place though there is no majority for it. Votes are
 asked for all the same, since two operators may ask two Sentinels at once, and an epoch must belong
@@ -32,17 +34,17 @@ writes.
 
 from __future__ import annotations
 
+from dataclasses import dataclass, replace
 from enum import Enum
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.pace import NEVER
-from pyredis.protocol.replies import Failure
 from sentinel import election, orders
 from sentinel.actions import Exit
-from sentinel.choice import INFO_WAIT_MS, candidates, is_informed, ranking
+from sentinel.choice import INFO_WAIT_MS, candidates, is_informed, is_lost, ranking
 from sentinel.instances import Node, Reconf
-from sentinel.reports import read
-from sentinel.votes import Ballot
+from sentinel.reports import Report, read
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -72,12 +74,14 @@ TRANSITIONS: Final[dict[State, dict[str, State]]] = {
     State.SEND_SLAVEOF_NOONE: {
         "ordered": State.WAIT_PROMOTION,
         "replica lost": State.SELECT_SLAVE,
+        "old primary lost": State.SELECT_SLAVE,
         "too late": State.NONE,
     },
     State.WAIT_PROMOTION: {
         "it is a primary": State.RECONF_SLAVES,
         "replica lost": State.SELECT_SLAVE,
-        "old primary lost": State.SEND_SLAVEOF_NOONE,
+        "old primary lost": State.SELECT_SLAVE,
+        "old primary restored": State.NONE,
         "too late": State.NONE,
     },
     State.RECONF_SLAVES: {"all follow": State.NONE},
@@ -91,6 +95,21 @@ def diagram() -> str:
     for state, moves in TRANSITIONS.items():
         lines += [f"    {state.value} --> {after.value}: {what}" for what, after in moves.items()]
     return "\n".join(lines)
+
+
+@dataclass
+class _Order:
+    """The last order to promote the target, or to hand over to it."""
+
+    run_id: str = ""  # of the target when it was chosen
+    connected_ms: int = 0  # when the connection that carried it was opened
+    is_hand_over: bool = False  # the old primary may be executing our FAILOVER command
+    aborted_ms: int | None = None  # when FAILOVER ABORT was sent
+    report: Report | None = None  # the server's last INFO before its reply; later ones show results
+
+    def has_result(self, node: Node) -> bool:
+        """Return whether the server has sent an INFO since its reply."""
+        return self.report is not None and node.report is not self.report
 
 
 class Failover:
@@ -107,7 +126,9 @@ class Failover:
         self._group = group
         self.state_ms = 0  # since when the state is what it is
         self._end_offset: int | None = None  # of the old primary's stream, once that is known
-        self._refusal = ""  # why the old primary does not hand over
+        self.outcome = ""  # how our last attempt ended, for SENTINEL WHY
+        self._rejected: dict[Node, str] = {}  # replicas that this attempt failed to promote: why
+        self._order = _Order()
         self._has_clients_to_send = False  # of the old primary: others must know the new one first
 
     @property
@@ -124,6 +145,7 @@ class Failover:
         self.state = State.NONE if what == "given up" else TRANSITIONS[self.state][what]
         self.state_ms = now_ms
         if self.state is State.NONE:
+            self._abort_hand_over()
             self._send_clients(now_ms)
             self.is_forced = self.is_coordinated = False
             for node in self._group.nodes():
@@ -155,13 +177,14 @@ class Failover:
 
     def start(self, now_ms: int, is_forced: bool = False, is_coordinated: bool = False) -> None:
         """Stand for election in a new epoch, or, if forced, begin without one."""
-        group, shared = self._group, self._group.shared
+        group = self._group
         self.started_ms = now_ms
         self.is_forced, self.is_coordinated = is_forced, is_coordinated
         self._end_offset = None
+        self._rejected = {}
         self._move(now_ms, "started")
-        group.attempt_ms = now_ms + shared.rng.randrange(election.DESYNC_MS)
-        group.waits_for_replica = False
+        group.turn.leader, group.turn.free_ms = "", 0
+        group.turn.waits_for_replica = False
         self._advance_epoch(1)
         group.event("warning", "+try-failover", group.primary)
         self._tell_vote()
@@ -173,8 +196,7 @@ class Failover:
         group, shared = self._group, self._group.shared
         shared.epoch += steps
         self.epoch = shared.epoch
-        group.ballot = Ballot(shared.settings.my_id, self.epoch)
-        shared.save()
+        election.cast_vote(group, shared.settings.my_id, self.epoch)
         group.tell("warning", "+new-epoch", str(self.epoch))
 
     def _tell_vote(self) -> None:
@@ -183,14 +205,46 @@ class Failover:
 
     def not_elected(self, now_ms: int) -> None:
         """Somebody else leads, or nobody."""
-        self._move(now_ms, "not elected")
-        group = self._group
-        group.event("warning", "-failover-abort-not-elected", group.primary)
+        self._abort(now_ms, "not elected", "not-elected", "this Sentinel was not elected")
 
     def give_up(self, now_ms: int) -> None:
         """A later election has decided otherwise, or the group was reset."""
         if self.is_active:
+            if self.state is not State.RECONF_SLAVES:
+                self._conclude("was given up for a later election")
             self._move(now_ms, "given up")
+
+    def interrupt(self, now_ms: int) -> None:
+        """Give up an attempt that has no result yet, because TILT begins.
+
+        Differs from Redis: it resumes after TILT, and its voters wait for it all that time.
+        """
+        if self.is_active and self.state is not State.RECONF_SLAVES:
+            self._abort(now_ms, "given up", "tilt", "this Sentinel entered TILT")
+
+    def _abort(self, now_ms: int, move: str, event: str, reason: str) -> None:
+        group = self._group
+        self._conclude(f"failed: {reason}")
+        self._move(now_ms, move)
+        if event != "not-elected":
+            group.shared.log("warning", f"{group.name}: {self.outcome}")
+        group.event("warning", f"-failover-abort-{event}", group.primary)
+
+    def _conclude(self, result: str) -> None:
+        kind = "coordinated" if self.is_coordinated else "forced" if self.is_forced else "automatic"
+        self.outcome = f"the {kind} failover in epoch {self.epoch} {result}"
+
+    def _report_target(self, level: str, name: str, target: Node) -> None:
+        """Publish an event about the target in a replica's format, even for a stranded primary."""
+        group = self._group
+        primary = f"{group.name} {group.where(group.primary)}"
+        group.tell(level, name, f"slave {target.name} {group.where(target)} @ {primary}")
+
+    def report(self, level: str, name: str, node: Node | None = None) -> None:
+        """Publish an event of ``reconf_slaves``. As in Redis, it names the old primary."""
+        group = self._group
+        old = group.former or group.primary
+        group.tell(level, name, group.describe(node or old, under=old))
 
     # The states, one function each; they return when they want the next turn
 
@@ -210,15 +264,16 @@ class Failover:
             self._elected(now_ms)
         else:
             self.not_elected(now_ms)
-            if leader == "":  # a split vote: nobody is at work, so try again soon
-                group.splits += 1
-                group.attempt_ms = None
+            if leader:
+                election.wait_for(group, now_ms, leader)
+            else:  # a split vote or a timeout: no leader is known, so try again soon
+                group.turn.splits += 1
                 election.draw_turn(group, now_ms)
         return NEVER
 
     def _elected(self, now_ms: int) -> None:
         group, primary = self._group, self._group.primary
-        group.splits = 0
+        group.turn.splits = 0
         self._move(now_ms, "elected")
         group.event("warning", "+elected-leader", primary)
         if group.shared.crash_after_election:
@@ -239,64 +294,110 @@ class Failover:
         end_ms = self.state_ms + INFO_WAIT_MS
         if now_ms < end_ms and not is_informed(group, now_ms, since_ms):
             return end_ms
-        eligible = candidates(group, now_ms, self.is_coordinated)
+        if group.odown_since_ms is not None:
+            self.is_coordinated = False
+        eligible = candidates(group, now_ms, self.is_coordinated, self.is_forced)
+        eligible = [node for node in eligible if node not in self._rejected]
         if group.primary.holds_writes and eligible and now_ms < end_ms:
             end_offset = self._end_offset
             if end_offset is None or eligible[0].report.offset < end_offset:
                 return end_ms  # the rest is on its way
-        self.ranking = ranking(group, now_ms, self.is_coordinated)
+        self.ranking = ranking(group, now_ms, eligible)
+        if not eligible and self._rejected:
+            reasons = [f"{node.name} {why}" for node, why in self._rejected.items()]
+            return self._fail(now_ms, "no good replica", "; ".join(reasons))
         if not eligible:
-            self._move(now_ms, "no good replica")
-            group.waits_for_replica = True
-            group.event("warning", "-failover-abort-no-good-slave", group.primary)
+            group.turn.waits_for_replica = True
+            self._abort(now_ms, "no good replica", "no-good-slave", "no replica can be promoted")
             return NEVER
         self.target = eligible[0]
         self.target.is_promoted = True
+        self._order = _Order(self.target.run_id)
         self._move(now_ms, "chosen")
-        group.event("warning", "+selected-slave", self.target)
-        group.event("notice", "+failover-state-send-slaveof-noone", self.target)
+        self._report_target("warning", "+selected-slave", self.target)
+        self._report_target("notice", "+failover-state-send-slaveof-noone", self.target)
         return NEVER
 
     def send_slaveof_noone(self, now_ms: int) -> int:
         """Have the replica promoted: by itself, or by the old primary."""
         group, target = self._group, self.target
         assert target is not None
-        if target.is_down:
-            return self._replace_target(now_ms)
+        if self.is_coordinated and group.odown_since_ms is not None:
+            return self._choose_again(now_ms, "old primary lost")
+        if self._is_gone(now_ms, target):
+            return self._choose_again(now_ms, "replica lost")
         asked = group.primary if self.is_coordinated else target
         end_ms = self.state_ms + group.settings.failover_timeout_ms
         if not asked.link.is_open:
-            return end_ms if now_ms < end_ms else self._too_late(now_ms)
+            if now_ms < end_ms:
+                return end_ms
+            return self._fail(now_ms, "too late", f"{asked.name} is disconnected")
+        self._order.connected_ms = asked.link.commands.since_ms
+        on_done = partial(self._replied, self._order, asked)
         if self.is_coordinated:
-            self._refusal = ""
-            orders.hand_over(group.primary, target, self._hand_over_ms(), self._answered)
-            target.expect_change(now_ms)
+            self._order.is_hand_over = True
+            orders.hand_over(asked, target, self._hand_over_ms(), on_done)
+            for node in (asked, target):
+                node.expect_change(now_ms)
         else:
-            orders.promote(now_ms, target)
+            orders.promote(now_ms, target, on_done)
         self._move(now_ms, "ordered")
-        group.event("notice", "+failover-state-wait-promotion", target)
+        self._report_target("notice", "+failover-state-wait-promotion", target)
         return NEVER
 
     def wait_promotion(self, now_ms: int) -> int:
         """Wait until the replica says that it is a primary."""
-        group, target = self._group, self.target
+        group, target, order = self._group, self.target, self._order
         assert target is not None
-        if target.report.is_primary and (target.info_ms or 0) >= self.state_ms:
+        is_fresh = (target.info_ms or 0) >= self.state_ms and target.run_id == order.run_id
+        if (is_fresh and target.report.is_primary) or self._has_handed_over(target):
             self._promoted(now_ms, target)
             return NEVER
-        if target.is_down:
-            return self._replace_target(now_ms)
         if self.is_coordinated:
-            if group.odown_since_ms is not None:
-                self.is_coordinated = False
-                self._move(now_ms, "old primary lost")
-                return NEVER
-            end_ms = self.state_ms + self._hand_over_ms() + group.shared.periods.ping_ms
-            if self._refusal or now_ms >= end_ms:
-                return self._too_late(now_ms)
-            return end_ms
-        end_ms = self.state_ms + group.settings.failover_timeout_ms
-        return end_ms if now_ms < end_ms else self._too_late(now_ms)
+            return self._wait_hand_over(now_ms, target)
+        if self._is_gone(now_ms, target):
+            return self._choose_again(now_ms, "replica lost")
+        if order.has_result(target):
+            why = f"replied: {target.refusal}" if target.refusal else "is still a replica"
+            self._rejected[target] = why
+            return self._choose_again(now_ms, "replica lost")
+        timeout_ms, connected_ms = group.settings.failover_timeout_ms, target.link.commands.since_ms
+        is_order_lost = target.link.is_open and order.connected_ms < connected_ms < (
+            target.info_ms or 0
+        )
+        if is_order_lost and now_ms < self.started_ms + timeout_ms:
+            return self._choose_again(now_ms, "replica lost")
+        if now_ms < self.state_ms + timeout_ms:
+            return self.state_ms + timeout_ms
+        return self._fail(now_ms, "too late", f"{target.name} was not promoted in time")
+
+    def _wait_hand_over(self, now_ms: int, target: Node) -> int:
+        """Wait for the old primary's FAILOVER command; abort it if it cannot succeed."""
+        group, order = self._group, self._order
+        primary, ping_ms = group.primary, group.shared.periods.ping_ms
+        if group.odown_since_ms is not None:
+            return self._choose_again(now_ms, "old primary lost")
+        if primary.refusal:
+            order.is_hand_over = False
+            if "already in progress" in primary.refusal:  # the other hand-over needs the pause
+                primary.holds_writes = False
+            return self._fail(now_ms, "too late", f"the primary replied: {primary.refusal}")
+        is_over = order.has_result(primary) and not primary.report.is_failing_over
+        if not is_over and order.aborted_ms is None:
+            end_ms = self.state_ms + self._hand_over_ms() + ping_ms
+            if now_ms < end_ms and not self._is_gone(now_ms, target):
+                return end_ms
+            # The hand-over may finish before the abort arrives: only a later INFO can tell.
+            order = self._order = replace(order, aborted_ms=now_ms, report=None)
+            orders.abort_hand_over(primary, lambda now_ms, reply: self._replied(order, primary))
+        if not is_over and order.aborted_ms is not None and now_ms < order.aborted_ms + ping_ms:
+            return order.aborted_ms + ping_ms
+        order.is_hand_over = False
+        if is_over and self._is_gone(now_ms, target):
+            self._rejected[target] = "was lost during the hand-over"
+            return self._choose_again(now_ms, "replica lost")
+        why = "did not catch up, or rejected the primary (check the primary's masterauth)"
+        return self._fail(now_ms, "too late", f"{target.name} {why}")
 
     def reconf_slaves(self, now_ms: int) -> int:
         """Have the other replicas follow the new primary, so many at a time as may sync at once."""
@@ -315,7 +416,7 @@ class Failover:
         left = [node for node in replicas if node.reconf is not Reconf.DONE and not node.is_down]
         if not left:
             self._move(now_ms, "all follow")
-            group.event("warning", "+failover-end", group.primary)
+            self.report("warning", "+failover-end")
             return NEVER
         if now_ms >= end_ms:
             self._end_for_timeout(now_ms, left)
@@ -326,7 +427,7 @@ class Failover:
                 late_ms = node.reconf_ms + periods.reconf_timeout_ms
                 if late_ms <= now_ms:  # corrections.py will see to it
                     node.reconf = Reconf.DONE
-                    group.event("notice", "-slave-reconf-sent-timeout", node)
+                    self.report("notice", "-slave-reconf-sent-timeout", node)
                     group.wake()
                 next_ms = min(next_ms, late_ms)
         syncing = sum(node.reconf in (Reconf.SENT, Reconf.IN_PROGRESS) for node in left)
@@ -346,40 +447,57 @@ class Failover:
     def _hand_over_ms(self) -> int:
         return min(HAND_OVER_MS, self._group.settings.failover_timeout_ms)
 
-    def _answered(self, now_ms: int, reply: Any) -> None:
-        """The old primary has said whether it hands over: an array of the answers, or one error."""
-        replies = reply if isinstance(reply, list) else [reply]
-        failures = [str(each) for each in replies if isinstance(each, Failure)]
-        if failures and self.is_coordinated:
-            self._refusal = failures[0]
-            if "already in progress" in self._refusal:  # who has begun that one ends the pause
-                self._group.primary.holds_writes = False
-            self._group.shared.log("warning", f"The primary does not hand over: {failures[0]}")
-            self._group.wake()
+    def _replied(self, order: _Order, node: Node) -> None:
+        order.report = node.report
+        node.asked_ms = 0
+        self._group.wake()
+
+    def _is_gone(self, now_ms: int, target: Node) -> bool:
+        """Return whether the target is down, or is no longer the process that was chosen."""
+        return is_lost(self._group, now_ms, target) or target.run_id != self._order.run_id
+
+    def _has_handed_over(self, target: Node) -> bool:
+        """Return whether the old primary reports that the target has accepted its role."""
+        report = self._group.primary.report
+        is_over = self._order.is_hand_over and not report.is_failing_over
+        return is_over and not report.is_primary and target.is_at(*report.primary)
 
     def _abort_hand_over(self) -> None:
-        """End the one that we have begun. A primary that has refused may be busy with another."""
-        if self.is_coordinated and self.state is State.WAIT_PROMOTION and not self._refusal:
+        """Abort our own FAILOVER command, if the old primary may still be executing it."""
+        if self._order.is_hand_over:
+            self._order.is_hand_over = False
             orders.abort_hand_over(self._group.primary)
 
-    def _replace_target(self, now_ms: int) -> int:
+    def _choose_again(self, now_ms: int, move: str) -> int:
+        primary = self._group.primary
         self._abort_hand_over()
+        if self.is_coordinated and primary.holds_writes:
+            orders.resume_writes(primary)
         self._forget_target()
-        self._move(now_ms, "replica lost")
+        self._move(now_ms, move)
         return NEVER
 
-    def _too_late(self, now_ms: int) -> int:
-        group = self._group
+    def _fail(self, now_ms: int, move: str, reason: str) -> int:
+        """End an attempt in which the promotion failed. Redis reports all of these as timeouts."""
+        if not self.is_forced and not self.is_coordinated:
+            election.back_off(self._group, now_ms)
         who = "master" if self.is_coordinated else "slave"
-        self._abort_hand_over()
-        self._move(now_ms, "too late")
-        group.event("warning", f"-failover-abort-{who}-timeout", group.primary)
+        self._abort(now_ms, move, f"{who}-timeout", reason)
         return NEVER
 
     def _promoted(self, now_ms: int, target: Node) -> None:
         """There is a new primary."""
         group, old = self._group, self._group.primary
-        group.event("warning", "+promoted-slave", target)
+        self._report_target("warning", "+promoted-slave", target)
+        self._order = _Order()
+        self._conclude(f"promoted {target.name}")
+        if target is old:  # it was stranded; the new epoch overrules any switch that we missed
+            self._move(now_ms, "old primary restored")
+            group.config_epoch = self.epoch
+            group.shared.save()
+            group.greet()
+            group.event("warning", "+failover-end", old)
+            return
         self._move(now_ms, "it is a primary")
         target.is_promoted = False
         group.event("warning", "+failover-state-reconf-slaves", group.primary)
@@ -397,18 +515,20 @@ class Failover:
         if not node.link.is_open or node.is_same(group.primary):
             return
         orders.follow(now_ms, node, group.host_of(group.primary), group.primary.port)
-        if node is not group.former:
+        if node is group.former:
+            group.event("notice", event, node)
+        else:
             node.reconf, node.reconf_ms = Reconf.SENT, now_ms
-        group.event("notice", event, node)
+            self.report("notice", event, node)
         group.wake()
 
     def _end_for_timeout(self, now_ms: int, left: list[Node]) -> None:
-        group = self._group
         for node in left:
             if node.reconf is Reconf.NONE:
                 self._redirect(now_ms, node, "+slave-reconf-sent-be")
         self._move(now_ms, "all follow")
-        group.event("warning", "+failover-end-for-timeout", group.primary)
+        self.report("warning", "+failover-end-for-timeout")
+        self.report("warning", "+failover-end")
 
 
 _STEPS: Final = {

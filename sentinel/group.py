@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 from sentinel.failover import Failover
 from sentinel.instances import Instance, Node, Peer, node_name
 from sentinel.links import Link
-from sentinel.votes import Ballot, Record
+from sentinel.votes import Ballot, Record, Turn
 
 if TYPE_CHECKING:
     from sentinel.hello import Hello
@@ -61,11 +61,8 @@ class Group:
         self.hello_waits_until_ms = 0  # until when Redis' Sentinels get no hello of it
         self.odown_since_ms: int | None = None  # enough Sentinels agree that the primary is down
         self.ballot = Ballot()  # our own last vote
-        self.attempt_ms: int | None = None  # when the last failover began that we know of
-        self.turn_ms = 0  # when it is our turn to start a failover
-        self.logged_delay_ms = 0  # when the next attempt may begin, as it was logged
-        self.splits = 0  # elections in a row that nobody could win
-        self.waits_for_replica = False  # the last attempt has found no replica to promote
+        self.turn = Turn()  # when we may start a failover
+        self.replids: list[str] = []  # replication IDs of its primaries, the latest last
         self.failover = Failover(self)
         self.records: list[Record] = []  # the last votes, for SENTINEL WHY
         self.next_ping_ms = 0
@@ -178,9 +175,8 @@ class Group:
         for peer in self.peers.values():
             peer.says_down = False
             peer.asked_ms = 0
-        self.odown_since_ms = self.attempt_ms = None
-        self.splits = 0
-        self.waits_for_replica = False
+        self.odown_since_ms = None
+        self.turn = Turn()
         self.shared.save()
         self.tell("warning", "+switch-master", f"{self.name} {self.where(old)} {self.where(new)}")
         for node in self.replicas.values():
@@ -200,9 +196,8 @@ class Group:
             self.drop(instance)
         self.failover = Failover(self)
         self.former = None
-        self.odown_since_ms = self.attempt_ms = None
-        self.splits = self.turn_ms = 0
-        self.waits_for_replica = False
+        self.odown_since_ms = None
+        self.turn = Turn()
         primary = self.primary
         primary.link.renew(now_ms)
         primary.link.silent_since_ms = now_ms
@@ -224,10 +219,11 @@ class Group:
         """Its name or its number, as ``announce-hostnames`` wants it."""
         return instance.host if self.shared.settings.announce_hostnames else instance.ip
 
-    def describe(self, instance: Instance) -> str:
-        """What events call it."""
-        primary = f"{self.name} {self.where(self.primary)}"
-        if instance is self.primary:
+    def describe(self, instance: Instance, under: Node | None = None) -> str:
+        """Return its name in events. ``under`` replaces the current primary in that name."""
+        under = under or self.primary
+        primary = f"{self.name} {self.where(under)}"
+        if instance is under:
             return f"master {primary}"
         kind = "sentinel" if isinstance(instance, Peer) else "slave"
         return f"{kind} {instance.name} {self.where(instance)} @ {primary}"

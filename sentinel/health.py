@@ -5,11 +5,14 @@ down from the earliest of them on.
 
 1. It has owed us a good answer for ``down-after-milliseconds``.
 2. With ``fast-fail``: its port has refused several connections in a row, for longer than the grace
-   time. The machine is there, the process is not, and waiting gains nothing.
+   time. The machine is there, the process is not, and waiting gains nothing. This applies only to a
+   server that has answered before; any other may still be starting.
 3. It should be the primary but has said that it is a replica, for so long that a switch in progress
    does not explain it. If another one is the primary by both their words, the switch is over, and
-   whoever led it would have told us by a hello.
+   its leader would have told us by a hello. If it follows a dead member (``is_stranded``), the
+   switch has failed.
 4. It should be the primary, has restarted, and has not been ready for the time that is allowed.
+5. It should be the primary, has restarted empty with ``startup-guard``, and a replica has the data.
 
 **Objectively** (ODOWN): that many Sentinels as ``quorum`` says see the primary down, ourselves
 included. Answers of others count for five ask periods, and only if they were about this primary.
@@ -21,6 +24,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.pace import NEVER
 from sentinel.instances import Instance, Node, Peer
+from sentinel.lineage import has_data
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -34,18 +38,50 @@ def down_at_ms(group: Group, instance: Instance) -> int:
     settings, link = group.settings, instance.link
     at_ms = NEVER if link.silent_since_ms is None else link.silent_since_ms + settings.down_after_ms
     if isinstance(instance, Node):
-        if settings.fast_fail and link.refusals >= REFUSALS_MIN:
+        if settings.fast_fail and link.refusals >= REFUSALS_MIN and instance.info_ms is not None:
             at_ms = min(at_ms, link.refused_since_ms + settings.fast_fail_grace_ms)
         if instance is group.primary:
             if not instance.report.is_primary:
-                periods = group.shared.periods
-                excuse_ms = settings.down_after_ms + 2 * periods.info_ms
-                if group.successor is not None:
-                    excuse_ms = min(excuse_ms, 4 * periods.hello_ms)
-                at_ms = min(at_ms, instance.role_since_ms + excuse_ms)
+                at_ms = min(at_ms, _demoted_at_ms(group))
             if instance.rebooted_ms is not None and link.pong_ms <= instance.rebooted_ms:
                 at_ms = min(at_ms, instance.rebooted_ms + settings.reboot_down_after_ms)
+            if has_lost_data(group):
+                at_ms = min(at_ms, instance.info_ms or 0)
     return at_ms
+
+
+def _demoted_at_ms(group: Group) -> int:
+    """Return when a primary that reports the replica role counts as down."""
+    periods, since_ms = group.shared.periods, group.primary.role_since_ms
+    down_after_ms = group.settings.down_after_ms
+    if is_stranded(group):
+        followed = group.find(*group.primary.report.primary)
+        return since_ms if followed and followed.is_down else since_ms + down_after_ms
+    at_ms = since_ms + down_after_ms + 2 * periods.info_ms
+    if group.successor is not None:
+        at_ms = min(at_ms, since_ms + 4 * periods.hello_ms)
+        # The leader of this switch has stopped without announcing it.
+        if since_ms <= group.turn.free_ms + periods.ping_ms:
+            at_ms = min(at_ms, group.turn.free_ms)
+    return at_ms
+
+
+def is_stranded(group: Group) -> bool:
+    """Return whether the primary follows a member that is down, or that follows it in turn."""
+    report = group.primary.report
+    followed = None if report.is_primary or report.is_synced else group.find(*report.primary)
+    if followed is None:
+        return False
+    is_cycle = group.primary.is_at(*followed.report.primary) and not report.is_failing_over
+    return followed.is_down or is_cycle
+
+
+def has_lost_data(group: Group) -> bool:
+    """Return whether the primary has restarted empty, and its guard protects a replica's data."""
+    return group.primary.report.is_guarded and any(
+        not node.is_down and node.info_ms is not None and has_data(group, node)
+        for node in group.replicas.values()
+    )
 
 
 def responds(group: Group, now_ms: int, instance: Instance) -> bool:
@@ -98,7 +134,8 @@ def _kill_script(node: Node) -> None:
         node.is_killing_script = False
     elif node.link.ping_error.startswith("BUSY") and not node.is_killing_script:
         node.is_killing_script = True
-        node.link.request("SCRIPT", "KILL")
+        kind = "FUNCTION" if "FUNCTION KILL" in node.link.ping_error else "SCRIPT"
+        node.link.request(kind, "KILL")
 
 
 def agrees(group: Group, now_ms: int, peer: Peer) -> bool:

@@ -28,6 +28,7 @@ from pyredis.config.config import decode, encode
 from sentinel import identity
 from sentinel.instances import node_name
 from sentinel.settings import PORT_MAX
+from sentinel.votes import is_plausible
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -111,6 +112,8 @@ def check_own(shared: Shared, hello: Hello) -> None:
 
 def receive(group: Group, now_ms: int, hello: Hello) -> None:
     """Learn from a message that names this group."""
+    if not is_plausible(max(hello.epoch, hello.config_epoch), group.shared.epoch):
+        return
     is_primary_admitted = identity.admits(group, now_ms, hello.primary_host)
     if not identity.admits(group, now_ms, hello.host) or (
         is_newer(group, hello) and not is_primary_admitted
@@ -164,6 +167,8 @@ def _adopt(group: Group, now_ms: int, hello: Hello, peer: Peer) -> None:
     """Have the primary that a later election has made."""
     if group.primary.is_at(hello.primary_host, hello.primary_port):
         group.config_epoch = hello.config_epoch
+        group.primary.expect_change(now_ms)  # it may have been promoted again
+        group.wake()
         group.shared.save()
         if group.failover.epoch <= hello.config_epoch:  # its result would be the older one
             group.failover.give_up(now_ms)

@@ -110,6 +110,7 @@ class Node(Instance):
         self.is_deposed = False  # ... and it has not been seen as a replica since
         self.corrected_ms = 0  # when SLAVEOF was last sent outside a failover
         self.is_killing_script = False
+        self.refusal = ""  # its error reply to our last order; empty if it accepted the order
 
     def address_of(self, replica: Node) -> tuple[str, int]:
         """Return the address under which this primary lists a replica; FAILOVER TO needs it."""

@@ -135,6 +135,18 @@ class Sentinel:
             shared.save_at, shared.has_unsaved = None, False
         return actions
 
+    def saved(self, error: str = "") -> bool:
+        """Take the result of a ``Persist``. Return whether votes had to be withdrawn.
+
+        In that case the driver must drop the replies to vote requests that it has not sent yet.
+        """
+        shared = self.shared
+        groups, shared.unsaved_votes = shared.unsaved_votes, []
+        shared.save_error = error
+        for group in groups if error else ():
+            election.withdraw_vote(group)
+        return bool(error and groups)
+
     # For the parts
 
     def add_group(self, now_ms: int, name: str, host: str, port: int, quorum: int) -> Group:
@@ -161,6 +173,8 @@ class Sentinel:
             due_ms = self._poll_ms
         if self.tilt.watch(now_ms, self._clock.now_ms(), due_ms):
             for group in self.groups.values():
+                if self.shared.in_tilt:
+                    group.failover.interrupt(now_ms)
                 group.wake()
         lost_ms = min(self.tilt.lost_ms, now_ms - self._forgiven_ms)  # each interval counts once
         if lost_ms > LATE_MS:

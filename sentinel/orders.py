@@ -1,30 +1,36 @@
 """The orders that Sentinel sends to servers. Each is one transaction.
 
 The new role is also written to the server's configuration file, and its clients are disconnected:
-they have to ask Sentinel again where the primary is. Answers are not looked at, since a lost answer
-says nothing; what became of an order shows in INFO, which is asked right behind it.
+they have to ask Sentinel again where the primary is. A reply may be lost, so the result of an order
+is read from INFO, which is requested right behind it. An error reply is kept in ``Node.refusal``.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.protocol.replies import Failure
 
 if TYPE_CHECKING:
     from sentinel.instances import Node
-    from sentinel.links import Link, OnReply
+    from sentinel.links import OnReply
+
+OnDone = Callable[[], None]
+"""Called when a server has replied to an order. Not called if the connection is lost first."""
 
 
 def follow(now_ms: int, node: Node, host: str, port: int) -> None:
     """Be a replica of that server."""
-    _transaction(node.link, ("SLAVEOF", host, str(port)), *_TAIL)
+    _change_role(node, ("SLAVEOF", host, str(port)))
     if node.holds_writes:
         resume_writes(node)
     node.expect_change(now_ms)
 
 
-def promote(now_ms: int, node: Node) -> None:
+def promote(now_ms: int, node: Node, on_done: OnDone) -> None:
     """Be a primary."""
-    _transaction(node.link, ("SLAVEOF", "NO", "ONE"), *_TAIL)
+    _change_role(node, ("SLAVEOF", "NO", "ONE"), on_done)
     node.expect_change(now_ms)
 
 
@@ -44,18 +50,18 @@ def resume_writes(node: Node) -> None:
     node.holds_writes = False
 
 
-def hand_over(primary: Node, target: Node, timeout_ms: int, on_reply: OnReply) -> None:
-    """Have a primary hand over to a replica; ``on_reply`` gets whether it has begun.
+def hand_over(primary: Node, target: Node, timeout_ms: int, on_done: OnDone) -> None:
+    """Have a primary hand over to a replica.
 
     Writes wait from now on, and go on waiting when it is done, until ``send_clients_away``:
     otherwise they would be refused by a server that is a replica by then.
     """
     host, port = primary.address_of(target)
     _transaction(
-        primary.link,
+        primary,
         ("CLIENT", "PAUSE", str(timeout_ms + _MARGIN_MS), "WRITE"),
         ("FAILOVER", "TO", host, str(port), "TIMEOUT", str(timeout_ms)),
-        on_reply=on_reply,
+        on_done=on_done,
     )
     primary.holds_writes = True
 
@@ -65,7 +71,7 @@ def send_clients_away(node: Node) -> None:
 
     They do not wait for the disk: the server writes its role to its file when they are gone.
     """
-    _transaction(node.link, *_DISCONNECT, on_reply=lambda now_ms, reply: rewrite_config(node))
+    _transaction(node, *_DISCONNECT, on_done=lambda: rewrite_config(node))
     resume_writes(node)
 
 
@@ -74,13 +80,13 @@ def rewrite_config(node: Node) -> None:
     node.link.request("CONFIG", "REWRITE")
 
 
-def abort_hand_over(primary: Node) -> None:
-    """Stay the primary: give up a hand-over that has not come to its end, and take writes."""
-    primary.link.request("FAILOVER", "ABORT")
-    resume_writes(primary)
+def abort_hand_over(primary: Node, on_reply: OnReply | None = None) -> None:
+    """Have a primary give up an unfinished hand-over. Writes wait until ``resume_writes``."""
+    primary.link.request("FAILOVER", "ABORT", on_reply=on_reply)
 
 
 _MARGIN_MS: Final = 1000
+_REFUSAL_MAX: Final = 400  # characters
 _DISCONNECT: Final = (
     ("CLIENT", "KILL", "TYPE", "normal"),
     ("CLIENT", "KILL", "TYPE", "pubsub"),
@@ -88,8 +94,31 @@ _DISCONNECT: Final = (
 _TAIL: Final = (("CONFIG", "REWRITE"), *_DISCONNECT)
 
 
-def _transaction(link: Link, *commands: tuple[str, ...], on_reply: OnReply | None = None) -> None:
-    link.request("MULTI")
-    for command in commands:
-        link.request(*command)
-    link.request("EXEC", on_reply=on_reply)
+def _change_role(node: Node, command: tuple[str, ...], on_done: OnDone | None = None) -> None:
+    # Differs from Redis: a server rejects SLAVEOF during a FAILOVER, which may never end. The abort
+    # is part of the transaction, so that no paused write runs before the role has changed.
+    abort = [("FAILOVER", "ABORT")] if node.report.is_failing_over else []
+    _transaction(node, *abort, command, *_TAIL, on_done=on_done)
+
+
+def _transaction(node: Node, *commands: tuple[str, ...], on_done: OnDone | None = None) -> None:
+    """Send the commands in MULTI and EXEC, and record the first error that defeats the order."""
+    errors: list[str] = []
+
+    def queued(now_ms: int, reply: Any) -> None:
+        if isinstance(reply, Failure):
+            errors.append(str(reply))
+
+    def executed(now_ms: int, reply: Any) -> None:
+        queued(now_ms, reply)  # EXECABORT; the reply to the rejected command has named the cause
+        for command, result in zip(commands, reply if type(reply) is list else (), strict=False):
+            if command[0] == "SLAVEOF" or command[:2] == ("FAILOVER", "TO"):
+                queued(now_ms, result)
+        node.refusal = " / ".join(dict.fromkeys(errors[:1] + errors[-1:]))[:_REFUSAL_MAX]
+        if on_done is not None:
+            on_done()
+
+    node.refusal = ""
+    for command in (("MULTI",), *commands):
+        node.link.request(*command, on_reply=queued)
+    node.link.request("EXEC", on_reply=executed)

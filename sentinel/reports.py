@@ -15,8 +15,8 @@ from sentinel.settings import PORT_MAX
 
 _FACT: Final = re.compile(
     rb"\n(run_id|role|slave\d+|slave_priority|slave_repl_offset|replica_announced|master_(?:host|port"
-    rb"|link_status|link_down_since_seconds|repl_offset|failover_state|replid2?)|second_repl_offset)"
-    rb":([^\r\n]*)"
+    rb"|link_status|link_down_since_seconds|repl_offset|failover_state|replid2?)|second_repl_offset"
+    rb"|startup_guard):([^\r\n]*)"
 )
 _SLAVE: Final = re.compile(r"slave\d+\Z")
 _HOST: Final = re.compile(r"[!-~]{1,255}")  # it goes into a file made of lines
@@ -37,17 +37,38 @@ class Report(NamedTuple):
     is_announced: bool = True
     failover: str = ""  # master_failover_state; empty where FAILOVER is not known
     copied: tuple[str, int] = ("", 0)  # replication id and offset of what it got as a replica
+    replids: tuple[str, ...] = ()  # its current replication ID, then the previous one, if any
+    has_never_synced: bool = False  # a replica that has not been connected since it became one
+    is_empty: bool = False  # it had no keys at the last INFO with a keyspace section
+    is_guarded: bool = False  # it has started empty, and startup-guard protects its replicas
+
+    @property
+    def is_failing_over(self) -> bool:
+        """Whether a FAILOVER command is in progress. It pauses writes and rejects REPLICAOF."""
+        return self.failover not in ("", "no-failover")
 
 
-def read(text: bytes) -> Report:
-    """The facts in an INFO reply."""
+_NO_REPORT: Final = Report()
+
+
+def read(text: bytes, last: Report = _NO_REPORT) -> Report:
+    """Parse an INFO reply. ``last`` is the same server's previous report.
+
+    Two facts are kept from ``last`` if the reply omits them: the priority, which a primary does not
+    report, and whether there are keys, which ``INFO replication`` does not show.
+    """
     facts = {name.decode(): decode(value) for name, value in _FACT.findall(b"\n" + text)}
     is_primary = facts.get("role") == "master"
+    replids = (facts.get("master_replid", ""), facts.get("master_replid2", ""))
+    _, has_keyspace, keyspace = text.partition(b"# Keyspace")
     common = Report(
         run_id=facts.get("run_id", "")[:40],
         is_primary=is_primary,
         link_down_ms=1000 * _number(facts, "master_link_down_since_seconds"),
         failover=facts.get("master_failover_state", ""),
+        priority=last.priority,
+        replids=tuple(each for each in replids if each.strip("0")),
+        is_empty=b":keys=" not in keyspace if has_keyspace else last.is_empty,
     )
     if is_primary:
         attached = [_replica(facts[name]) for name in facts if _SLAVE.match(name)]
@@ -55,6 +76,7 @@ def read(text: bytes) -> Report:
             replicas=tuple(replica for replica in attached if replica is not None),
             offset=_number(facts, "master_repl_offset"),
             copied=(facts.get("master_replid2", ""), _number(facts, "second_repl_offset", 1) - 1),
+            is_guarded=facts.get("startup_guard") == "holding",
         )
     return common._replace(
         primary=(facts.get("master_host", ""), _number(facts, "master_port")),
@@ -63,6 +85,7 @@ def read(text: bytes) -> Report:
         offset=_number(facts, "slave_repl_offset"),
         copied=(facts.get("master_replid", ""), _number(facts, "slave_repl_offset")),
         is_announced=facts.get("replica_announced", "1") != "0",
+        has_never_synced=facts.get("master_link_down_since_seconds") == "-1",
     )
 
 

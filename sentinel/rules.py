@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from sentinel.corrections import correct
-from sentinel.election import ask, start_failover
+from sentinel.election import ask, start_failover, watch_leader
 from sentinel.failover import advance
 from sentinel.group import Group
 from sentinel.health import judge
@@ -21,7 +21,15 @@ Rule = Callable[[Group, int], int]
 ALWAYS: Final[tuple[Rule, ...]] = (keep_identities, keep_links, listen)
 """What goes on even in TILT: looking and listening."""
 
-RULES: Final[tuple[Rule, ...]] = (judge, start_failover, ask, advance, correct, *ALWAYS)
+RULES: Final[tuple[Rule, ...]] = (
+    judge,
+    watch_leader,
+    start_failover,
+    ask,
+    advance,
+    correct,
+    *ALWAYS,
+)
 
 _ROUNDS_MAX: Final = 100
 

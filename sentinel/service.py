@@ -26,6 +26,7 @@ from sentinel import status
 from sentinel.actions import KillScript, Log, Persist, Publish, Resolve, RunScript
 
 if TYPE_CHECKING:
+    from pyredis.clients.session import Session
     from pyredis.engine.engine import Engine
     from sentinel.machine import Event, Sentinel
 
@@ -56,6 +57,7 @@ class Service(MachinePart):
         super().__init__(engine)
         self.machine = machine
         self.shell = shell
+        self.candidates: list[Session] = []  # they have requested a vote since the last flush
         self.schedule()
         engine.last.set(Last.LOG, self.flush, True)
         engine.work.endings.append(self._end)
@@ -108,6 +110,7 @@ class Service(MachinePart):
                 self.shell.kill_script(action.job)
             else:
                 self.shell.exit(action.status)
+        self.candidates.clear()
         return failure
 
     def _save(self, action: Persist) -> OSError | None:
@@ -116,7 +119,11 @@ class Service(MachinePart):
         except OSError as error:
             text = "WARNING: Sentinel was not able to save the new configuration on disk!!!: "
             self.engine.log("warning", f"{text}{error.strerror or error}")
+            if self.machine.saved(str(error.strerror or error)):
+                for session in self.candidates:
+                    self.engine.close(session, "now")  # its buffered reply contains the vote
             return error
+        self.machine.saved()
         self.engine.log("notice", "Sentinel new configuration saved on disk")
         return None
 

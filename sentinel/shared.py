@@ -53,6 +53,8 @@ class Shared:
         self.awake: list[Group] = []  # those whose rules have to be looked at
         self.peer_links: dict[tuple[str, str, int], Link] = {}  # by id, host and port
         self._sentinel = sentinel
+        self.unsaved_votes: list[Group] = []  # groups whose last vote is not on disk yet
+        self.save_error = ""  # why the last save failed; empty if it succeeded
         self.crash_after_election = False  # SENTINEL SIMULATE-FAILURE
         self.crash_after_promotion = False
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.pace import NEVER, next_try
 from pyredis.protocol.replies import Reply
-from sentinel import hello, identity
+from sentinel import hello, identity, lineage
 from sentinel.instances import Instance, Node, Peer, Reconf
 from sentinel.links import HELLO_CHANNEL
 from sentinel.reports import Report, read
@@ -77,7 +77,7 @@ def listen(group: Group, now_ms: int) -> int:
             if due_ms < at_ms:
                 at_ms = due_ms
     for member in group.members():
-        if isinstance(member, Node) and member.holds_writes:
+        if isinstance(member, Node) and _would_block(group, member):
             continue
         if group.hello_waits_until_ms > now_ms and not member.link.is_ours:
             at_ms = min(at_ms, group.hello_waits_until_ms)
@@ -89,6 +89,16 @@ def listen(group: Group, now_ms: int) -> int:
             if member.greeted_ms + periods.hello_ms < at_ms:
                 at_ms = member.greeted_ms + periods.hello_ms
     return at_ms
+
+
+def _would_block(group: Group, node: Node) -> bool:
+    """Return whether a PUBLISH may wait for paused writes, and hold up the orders behind it."""
+    if node.holds_writes:
+        return True
+    if node is group.primary:
+        # A leader may have paused it. Otherwise a blocked hello is how an endless pause shows.
+        return bool(group.turn.leader)
+    return node.report.is_failing_over
 
 
 def _greet(group: Group, member: Instance) -> None:
@@ -115,6 +125,7 @@ def _info_due_ms(node: Node, period_ms: int, longest_ms: int) -> int:
 def _ask_info(group: Group, now_ms: int, node: Node) -> None:
     since_ms = max(node.link.commands.since_ms, now_ms - group.shared.periods.info_ms)
     is_whole = node.change_since_ms is None or not node.info or node.whole_info_ms <= since_ms
+    is_whole = is_whole or lineage.standing(group, node) is lineage.Standing.EMPTY  # is it still?
     sections = () if is_whole else ("replication",)
     node.link.request("INFO", *sections, on_reply=partial(_informed, group, node, is_whole))
 
@@ -123,7 +134,7 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
     """An INFO has come: all of it, or the section on replication."""
     if not isinstance(reply, bytes):
         return
-    old, new = node.report, read(reply)
+    old, new = node.report, read(reply, node.report)
     has_restarted = is_whole and new.run_id != node.run_id
     if new.is_primary != old.is_primary or has_restarted:
         node.has_risen = is_promotion(group, node, new, has_restarted)
@@ -136,12 +147,14 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
         if node.run_id:
             group.event("notice", "+reboot", node)
             node.aliases.clear()  # they were proven for the old process only
+            node.change_since_ms = now_ms  # its role and replication ID may change again soon
             if node is group.primary and group.settings.reboot_down_after_ms:
                 node.rebooted_ms = now_ms
         node.run_id = new.run_id
     group.shared.names.request(now_ms, new.primary[0], (group,))
     if node is group.primary:
         identity.discover(group, now_ms)
+        lineage.remember(group, new)
     if new.is_primary != old.is_primary:
         node.role_since_ms = node.follows_since_ms = now_ms
         sign = "+" if new.is_primary is (node is group.primary) else "-"
@@ -158,9 +171,11 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
 def is_promotion(group: Group, node: Node, new: Report, has_restarted: bool) -> bool:
     """Return whether ``new`` shows that a replica was promoted while the primary is down.
 
-    A server that restarts as a primary was not promoted, and may have lost its data.
+    A server that restarts as a primary was not promoted, and may have lost its data. The promotion
+    of an empty or foreign replica does not count either.
     """
-    return new.is_primary and group.primary.is_down and not has_restarted
+    is_role_change = new.is_primary and not has_restarted
+    return is_role_change and group.primary.is_down and lineage.has_data(group, node)
 
 
 def _track(group: Group, node: Node) -> None:
@@ -173,10 +188,10 @@ def _track(group: Group, node: Node) -> None:
         is_settled = report.is_synced and group.primary.is_at(*report.primary)
     if node.reconf is Reconf.SENT and group.primary.is_at(*report.primary):
         node.reconf = Reconf.IN_PROGRESS
-        group.event("notice", "+slave-reconf-inprog", node)
+        group.failover.report("notice", "+slave-reconf-inprog", node)
     if node.reconf is Reconf.IN_PROGRESS and is_settled:
         node.reconf = Reconf.DONE
-        group.event("notice", "+slave-reconf-done", node)
+        group.failover.report("notice", "+slave-reconf-done", node)
     if is_settled and not group.failover.is_active and not group.primary.is_down:
         node.change_since_ms = None
     elif node.change_since_ms is None:

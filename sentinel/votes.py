@@ -6,16 +6,20 @@
                  or not at all
 
 A vote does not require that the voter sees the primary down. It is on disk before it is sent: a
-voter that forgot it in a crash could vote twice in one epoch, and there could be two leaders.
+voter that forgot it in a crash could vote twice in one epoch, and there could be two leaders. If
+the file cannot be written, the vote is withdrawn (``election.withdraw_vote``).
 
-A voter that is a leader at work itself says so by its own vote, and gives no other until it is
-done: it would only help to undo what it does. (Redis' Sentinel gives it. Nobody is held up: the
-others wait for twice failover-timeout anyway.)
+Differs from Redis: a leader at work replies with its own vote and grants no other until it is done,
+because a second leader could undo its work.
 """
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+EPOCH_CEILING: Final = 1 << 62  # half of the range of the protocol's integers
+EPOCH_LEAP_MAX: Final = 1 << 32
 
 
 class Ballot(NamedTuple):
@@ -32,6 +36,38 @@ class Record(NamedTuple):
     asked_by: str
     epoch: int  # the one that was asked for
     ballot: Ballot  # the answer
+
+
+@dataclass
+class Turn:
+    """What decides when this Sentinel may start a failover. Times are on the monotonic clock."""
+
+    leader: str = ""  # ID of the Sentinel whose failover we wait for; empty if there is none
+    voted_ms: int = 0  # when that wait began
+    probed_ms: int = 0  # when we last asked the leader whether it is still at work
+    free_ms: int = 0  # when that wait ends, or ended
+    start_ms: int = 0  # when our place in the order comes up
+    logged_ms: int = 0  # the end of the last delay that was logged
+    # The rest describes our own attempts during the current outage.
+    splits: int = 0  # consecutive elections without a winner
+    failures: int = 0  # attempts in which no promotion succeeded
+    retry_ms: int = 0  # the end of the backoff after such a failure
+    waits_for_replica: bool = False  # the last attempt found no replica to promote
+
+    def forget_outage(self) -> None:
+        """Reset the backoff, because the primary is up."""
+        self.splits = self.failures = self.retry_ms = 0
+        self.waits_for_replica = False
+
+
+def is_plausible(epoch: int, epoch_current: int) -> bool:
+    """Return whether an epoch received from the network may be adopted.
+
+    Differs from Redis: it adopts any epoch, so one message with 2**63 - 1 leaves no epoch for later
+    elections. Here any epoch up to the ceiling is accepted, so that a new Sentinel can always catch
+    up. Beyond the ceiling, using up the range takes a billion messages.
+    """
+    return epoch <= max(epoch_current, EPOCH_CEILING) + EPOCH_LEAP_MAX
 
 
 def may_grant(last: Ballot, epoch_current: int, epoch_asked: int) -> bool:

@@ -200,6 +200,7 @@ class Place(IntEnum):
     ROLE = 5  # data are changed elsewhere
     LINK = 6  # to our primary, whose data we show
     LOADING = 7  # other data are on their way
+    GUARD = 8  # this primary has restarted empty, and a failover may replace it
 
 
 def requests_of(

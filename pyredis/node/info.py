@@ -398,6 +398,8 @@ def _replication(node: DataNode) -> Pairs:
         yield "slave_priority", engine.config.replica_priority
         yield "slave_read_only", int(engine.config.replica_read_only)
         yield "replica_announced", int(engine.config.replica_announced)
+    elif role.guard.is_holding:
+        yield "startup_guard", "holding"  # Differs from Redis: see replication/guard.py
     yield "connected_slaves", len(primary.replicas)
     if engine.config.min_replicas_to_write and engine.config.min_replicas_max_lag:
         yield "min_slaves_good_slaves", primary.good

@@ -15,6 +15,10 @@ everything may be new, or may have lost track of its history. It is let through 
 known that this node had replicas before it started: with the guard on, the first replica makes
 it leave a file, ``replicas-known``, in its folder.
 
+While the guard protects known replicas, INFO shows ``startup_guard:holding``, and a pyredis
+Sentinel fails over at once. Clients reconnect sooner than Sentinels, and their first write would
+end the guard. So a node that had replicas rejects writes for ``WRITE_DELAY_MS`` after such a start.
+
 With the guard off nothing is refused, but the log warns: when a replica attaches while
 persistence is off, and when a replica with data is about to become empty.
 """
@@ -35,6 +39,13 @@ REFUSAL: Final = (
     "set startup-guard to no if that is meant."
 )
 """The error for the replica. By its first word Redis' replicas know to ask again later."""
+
+WRITE_DELAY_MS: Final = 5000  # Sentinels reconnect within a second, and need a few round trips
+WRITE_REFUSAL: Final = (
+    "LOADING startup-guard: this node started empty, and a replica may take over. Try again in a "
+    "few seconds."
+)
+"""The error for a write during that delay. Client libraries retry after LOADING."""
 
 
 class StartupGuard:
@@ -60,6 +71,7 @@ class StartupGuard:
         self._replicas_before = False
         self._replicas_now = False
         self._marked = False
+        self._has_refused = False
         self._warned_of_loss = False
         config.subscribe(("startup-guard",), self._mark)
 
@@ -77,6 +89,12 @@ class StartupGuard:
             self._log(
                 "warning", f"WARNING: this node starts empty, and it had replicas. {consequence}"
             )
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether the node is still empty, and known replicas are kept from copying it."""
+        has_replicas = self._replicas_before or self._has_refused
+        return self._config.startup_guard and has_replicas and self._is_empty()
 
     def note_replica(self) -> None:
         """Say that a replica has attached. Warns once if persistence is off."""
@@ -104,6 +122,7 @@ class StartupGuard:
                 "Full sync refused: this node started empty, and the replica would lose its data. "
                 "Write to this node or CONFIG SET startup-guard no if that is meant."
             )
+            self._has_refused = True
             return REFUSAL
         self._warn_of_loss(
             "WARNING: a replica with data synchronises with this node, which started empty: its "

@@ -22,19 +22,20 @@ Source: redis.io, "Replication"; Redis' ``replicationSetMaster``, ``replicationU
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from pyredis.config.kinds import PrimaryAddress
-from pyredis.engine.gates import Place, link_down, loading_aside, read_only
+from pyredis.engine.gates import Place, flags_of, link_down, loading_aside, read_only
 from pyredis.engine.machine_part import MachinePart
 from pyredis.engine.moments import Last
 from pyredis.engine.reads import Reads
 from pyredis.ports.machine import Address, Close, Connect, Hold, Resume, Send, Tick
-from pyredis.protocol.resp import RequestReader
+from pyredis.protocol.resp import Error, RequestReader
 from pyredis.replication.downstream import Phase
 from pyredis.replication.facts import Facts
 from pyredis.replication.failover import Failover
-from pyredis.replication.guard import StartupGuard
+from pyredis.replication.guard import WRITE_DELAY_MS, WRITE_REFUSAL, StartupGuard
 from pyredis.replication.history import NO_OFFSET, History
 from pyredis.replication.intake import IncomingSnapshot, IntakeError
 from pyredis.replication.local_expiry import LocalExpiry
@@ -64,6 +65,7 @@ if TYPE_CHECKING:
     from pyredis.persistence.saver import Saver
     from pyredis.ports.machine import Event
     from pyredis.replication.outcomes import Outcome
+    from pyredis.specs.registry import Entry
 
 _PIECE_BYTES: Final = 16384  # what the hot path likes; the driver reads more at once
 DIVERGED_AGAIN_MS: Final = 60_000
@@ -173,10 +175,23 @@ class Replication(MachinePart):
     def begin(self) -> None:
         """What there was to load is loaded: a replica looks for its primary now."""
         self.guard.started(self.saver.disk)
+        if self.guard.is_holding and self.address is None:
+            gate = partial(self._delay_write, self.engine.steady_ms + WRITE_DELAY_MS)
+            self.engine.set_gate(Place.GUARD, gate, True)
         self.own_writes.forget()
         self.primary.count_good()  # the settings may ask for more replicas than none
         if self.address is not None and self.replica.state is State.NONE:
             self._do(self.replica.follow(self.engine.steady_ms, *self.address))
+
+    def _delay_write(
+        self, end_ms: int, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+    ) -> Error | None:
+        """Reject writes until ``end_ms`` while the startup guard holds; then remove this gate."""
+        if engine.steady_ms >= end_ms or self.address is not None or not self.guard.is_holding:
+            engine.set_gate(Place.GUARD, read_only, False)
+        elif "write" in flags_of(engine, session, entry, argv):
+            return Error(WRITE_REFUSAL)
+        return None
 
     def unfollow(self) -> None:
         """Be a primary, with the data that are here. Our replicas have to ask again."""

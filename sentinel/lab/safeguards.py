@@ -66,6 +66,11 @@ def the_current_epoch(group: Group) -> int:
     return group.shared.epoch
 
 
+def always_at_work(group: Group, reply: object) -> bool:
+    """A candidate that has given up is waited for, so a lost election stalls its group."""
+    return False
+
+
 def even_after_a_restart(group: Group, node: Node, new: Report, has_restarted: bool) -> bool:
     """Every change of role to primary counts as a promotion."""
     return new.is_primary and group.primary.is_down and node.info_ms is not None
@@ -73,7 +78,7 @@ def even_after_a_restart(group: Group, node: Node, new: Report, has_restarted: b
 
 def all_at_once(group: Group, now_ms: int) -> None:
     """Nobody waits for a turn."""
-    group.turn_ms = now_ms
+    group.turn.start_ms = now_ms
 
 
 def at_first_sight(group: Group, now_ms: int) -> int:
@@ -100,9 +105,11 @@ def at_once(group: Group, now_ms: int, since_ms: int) -> bool:
     return True
 
 
-def even_with_priority_0(group: Group, now_ms: int, replica: Node) -> str | None:
+def even_with_priority_0(
+    group: Group, now_ms: int, replica: Node, is_forced: bool = False
+) -> str | None:
     """A replica that is never to be promoted is one like the others."""
-    reason = _objection(group, now_ms, replica)
+    reason = _objection(group, now_ms, replica, is_forced)
     return None if reason == "its priority is 0" else reason
 
 
@@ -156,6 +163,7 @@ SAFEGUARDS: Final = (
         "own-epoch",
         "An election keeps its epoch, or the elections of other groups invalidate its votes.",
         *(election, "epoch_of", the_current_epoch),
+        also=((election, "is_idle", always_at_work),),
     ),
     Safeguard(
         "restart-is-no-promotion",

@@ -48,7 +48,7 @@ at 5002ms s: SENTINEL FAILOVER mymaster COORDINATED
 at 5050ms t: SENTINEL FAILOVER mymaster COORDINATED
 at 5600ms resume c
 at 5600ms resume b
-expect events "The primary does not hand over:" == 1
+expect log t contains "the primary replied: ERR FAILOVER already in progress"
 expect at 5590ms a: INFO commandstats lacks unpause
 eventually from 6s within 1s primary mymaster != a
 eventually from 6s within 10s agree mymaster

@@ -74,6 +74,17 @@ def test_in_the_simulator(loses_power: bool, seeds: int) -> None:
             node.release()
 
 
+def test_a_vote_that_cannot_be_saved_is_not_given() -> None:
+    node = voter(1)
+    node.fill_disk(True)
+    assert not gives_vote(node, b"one")
+    assert not gives_vote(node, b"one"), "a repeated request reveals it"
+    node.kill()
+    node.fill_disk(False)
+    node.boot()
+    assert gives_vote(node, b"other")
+
+
 KILLED_WHILE_WRITING = """
 import itertools, os, signal, sys
 from pyredis.config.file import DiskFiles

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 import pytest
 
 from pyredis.protocol.resp import Error
@@ -481,7 +483,7 @@ def test_writes_wait_no_more_when_a_switch_is_forgotten(command: str) -> None:
     assert any(b"UNPAUSE" in getattr(action, "data", b"") for action in machine.take())
 
 
-def test_who_has_waited_for_a_replica_is_patient_again_after_the_next_attempt() -> None:
+def test_failed_promotions_are_retried_with_exponential_backoff() -> None:
     world = ready(sentinels=1, quorum=1, replicas=1)
     (watcher,), (primary, replica) = world.watchers, world.data
     replica.priority = 0
@@ -491,4 +493,5 @@ def test_who_has_waited_for_a_replica_is_patient_again_after_the_next_attempt() 
     replica.follow = lambda primary: None  # type: ignore[method-assign]
     assert world.run(25_000, lambda: "-failover-abort-slave-timeout" in names(watcher))
     world.run(10_000)
-    assert names(watcher).count("+try-failover") == 2
+    tries = [at_ms for at_ms, name, _ in watcher.events if name == "+try-failover"][1:]
+    assert [(after - before) // 1000 for before, after in pairwise(tries)] == [1, 2, 4]

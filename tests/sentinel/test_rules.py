@@ -20,7 +20,6 @@ from sentinel.health import down_at_ms
 from sentinel.instances import Node
 from sentinel.reports import Report
 from sentinel.status import flags
-from sentinel.votes import Ballot
 from tests.sentinel.test_failover import names, ready
 from tests.sentinel.world import NAME, Watcher, World
 
@@ -205,18 +204,6 @@ def test_a_row_that_turns() -> None:
     assert election.place(groups[0], world.now_ms) < 2
 
 
-def test_patience_with_the_leader_that_got_the_vote() -> None:
-    world = ready()
-    one = world.watchers[0].machine
-    two = world.watchers[1].machine.settings.my_id
-    group = first(world)
-    one.is_master_down(world.now_ms, *world.primary().address, 1, two)
-    patience_ms = election.patience_ends_ms(group)
-    assert 40_000 <= patience_ms - world.now_ms < 41_000, "twice failover-timeout"
-    group.peers[two].down_since_ms = world.now_ms + 5
-    assert election.patience_ends_ms(group) == world.now_ms + 5
-
-
 def test_a_leader_at_work_does_not_vote_against_itself() -> None:
     world = ready()
     one = world.watchers[0]
@@ -314,16 +301,6 @@ def test_a_primary_that_lets_nobody_in_is_told_from_a_dead_one() -> None:
     found = asked_why(world.watchers[0])[b"failover"]
     assert isinstance(found, bytes)
     assert found.endswith(f"; the primary {answer}".encode())
-
-
-def test_why_nothing_happens_after_a_vote() -> None:
-    world = ready()
-    for watcher in world.watchers:
-        watcher.group.attempt_ms, watcher.group.ballot = world.now_ms, Ballot("x")
-    world.kill(world.primary())
-    world.run(2800)
-    found = asked_why(world.watchers[0])[b"failover"]
-    assert found == b"earliest retry in 37.2 s = 2 x failover-timeout after the vote for x"
 
 
 def test_why_tells_of_an_address_at_which_nobody_has_ever_answered() -> None:

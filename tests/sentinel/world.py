@@ -26,6 +26,7 @@ from pyredis.protocol.resp import Error, RequestReader, Simple, encode
 from sentinel.actions import Exit, Log, Persist, Publish, Resolve, Resolved
 from sentinel.machine import Sentinel
 from sentinel.settings import Settings
+from sentinel.status import fields
 
 NAME = "mymaster"
 REFUSED = "Connection refused"
@@ -116,7 +117,7 @@ class Data(Server):
         self.subscribers: list[Wire] = []
         self.queued: dict[Wire, list[list[str]]] = {}
         self.refuses_hand_over = False
-        self.is_paused = False
+        self.is_paused = self.is_handing_over = False
 
     def replicas(self) -> list[Data]:
         return [data for data in self.world.data if self.is_at(data.primary) and data.is_up]
@@ -145,7 +146,8 @@ class Data(Server):
                 f"slave_repl_offset:{self.offset}",
                 f"slave_priority:{self.priority}",
             ]
-        lines.append("master_failover_state:no-failover")
+        state = "waiting-for-sync" if self.is_handing_over else "no-failover"
+        lines.append(f"master_failover_state:{state}")
         return "\r\n".join(lines).encode()
 
     def answer(self, wire: Wire, argv: list[str]) -> Any:
@@ -185,6 +187,7 @@ class Data(Server):
                 return Error("ERR FAILOVER target HOST and PORT is not a replica.")
             target = self.world.find((argv[2], int(argv[3])))
             assert isinstance(target, Data)
+            self.is_handing_over = True
             self.world.at(self.world.now_ms + 5, lambda: self.hand_over(target))
         elif name == "CLIENT" and argv[1] == "PAUSE":
             self.is_paused = True
@@ -193,6 +196,7 @@ class Data(Server):
         return Simple(b"OK")
 
     def hand_over(self, target: Data) -> None:
+        self.is_handing_over = False
         if self.is_up and target.is_up:
             target.offset = self.offset
             target.follow(None)
@@ -281,6 +285,7 @@ class Watcher(Server):
             elif isinstance(action, Persist):
                 self.saves += 1
                 self.file = [line for _, line in action.lines]
+                self.machine.saved()
                 world.saved(self)
             elif isinstance(action, Publish):
                 self.events.append((world.now_ms, action.channel, action.message))
@@ -345,6 +350,11 @@ class Watcher(Server):
             self.machine.hello(now_ms, argv[2].encode())
         elif argv == ["SENTINEL", "MYID"]:
             return self.machine.settings.my_id.encode()
+        elif argv[:2] == ["SENTINEL", "MASTER"]:
+            group = self.machine.groups.get(argv[2])
+            if group is None:
+                return Error("ERR No such master with that name")
+            return [word for pair in fields(group, now_ms, group.primary).items() for word in pair]
         elif name == "SENTINEL":
             assert argv[1] == "is-master-down-by-addr"
             host, port, epoch, candidate = argv[2:]

@@ -1,0 +1,76 @@
+"""Whether a server holds the group's data, as far as its INFO shows.
+
+Promoting a server replaces the data of all others with its own. An offset alone does not show what
+that costs, because offsets are comparable only within one replication history. So the group
+remembers the replication IDs that its primaries have reported, and each server is classified by
+them (``Standing``). The IDs are not saved: after a restart of Sentinel, the server's role, link
+status and keyspace decide alone.
+
+Differs from Redis: its Sentinel reads neither replication IDs nor the keyspace, and promotes an
+empty replica, or one with another group's data, if that replica has the best priority or offset.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from sentinel.group import Group
+    from sentinel.instances import Node
+    from sentinel.reports import Report
+
+REPLIDS_MAX: Final = 16
+
+
+class Standing(IntEnum):
+    """The evidence that a server has the group's data; smaller is better."""
+
+    PROVEN = 0  # it has a replication ID of one of the group's primaries
+    LIKELY = 1  # it has been connected as a replica, and follows a member of the group
+    UNKNOWN = 2  # it has keys, but nothing links them to the group: loaded from an AOF, for example
+    EMPTY = 3  # it has no keys, and has not synchronized since it started
+    FOREIGN = 4  # it has copied a server outside the group
+
+
+def remember(group: Group, report: Report) -> None:
+    """Record the replication IDs in an INFO of the group's primary."""
+    if report.is_primary and not report.is_guarded:
+        known = [each for each in group.replids if each not in report.replids]
+        group.replids = [*known, *report.replids][-REPLIDS_MAX:]
+
+
+def standing(group: Group, node: Node) -> Standing:
+    """Classify a server by its last INFO. A server that has sent none is ``LIKELY``."""
+    report = node.report
+    is_unconnected = report.is_primary or report.has_never_synced
+    if node.has_risen or (group.primary.report.is_synced and node is group.successor):
+        return Standing.PROVEN
+    # The snapshot of a first full sync has the group's replication ID, and often no keys.
+    if is_unconnected and report.is_empty and node not in (group.primary, group.successor):
+        return Standing.EMPTY
+    if any(each in group.replids for each in report.replids):
+        return Standing.PROVEN
+    if is_unconnected:
+        return Standing.EMPTY if report.is_empty else Standing.UNKNOWN
+    return Standing.FOREIGN if follows_outsider(group, node) else Standing.LIKELY
+
+
+def has_data(group: Group, node: Node) -> bool:
+    """Return whether a server is neither empty nor foreign."""
+    return standing(group, node) < Standing.EMPTY
+
+
+def follows_outsider(group: Group, node: Node) -> bool:
+    """Return whether a server replicates from an address outside the group."""
+    host, port = node.report.primary
+    return bool(host) and not group.primary.is_at(host, port) and group.find(host, port) is None
+
+
+def useful_offset(group: Group, node: Node) -> int:
+    """Return a server's offset, without what it has beyond the fork of the primary's history."""
+    replid, fork = group.primary.report.copied
+    report = node.report
+    if group.primary.report.is_primary and report.replids[:1] == (replid,):
+        return min(report.offset, fork)
+    return report.offset

@@ -1,0 +1,31 @@
+"""Short scenarios with real nodes and Sentinels in the simulator, for tests that vary one line."""
+
+from __future__ import annotations
+
+from pyredis.sim.parser import parse_scenario
+from pyredis.sim.runner import Runner
+from sentinel.lab.kind import SENTINELS
+
+_COMMON = """
+config *: repl-diskless-sync-delay 0
+config *: save ""
+monitor m a quorum {quorum} down-after {down_after}
+"""
+
+
+def play(
+    steps: str,
+    nodes: str = "a b c",
+    replicas: str = "{b,c}",
+    sentinels: str = "s t u",
+    down_after: str = "500ms",
+) -> None:
+    """Run the steps on group ``m``, whose primary is ``a``, and fail at the first violation.
+
+    ``failover-timeout`` keeps its default of three minutes, so any wait for it fails the scenario.
+    """
+    head = f"nodes {nodes}\nsentinels {sentinels}\nconfig {replicas}: replicaof {{a}}"
+    common = _COMMON.format(quorum=len(sentinels.split()) // 2 + 1, down_after=down_after)
+    scenario = parse_scenario(head + common + steps)
+    for outcome in Runner(SENTINELS).run_seeds(scenario, (1, 2)):
+        assert outcome.succeeded, f"seed {outcome.seed}: {outcome.violations[0]}"

@@ -1,0 +1,217 @@
+"""No failover replaces the group's data with older, foreign or no data."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sentinel.scenes import play
+
+B_WINS = """
+expect at 9s primary m == b
+expect at 9s b: GET k == new
+end 9s
+"""
+AWAY = "at 4s kill t\nat 4s kill u\nat 7s start t\n"  # no majority, while s keeps watching
+
+
+@pytest.mark.parametrize("trigger", ["at 7s start t", "at 7s s: SENTINEL FAILOVER m"])
+@pytest.mark.parametrize("old_data", ["", "at 2s c: SAVE"])
+def test_a_replica_that_restarts_as_a_primary_has_not_taken_over(
+    trigger: str, old_data: str
+) -> None:
+    steps = f"""
+at 10ms c: REPLICAOF a
+at 1500ms a: SET k old
+{old_data}
+at 3s kill c
+at 3500ms a: SET k new
+at 4s kill t
+at 4s kill u
+at 4s kill a
+at 5s start c
+{trigger}
+expect at 8s b: ROLE contains master
+expect at 8s b: GET k == new
+end 8s
+"""
+    play(steps, replicas="b")
+
+
+@pytest.mark.parametrize(
+    "variant",
+    [
+        "",  # it restarts empty
+        "at 2s c: SAVE",  # with an old snapshot
+        "config c: appendonly yes",  # with old data and no replication ID
+        "at 6s c: REPLICAOF NO ONE",  # empty, and promoted by mistake
+        "at 5500ms kill s\nat 6s start s",  # no Sentinel remembers the primary's replication ID
+        "at 2s c: SAVE\nat 5500ms kill s\nat 6s start s",
+    ],
+)
+def test_a_replica_that_has_not_synchronized_loses_despite_its_priority(variant: str) -> None:
+    steps = f"""
+config c: replica-priority 1
+at 1500ms a: SET k old
+at 3s kill c
+at 3500ms a: SET k new
+at 4s kill a
+at 5s start c
+{variant}
+"""
+    play(steps + AWAY + B_WINS)
+
+
+@pytest.mark.parametrize("fault", ["pause b", "partition b from {s,t,u}"])
+def test_an_empty_replica_waits_for_a_silent_one_with_data(fault: str) -> None:
+    play(f"""
+at 2s a: SET k new
+at 3s kill c
+at 4s {fault}
+at 4s kill a
+at 4100ms start c
+expect at 6s primary m == a
+expect at 6s s: SENTINEL WHY m contains "it is empty"
+at 6s resume b
+at 6s heal
+{B_WINS}""")
+
+
+def test_an_empty_replica_is_promoted_when_no_other_server_is_left() -> None:
+    play("""
+at 2s a: SET k v
+at 3s kill c
+at 4s kill b
+at 4s kill a
+at 4100ms start c
+expect at 5s primary m == c
+end 5s
+""")
+
+
+def test_an_operator_can_promote_an_empty_replica_while_the_others_are_silent() -> None:
+    play("""
+at 3s kill c
+at 4s power-off b
+at 4s power-off a
+at 4100ms start c
+expect at 6s primary m == a
+expect at 6s s: SENTINEL WHY m contains "SENTINEL FAILOVER overrides"
+at 6100ms s: SENTINEL FAILOVER m
+expect at 7s primary m == c
+end 7s
+""")
+
+
+@pytest.mark.parametrize(
+    "variant",
+    [
+        "",
+        "at 5s c: REPLICAOF a\nat 6s s: SENTINEL FAILOVER m",  # it keeps the foreign data
+        "at 5s c: REPLICAOF NO ONE",
+        "at 5500ms kill s\nat 6s start s",
+    ],
+)
+def test_a_replica_with_foreign_data_loses_despite_priority_and_offset(variant: str) -> None:
+    steps = f"""
+config c: replica-priority 1
+at 2s a: SET k new
+at 3s c: REPLICAOF x
+at 3500ms x: SETRANGE k 0 {"x" * 9000}
+at 4s kill a
+{variant}
+"""
+    play(steps + AWAY + B_WINS, nodes="a b c x")
+
+
+def test_a_detached_replica_keeps_its_priority_of_0() -> None:
+    steps = """
+config b: replica-priority 0
+at 3s kill a
+at 4s b: REPLICAOF NO ONE
+at 6s s: SENTINEL FAILOVER m -> forced
+expect at 7s reply forced contains NOGOODSLAVE
+expect at 7s primary m == a
+end 7s
+"""
+    play(steps, nodes="a b", replicas="b")
+
+
+def test_a_guarded_empty_primary_is_replaced_before_it_accepts_a_write() -> None:
+    steps = """
+config *: startup-guard yes
+at 2s a: SET k v
+at 4s kill a
+at 4300ms start a
+at 4301ms a: SET other v -> plain
+at 4301ms a: EVAL "return redis.call('SET', 'other', 'v')" 0 -> script
+expect at 5s reply plain contains LOADING
+expect at 5s reply script contains LOADING
+expect at 5500ms primary m in "b|c"
+expect at 7s a: GET k == v
+expect at 7s agree m
+end 7s
+"""
+    play(steps, down_after="5s")
+
+
+def test_a_guarded_primary_stays_if_its_replicas_are_empty_too() -> None:
+    steps = """
+config *: startup-guard yes
+at 2s a: SET k v
+at 3s kill a
+at 3s kill b
+at 3100ms start b
+at 3300ms start a
+at 8400ms a: SET k again
+expect at 10s primary m == a
+expect at 10s b: GET k == again
+end 10s
+"""
+    play(steps, nodes="a b", replicas="b", down_after="5s")
+
+
+@pytest.mark.parametrize("sentinels_restart", [True, False])
+def test_fast_fail_waits_for_a_primary_that_starts_last(sentinels_restart: bool) -> None:
+    others = "bstu" if sentinels_restart else "b"
+    restarts = "".join(f"at 4s kill {each}\nat 4500ms start {each}\n" for each in others)
+    steps = f"""
+config sentinels: sentinel fast-fail m yes
+at 2s b: SAVE
+at 3s a: SET k new
+at 3500ms a: SAVE
+at 4s kill a
+{restarts}
+at 7s start a
+expect at 9s primary m == a
+expect at 9s b: GET k == new
+end 9s
+"""
+    play(steps, nodes="a b", replicas="b", down_after="5s")
+
+
+def test_an_operator_can_promote_a_replica_that_lost_its_primary_long_ago() -> None:
+    steps = """
+at 2s kill s
+at 2s kill a
+at 9s start s
+expect at 11s s: SENTINEL WHY m contains "SENTINEL FAILOVER overrides"
+at 11100ms s: SENTINEL FAILOVER m
+expect at 12s primary m in "b|c"
+end 12s
+"""
+    play(steps, sentinels="s")
+
+
+def test_the_time_that_a_primary_loads_is_not_held_against_its_replicas() -> None:
+    steps = """
+config sentinels: sentinel master-reboot-down-after-period m 5000
+config a: appendonly yes
+config a: key-load-delay 400000
+load w to a rate 20 until 3s mix strings
+at 4s kill a
+at 4050ms start a
+expect at 8s primary m == a
+expect at 10s primary m in "b|c"
+end 10s
+"""
+    play(steps, down_after="300ms")

@@ -1,0 +1,228 @@
+"""Elections: several groups at once, waiting for a leader, hostile epochs, and TILT."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyredis.protocol.replies import Failure
+from pyredis.protocol.resp import Error
+from sentinel import election
+from sentinel.instances import Reconf
+from sentinel.votes import EPOCH_CEILING
+from tests.sentinel.scenes import play
+from tests.sentinel.test_failover import leader, names, ready
+from tests.sentinel.test_rules import asked_why
+from tests.sentinel.world import NAME, Data, Watcher, World
+
+DOWN_AFTER_MS = 1000
+
+
+class ManyGroups(World):
+    """Three Sentinels that watch many groups of two servers."""
+
+    def __init__(self, seed: int, groups: int, delay_ms: int) -> None:
+        self.longest_ms = delay_ms
+        self.elected: list[str] = []
+        options = []
+        for number in range(1, groups):
+            options.append(f"monitor g{number} 10.0.0.1 {8000 + 2 * number} 2")
+            options.append(f"down-after-milliseconds g{number} {DOWN_AFTER_MS}")
+        super().__init__(seed, replicas=1, options=tuple(options))
+        for port in range(8002, 8000 + 2 * groups, 2):
+            self.data.append(Data(self, "10.0.0.1", port))
+            self.data.append(Data(self, "10.0.0.1", port + 1, ("10.0.0.1", port)))
+
+    def delay_ms(self) -> int:
+        return self.rng.randint(0, self.longest_ms)
+
+    def heard(self, watcher: Watcher, event: str, payload: str) -> None:
+        if event == "+elected-leader":
+            self.elected.append(payload)
+
+    def saved(self, watcher: Watcher) -> None:
+        """The base class checks the epochs of a single group."""
+
+    def served(self) -> int:
+        """Return the number of groups whose live primary every Sentinel names."""
+        live = {data.port for data in self.data if data.is_up and data.primary is None}
+        for watcher in self.watchers:
+            live &= {group.primary.port for group in watcher.machine.groups.values()}
+        return len(live)
+
+
+def refuse_like_redis(watcher: Watcher) -> None:
+    """Make it a voter with Redis' rule: no vote in an epoch below its current one."""
+    answer = watcher.answer
+
+    def strict(wire: Any, argv: list[str]) -> Any:
+        if argv[0] == "INFO":
+            return b"redis_mode:sentinel\r\n"
+        is_request = argv[:2] == ["SENTINEL", "is-master-down-by-addr"]
+        if is_request and int(argv[4]) < watcher.machine.shared.epoch:
+            argv = [*argv[:5], "*"]
+        return answer(wire, argv)
+
+    watcher.answer = strict  # type: ignore[method-assign]
+
+
+@pytest.mark.parametrize(
+    ("seed", "delay_ms", "strict_voters"), [(0, 2, 0), (1, 40, 0), (2, 10, 1), (3, 10, 2)]
+)
+def test_thirty_groups_fail_over_at_once(seed: int, delay_ms: int, strict_voters: int) -> None:
+    world = ManyGroups(seed, 30, delay_ms)
+    for watcher in world.watchers[:strict_voters]:
+        refuse_like_redis(watcher)
+    world.run(2500)
+    for primary in world.data[::2]:
+        world.kill(primary)
+    world.run(DOWN_AFTER_MS + (150 if delay_ms == 2 else 2000))
+    assert world.served() == 30
+    assert len(world.elected) <= (30 if delay_ms == 2 else 60)
+
+
+def test_a_voter_waits_for_as_long_as_the_leader_is_at_work() -> None:
+    world = ready(replicas=1)
+    world.kill(world.primary())
+    assert world.run(2000, lambda: any(each.group.failover.is_leading for each in world.watchers))
+    busy = leader(world)
+    busy.group.settings.down_after_ms = 60_000  # only the leader has patience with the replica
+    world.part([busy], [world.data[1]])
+    world.run(5000)
+    assert busy.group.failover.is_leading
+    for voter in world.watchers:
+        if voter is not busy:
+            assert "+try-failover" not in names(voter)
+            assert b"while it is at work" in asked_why(voter)[b"failover"]
+
+
+@pytest.mark.parametrize(
+    ("reply", "is_idle"),
+    [
+        ([b"flags", b"s_down,o_down,master", b"config-epoch", b"0"], True),
+        ([b"flags", b"master,failover_in_progress", b"config-epoch", b"0"], False),
+        ([b"flags", b"master", b"config-epoch", b"1"], False),  # its hello is on the way
+        (Failure("ERR No such master with that name"), True),
+        (Failure("NOPERM this user has no permissions"), False),
+        ([b"flags", [], b"config-epoch"], False),
+        (None, False),
+    ],
+)
+def test_what_shows_that_a_leader_has_stopped(reply: Any, is_idle: bool) -> None:
+    assert election.is_idle(World().watchers[0].group, reply) is is_idle
+
+
+def test_a_vote_for_a_candidate_that_nobody_knows_delays_no_failover_for_long() -> None:
+    world = ready()
+    old = world.primary()
+    for watcher in world.watchers:
+        watcher.machine.is_master_down(world.now_ms, *old.address, 1, "x" * 40)
+        watcher.serve()
+    world.kill(old)
+    assert not world.run(3900, world.agree)
+    assert world.run(300, world.agree)
+
+
+@pytest.mark.parametrize("epoch", [2**63 - 1, 2**63 - 2000, EPOCH_CEILING])
+@pytest.mark.parametrize(
+    "message",
+    [
+        "a: PUBLISH __sentinel__:hello 10.9.9.9,1,{id},{epoch},m,10.9.9.8,1,0",
+        "t: SENTINEL IS-MASTER-DOWN-BY-ADDR 10.9.9.8 1 {epoch} {id}",
+        "t: SENTINEL IS-MASTER-DOWN-BY-ADDR a 6379 {epoch} {id}",
+    ],
+)
+def test_a_huge_epoch_does_not_end_all_elections(message: str, epoch: int) -> None:
+    command = message.format(id="f" * 40, epoch=epoch)
+    play(f'at 2500ms {command}\nat 3s kill a\nexpect at 4s primary m in "b|c"\nend 4s')
+
+
+def test_a_sentinel_in_tilt_does_not_say_that_the_primary_is_down() -> None:
+    world = ready(quorum=4)
+    watcher, primary = world.watchers[0], world.primary()
+    world.kill(primary)
+    world.run(1500)
+    assert watcher.machine.is_master_down(world.now_ms, *primary.address, 0, "*")[0]
+    watcher.calendar_offset_ms += 60_000
+    assert not watcher.machine.is_master_down(world.now_ms, *primary.address, 0, "*")[0]
+    assert watcher.group.primary.is_down
+
+
+@pytest.mark.parametrize("limit", [1, 2, 4])
+def test_parallel_syncs_limits_the_replicas_that_are_redirected_at_once(limit: int) -> None:
+    world = ready(replicas=5, options=(f"parallel-syncs {NAME} {limit}",))
+    world.kill(world.primary())
+    counts = [0]
+
+    def count() -> bool:
+        for watcher in world.watchers:
+            states = [node.reconf for node in watcher.group.replicas.values()]
+            counts.append(states.count(Reconf.SENT) + states.count(Reconf.IN_PROGRESS))
+        return False
+
+    world.run(1500, count)
+    assert world.agree()
+    assert max(counts) == limit
+
+
+def test_the_events_after_a_promotion_name_the_old_primary_as_in_redis() -> None:
+    world = ready()
+    world.kill(world.primary())
+    world.run(1500)
+    texts = {name: text for _, name, text in leader(world).events}
+    assert texts["+failover-end"] == "master mymaster 10.0.0.1 7000"
+    for step in ("sent", "inprog", "done"):
+        assert texts[f"+slave-reconf-{step}"].endswith("@ mymaster 10.0.0.1 7000")
+
+
+@pytest.mark.parametrize("kind", ["SCRIPT", "FUNCTION"])
+def test_an_endless_script_or_function_is_killed(kind: str) -> None:
+    world = ready(quorum=4)
+    primary = world.primary()
+    run, seen = primary.run, []
+
+    def busy(wire: Any, argv: list[str]) -> Any:
+        seen.append(argv)
+        error = Error(f"BUSY Redis is busy running a script. You can only call {kind} KILL or ...")
+        return error if argv[0] == "PING" else run(wire, argv)
+
+    primary.run = busy  # type: ignore[method-assign]
+    assert world.run(2000, lambda: [kind, "KILL"] in seen)
+
+
+@pytest.mark.parametrize("trouble", ["order lost", "restart"])
+def test_a_promotion_that_did_not_happen_is_not_waited_for(trouble: str) -> None:
+    world = ready()
+    old, best, other = world.data
+    best.priority = 1
+    world.kill(old)
+    assert world.run(2000, lambda: any(each.group.failover.target for each in world.watchers))
+    run_id = best.run_id
+    world.kill(best)
+    world.start(best)
+    if trouble == "restart":
+        best.primary = None  # its configuration file makes it a primary
+    else:
+        best.run_id = run_id
+    assert world.run(300, world.agree)
+    assert world.primary() is (other if trouble == "restart" else best)
+
+
+@pytest.mark.parametrize("full", ["s", "t"])
+def test_a_sentinel_with_a_full_disk_is_no_part_of_a_majority(full: str) -> None:
+    play(f"""
+at 3s kill u
+at 3s fill-disk {full}
+at 3s kill a
+expect at 6s events +elected-leader == 0
+expect at 6s {full}: SENTINEL WHY m contains "cannot vote"
+at 6100ms free-disk {full}
+expect at 8s primary m in "b|c"
+end 8s
+""")
+
+
+def test_one_full_disk_among_three_delays_no_failover() -> None:
+    for full in "stu":
+        play(f'at 3s fill-disk {full}\nat 3s kill a\nexpect at 3650ms primary m in "b|c"\nend 4s')

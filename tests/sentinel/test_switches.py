@@ -1,0 +1,147 @@
+"""A switch that fails is explained, is not left half done, and delays no later failover."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sentinel.scenes import play
+
+PLANNED = "at 3s s: SENTINEL FAILOVER m COORDINATED\n"
+FORCED = "at 3s s: SENTINEL FAILOVER m\n"
+NO_MASTERAUTH = """
+config *: requirepass secret
+config {b,c}: masterauth secret
+config sentinels: sentinel auth-pass m secret
+"""
+
+
+def without(command: str, nodes: str) -> str:
+    return f"config {nodes}: user default on nopass ~* &* +@all -{command}\n"
+
+
+@pytest.mark.parametrize(
+    ("switch", "cause"),
+    [
+        (without("failover", "a") + PLANNED, "NOPERM"),
+        ('config a: rename-command FAILOVER ""\n' + PLANNED, "unknown command"),
+        (
+            without("slaveof", "{b,c}")
+            + FORCED
+            + "at 3400ms b: ACL SETUSER default +slaveof\n"
+            + "at 3400ms c: ACL SETUSER default +slaveof",
+            "NOPERM",
+        ),
+    ],
+)
+@pytest.mark.parametrize("leader", ["", "at 3500ms s: SENTINEL RESET m", "at 3500ms kill s"])
+def test_a_rejected_switch_does_not_delay_the_next_failover(
+    switch: str, cause: str, leader: str
+) -> None:
+    play(f"""{switch}
+expect at 3300ms s: SENTINEL WHY m contains "{cause}"
+at 3300ms a: SET k v -> write
+expect at 3350ms reply write == OK
+{leader}
+at 3600ms kill a
+expect at 4250ms events +promoted-slave == 1
+end 4250ms
+""")
+
+
+def test_a_primary_without_masterauth_stays_the_primary_and_why_says_so() -> None:
+    steps = """
+expect at 3100ms s: SENTINEL WHY m contains "check the primary's masterauth"
+expect at 3100ms events -failover-abort-master-timeout == 1
+at 3200ms kill a
+expect at 3850ms primary m in "b|c"
+end 3850ms
+"""
+    play(NO_MASTERAUTH + PLANNED + steps)
+
+
+@pytest.mark.parametrize("delay_ms", [1, 2, 3, 5])
+@pytest.mark.parametrize("victim", ["kill a", "kill b", "power-off b", "kill s"])
+def test_a_crash_at_any_moment_of_a_planned_switch(victim: str, delay_ms: int) -> None:
+    play(f"""
+config b: replica-priority 1
+at 2s a: SET k v
+{PLANNED}
+at {3000 + delay_ms}ms {victim}
+expect at 5s agree m
+expect at 5s c: GET k == v
+end 5s
+""")
+
+
+@pytest.mark.parametrize("leader", ["at 3400ms resume s", "at 3400ms kill s"])
+@pytest.mark.parametrize(("nodes", "replicas"), [("a b c", "{b,c}"), ("a b", "b")])
+def test_the_new_primary_dies_before_the_leader_has_seen_it(
+    leader: str, nodes: str, replicas: str
+) -> None:
+    steps = f"""
+config b: replica-priority 1
+at 2s a: SET k v
+at 2900ms pause b
+at 2950ms a: SET k w
+{PLANNED}
+at 3250ms pause s
+at 3260ms resume b
+expect at 3350ms b: ROLE contains master
+at 3360ms kill b
+{leader}
+expect at 4800ms agree m
+expect at 4800ms a: GET k == w
+expect at 4800ms events +promoted-slave > 0
+end 4800ms
+"""
+    play(steps, nodes=nodes, replicas=replicas, down_after="1s")
+
+
+def test_a_leader_that_enters_tilt_does_not_hold_up_the_others() -> None:
+    steps = f"""
+config b: replica-priority 1
+at 2900ms pause b
+at 2950ms a: SET k w
+{PLANNED}
+at 3250ms pause s
+at 3260ms resume b
+at 7s resume s
+expect at 8500ms events -failover-abort-tilt == 1
+expect at 8500ms primary m == b
+end 8500ms
+"""
+    play(steps, down_after="30s")
+
+
+def test_the_next_replica_is_promoted_if_the_best_rejects_the_order() -> None:
+    play("""
+config b: replica-priority 1
+config b: rename-command CONFIG ""
+at 3s kill a
+expect at 3650ms primary m == c
+end 3650ms
+""")
+
+
+def test_why_names_the_command_that_every_replica_rejects() -> None:
+    play("""
+config {b,c}: rename-command CONFIG ""
+at 3s kill a
+expect at 12s s: SENTINEL WHY m contains "unknown command 'CONFIG'"
+expect at 12s s: SENTINEL WHY m contains "EXECABORT"
+expect at 12s events +try-failover < 15
+end 12s
+""")
+
+
+def test_a_primary_that_waits_for_a_frozen_replica_is_demoted() -> None:
+    play("""
+at 2s pause b
+at 2500ms a: SET k v
+at 3s a: FAILOVER TO b
+expect at 3100ms a INFO replication master_failover_state == waiting-for-sync
+eventually from 3s within 3s primary m == c
+eventually from 3s within 15s a INFO replication role == slave
+expect at 18s a INFO replication master_failover_state == no-failover
+end 18s
+""")
