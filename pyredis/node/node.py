@@ -125,7 +125,8 @@ class DataNode(Node):
         primary = self.replication.primary
         self.memory.reporters += [
             lambda: self.scripting.used_bytes,
-            lambda: primary.backlog_bytes,
+            # What the backlog holds beyond its size, for slow replicas, is in `not_counted`.
+            lambda: min(primary.backlog_bytes, self.engine.config.repl_backlog_size),
         ]
         self.memory.not_counted += [
             lambda: self.aof.feed.buffered_bytes,

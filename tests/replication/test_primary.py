@@ -130,6 +130,20 @@ def test_a_ttl_of_zero_keeps_the_backlog() -> None:
 # The stream
 
 
+def test_the_stream_held_for_a_full_sync_is_counted_once_and_evicts_nothing() -> None:
+    group = Group()
+    primary, _ = held_pair(group, repl_backlog_size="16kb", **DISK)
+    before = int(primary.info("memory")["used_memory"])
+    primary("CONFIG", "SET", "maxmemory", before + 500_000, "maxmemory-policy", "allkeys-lru")
+    for _ in range(100):
+        primary("SET", "k", b"x" * 10_000)
+    group.wait(200)
+    assert primary("SET", "other", 1) == b"OK"
+    assert primary("DBSIZE") >= 2
+    assert primary.info("stats")["evicted_keys"] == "0"
+    assert 1_000_000 < int(primary.info("memory")["used_memory"]) - before < 1_200_000
+
+
 def test_pings_count_and_newlines_do_not() -> None:
     group = Group()
     primary, replica = group.pair(repl_ping_replica_period=2)
