@@ -56,7 +56,9 @@ run: $(VENV)/.run  ## start a node; with other settings: make run PORT=7000 ARGS
 up: $(VENV)/.run  ## start a group and see it live: make up ARGS=sentinel
 	@$(BIN)/pyredis up $(ARGS)
 
+# Tests start hundreds of servers. Where Python may not write bytecode, each would compile anew.
 test: $(VENV)/.dev  ## run the tests
+	@$(BIN)/python -m compileall -q pyredis sentinel cluster
 	$(BIN)/python -m pytest -n 2 tests
 
 style: $(VENV)/.dev  ## check style, types and import contracts
