@@ -1,0 +1,395 @@
+"""A Sentinel group and a cluster of real processes, under any combination of settings.
+
+Both offer the same operations. Failure detection is slow except during ``failover``, so a busy
+machine cannot cause a failover that the test did not ask for.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import subprocess
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import redis
+import trustme
+
+from pyredis.tools.client import Client, Refused, Target
+from pyredis.tools.console import ToolError
+from tests.cluster.groups import is_served, port_with_bus, settle
+from tests.sentinel.groups import DATA, HOST, NAME, OURS, SENTINELS, Process, quiet_port, until
+from tests.support import ROOT, ReplyError, to_argv
+
+SECRET: Final = "s3cret"
+PATIENT_MS: Final = 60_000
+HASTY_MS: Final = 1000
+LIMIT_S: Final = 60
+
+# The rights that Redis' documentation of ACLs lists, and three more for a planned switch.
+REPLICA_RIGHTS: Final = "+psync +replconf +ping"
+SENTINEL_RIGHTS: Final = (
+    "allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info "
+    "+client|setname +client|kill +script|kill +failover +client|pause +client|unpause"
+)
+APPLICATION_RIGHTS: Final = "~app:* +@read +@write +@connection +cluster|slots +cluster|shards"
+
+
+class Settings:
+    """The directives and client options for a set of setting names."""
+
+    def __init__(self, names: Iterable[str], folder: Path) -> None:
+        self.names = frozenset(names)
+        self.host = "localhost" if "host names" in self else HOST
+        self.password = SECRET if "password" in self or "ACL" in self else ""
+        self.ca, self.cert = str(folder / "ca.pem"), str(folder / "cert.pem")
+        if "TLS" in self:
+            authority = trustme.CA()
+            authority.cert_pem.write_to_path(self.ca)
+            leaf = authority.issue_cert("localhost", HOST)
+            leaf.private_key_and_cert_chain_pem.write_to_path(self.cert)
+
+    def __contains__(self, name: str) -> bool:
+        return name in self.names
+
+    def listener(self, port: int) -> Iterator[str]:
+        """Directives for every kind of server."""
+        if self.password:
+            yield f"requirepass {SECRET}"
+        if "TLS" in self:
+            yield from ("port 0", f"tls-port {port}", "tls-replication yes")
+            yield from (f"tls-cert-file {self.cert}", f"tls-key-file {self.cert}")
+            yield f"tls-ca-cert-file {self.ca}"
+
+    def data_node(self, port: int) -> Iterator[str]:
+        """Directives for a node with data."""
+        yield from self.listener(port)
+        yield from ("repl-diskless-sync-delay 0", "enable-debug-command yes")
+        yield from ("appendonly yes", 'save ""') if "AOF" in self else ("save 3600 1",)
+        if "maxmemory" in self:
+            yield from ("maxmemory 200mb", "maxmemory-policy allkeys-lru")
+        if "ACL" in self:
+            yield f"user replica on >{SECRET}-r {REPLICA_RIGHTS}"
+            yield f"user sentinel on >{SECRET}-s {SENTINEL_RIGHTS}"
+            yield f"user app on >{SECRET}-a {APPLICATION_RIGHTS}"
+            yield from ("masteruser replica", f"masterauth {SECRET}-r")
+        elif self.password:
+            yield f"masterauth {SECRET}"
+
+    def operator(self, port: int) -> Target:
+        """How an operator with all rights connects."""
+        files = (self.ca, self.cert, self.cert) if "TLS" in self else ("", "", "")
+        return Target(HOST, port, "", "", self.password, "TLS" in self, *files)
+
+    def client_options(self, *, application: bool = True) -> dict[str, Any]:
+        """Keyword arguments for redis-py."""
+        options: dict[str, Any] = {"password": self.password or None, "socket_timeout": LIMIT_S}
+        if application and "ACL" in self:
+            options |= {"username": "app", "password": f"{SECRET}-a"}
+        if "TLS" in self:
+            options |= {"ssl": True, "ssl_ca_certs": self.ca, "ssl_certfile": self.cert}
+        return options
+
+
+class Server(Process):
+    """A process that is reached with the operator's credentials."""
+
+    def __init__(
+        self, command: Sequence[str], folder: Path, target: Target, lines: Iterable[str]
+    ) -> None:
+        super().__init__(command, folder, HOST, target.port, lines)
+        self.target = target
+
+    def _ask(self, *argv: Any) -> Any:
+        try:
+            if self._client is None:
+                self._client = Client(self.target, LIMIT_S)  # type: ignore[assignment]
+            return self._client(*to_argv(argv))  # type: ignore[misc]
+        except Refused as error:
+            return ReplyError(str(error).encode())
+        except ToolError as error:
+            self.hang_up()
+            raise ConnectionError(str(error)) from error
+
+    def ok(self, *argv: Any) -> Any:
+        """Return the reply to a command that must succeed."""
+        reply = self(*argv)
+        assert not isinstance(reply, ReplyError), (self, argv, reply)
+        return reply
+
+    @property
+    def is_primary(self) -> bool:
+        return self.answers and self("ROLE")[0] == b"master"
+
+
+class Deployment:
+    """Operations on one primary and its replica; subclasses add what supervises them."""
+
+    def __init__(self, settings: Settings, folder: Path) -> None:
+        self.settings, self.folder = settings, folder
+        self.servers: list[Server] = []
+        self.pair: list[Server] = []
+
+    def _add(self, command: Sequence[str], port: int, lines: Iterable[str]) -> Server:
+        folder = self.folder / f"server-{len(self.servers)}"
+        self.servers.append(Server(command, folder, self.settings.operator(port), lines))
+        return self.servers[-1]
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        """Start all processes and end them afterwards; a failure shows their logs."""
+        try:
+            for each in self.servers:
+                each.launch()
+            for each in self.servers:
+                until(each.responds, LIMIT_S, f"{each!r} starts")
+            self.form()
+            self.wait_until_stable()
+            yield
+        except Exception as error:
+            for each in self.servers:
+                error.add_note("\n".join([f"--- {each!r}", *each.log().splitlines()[-20:]]))
+            raise
+        finally:
+            for each in self.servers:
+                each.close()
+
+    def form(self) -> None:
+        """Introduce the servers to each other, if their files do not."""
+
+    def client(self) -> Any:
+        """Return a new redis-py client with the application's credentials."""
+        raise NotImplementedError
+
+    def detect_failures_after(self, timeout_ms: int) -> None:
+        """Set the failure detector's timeout on all running servers."""
+        raise NotImplementedError
+
+    def request_switch(self, replica: Server) -> None:
+        """Ask for a planned switch to ``replica``."""
+        raise NotImplementedError
+
+    def roles(self) -> tuple[Server, Server]:
+        """Return the primary and the replica of the pair."""
+        one, other = self.pair
+        return (one, other) if one.is_primary else (other, one)
+
+    def wait_until_stable(self) -> None:
+        """Return when the replica has the same data as the primary."""
+
+        def the_replica_is_in_sync() -> bool:
+            primary, replica = self.roles()
+            offset = primary("ROLE")[1]
+            role = replica("ROLE")
+            return role[0] == b"slave" and role[3] == b"connected" and role[4] >= offset
+
+        until(the_replica_is_in_sync, LIMIT_S)
+        assert len({each.ok("DEBUG", "DIGEST") for each in self.pair}) == 1
+
+    # Operations
+
+    def failover(self) -> None:
+        primary, replica = self.roles()
+        primary.kill()
+        self.detect_failures_after(HASTY_MS)
+        until(lambda: replica.is_primary, LIMIT_S, "the replica is promoted")
+        self.detect_failures_after(PATIENT_MS)
+        primary.start()
+
+    def planned_switch(self) -> None:
+        primary, replica = self.roles()
+        self.request_switch(replica)
+        until(lambda: replica.is_primary and not primary.is_primary, LIMIT_S, "the roles swap")
+
+    def restart(self) -> None:
+        """Stop both nodes and start them again: the data have to come from the files."""
+        primary, replica = self.roles()
+        assert (replica.end(), primary.end()) == (0, 0)
+        replica.launch()
+        primary.start()
+        until(replica.responds, LIMIT_S)
+
+    def full_sync(self) -> None:
+        primary = self.roles()[0]
+        before = int(primary.info("stats")["sync_full"])
+        primary.ok("DEBUG", "CHANGE-REPL-ID")
+        primary.ok("CLIENT", "KILL", "TYPE", "replica")
+        until(lambda: int(primary.info("stats")["sync_full"]) > before, LIMIT_S, "a full sync")
+
+    def backup(self) -> None:
+        """Back the primary up, restore the backup into a new node, and compare the data."""
+        primary, settings = self.roles()[0], self.settings
+        login = ["--pass", SECRET] if settings.password else []
+        if "TLS" in settings:
+            login += ["--tls", "--cacert", settings.ca, "--cert", settings.cert]
+        backups, port = self.folder / "backups", quiet_port()
+        _backup_tool("create", backups, "--host", settings.host, "--port", primary.port, *login)
+        lines = settings.data_node(port)
+        restored = Server(DATA[OURS], self.folder / "restored", settings.operator(port), lines)
+        with contextlib.closing(restored):
+            (backup,) = backups.glob("2*")
+            _backup_tool("restore", backup, "--to", restored.folder, "--port", port)
+            restored.start()
+            assert restored.ok("DEBUG", "DIGEST") == primary.ok("DEBUG", "DIGEST")
+
+
+def _backup_tool(*arguments: object) -> None:
+    command = [sys.executable, "-c", "from pyredis.tools.cli import main; raise SystemExit(main())"]
+    command += ["backup", *map(str, arguments)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, cwd=ROOT)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+class SentinelGroup(Deployment):
+    """A primary, a replica, and two Sentinels that both have to vote."""
+
+    def __init__(self, settings: Settings, folder: Path) -> None:
+        super().__init__(settings, folder)
+        first, second = quiet_port(), quiet_port()
+        named = [f"replica-announce-ip {settings.host}"] if "host names" in settings else []
+        for port, lines in ((first, []), (second, [f"replicaof {settings.host} {first}"])):
+            lines = [*settings.data_node(port), *named, *lines]
+            self.pair.append(self._add(DATA[OURS], port, lines))
+        self.sentinels = [
+            self._add(SENTINELS[OURS], port, self._sentinel(port, first, second))
+            for port in (quiet_port(), quiet_port())
+        ]
+
+    def _sentinel(self, port: int, primary_port: int, replica_port: int) -> Iterator[str]:
+        settings = self.settings
+        yield from settings.listener(port)
+        if "host names" in settings:
+            yield from ("sentinel resolve-hostnames yes", "sentinel announce-hostnames yes")
+            yield f"sentinel announce-ip {settings.host}"
+        yield f"sentinel monitor {NAME} {settings.host} {primary_port} 2"
+        yield f"sentinel known-replica {NAME} {settings.host} {replica_port}"
+        yield f"sentinel down-after-milliseconds {NAME} {PATIENT_MS}"
+        if "ACL" in settings:
+            yield f"sentinel auth-user {NAME} sentinel"
+            yield f"sentinel auth-pass {NAME} {SECRET}-s"
+        elif settings.password:
+            yield f"sentinel auth-pass {NAME} {SECRET}"
+
+    def form(self) -> None:
+        for each in self.sentinels:
+            each.ok("SENTINEL", "DEBUG", "INFO-PERIOD", 100, "PUBLISH-PERIOD", 100)
+
+    def client(self) -> Any:
+        sentinel = redis.Sentinel(
+            [(self.settings.host, each.port) for each in self.sentinels],
+            sentinel_kwargs=self.settings.client_options(application=False),
+        )
+        return sentinel.master_for(NAME, **self.settings.client_options())
+
+    def detect_failures_after(self, timeout_ms: int) -> None:
+        for each in self.sentinels:
+            each.ok("SENTINEL", "SET", NAME, "down-after-milliseconds", timeout_ms)
+
+    def request_switch(self, replica: Server) -> None:
+        self.sentinels[0].ok("SENTINEL", "FAILOVER", NAME, "COORDINATED")
+
+    def wait_until_stable(self) -> None:
+        super().wait_until_stable()
+
+        def sees_all(sentinel: Server) -> bool:
+            (primary,), replicas, peers = (
+                [dict(zip(each[::2], each[1::2], strict=True)) for each in sentinel.ok(*request)]
+                for request in (
+                    ("SENTINEL", "MASTERS"),
+                    ("SENTINEL", "REPLICAS", NAME),
+                    ("SENTINEL", "SENTINELS", NAME),
+                )
+            )
+            flags = [each[b"flags"] for each in (primary, *replicas, *peers)]
+            return (
+                flags == [b"master", b"slave", b"sentinel"]
+                and int(primary[b"port"]) == self.roles()[0].port
+                and replicas[0][b"master-link-status"] == b"ok"
+            )
+
+        until(lambda: all(map(sees_all, self.sentinels)), LIMIT_S, "the Sentinels see all")
+
+
+class Cluster(Deployment):
+    """Three primaries. The first has a replica, and is one end of every move of slots."""
+
+    RANGES: Final = ((0, 5460), (5461, 10922), (10923, 16383))
+
+    def __init__(self, settings: Settings, folder: Path) -> None:
+        super().__init__(settings, folder)
+        lines = ["cluster-enabled yes", f"cluster-node-timeout {PATIENT_MS}"]
+        if "TLS" in settings:
+            lines.append("tls-cluster yes")
+        if "host names" in settings:
+            lines.append(f"cluster-announce-hostname {settings.host}")
+            lines.append("cluster-preferred-endpoint-type hostname")
+        for _ in range(4):
+            port = port_with_bus()
+            self._add(DATA[OURS], port, [*settings.data_node(port), *lines])
+        self.pair, self.other = [self.servers[0], self.servers[3]], self.servers[1]
+
+    def form(self) -> None:
+        for epoch, (node, slots) in enumerate(zip(self.servers, self.RANGES, strict=False), 1):
+            node.ok("CLUSTER", "ADDSLOTSRANGE", *slots)
+            node.ok("CLUSTER", "SET-CONFIG-EPOCH", epoch)
+        for at, node in enumerate(self.servers):
+            for other in self.servers[:at]:
+                node.ok("CLUSTER", "MEET", HOST, other.port)
+        settle(self.servers)
+        self.pair[1].ok("CLUSTER", "REPLICATE", self.pair[0].ok("CLUSTER", "MYID"))
+
+    def client(self) -> Any:
+        options = self.settings.client_options()
+        return redis.RedisCluster(self.settings.host, self.other.port, **options)
+
+    def detect_failures_after(self, timeout_ms: int) -> None:
+        for each in self.servers:
+            if each.answers:
+                each.ok("CONFIG", "SET", "cluster-node-timeout", timeout_ms)
+
+    def request_switch(self, replica: Server) -> None:
+        replica.ok("CLUSTER", "FAILOVER")
+
+    def wait_until_stable(self) -> None:
+        settle(self.servers)
+        super().wait_until_stable()
+        assert all(map(is_served, self.servers))
+
+    def reshard(self) -> None:
+        """Move the slot of the large values key by key, with the commands of redis-cli."""
+        self._move_there_and_back(self._move_by_keys)
+
+    def whole_move(self) -> None:
+        self._move_there_and_back(self._move_whole)
+
+    def _move_there_and_back(self, move: Callable[[int, Server, Server], None]) -> None:
+        primary = self.roles()[0]
+        slot = primary.ok("CLUSTER", "KEYSLOT", "{b}")
+        keys = primary.ok("CLUSTER", "COUNTKEYSINSLOT", slot)
+        assert keys
+        for source, target in ((primary, self.other), (self.other, primary)):
+            move(slot, source, target)
+            self.wait_until_stable()
+            assert target.ok("CLUSTER", "COUNTKEYSINSLOT", slot) == keys
+            assert b"MOVED" in source("GET", "{b}")
+
+    def _move_by_keys(self, slot: int, source: Server, target: Server) -> None:
+        source_id, target_id = source.ok("CLUSTER", "MYID"), target.ok("CLUSTER", "MYID")
+        target.ok("CLUSTER", "SETSLOT", slot, "IMPORTING", source_id)
+        source.ok("CLUSTER", "SETSLOT", slot, "MIGRATING", target_id)
+        login = ("AUTH", SECRET) if self.settings.password else ()
+        destination = (self.settings.host, target.port, "", 0, PATIENT_MS)
+        while keys := source.ok("CLUSTER", "GETKEYSINSLOT", slot, 10):
+            source.ok("MIGRATE", *destination, *login, "KEYS", *keys)
+        for node in (target, source):
+            node.ok("CLUSTER", "SETSLOT", slot, "NODE", target_id)
+
+    def _move_whole(self, slot: int, source: Server, target: Server) -> None:
+        task = target.ok("CLUSTER", "MIGRATION", "IMPORT", slot, slot)
+
+        def is_completed(node: Server) -> bool:
+            tasks = node.ok("CLUSTER", "MIGRATION", "STATUS", "ID", task)
+            return bool(tasks) and b"completed" in tasks[0]
+
+        until(lambda: is_completed(target) and is_completed(source), LIMIT_S, "the move completes")
