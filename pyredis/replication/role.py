@@ -96,6 +96,7 @@ class Replication(MachinePart):
         self.address: tuple[str, int] | None = None  # of the primary that we follow
         self.session: Session | None = None  # by which the primary's commands come
         self.has_history = False  # a primary could go on where we are
+        self.was_in_sync = False  # this process has received the stream of a primary
         self.received_bytes = 0
         self.on_role: Callable[[], None] = lambda: None
         self.unapplied_bytes = 0  # have come, but make no whole command or transaction yet
@@ -459,6 +460,7 @@ class Replication(MachinePart):
         session.reader.takes_inline = False  # a line is a sign that we are not in step
         session.db = engine.ks.dbs[min(self._db_index, len(engine.ks.dbs) - 1)]
         self.session = session
+        self.was_in_sync = True
         self._pending.clear()
         self._held.clear()
         self.unapplied_bytes = 0

@@ -1,8 +1,13 @@
 """Random scenarios: every seed gives another deployment, another load and other faults.
 
-A campaign runs thousands of them. Each takes about ten seconds of virtual time, since many short
-runs meet more combinations than a few long ones. At the end all faults are repaired and every
-server gets its role. Then all data must become equal, and be saved. The checkers work all the time.
+A campaign runs thousands of them. Each is short, since many short runs meet more combinations than
+a few long ones. Each server has its own persistence settings. A run has three phases:
+
+1. Faults, and in most runs an operator: planned switches that may fail, restarts in turn, erased
+   disks.
+2. The faults are over. Within a bound that follows from the settings, each replica must have the
+   data of its primary again (``recovery.py``). Nothing has been repaired yet.
+3. The operator gives every server a new role. Then all data must become equal, and be saved.
 
 ``pyredis lab campaign --seeds 1..1000`` runs them; ``--show`` prints the scenario of a seed.
 """
@@ -28,6 +33,7 @@ _KINDS: Final = (
 )
 _REPEATS_US: Final = (0, 3 * US_PER_S, 10 * US_PER_S)
 _RECOVERY_US: Final = 60 * US_PER_S
+_SYNC_US: Final = 1500 * US_PER_MS  # a retry after a second, and the sync of the few keys
 
 
 def random_scenario(seed: int) -> Scenario:
@@ -46,6 +52,8 @@ def random_scenario(seed: int) -> Scenario:
         nodes,
     )
     config = tuple(Directive(*each) for each in _config(nodes, rng))
+    calm_us = end_us + US_PER_S // 2
+    bound_us = _bound_us(config, count)
     scenario = Scenario(
         source=f"campaign, seed {seed}",
         title=f"campaign {seed}",
@@ -55,13 +63,66 @@ def random_scenario(seed: int) -> Scenario:
         loads=tuple(_loads(nodes, rng, end_us)),
         faults=(faults,),
         expectations=(
+            Expectation(("settled",), calm_us, within_us=bound_us, line=4),
             Expectation(("equal", *nodes), within_us=_RECOVERY_US, line=1),
             Expectation(("offsets", *nodes), within_us=_RECOVERY_US, line=2),
             *_saved(config),
         ),
-        end_us=end_us + US_PER_S,
+        end_us=calm_us + bound_us + US_PER_S,
     )
-    return with_steps(draw_faults(scenario, seed), _repair(nodes, rng, end_us + US_PER_S // 2))
+    steps = [
+        *_operations(nodes, rng, end_us),
+        *(Step(calm_us, ("start", node)) for node in nodes),
+        *_repair(nodes, rng, calm_us + bound_us + US_PER_S // 2),
+    ]
+    return with_steps(draw_faults(scenario, seed), steps)
+
+
+def _bound_us(config: Iterable[Directive], count: int) -> int:
+    """How long recovery may take: a dead link times out, then a chain syncs from the top down."""
+    timeouts = (each.text.split() for each in config if each.text.startswith("repl-timeout "))
+    return max(int(words[1]) for words in timeouts) * US_PER_S + count * _SYNC_US
+
+
+def _operations(nodes: tuple[str, ...], rng: Random, end_us: int) -> Iterator[Step]:
+    """What an operator does while the faults last."""
+    operations = (_switch, _switch, _restart_in_turn, _replace_disk)
+    for _ in range(rng.randrange(3)):
+        time_us = rng.randrange(_FAULTS_FROM_US, end_us - 2 * US_PER_S)
+        yield from operations[rng.randrange(len(operations))](nodes, rng, time_us)
+
+
+def _switch(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
+    """FAILOVER to a replica that may stall or die; the operator may force or abort it."""
+    primary, target = nodes[:2]
+    timeout = "TIMEOUT", str(rng.randrange(50, 1000))
+    forms = (timeout, ("TO", target, *timeout), ("TO", target, "FORCE", *timeout))
+    yield Step(time_us, ("command", primary, "", "FAILOVER", *forms[rng.randrange(len(forms))]))
+    fault, repair = (("", ""), ("pause", "resume"), ("kill", "start"))[rng.randrange(3)]
+    if fault:
+        fault_us = time_us + rng.randrange(-200, 5) * US_PER_MS
+        yield Step(fault_us, (fault, target))
+        yield Step(fault_us + rng.randrange(100, 1500) * US_PER_MS, (repair, target))
+    if not rng.randrange(4):
+        abort_us = time_us + rng.randrange(1, 1000) * US_PER_MS
+        yield Step(abort_us, ("command", primary, "", "FAILOVER", "ABORT"))
+
+
+def _restart_in_turn(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
+    """Restart each server, as in an upgrade, without waiting for it to catch up."""
+    order = list(nodes)
+    rng.shuffle(order)
+    for node in order:
+        yield Step(time_us, ("restart", node))
+        time_us += rng.randrange(50, 400) * US_PER_MS
+
+
+def _replace_disk(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
+    """A server comes back with an empty disk."""
+    node = nodes[rng.randrange(len(nodes))]
+    yield Step(time_us, ("kill", node))
+    yield Step(time_us + 1, ("erase", node))
+    yield Step(time_us + rng.randrange(50, 1500) * US_PER_MS, ("start", node))
 
 
 def _config(nodes: tuple[str, ...], rng: Random) -> Iterator[tuple[str, str]]:

@@ -70,13 +70,13 @@ class Checkers:
         self._streamed: dict[str, tuple[str, int]] = {}
         self._has_lost = False  # a violation of lost-write has been reported
         self._before: dict[str, dict[str, bytes]] = {}  # ledgers at the end of a life
+        self._disks: dict[str, object] = {}  # the disk that it had then
         self._failing: dict[str, bool] = {}  # its append-only file could not be written at its end
         self._delayed: dict[str, bool] = {}  # some writes were not in the append-only file then
         self._copied: dict[str, int] = {}  # the life in which a server got a full copy
         self._on_disk: dict[str, bool] = {}  # whether the files belonged to the data then
         self._full_syncs: dict[str, int] = {}
         self._full_syncs_checked: dict[tuple[str, int, int], None] = {}  # node, life, session
-        self._by_address = {node.host.address: node for node in nodes.values()}
         for node in nodes.values():
             node.on_history = self.on_history
             node.on_end = self.on_end
@@ -108,14 +108,14 @@ class Checkers:
         self._full_syncs[node.name] = primary.full_syncs
         history, backlog = primary.history, primary.backlog
         for session, downstream in primary.replicas.items():
-            asker = self._by_address.get(session.address.peer.rpartition(":")[0])
+            if type(session.wire) is not Side or not session.wire.peer.open:
+                continue  # the replica has closed this connection since then
+            asker = self._nodes.get(session.wire.peer.host.name)
             if downstream.phase not in (Phase.WAIT_START, Phase.WAIT_END) or asker is None:
                 continue
             case = node.name, node.life, session.id
             if case in self._full_syncs_checked or asker.state is State.DOWN:
                 continue
-            if type(session.wire) is not Side or not session.wire.peer.open:
-                continue  # the replica has closed this connection since then
             self._full_syncs_checked[case] = None
             self.checks_made["full-sync"] += 1
             had = asker.parts.replication
@@ -135,6 +135,7 @@ class Checkers:
         """A server ends: save its ledgers, to compare them after the restart."""
         self.judge.copies.on_end(node)
         self._before[node.name] = ledgers(node.engine)
+        self._disks[node.name] = node.disk
         aof = node.parts.aof
         self._delayed[node.name] = aof.feed.buffered_bytes > 0
         self._failing[node.name] = bool(aof.feed.error)
@@ -154,7 +155,7 @@ class Checkers:
         self.checks_made["defect"] += 1
         before = self._before.get(node.name)
         self.judge.copies.on_ready(node, "" if before is None else self._what_a_restart_lost(node))
-        if before is None or not self._on_disk[node.name]:
+        if before is None or not self._on_disk[node.name] or self._is_erased(node):
             return
         self.checks_made["restart"] += 1
         after = ledgers(node.engine)
@@ -176,10 +177,15 @@ class Checkers:
                 )
             self._check_promised(node, client, missing, power)
 
+    def _is_erased(self, node: DataNode) -> bool:
+        return self._disks[node.name] is not node.disk
+
     def _what_a_restart_lost(self, node: DataNode) -> str:
         """Why a server may have less data after its restart, in words."""
         config = node.engine.config
-        if config.appendonly:
+        if self._is_erased(node):
+            policy = "and its disk was erased"
+        elif config.appendonly:
             left = "not synced" if node.lost_power else "not written yet"
             policy = f"with appendfsync {config.appendfsync}: {left}"
         elif node.disk.exists(config.dbfilename):
@@ -201,9 +207,15 @@ class Checkers:
             if node.resumed_us > limit_us:  # a process that stands still cannot sync
                 limit_us -= node.resumed_us - node.paused_us
         acknowledged = self._clients[client].acknowledged if client in self._clients else {}
+        arrived_us = self.judge.copies.of[node.name].arrived_us.get(client, {})
         for number in missing:
             mark = acknowledged.get(number)
-            if mark is not None and mark.node == node.name and mark.time_us <= limit_us:
+            if mark is None:
+                continue
+            # The policy also covers writes that came by replication or by a move, once the batch
+            # that brought them is over.
+            is_own = mark.node == node.name
+            if (mark.time_us if is_own else arrived_us[number] + node.sync_us + 1) <= limit_us:
                 self.fail(
                     "restart",
                     f"{node.name} has lost write {number} of {client}, acknowledged "

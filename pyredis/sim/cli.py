@@ -34,6 +34,7 @@ from pyredis.sim.outcome import Outcome
 from pyredis.sim.parser import parse_scenario
 from pyredis.sim.program import Tables
 from pyredis.sim.render import render, show_time
+from pyredis.sim.report import Report
 from pyredis.sim.runner import Runner, few_collections
 from pyredis.sim.scenario import Scenario, ScenarioError
 from pyredis.sim.settings import check_config
@@ -448,13 +449,13 @@ def _campaign(options: argparse.Namespace) -> int:
         for seed in options.seeds:
             print(render(runner.draw(seed)))
         return 0
-    failed = 0
+    report = Report()
     for outcome in runner.run_campaign(options.seeds, options.jobs):
+        report.add(outcome)
         if not outcome.succeeded:
-            failed += 1
             print(f"seed {outcome.seed} FAILED at {outcome.violations[0]}", flush=True)
-    print(f"{len(options.seeds)} seeds, {failed} failed")
-    return 1 if failed else 0
+    print("\n".join(report.lines()))
+    return 0 if report.succeeded else 1
 
 
 def _miss_each(options: argparse.Namespace) -> int:

@@ -29,6 +29,7 @@ from pyredis.sim.network import Network, Settings
 from pyredis.sim.node import Node, State
 from pyredis.sim.outcome import Outcome, Violation
 from pyredis.sim.program import Tables
+from pyredis.sim.recovery import unsettled
 from pyredis.sim.render import show_action, show_expectation
 from pyredis.sim.scenario import OF_CLIENTS, OPERATIONS, Expectation, Scenario, ScenarioError, Step
 from pyredis.sim.server import PORT, DataNode
@@ -518,7 +519,7 @@ class Simulation:
 
     def unsettled(self) -> str:
         """What the liveness checks still wait for; "" if nothing."""
-        return "" if self.kind_checks is None else self.kind_checks.unsettled()
+        return unsettled(self) if self.kind_checks is None else self.kind_checks.unsettled()
 
     def watchers(self) -> list[str]:
         """All Sentinels, or all nodes of the cluster."""

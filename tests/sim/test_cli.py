@@ -166,7 +166,7 @@ def test_a_byte_order_mark_is_no_mistake(folder: Path) -> None:
 
 def test_campaigns(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["campaign", "--seeds", "1..4"]) == 0
-    assert capsys.readouterr().out == "4 seeds, 0 failed\n"
+    assert capsys.readouterr().out.endswith("\n4 seeds, 0 failed\n")
     assert main(["campaign", "--seeds", "7..7", "--show"]) == 0
     assert "title campaign 7\nnodes" in capsys.readouterr().out
     # A replica that confirmed a write and lost its power before the server could know of that;

@@ -210,6 +210,10 @@ def psync(ctx: DataContext, replid: bytes, offset: bytes, *option: bytes) -> Rep
             raise Error("ERR PSYNC FAILOVER can't be sent to a master.")
         if name.lower() != node.history.replid:
             raise Error("ERR PSYNC FAILOVER replid must match my replid.")
+        if not node.was_in_sync:
+            # Differs from Redis: it would take over. But this server has restarted since the
+            # primary chose it, and its files may lack writes that it had acknowledged.
+            raise Error("ERR PSYNC FAILOVER can't be sent to a replica that has restarted.")
         ctx.engine.log("notice", f"Failover request received for replid {name}.")
         node.unfollow()
         ctx.engine.log("notice", f"MASTER MODE enabled (failover request from {_shown(ctx)})")
