@@ -38,10 +38,10 @@ class GroupSuccession(Succession):
         """How a server that has just been promoted was chosen."""
         plain = super().election(node, old, since_us)
         choice = self._choice(node, 0)
-        if plain.is_named or (choice is None and plain.order is not None):
+        if plain.is_named:
             return plain
-        if choice is None:
-            return Election({})
+        if choice is None:  # an operator's FAILOVER, or a promotion that has no reason
+            return plain._replace(is_handover=plain.order is not None)
         return self._election(node, choice)
 
     def reelection(self, node: DataNode, since_us: int) -> Election | None:

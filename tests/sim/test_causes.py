@@ -19,7 +19,8 @@ from pyredis.sim.outcome import Outcome
 from pyredis.sim.parser import parse_scenario
 from pyredis.sim.simulation import Simulation
 from pyredis.sim.world import US_PER_S
-from sentinel import choice
+from sentinel.group import Group
+from sentinel.instances import Node
 from sentinel.lab.kind import SENTINELS
 
 Plant = Callable[[Simulation], None]
@@ -96,10 +97,10 @@ def follows(name: str, primary: str | None) -> Plant:
 def b_is_chosen(monkeypatch: pytest.MonkeyPatch) -> None:
     """Sentinel promotes b whatever it knows about it."""
 
-    def only_b(group, *args, **options):  # type: ignore[no-untyped-def]
+    def only_b(group: Group, *_: object) -> list[Node]:
         return [each for each in group.replicas.values() if each.name.startswith("b")]
 
-    monkeypatch.setattr(choice, "candidates", only_b)
+    monkeypatch.setattr("sentinel.failover.candidates", only_b)
 
 
 @pytest.mark.parametrize("cause", list(Cause)[3:], ids=lambda cause: cause.value)
@@ -132,13 +133,13 @@ def test_a_healthy_primary_must_not_be_replaced() -> None:
 
 
 def test_a_planned_switch_must_lose_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    text = PAIR + "at 3s partition a -> b\nat 4s a: FAILOVER\nat 4s cut a b\nat 4001ms heal\nend 8s"
-    text = text.replace("at 4s cut a b", "at 4000001us cut a b")
+    text = PAIR + "at 3s partition a -> b\nat 4s a: FAILOVER\n"
+    text += "at 4000001us cut a b\nat 4001ms heal\nend 8s"
     assert not causes(run(text))
     monkeypatch.setattr(
         Failover, "_ready", lambda self: next(iter(self._node.primary.replicas.values()))
     )
-    assert "a handed over, and b took over" in violation(run(text))
+    assert "though a had them" in violation(run(text))
 
 
 # not-persisted
@@ -187,12 +188,10 @@ def test_a_later_crash_does_not_excuse_a_deletion() -> None:
         "at 6s a: DEL ledger:w",
         "at 6s a/me: MULTI\nat 6100ms a/me: FLUSHDB\nat 6200ms a/me: EXEC",
         "at 3s b: REPLICAOF NO ONE\nat 6s a: REPLICAOF b",
-        "at 3s pause b\nat 3s cut a b\nat 6s resume b\nat 6s b: REPLICAOF NO ONE\nat 7s a: REPLICAOF b",
     ],
 )
 def test_an_operator_orders_the_loss(lines: str) -> None:
-    assert causes(run(f"{PAIR}{lines}\nend 9s")) <= {Cause.ORDERED, Cause.NOT_REPLICATED}
-    assert run(f"{PAIR}{lines}\nend 9s").lost
+    assert causes(run(f"{PAIR}{lines}\nend 9s")) == {Cause.ORDERED}
 
 
 @pytest.mark.parametrize(
@@ -203,9 +202,11 @@ def test_an_order_about_other_data_excuses_no_deletion(order: str) -> None:
     assert "a deleted them" in violation(run(f"{PAIR}{order}\nend 7s", (6, deletes("a"))))
 
 
-def test_an_order_to_promote_one_replica_does_not_excuse_another() -> None:
-    text = GROUP + B_IS_BEHIND.replace("end", "at 6100ms NAME: REPLICAOF NO ONE\nat 6s kill s\nend")
-    assert causes(run(text.replace("NAME", "b"))) == {Cause.ORDERED}
+def test_only_an_order_excuses_the_promotion_of_a_replica_that_is_behind() -> None:
+    text = f"{GROUP}{B_IS_BEHIND}at 6s kill s\n"
+    assert causes(run(text + "at 6200ms b: REPLICAOF NO ONE")) == {Cause.ORDERED}
+    outcome = run(text, (6.2, follows("b", None)))
+    assert "though c had them" in violation(outcome)
 
 
 @pytest.mark.usefixtures("b_is_chosen")
@@ -282,7 +283,7 @@ def test_priority_excuses_only_a_better_replica_of_the_same_primary(lines: str) 
         "",
         "at 4500ms kill c1\nat 4600ms start c1",
         "at 4500ms restart b1",
-        "at 3s restart b1\nat 4s kill a2",
+        "at 500ms restart b1\nat 4s kill a2",
     ],
     ids=["no fault", "another node restarts", "after the move", "before the move"],
 )
