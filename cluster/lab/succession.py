@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from pyredis.sim.server import DataNode
     from pyredis.sim.simulation import Simulation
 
+_PERIOD_US: Final = 200 * US_PER_MS
 _ASSIGNING: Final = frozenset(("SETSLOT", "ADDSLOTS", "ADDSLOTSRANGE", "BUMPEPOCH"))
 
 
@@ -103,8 +104,12 @@ class ClusterSuccession(Succession):
 
     # Slots that move
 
-    def move_excuse(self, client: Client) -> Verdict | None:
+    def move_excuse(self, client: Client, deleter: DataNode | None) -> Verdict | None:
         """Why the client's slot may be separated from its keys at present; None if it may not."""
+        if deleter is not None and not _has_key(deleter, client):
+            node, slot = self._nodes[deleter.name], slot_of(client.ledger)
+            if _owns(node, slot) and not _is_open(node, slot):
+                return None  # no move makes the owner of a stable slot delete a key
         return self._excuses.get(client.name)
 
     def on_term(self, node: DataNode, old: DataNode | None) -> None:
@@ -113,15 +118,14 @@ class ClusterSuccession(Succession):
         how = "was restarted" if old is node else "took over"
         for client in self.run.clients.values():
             slot = slot_of(client.ledger)
-            ends = [each for each in self._primaries() if _is_involved(each, client)]
-            shards = {each.cluster.myself.shard_id for each in ends}
-            is_moving = len(shards) > 1 or any(_is_open(each, slot) for each in ends)
+            ends = [each for each in self._primaries(old) if _is_involved(each, client)]
+            is_moving = _is_moving(ends, slot)
             was_end = (new.name, client.name) in self._moving_at_end
             self._moving_at_end.discard((new.name, client.name))
             if was_end or (is_moving and (new in ends or old in ends)):
                 now = seconds(self.run.world.now_us)
                 why = f"{node.name} {how} at {now}, during the move of slot {slot}"
-                self._excuses.setdefault(client.name, Verdict(Cause.INTERRUPTED_MOVE, why))
+                self._excuse(client, Verdict(Cause.INTERRUPTED_MOVE, why))
 
     def on_end(self, node: DataNode) -> None:
         """Remember the open slots of a node, which it may have forgotten after its restart."""
@@ -148,21 +152,34 @@ class ClusterSuccession(Succession):
                 for each in self._primaries()
             ):
                 why = f"{command}, while another node had keys of slot {slot}"
-                self._excuses.setdefault(client.name, Verdict(Cause.ORDERED, why))
+                self._excuse(client, Verdict(Cause.ORDERED, why))
 
-    def on_write(self, client: Client) -> None:
-        """End the excuse of a slot that has settled: one primary has it, and all nodes agree."""
+    def _excuse(self, client: Client, verdict: Verdict) -> None:
         if client.name not in self._excuses:
-            return
-        slot = slot_of(client.ledger)
+            self._excuses[client.name] = verdict
+            self.run.world.after(_PERIOD_US, self._end_excuse, client)
+
+    def _end_excuse(self, client: Client) -> None:
+        """End the excuse once the slot has settled: it is closed, and only one shard has it."""
         ends = [each for each in self._primaries() if _is_involved(each, client)]
-        if len(ends) == 1 and not _is_open(ends[0], slot):
+        if not ends or _is_moving(ends, slot_of(client.ledger)):
+            self.run.world.after(_PERIOD_US, self._end_excuse, client)
+        else:
             del self._excuses[client.name]
 
-    def _primaries(self) -> list[ClusterNode]:
-        """The nodes that are primaries, or were when they went down."""
-        started = (each for each in self._nodes.values() if each.life)
-        return [each for each in started if each.engine.role == "master"]
+    def _primaries(self, old: DataNode | None = None) -> list[ClusterNode]:
+        """The primaries. One that is down counts until it is replaced, or if it is ``old``."""
+        found = [
+            each for each in self._nodes.values() if each.life and each.engine.role == "master"
+        ]
+        running = {each.cluster.myself.shard_id for each in found if each.state is not State.DOWN}
+        return [
+            each
+            for each in found
+            if each.state is not State.DOWN
+            or each is old
+            or each.cluster.myself.shard_id not in running
+        ]
 
 
 def _owns(node: ClusterNode, slot: int) -> bool:
@@ -174,6 +191,12 @@ def _is_open(node: ClusterNode, slot: int) -> bool:
     cluster = node.cluster
     is_whole = cluster.server.slots_in_migration() >> slot & 1
     return bool(is_whole) or slot in cluster.migrating or slot in cluster.importing
+
+
+def _is_moving(ends: list[ClusterNode], slot: int) -> bool:
+    """Whether the slot is open on one of these primaries, or they are of several shards."""
+    shards = {each.cluster.myself.shard_id for each in ends}
+    return len(shards) > 1 or any(_is_open(each, slot) for each in ends)
 
 
 def _has_key(node: DataNode, client: Client) -> bool:

@@ -45,13 +45,15 @@ class Inquiry:
         self._client = client
         self._number = number
         self._write = client.name, number
-        self._trail = copies.trails[self._write]
+        self._trail = copies.trails.get(self._write, [])
 
     def missing_on(self, primary: Term) -> Verdict | None:
         """Why a primary that serves the client lacks the write.
 
         None if that is no loss: the primary has not replaced one that had the write.
         """
+        if not self._trail:
+            return self._never_on_a_primary()
         since: list[Term] = []  # the terms after the last one that had it, oldest first
         for term in primary.lineage():
             if self._is_in(term.held):
@@ -59,8 +61,17 @@ class Inquiry:
             since.insert(0, term)
         return self._by_rival(since)
 
+    def deleted(self) -> Verdict | None:
+        """The verdict if the last primary with the write deleted it; else None."""
+        if not self._trail:
+            return None
+        end = self._last_end()
+        return end.verdict if self._write in end.term.deleted else None
+
     def missing_everywhere(self) -> Verdict:
         """Why no server has the write, when no primary that serves the client explains it."""
+        if not self._trail:
+            return self._never_on_a_primary()
         end = self._last_end()
         if end.verdict is not None:
             return end.verdict
@@ -74,6 +85,12 @@ class Inquiry:
             Cause.NOT_PERSISTED,
             f"{node.name} went down at {seconds(node.ended_us)} ({node.end}), and no file has them",
         )
+
+    def _never_on_a_primary(self) -> Verdict:
+        node = self._copies.of[self._client.acknowledged[self._number].node].node
+        if not node.engine.config.replica_read_only:
+            return Verdict(Cause.ORDERED, f"the operator made the replica {node.name} writable")
+        return Verdict(None, f"{node.name} acknowledged them, and no primary executed them")
 
     def _is_in(self, writes: Writes) -> bool:
         return bool(writes.get(self._client.name, 0) >> self._number & 1)
@@ -197,7 +214,7 @@ class Inquiry:
             return Verdict(Cause.TWO_PRIMARIES, f"{end.term.node} was a second primary")
         if self._succession.serves(copy.node, self._client):
             return None
-        return self._succession.move_excuse(self._client) or Verdict(
+        return self._succession.move_excuse(self._client, None) or Verdict(
             None, f"{end.term.node} has them, and another node serves their slot without them"
         )
 

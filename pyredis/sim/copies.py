@@ -193,13 +193,15 @@ class Copies:
         engine, replication = server.engine, server.parts.replication
         position = engine.role, replication.history.replid, replication.address, replication.link_up
         is_streaming = position[3] and position == copy.position
+        # A batch may change both the data and the role. The data changed in the old role, except
+        # for clients' writes, which waited for the promotion.
         was_primary = copy.is_primary
-        if position != copy.position:
-            self._note_position(copy, position)
         data, values = engine.ks.dbs[0].data, copy.values
         for client in self._clients.values():
             if data.get(client.ledger) != values.get(client.ledger):
-                self._note_change(copy, client, was_primary and copy.is_primary, is_streaming)
+                self._note_change(copy, client, is_streaming)
+        if position != copy.position:
+            self._note_position(copy, position)
         if copy.is_primary and not was_primary:
             self._note_promotion(copy)
         elif copy.flushed and replication.link_up:
@@ -234,6 +236,10 @@ class Copies:
         copy.flushed, copy.role_us = {}, self._world.now_us
         self._begin_term(copy, Start.PROMOTION, election)
         self._succession.on_term(node, old)
+        for client in self._clients.values():
+            held = numbers(copy.held[client.name])
+            new = sum(1 << number for number in held if (client.name, number) not in self.trails)
+            self._note_own_change(copy, client, new, 0)
 
     def _begin_term(self, copy: Copy, start: Start, election: Election | None) -> None:
         node, parent = copy.node, copy.term
@@ -297,9 +303,9 @@ class Copies:
             arrived_us[number] = self._world.now_us
         return gained, before & ~writes
 
-    def _note_change(self, copy: Copy, client: Client, as_primary: bool, by_stream: bool) -> None:
+    def _note_change(self, copy: Copy, client: Client, by_stream: bool) -> None:
         gained, dropped = self._read(copy, client)
-        if as_primary:
+        if copy.is_primary:
             self._note_own_change(copy, client, gained, dropped)
         elif not dropped or self._discarding(copy, client):
             return
@@ -315,7 +321,7 @@ class Copies:
         assert term is not None
         if dropped:
             command = self._discarding(copy, client)
-            excuse = self._succession.move_excuse(client)
+            excuse = self._succession.move_excuse(client, copy.node)
             if command is not None:
                 excuse = Verdict(Cause.ORDERED, str(command))
             deletion = Deletion(self._world.now_us, excuse)
@@ -330,7 +336,6 @@ class Copies:
             term.deleted.pop((name, number), None)
         if is_new:
             self._on_write(copy, client)
-            self._succession.on_write(client)
 
     def _discarding(self, copy: Copy, client: Client) -> Command | None:
         """The command of this batch that deletes or replaces the client's ledger, if any.

@@ -4,7 +4,8 @@ An acknowledged write is in one of three states:
 
     kept          A primary that serves the client has it.
     lost          A primary that serves the client has replaced the data with the write by data
-                  without it, or no copy is left. ``causes.py`` gives the verdict.
+                  without it, its last primary has deleted it, or no copy is left.
+                  ``causes.py`` gives the verdict.
     unavailable   Neither: a replica has it, or a server that is down may have it in its files.
 
 The judge decides that at the end of a run. It also looks at the ledger each time a primary executes
@@ -15,7 +16,7 @@ a cause is a violation at that moment, even if the writes come back later.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.sim.causes import Inquiry
 from pyredis.sim.copies import Copies, Copy, Term, numbers
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from pyredis.sim.clients import Client
     from pyredis.sim.succession import Succession
 
-VIOLATION = "violation"
+VIOLATION: Final = "violation"
 
 
 class Findings(NamedTuple):
@@ -93,11 +94,12 @@ class Judge:
             keeping = [copy for copy in serving if copy in having]
             lacking = [copy for copy in serving if copy not in having]
             split += any(_root(one) is _root(other) for one in keeping for other in lacking)
-            verdicts[number] = verdict = self._judge(client, number, lacking, bool(keeping))
-            if verdict is None and not having:
+            verdict = self._judge(client, number, lacking, bool(keeping))
+            if verdict is None and not keeping:
                 inquiry = Inquiry(self.copies, self._succession, client, number)
-                verdicts[number] = inquiry.missing_everywhere()
-            elif verdict is None and not keeping:
+                verdict = inquiry.deleted() if having else inquiry.missing_everywhere()
+            verdicts[number] = verdict
+            if verdict is None and not keeping:
                 where = ", ".join(map(_describe, having))
                 unavailable[where] = unavailable.get(where, 0) + 1
         return Findings(list(_grouped(client, verdicts)), unavailable, split)

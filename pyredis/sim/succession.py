@@ -80,8 +80,11 @@ class Succession:
         """The election, if a server that has been a primary since then was chosen in one."""
         return None
 
-    def move_excuse(self, client: Client) -> Verdict | None:
-        """Why the client's slot may be separated from its keys at present; None if it may not."""
+    def move_excuse(self, client: Client, deleter: DataNode | None) -> Verdict | None:
+        """Why the client's slot may be separated from its keys at present; None if it may not.
+
+        ``deleter`` is the primary that has just deleted or replaced the ledger, if one has.
+        """
         return None
 
     def on_term(self, node: DataNode, old: DataNode | None) -> None:
@@ -89,9 +92,6 @@ class Succession:
 
     def on_end(self, node: DataNode) -> None:
         """The process of a data server ends."""
-
-    def on_write(self, client: Client) -> None:
-        """A primary has executed a write of the client."""
 
     def on_command(self, command: Command) -> None:
         """A data server has executed an operator's command."""

@@ -293,6 +293,27 @@ def test_a_move_excuses_nothing_unless_it_was_interrupted(lines: str) -> None:
     assert "b1 deleted them" in violation(run(text, (8, deletes("b1"))))
 
 
+def test_an_interrupted_move_excuses_nothing_after_the_slot_has_settled() -> None:
+    def forget_slot(simulation: Simulation) -> None:
+        node = simulation.nodes["b1"]
+        node.on_request = None  # so the command is not an operator's
+        node.ask_now("CLUSTER", "DELSLOTS", "0")
+
+    text = (SHIPPED / "loss-interrupted-move.txt").read_text().partition("expect")[0] + "end 16s"
+    assert "b1 deleted them" in violation(run(text, (15, forget_slot), (15, deletes("b1"))))
+
+
+def test_an_interrupted_move_does_not_excuse_a_deletion_by_the_owner() -> None:
+    text = (SHIPPED / "loss-interrupted-move.txt").read_text().partition("at 13s")[0] + "end 13s"
+    text = text.replace("until 7s", "until 12s") + "\nat 10s a1: CLUSTER SETSLOT 0 STABLE"
+    assert "a1 deleted them" in violation(run(text, (12.5, deletes("a1"))))
+
+
+def test_a_deletion_is_not_excused_by_the_files_of_a_replica_that_is_down() -> None:
+    text = f"{PAIR}config b: appendonly yes\nat 6s kill b\nat 8s kill a\nend 9s"
+    assert "a deleted them" in violation(run(text, (7, deletes("a"))))
+
+
 def test_a_slot_that_an_operator_assigns_without_its_keys() -> None:
     text = (
         f"{CLUSTER}at 7s b1: CLUSTER SETSLOT 0 NODE {{b1.id}}\nat 7s b1: CLUSTER BUMPEPOCH\nend 9s"
