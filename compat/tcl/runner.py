@@ -21,7 +21,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cluster.members import BUS_PORT_OFFSET
 from compat.tcl.known import Known
 from compat.tcl.results import Results, parse, pattern
 from compat.workshop import ROOT, cache
@@ -74,8 +73,9 @@ class Runner:
     def _prepare(self, folder: Path, server: Sequence[str]) -> None:
         """Create what the tests expect of Redis' source tree after a build."""
         shutil.copytree(self.tests, folder / "tests")
-        with (folder / "tests/instances.tcl").open("a") as framework:
-            framework.write(Path(__file__).with_name("instances.tcl").read_text())
+        for path in (folder / "tests/instances.tcl", folder / "tests/support/util.tcl"):
+            with path.open("a") as framework:
+                framework.write("\n" + Path(__file__).with_name(path.name).read_text())
         (folder / "src").mkdir()
         for name, line in {
             "redis-server": f'{shlex.join(server)} "$@"',
@@ -135,16 +135,12 @@ def port_range() -> Iterator[int]:
     """Reserve ``PORT_COUNT - 1`` ports against other runs, and yield the first.
 
     The reservation is a socket bound to the port below them, so it also holds between processes
-    and ends with its owner. A range in which another program listens is skipped: the tests' own
-    check accepts a port that is free for IPv6 only.
+    and ends with its owner. The tests skip the ports that other programs use (``util.tcl``).
     """
     for port in PORT_RANGES:
         with socket.socket() as lock:
             try:
                 lock.bind(("127.0.0.1", port))
-                for each in range(port + 1, port + PORT_COUNT):
-                    socket.create_server(("127.0.0.1", each)).close()
-                    socket.create_server(("127.0.0.1", each + BUS_PORT_OFFSET)).close()
             except OSError:
                 continue
             yield port + 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import socket
+import subprocess
 import threading
 from pathlib import Path
 
@@ -14,6 +15,9 @@ from compat.tcl.known import KNOWN, Known
 from compat.tcl.results import OUTSIDE, PASSED, compare, parse
 from compat.tcl.runner import PORT_COUNT, Runner, port_range
 from compat.tcl.source import source_entries
+from tests.support import ROOT
+
+needs_tcl = pytest.mark.skipif(shutil.which("tclsh") is None, reason="tclsh is not installed")
 
 FILE = "unit/example"
 RANDOM_FILE = "integration/psync2"
@@ -112,18 +116,24 @@ def test_port_ranges_do_not_overlap() -> None:
         assert abs(first - second) >= PORT_COUNT
 
 
-@pytest.mark.parametrize("offset", [5, 10_005])
-def test_a_range_is_skipped_if_one_of_its_ports_or_bus_ports_is_in_use(offset: int) -> None:
-    with port_range() as first:
-        listener = socket.create_server(("127.0.0.1", first + offset))
-    with listener, port_range() as second:
-        assert second != first
+@needs_tcl
+@pytest.mark.parametrize("offset", [0, 10_000])
+def test_a_port_is_skipped_if_it_or_its_bus_port_is_in_use(offset: int) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        busy = listener.getsockname()[1] - offset
+        script = (
+            f"proc find_available_port {{start count}} {{return {busy}}}\n"
+            f"source {{{ROOT}/compat/tcl/util.tcl}}\n"
+            "catch {find_available_port 1 2} result; puts $result\n"
+        )
+        output = subprocess.check_output(["tclsh"], input=script, text=True, timeout=30)
+    assert output.startswith("no free port")
 
 
-@pytest.mark.skipif(shutil.which("tclsh") is None, reason="tclsh is not installed")
+@needs_tcl
 def test_a_file_that_hangs_is_ended_with_the_processes_that_it_started(tmp_path: Path) -> None:
     tests = tmp_path / "source"
-    tests.mkdir()
+    (tests / "support").mkdir(parents=True)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         # The wrapper starts a process that holds a connection open for as long as it lives.
         server = tmp_path / "server.tcl"

@@ -1,0 +1,18 @@
+# Appended to a copy of the utilities of Redis' tests. Their search for a free port also accepts a
+# port that is free for IPv6 only, and the tests would then talk to another program's server.
+
+proc compat_is_free {port} {
+    if {[catch {socket -server unused -myaddr 127.0.0.1 $port} listener]} {return 0}
+    close $listener
+    return 1
+}
+
+rename find_available_port compat_original_find_available_port
+
+proc find_available_port {start count} {
+    for {set attempt 0} {$attempt < $count} {incr attempt} {
+        set port [compat_original_find_available_port $start $count]
+        if {[compat_is_free $port] && [compat_is_free [expr {$port + 10000}]]} {return $port}
+    }
+    error "no free port among $count from $start"
+}
