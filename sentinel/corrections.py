@@ -14,7 +14,9 @@ true before the election that we know of. Each write that such a primary takes i
 its order at once. Only one Sentinel need do that, and each time clients are disconnected: the first
 in the order does it, the others look again a moment later (``election.place``).
 
-Departure from Redis, which waits in that case, too (about ten seconds).
+This requires that we are in touch with a majority of the Sentinels (``is_current``).
+
+Differs from Redis: it waits in that case too, for about ten seconds.
 """
 
 from __future__ import annotations
@@ -22,6 +24,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.pace import NEVER
+from pyredis.quorum import majority
 from sentinel import orders
 from sentinel.election import TURN_MS, place
 
@@ -56,7 +59,7 @@ def correct(group: Group, now_ms: int) -> int:
             event = "+fix-slave-config"
         else:
             continue
-        if is_outdated(group, node):
+        if is_outdated(group, node) and is_current(group, now_ms):
             wait_ms = TURN_MS * place(group, now_ms)
         at_ms = max(since_ms, node.up_since_ms) + wait_ms
         if node.corrected_ms:
@@ -87,6 +90,16 @@ def is_sane(group: Group, now_ms: int) -> bool:
         and primary.info_ms > group.switched_ms
         and now_ms - primary.info_ms < 2 * group.shared.periods.info_ms
     )
+
+
+def is_current(group: Group, now_ms: int) -> bool:
+    """Return whether we would know of a later election: a majority has just sent its hellos.
+
+    A Sentinel that was cut off may have missed the promotion of the server that it calls outdated.
+    """
+    since_ms = now_ms - group.shared.periods.hello_ms * 5 // 4
+    heard = 1 + sum(peer.heard_ms >= since_ms for peer in group.peers.values())
+    return heard >= majority(len(group.peers) + 1)
 
 
 def is_outdated(group: Group, node: Node) -> bool:

@@ -145,3 +145,24 @@ eventually from 3s within 15s a INFO replication role == slave
 expect at 18s a INFO replication master_failover_state == no-failover
 end 18s
 """)
+
+
+def test_a_sentinel_that_missed_a_switch_back_does_not_demote_the_primary() -> None:
+    """Sentinel s knows that b replaced a, and is cut off with b while a is promoted again."""
+    play("""
+config {a,b}: replica-priority 1
+at 3s partition s from a
+at 3s cut s a
+at 3100ms t: SENTINEL FAILOVER m
+expect at 4s primary m == b
+at 4s partition {s,b} from {a,c,t,u}
+expect at 7s a: ROLE contains master
+at 7s a: SET k new
+at 8s heal
+at 8s partition {s,b} from {c,t,u}
+expect at 13s a: ROLE contains master
+expect at 13s a: GET k == new
+expect at 13s log s lacks "+convert-to-slave slave a"
+expect at 13s config-epoch m == 2
+end 13s
+""")

@@ -1,0 +1,99 @@
+"""Our departures from Redis, on real processes beside Redis' own nodes and Sentinels."""
+
+from __future__ import annotations
+
+import shutil
+
+import pytest
+
+from tests.sentinel.groups import NAME, OURS, REDIS, Group, Process, quiet_port, until
+
+pytestmark = pytest.mark.skipif(not shutil.which("redis-sentinel"), reason="no redis-sentinel")
+NODES = (REDIS, REDIS, REDIS)
+DEFAULT_TIMEOUT_MS = 180_000
+
+
+def why(sentinel: Process) -> str:
+    return str(sentinel("SENTINEL", "WHY", NAME))
+
+
+def write(primary: Process, value: str, replicas: int) -> None:
+    assert primary("SET", "k", value) == b"OK"
+    assert primary("WAIT", replicas, 4000) == replicas
+
+
+def test_a_rejected_switch_does_not_delay_a_failover_with_redis_voters() -> None:
+    with Group(NODES, (OURS, REDIS, REDIS), failover_timeout_ms=DEFAULT_TIMEOUT_MS) as group:
+        old, ours = group.primary(), group.sentinels[0]
+        old("ACL", "SETUSER", "default", "-failover")
+        assert ours("SENTINEL", "FAILOVER", NAME, "COORDINATED") == b"OK"
+        until(lambda: "NOPERM" in why(ours), 20, "WHY names the rejection")
+        write(old, "v", 2)
+        old.kill()
+        assert group.wait_for_switch(old)("GET", "k") == b"v"
+
+
+def test_a_redis_candidate_that_does_not_lead_is_not_waited_for() -> None:
+    with Group(NODES[:2], (OURS, REDIS), failover_timeout_ms=DEFAULT_TIMEOUT_MS) as group:
+        old, (ours, theirs) = group.primary(), group.sentinels
+        request = ("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", *old.address, 1)
+        ours(*request, theirs("SENTINEL", "MYID"))
+        theirs(*request, "f" * 40)  # it now waits for six minutes, so ours has to lead
+        old.kill()
+        group.wait_for_switch(old)
+
+
+@pytest.mark.parametrize("kind", ["empty", "foreign"])
+def test_a_redis_replica_without_the_data_is_not_promoted(kind: str) -> None:
+    with Group((*NODES, REDIS), (OURS,), quorum=2) as group:  # no failover until the quorum is 1
+        (old, good, bad, outsider), (sentinel,) = group.data, group.sentinels
+        outsider.kill()
+        outsider.change(lambda lines: [line for line in lines if "replicaof" not in line])
+        outsider.port = quiet_port()
+        outsider.change(lambda lines: [*lines, f"port {outsider.port}", "dbfilename other.rdb"])
+        write(old, "v", 2)
+        old.kill()
+        if kind == "empty":
+            bad.kill()
+            bad.start()
+        else:
+            outsider.start()
+            outsider("SET", "k", "foreign")
+            bad("REPLICAOF", *outsider.address)
+            until(lambda: bad("GET", "k") == b"foreign", 20, "the foreign data is copied")
+        bad("CONFIG", "SET", "replica-priority", 1)
+        until(
+            lambda: (
+                f"{bad.port}: it " + {"empty": "is empty"}.get(kind, "has foreign") in why(sentinel)
+            ),
+            20,
+        )
+        sentinel("SENTINEL", "SET", NAME, "quorum", 1)
+        assert group.wait_for_switch(old) is good
+
+
+def test_a_redis_primary_that_waits_for_a_frozen_replica_is_demoted() -> None:
+    with Group(NODES, (OURS,), quorum=1) as group:
+        old, frozen, other = group.data
+        group.sentinels[0](
+            "SENTINEL", "DEBUG", "PUBLISH-PERIOD", 200, "MIN-LINK-RECONNECT-PERIOD", 1500
+        )
+        frozen.freeze()
+        old("SET", "k", "v")
+        assert old("FAILOVER", "TO", *frozen.address) == b"OK"
+        assert group.wait_for_switch(old) is other
+        until(lambda: old("ROLE")[:3:2] == [b"slave", other.port], 20, "the old primary follows")
+
+
+def test_a_redis_primary_whose_successor_died_is_promoted_again() -> None:
+    with Group(NODES[:2], (OURS,), quorum=1) as group:
+        (old, successor), (sentinel,) = group.data, group.sentinels
+        write(old, "v", 1)
+        sentinel.freeze()
+        assert old("FAILOVER") == b"OK"
+        until(lambda: old("ROLE")[3:4] == [b"connected"], 20, "the hand-over")
+        successor.kill()
+        sentinel.thaw()
+        sentinel("SENTINEL", "DEBUG", "TILT-PERIOD", 1, "INFO-PERIOD", 200)
+        until(lambda: old("ROLE")[0] == b"master", 20, "it is the primary again")
+        assert (group.primary(), old("GET", "k")) == (old, b"v")
