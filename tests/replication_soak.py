@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import random
 import time
+from itertools import pairwise
 
 from tests.world import Load, World
 
@@ -43,6 +44,32 @@ def cut_links(kinds: tuple[str, str], seconds: float, seed: int) -> str:
             f"{load.count} commands, {cuts} cuts, full {stats['sync_full']}, partial "
             f"{stats['sync_partial_ok']}, offset {primary.offset}, digests equal"
         )
+    finally:
+        world.close()
+
+
+def cut_chain(kinds: tuple[str, ...], seconds: float, seed: int) -> str:
+    """A chain with diskless syncs and a small backlog, cut under writes and compared each round."""
+    world = World()
+    try:
+        nodes = [world.start(kind, "--repl-diskless-sync", "yes") for kind in kinds]
+        for above, below in pairwise(nodes):
+            below.follow(above)
+        load, rng = Load(nodes[0], seed), random.Random(seed)
+        end = time.monotonic() + seconds
+        rounds = 0
+        while time.monotonic() < end:
+            for each in nodes:
+                each("CONFIG", "SET", "repl-backlog-size", rng.choice(("16kb", "1mb")))
+                each("CONFIG", "SET", "repl-diskless-load", rng.choice(("disabled", "swapdb")))
+            for _ in range(4):
+                load.run(rng.uniform(0.05, 0.5))
+                rng.choice(nodes)("CLIENT", "KILL", "TYPE", rng.choice(("replica", "master")))
+            load.run(0.3)
+            world.wait_in_sync(*nodes, limit_s=60)
+            rounds += 1
+        full = sum(each.stat("sync_full") for each in nodes)
+        return f"{load.count} commands, {rounds} rounds, full {full}, digests equal"
     finally:
         world.close()
 
@@ -169,6 +196,8 @@ def main() -> None:
         name = "cut links " + " <- ".join(kinds)
         if given.only in name:
             _told(name, cut_links(kinds, given.seconds, given.seed))
+    if given.only in "cut chain":
+        _told("cut chain", cut_chain(("ours", "real", "ours"), given.seconds, given.seed))
     for chain in (("ours", "real", "ours", "real", "ours"), ("real", "ours", "real")):
         name = "layouts " + " ".join(chain)
         if given.only in name:
