@@ -28,7 +28,7 @@ from sentinel.lab.deployment import Deployment, command
 
 _START_US: Final = 3 * US_PER_S  # all know each other by then
 _REDISCOVERY_US: Final = 2500 * US_PER_MS  # a hello period, and some slack
-_SETTLE_US: Final = 3600 * US_PER_S  # longer than every bound of the liveness checks
+_SETTLE_US: Final = 300 * US_PER_S  # longer than every bound of the liveness checks
 _ACL: Final = ("ACL", "SETUSER", "default")
 _OBSTACLES: Final = {
     "acl": ((*_ACL, "-failover"), (*_ACL, "+@all")),

@@ -23,16 +23,11 @@ while servers stay down, provided that a replica can be promoted. Nothing has to
 
 A second primary is demoted after an INFO period and four hello periods (18 s), concurrently.
 
-**Two things postpone the start of a bound**, and nothing else does:
-
-1. TILT, on a Sentinel that the scenario has stalled or whose clock it has changed.
-2. The backoff of twice ``failover-timeout`` after a failover attempt that failed for a reason:
-   a fault hit the group during the attempt, or its leader could promote no replica. For a planned
-   switch only a fault among the Sentinels counts, because otherwise its leader can tell the voters.
-   The backoff counts only while the group needs a failover.
-
-So with the default ``failover-timeout`` an unjustified backoff (360 s) exceeds the liveness bound
-(41.5 s + down-after) by far, and with any other it exceeds the bound of ``failover-time``.
+Only TILT postpones the start of a bound, and only on a Sentinel that the scenario has stalled or
+whose clock it has changed. No bound has room for the backoff of twice ``failover-timeout`` that
+Redis has, because these Sentinels wait for a leader only while it is at work (``election.py``).
+With the default timeout such a wait (360 s) exceeds the liveness bound (41.5 s + down-after) by
+far; with a timeout of a few seconds it still exceeds the bound of ``failover-time``.
 """
 
 from __future__ import annotations
@@ -57,18 +52,8 @@ if TYPE_CHECKING:
 
 SLACK_US: Final = 1500 * US_PER_MS
 _PERIOD_US: Final = US_PER_S  # between two looks at a group
-_DESYNC_US: Final = US_PER_S  # the random part of the backoff
 _LINK_DOWN_FACTOR: Final = 8  # Sentinel allows 10 x down-after; the rest covers rounding
 _STALLING: Final = ("pause", "clock", "drift", "slow-disk")
-
-
-class _Attempt(NamedTuple):
-    """A failover attempt that has not ended yet."""
-
-    life: int  # of the candidate
-    epoch: int
-    started_us: int
-    is_planned: bool
 
 
 @dataclass
@@ -76,10 +61,7 @@ class _Record:
     """What the checks remember of one group."""
 
     name: str
-    attempts: dict[SentinelNode, _Attempt] = field(default_factory=dict)
-    backoff_us: int = 0  # the end of the last justified backoff
     tilt_us: int = 0  # the end of the last justified TILT
-    excused_us: int = 0  # the bounds start no earlier
     watched_us: dict[str, int] = field(default_factory=dict)  # by Sentinel: since when
     seen: dict[str, dict[str, str]] = field(default_factory=dict)  # by Sentinel ID: node, address
     primary: DataNode | None = None  # when the group was last healthy
@@ -130,15 +112,7 @@ class Liveness:
     def on_event(self, node: SentinelNode, group: Group, event: str) -> None:
         """Take note of an event that a Sentinel has logged for a group."""
         record, now_us = self._record(group.name), self._world.now_us
-        if event == "+try-failover":
-            self._end_attempt(record, node)
-            failover = group.failover
-            is_planned = failover.is_forced or failover.is_coordinated
-            record.attempts[node] = _Attempt(node.life, failover.epoch, now_us, is_planned)
-        elif event.startswith("-failover-abort"):
-            self._end_attempt(record, node, has_led=event != "-failover-abort-not-elected")
-        elif event == "+promoted-slave":
-            record.attempts.pop(node, None)
+        if event == "+promoted-slave":
             self._time_failover(record, record.healthy_us, is_replaced=True)
         elif event in ("+monitor", "+reset-master", "+switch-master"):
             record.watched_us[node.name] = now_us
@@ -150,43 +124,6 @@ class Liveness:
             self._records[name] = _Record(name)
         return self._records[name]
 
-    def _end_attempt(self, record: _Record, node: SentinelNode, has_led: bool = False) -> None:
-        """Decide whether an attempt that has ended justifies a backoff."""
-        attempt = record.attempts.pop(node, None)
-        if attempt is not None and (
-            (has_led and not attempt.is_planned) or self._was_disturbed(record, attempt)
-        ):
-            self._allow_backoff(record, attempt)
-
-    def _allow_backoff(self, record: _Record, attempt: _Attempt) -> None:
-        groups = self._watching(record.name, self._sentinels).values()
-        if groups and min(each.config_epoch for each in groups) < attempt.epoch:
-            timeout_us = max(each.settings.failover_timeout_ms for each in groups) * US_PER_MS
-            record.backoff_us = self._world.now_us + 2 * timeout_us + _DESYNC_US
-
-    def _was_disturbed(self, record: _Record, attempt: _Attempt) -> bool:
-        """Whether a fault has hit the machines that an attempt depends on."""
-        groups = self._watching(record.name, self._sentinels)
-        if not groups:
-            return False
-        machines: list[Node] = [*self._sentinels]
-        if not attempt.is_planned:
-            primaries = {self._name_of(each) for each in groups.values()}
-            members = self._members(record, groups)
-            machines += (each for each in members if {each.name} != primaries)
-        down_after_us = _View(record, groups, []).down_after_us
-        return self._felt_us(machines, 2 * down_after_us) >= attempt.started_us
-
-    def _felt_us(self, machines: Sequence[Node], detection_us: int) -> int:
-        """Until when a fault was felt among these; one that is down, until that was detected."""
-        running = [each for each in machines if each.state is State.UP]
-        return max(
-            max(self._calm.since_us(each, running), self._calm.resolves_since_us(each))
-            if each.state is State.UP
-            else each.calm_us + detection_us
-            for each in machines
-        )
-
     # The periodic look
 
     def _look(self) -> None:
@@ -196,19 +133,12 @@ class Liveness:
             self._follow(record)
             view = self._view(record, self._running())
             if view.groups:
-                self._note_excuse(view)
                 self._note_health(view)
                 self._check_recovery(view)
 
     def _follow(self, record: _Record) -> None:
         """Update the record with what has happened without an event."""
         groups = self._watching(record.name, self._sentinels)
-        for node, attempt in list(record.attempts.items()):
-            if not node.is_in_life(attempt.life) or node not in groups:
-                del record.attempts[node]
-                self._allow_backoff(record, attempt)
-            elif not groups[node].failover.is_active:
-                self._end_attempt(record, node)
         seen = {}
         for node, group in groups.items():
             my_id = node.sentinel.settings.my_id
@@ -217,17 +147,6 @@ class Liveness:
             if node.name in self._stalled and node.sentinel.shared.in_tilt:
                 record.tilt_us = self._world.now_us + _PERIOD_US
         record.seen = seen
-
-    def _note_excuse(self, view: _View) -> None:
-        """Postpone the bounds while one of the two reasons above holds."""
-        record, now_us = view.record, self._world.now_us
-        primary = self._latest_primary(view)
-        needs_failover = primary is None or primary not in view.nodes or not serves(primary)
-        is_waiting = now_us < record.backoff_us or any(
-            self._was_disturbed(record, each) for each in record.attempts.values()
-        )
-        if now_us < record.tilt_us or (needs_failover and is_waiting):
-            record.excused_us = now_us + _PERIOD_US
 
     # failover-time
 
@@ -243,12 +162,6 @@ class Liveness:
         elif self._is_healthy(view):
             record.primary = self._run.nodes[self._name_of(view.any_group)]
             record.healthy_us = self._world.now_us
-            if len(view.groups) == len(self._sentinels) and self._has_switched(view):
-                record.backoff_us = 0
-
-    def _has_switched(self, view: _View) -> bool:
-        """Whether a failover has succeeded since the last vote, which ends every backoff."""
-        return all(each.ballot.epoch <= each.config_epoch for each in view.groups.values())
 
     def _is_healthy(self, view: _View) -> bool:
         """Whether the primary serves, and every Sentinel could lead a failover at once."""
@@ -276,13 +189,10 @@ class Liveness:
             return
         others = [*self._sentinels, *self._members(record, view.groups)]
         others = [each for each in others if each is not old]
-        # A request for a vote can wait in a stalled connection, and start a backoff that late.
-        stall_us = view.any_group.shared.periods.link_age_ms * US_PER_MS
         if (
             not healthy_us <= failed_us <= healthy_us + _PERIOD_US
             or self._felt_us(others, 2 * view.down_after_us) > healthy_us
             or max(each.commanded_us for each in others) >= healthy_us
-            or (record.backoff_us and record.backoff_us + stall_us > failed_us)
             or record.tilt_us > failed_us
         ):
             return
@@ -291,6 +201,16 @@ class Liveness:
         if not is_replaced or now_us - failed_us > limit_us:
             said = f"{record.name} has no new primary {seconds(limit_us)} after {old.name} failed"
             self._run.checkers.fail("failover-time", said)
+
+    def _felt_us(self, machines: Sequence[Node], detection_us: int) -> int:
+        """Until when a fault was felt among these; one that is down, until that was detected."""
+        running = [each for each in machines if each.state is State.UP]
+        return max(
+            max(self._calm.since_us(each, running), self._calm.resolves_since_us(each))
+            if each.state is State.UP
+            else each.calm_us + detection_us
+            for each in machines
+        )
 
     # liveness and agreement
 
@@ -302,7 +222,7 @@ class Liveness:
             bound_us = max(_bound_us(check, each) for each in running.groups.values())
             since_us = now_us - bound_us
             is_counted = record.counted_us.get(check) == changed_us
-            if since_us < record.excused_us:
+            if since_us < record.tilt_us:
                 if is_counted or not is_last or find_problem(running):
                     continue
             elif is_counted and not find_problem(running):
@@ -400,7 +320,7 @@ class Liveness:
         view = self._view(record, self._calm.stable(now_us))
         if not self._can_recover(view, now_us):
             return ""
-        if record.attempts:
+        if any(group.failover.is_active for group in view.groups.values()):
             return f"a failover of {record.name} is in progress"
         if problem := self._disorder(view):
             return problem
