@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import decode, encode
 from sentinel import identity
+from sentinel.health import responds
 from sentinel.instances import node_name
 from sentinel.settings import PORT_MAX
 from sentinel.votes import is_plausible
@@ -123,7 +124,9 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
         return
     group.deferred.pop(hello.run_id, None)
     peer = group.peers.get(hello.run_id)
-    if peer is None or not peer.is_at(hello.host, hello.port):
+    if peer is not None and peer.is_at(hello.host, hello.port):
+        peer.announced_ms = now_ms
+    elif peer is None or _has_moved(group, now_ms, peer):
         peer = _meet(group, now_ms, hello, peer)
     if group.shared.adopt_epoch(max(hello.epoch, hello.config_epoch)):
         group.shared.save()
@@ -140,6 +143,16 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
 def is_newer(group: Group, hello: Hello) -> bool:
     """Whether a later election than the one that we know has made that primary."""
     return hello.config_epoch > group.config_epoch
+
+
+def _has_moved(group: Group, now_ms: int, peer: Peer) -> bool:
+    """Return whether a peer that announces another address has given up the one that we use.
+
+    Differs from Redis: it switches at once. A Sentinel with two addresses announces, on each link,
+    the one of that link; switching at every hello message would drop the requests in flight.
+    """
+    is_announced = now_ms - peer.announced_ms < 2 * group.shared.periods.hello_ms
+    return not (is_announced and responds(group, now_ms, peer))
 
 
 def _meet(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> Peer:

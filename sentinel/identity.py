@@ -9,8 +9,8 @@ Duplicates are prevented where possible and merged otherwise:
 - A name that another server announces is admitted only after its lookup (``admits``).
 - Two entries of a data node are merged when a lookup or an INFO shows that they are one server.
   The entry that remains keeps the other address as an alias.
-- A peer may know the primary by an address that no lookup connects with ours, for example that of
-  a second network interface. That address is asked for its run ID (``probe``).
+- A peer or a replica may know the primary by an address that no lookup connects with ours, for
+  example that of a second network interface. That address is asked for its run ID (``probe``).
 - A link to a Sentinel asks for the Sentinel's ID before anything else (``links.py``). An entry that
   leads to this Sentinel itself is removed. One that leads to a different Sentinel stays
   disconnected and counts as a voter, until a hello message corrects it.
@@ -87,7 +87,7 @@ def _rank(group: Group, node: Node) -> tuple[bool, ...]:
 
 
 def probe(group: Group, now_ms: int, host: str, port: int) -> None:
-    """Find out whether an address that a peer uses for the primary leads to a known server."""
+    """Find out whether an address that others use for the primary leads to a known server."""
     if (host, port) not in group.probes and len(group.probes) < PROBES_MAX:
         link = group.new_link(now_ms, host, port, subscribes=False)
         link.on_open = lambda: link.request(

@@ -130,6 +130,7 @@ class Peer(Instance):
         super().__init__(now_ms, run_id, link)
         self.run_id = run_id
         self.heard_ms = now_ms  # when its last hello came
+        self.announced_ms = now_ms  # the last hello with the address that we use
         self.acknowledged_epoch = 0  # the config epoch of the last hello that it has confirmed
         self.asked_ms = 0  # when it was last asked about the primary; 0: it shall be asked now
         self.answered_ms = now_ms

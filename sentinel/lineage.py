@@ -49,11 +49,16 @@ def standing(group: Group, node: Node) -> Standing:
     # The snapshot of a first full sync has the group's replication ID, and often no keys.
     if is_unconnected and report.is_empty and node not in (group.primary, group.successor):
         return Standing.EMPTY
-    if any(each in group.replids for each in report.replids):
+    if is_descendant(group, node):
         return Standing.PROVEN
     if is_unconnected:
         return Standing.EMPTY if report.is_empty else Standing.UNKNOWN
     return Standing.FOREIGN if follows_outsider(group, node) else Standing.LIKELY
+
+
+def is_descendant(group: Group, node: Node) -> bool:
+    """Return whether a server has a replication ID of one of the group's primaries."""
+    return any(each in group.replids for each in node.report.replids)
 
 
 def has_data(group: Group, node: Node) -> bool:

@@ -155,6 +155,8 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
     if node is group.primary:
         identity.discover(group, now_ms)
         lineage.remember(group, new)
+    elif lineage.is_descendant(group, node) and lineage.follows_outsider(group, node):
+        identity.probe(group, now_ms, *new.primary)  # perhaps a second address of the primary
     if new.is_primary != old.is_primary:
         node.role_since_ms = node.follows_since_ms = now_ms
         sign = "+" if new.is_primary is (node is group.primary) else "-"

@@ -53,6 +53,32 @@ expect at 5590ms a: INFO commandstats lacks unpause
 eventually from 6s within 1s primary mymaster != a
 eventually from 6s within 10s agree mymaster
 """,
+    # s reaches a by IPv4 and b by IPv6, and announces its own end of each link.
+    "a Sentinel with two addresses": """\
+nodes a b
+config b: replicaof {a}
+config b: replica-announce-ip {b.ip6}
+config *: repl-diskless-sync-delay 0
+sentinels s t
+config sentinels: sentinel announce-ip ""
+monitor mymaster a quorum 2 down-after 1s
+expect events +sentinel-address-switch < 3
+end 10s
+""",
+    # c has more data than b, and must not be taken for a replica of a server outside the group.
+    "a replica follows the second address of the primary": """\
+nodes a b c
+config b: replicaof {a}
+config c: replicaof {a.ip6} {a.port}
+config *: repl-diskless-sync-delay 0
+sentinels s
+monitor mymaster a quorum 1 down-after 1s
+load x to a rate 20 mix none until 4s
+at 3s partition a -> b
+at 4s power-off a
+expect primary mymaster == c
+end 7s
+""",
 }
 
 

@@ -1,0 +1,89 @@
+"""The liveness checks notice a group that does not recover, and wait for none that cannot."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyredis.sim.outcome import Outcome
+from pyredis.sim.parser import parse_scenario
+from pyredis.sim.runner import Runner
+from sentinel import corrections, election
+from sentinel.group import Group
+from sentinel.lab.kind import SENTINELS
+
+GROUP = """\
+nodes a b c
+config {b,c}: replicaof {a}
+config *: repl-diskless-sync-delay 0
+sentinels s t
+monitor mymaster a quorum 2 down-after 2s failover-timeout %s
+eventually within 10m settled
+"""
+FAILED_SWITCH = """\
+at 3s a: ACL SETUSER default -failover
+at 3s s: SENTINEL FAILOVER mymaster COORDINATED
+"""
+
+
+def run(text: str, timeout: str = "3m") -> Outcome:
+    return Runner(SENTINELS).run(parse_scenario(GROUP % timeout + text), 1)
+
+
+def failure(outcome: Outcome) -> tuple[str, float]:
+    """The check that failed, and the time in seconds."""
+    assert not outcome.succeeded
+    return outcome.violations[0].kind, outcome.violations[0].time_us / 1e6
+
+
+@pytest.fixture
+def backoff(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Every vote delays the next failover by twice failover-timeout."""
+
+    def start_late(group: Group, now_ms: int) -> None:
+        ready_ms = (group.odown_since_ms or 0) + 2 * group.settings.failover_timeout_ms
+        group.turn.start_ms = ready_ms if group.ballot.epoch else now_ms
+
+    monkeypatch.setattr(election, "draw_turn", start_late)
+
+
+def test_all_three_checks_apply_to_a_primary_that_stays_down() -> None:
+    outcome = run(f"{FAILED_SWITCH}at 5500ms kill primary of mymaster\nend 6s")
+    assert outcome.succeeded, outcome.violations[0]
+    for check in ("failover-time", "liveness", "agreement"):
+        assert outcome.checks_made[check] == 1, check
+
+
+@pytest.mark.usefixtures("backoff")
+def test_a_short_backoff_exceeds_the_failover_time() -> None:
+    outcome = run(f"{FAILED_SWITCH}at 5500ms kill a\nend 6s", timeout="2s")
+    assert failure(outcome) == ("failover-time", 10.0)
+
+
+@pytest.mark.usefixtures("backoff")
+def test_the_default_backoff_exceeds_the_liveness_bound() -> None:
+    # The second fault keeps failover-time from applying.
+    outcome = run(f"{FAILED_SWITCH}at 5500ms kill a\nat 6s cut s t\nend 7s")
+    assert failure(outcome) == ("liveness", 50.0)
+
+
+def test_a_second_primary_violates_liveness(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(corrections, "is_sane", lambda group, now_ms: False)
+    outcome = run("at 3s c: REPLICAOF NO ONE\nend 4s", timeout="2s")
+    assert failure(outcome) == ("liveness", 39.0)
+    assert outcome.violations[0].text.endswith("all name a, but c is a primary too")
+
+
+def test_a_replica_of_the_wrong_server_violates_agreement(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(corrections, "is_sane", lambda group, now_ms: False)
+    assert failure(run("at 3s c: REPLICAOF b\nend 4s", timeout="2s")) == ("agreement", 41.0)
+
+
+@pytest.mark.parametrize(
+    "obstacle",
+    ["at 3s kill t", "at 3s kill b\nat 3s kill c", "config {b,c}: replica-priority 0"],
+)
+def test_a_group_that_cannot_recover_is_not_judged(obstacle: str) -> None:
+    outcome = run(f"{obstacle}\nat 3500ms kill a\nend 4s")
+    assert outcome.succeeded, outcome.violations[0]
+    assert not outcome.checks_made["liveness"]
+    assert not outcome.checks_made["failover-time"]
