@@ -257,3 +257,4 @@ def _remember(cluster: Cluster, replica: messages.Profile) -> None:
         return  # the claim has been superseded
     cluster.log("warning", f"Others know our claim of epoch {replica.config_epoch}: we keep it")
     roles.lead(cluster, replica.slots, replica.config_epoch)
+    roles.drop_lost_keys(cluster)

@@ -229,5 +229,6 @@ def take_over(cluster: Cluster, config_epoch: int) -> None:
     # would make the node that has them delete them.
     roles.lead(cluster, before.claimed, config_epoch)
     open_slots.inherit(cluster, before)
+    roles.drop_lost_keys(cluster)
     roles.tell_switch(cluster, before, cluster.myself)
     cluster.election = Election()

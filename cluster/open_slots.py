@@ -16,6 +16,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from cluster import messages
+from cluster.slots import SLOTS
 
 if TYPE_CHECKING:
     from cluster.messages import Extension
@@ -45,8 +46,14 @@ def inherit(cluster: Cluster, primary: Node) -> None:
         whole = len(told.data) // _ENTRY.size * _ENTRY.size
         for slot, leaves, raw_id in _ENTRY.iter_unpack(told.data[:whole]):
             other = cluster.nodes.get(raw_id.decode("latin-1"))
-            if other is not None and bool(own >> slot & 1) == leaves:
-                (cluster.migrating if leaves else cluster.importing)[slot] = other
+            if other is None or slot >= SLOTS:
+                continue
+            if own >> slot & 1:
+                if leaves:
+                    cluster.migrating[slot] = other
+            elif not leaves or cluster.server.count_keys(slot):
+                # A slot that was leaving has been claimed early: its remaining keys must stay.
+                cluster.importing[slot] = other
     if cluster.migrating or cluster.importing:
         cluster.reroute()
 

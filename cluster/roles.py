@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from cluster.actions import DropKeys, Follow, Lead, Switched
 from cluster.nodes import LONG_AGO, Node
 from cluster.redirects import client_port, data_address
+from cluster.slots import of
 
 if TYPE_CHECKING:
     from cluster.messages import Profile
@@ -44,8 +45,12 @@ def lead(cluster: Cluster, slots: int, config_epoch: int) -> None:
     cluster.reroute()
     cluster.actions.append(Lead())
     cluster.assign(slots, myself)
-    if cluster.lost & ~slots:  # the old primary has not lived to delete these keys
-        cluster.actions.append(DropKeys(cluster.lost & ~slots))
+
+
+def drop_lost_keys(cluster: Cluster) -> None:
+    """After a promotion, delete the keys of lost slots that the old primary has not deleted."""
+    if stale := cluster.lost & ~cluster.myself.slots & ~of(cluster.importing):
+        cluster.actions.append(DropKeys(stale))
     cluster.lost = 0
 
 

@@ -179,6 +179,19 @@ def test_keys_that_have_not_moved_survive_an_early_claim(is_last_slot: bool) -> 
     assert source.cluster.importing == {0: seen_by(source, target)}
 
 
+def test_the_successor_of_a_dead_source_keeps_the_keys_that_have_not_moved() -> None:
+    world = formed()
+    source, target = half_moved(world)
+    heir = world.members[3]
+    world.write()
+    world.run(10)
+    world.kill(source)
+    run(target, "SETSLOT", 0, "NODE", target.id)
+    assert world.run(6000, lambda: heir.is_primary)
+    assert heir.server.keys == SLOT
+    assert heir.cluster.importing == {0: seen_by(heir, target)}
+
+
 @pytest.mark.parametrize("is_released", [False, True])
 def test_addslots_is_not_announced_while_the_old_owner_claims_the_slot(is_released: bool) -> None:
     """The steps of ``redis-cli --cluster fix`` for a target that has most of the keys."""
