@@ -161,6 +161,7 @@ def test_a_replica_deletes_what_its_primary_has_not_lived_to_delete() -> None:
     lose(node, ALL >> 1)
     assert len(node.engine.ks.dbs[0].data) == 100  # that is up to the primary
     roles.lead(cluster, old.slots, 9)
+    roles.drop_lost_keys(cluster)
     node.service.finish()
     run(node)
     assert len(node.engine.ks.dbs[0].data) < 3
