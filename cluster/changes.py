@@ -10,8 +10,10 @@ import ipaddress
 from typing import TYPE_CHECKING, Final
 
 from cluster import claims, election, epochs, handover, heartbeats, members, roles, slots
+from cluster.actions import Follow
 from cluster.nodes import Health, Node
 from cluster.packets import EPOCH_END
+from cluster.redirects import data_address
 from pyredis.commands.args import c_string, integer, syntax_error
 from pyredis.protocol.resp import OK, Error, Reply, Simple
 
@@ -291,6 +293,8 @@ def replicate(cluster: Cluster, node_id: bytes) -> Reply:
         raise Error("ERR To set a master the node must be empty and without assigned slots.")
     if myself.primary is not node:
         roles.follow(cluster, node)
+    else:  # reconnects a replica that has stopped after an error; no effect otherwise
+        cluster.actions.append(Follow(*data_address(cluster, node)))
     return OK
 
 

@@ -224,3 +224,13 @@ def test_debug_reaches_the_bus() -> None:
     assert client("DEBUG", "CLUSTERLINK", "KILL", "ALL", "ALL") == b"OK"
     assert client("DEBUG", "CLUSTERLINK", "KILL", "up", "ALL") == b"ERR Unknown direction up"
     assert client("DEBUG", "CLUSTERLINK", "KILL", "TO", "x") == b"ERR Unknown node x"
+
+
+def test_replicate_restarts_a_replica_that_has_stopped() -> None:
+    node, clock = make()
+    node.service.start()
+    client, primary, replica = EngineClient(node, clock), know(node, "a"), node.replication.replica
+    assert client("CLUSTER", "REPLICATE", primary.id) == b"OK"
+    replica.rest(node.engine.steady_ms, "a command is not understood")
+    assert client("CLUSTER", "REPLICATE", primary.id) == b"OK"
+    assert not replica.resting
