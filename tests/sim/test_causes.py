@@ -252,7 +252,7 @@ def test_two_primaries_excuse_only_the_writes_after_the_takeover() -> None:
 
 
 def test_two_primaries_do_not_excuse_a_deletion() -> None:
-    text = (SHIPPED / "loss-two-primaries.txt").read_text().replace("expect lost-writes > 100", "")
+    text = (SHIPPED / "loss-two-primaries.txt").read_text().replace("expect lost-writes > 20", "")
     assert "b deleted them" in violation(run(text, (12.5, deletes("b"))))
 
 
