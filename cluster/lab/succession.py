@@ -48,6 +48,10 @@ class ClusterSuccession(Succession):
             return slot not in cluster.migrating or _has_key(node, client)
         return slot in cluster.importing and _has_key(node, client)
 
+    def shard(self, node: DataNode) -> str:
+        """The ID of the node's shard."""
+        return self._nodes[node.name].cluster.myself.shard_id
+
     # Elections
 
     def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
@@ -55,7 +59,7 @@ class ClusterSuccession(Succession):
         now_us = self.run.world.now_us
         reset = self.last_command(node.name, now_us, "CLUSTER", "RESET")
         if reset is not None:
-            return Election({}, reset, is_named=True)
+            return Election({}, reset, is_named=True, is_detached=True)
         order = self.last_command(node.name, since_us, "CLUSTER", "FAILOVER")
         for time_us, _, line in reversed(node.lines):
             if time_us < since_us or line.startswith("Manual failover timed out"):

@@ -181,9 +181,9 @@ class Inquiry:
 
     def _by_rival(self, since: list[Term]) -> Verdict | None:
         """Judge how these terms, which never had the write, displaced a primary that had it."""
-        writer = self._trail[0]
+        writer = self._trail[-1]
         victor = next((each for each in since if self._write in each.overwrote), None)
-        if victor is None:
+        if victor is None or victor.shard != writer.shard:
             return self._by_move() if self._succession.moves_keys else None
         # If the primary itself was overwritten, that decides. The overwritten data of a replica
         # matter only if no later failover passed over the write.
@@ -210,8 +210,15 @@ class Inquiry:
         if end.verdict is not None:
             return end.verdict
         copy = self._copies.of[end.term.node]
-        if copy.term is not end.term or not copy.is_primary:
+        joined = end.term.joined
+        if joined is not None and joined.shard != end.term.shard:
+            return end.term.excuses.get(self._client.name) or Verdict(
+                None, f"{end.term.node} gave them up to follow {joined.node} of another shard"
+            )
+        if copy.term is not end.term:
             return Verdict(Cause.TWO_PRIMARIES, f"{end.term.node} was a second primary")
+        if not copy.is_primary:
+            return None  # a replica that still has the write
         if self._succession.serves(copy.node, self._client):
             return None
         return self._succession.move_excuse(self._client, None) or Verdict(

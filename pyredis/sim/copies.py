@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 Writes = dict[str, int]
 """A set of writes for each client."""
 
+_Position = tuple[Any, ...]  # role, replication ID, address of the primary, whether the link is up
+
 _REVERSED_BITS: Final = bytes(int(f"{byte:08b}"[::-1], 2) for byte in range(256))
 _EMPTYING: Final = (("FLUSHALL",), ("FLUSHDB",), ("SWAPDB",), ("CLUSTER", "RESET"))
 _DISCARDING: Final = frozenset(
@@ -79,9 +81,12 @@ class Term:
     parent: Term | None
     held: Writes  # at any time
     witnesses: dict[str, Witness]
+    shard: str = ""
     election: Election | None = None
     was_synced: bool = False  # the process had been in sync with its parent's primary
     restart: str = ""  # how the process before it ended, and which files it left
+    joined: Term | None = None  # whose data its server took when it had become a replica
+    excuses: dict[str, Verdict | None] = field(default_factory=dict)  # of moves then, by client
     children: list[Term] = field(default_factory=list)
     dropped: Writes = field(default_factory=dict)  # at any time
     deleted: dict[tuple[str, int], Deletion] = field(default_factory=dict)  # and not regained
@@ -113,7 +118,7 @@ class Copy:
         self.ending = ""  # how its last process ended, and which files it left
         self.disk: object = None  # the disk with these files; None if there were none
         self.values: dict[bytes, Any] = {}  # the ledgers that ``held`` was made from
-        self.position: tuple[object, ...] = ()  # role, replication ID, primary, state of the link
+        self.position: _Position = ()
         self.commands: list[Command] = []  # of the present batch
 
     @property
@@ -192,14 +197,13 @@ class Copies:
         server = node.server
         engine, replication = server.engine, server.parts.replication
         position = engine.role, replication.history.replid, replication.address, replication.link_up
-        is_streaming = position[3] and position == copy.position
         # A batch may change both the data and the role. The data changed in the old role, except
         # for clients' writes, which waited for the promotion.
         was_primary = copy.is_primary
         data, values = engine.ks.dbs[0].data, copy.values
         for client in self._clients.values():
             if data.get(client.ledger) != values.get(client.ledger):
-                self._note_change(copy, client, is_streaming)
+                self._note_change(copy, client, position)
         if position != copy.position:
             self._note_position(copy, position)
         if copy.is_primary and not was_primary:
@@ -213,7 +217,7 @@ class Copies:
 
     # Roles
 
-    def _note_position(self, copy: Copy, position: tuple[Any, ...]) -> None:
+    def _note_position(self, copy: Copy, position: _Position) -> None:
         role, replid, address, link_up = position
         if copy.position and address != copy.position[2]:
             orders = (each for each in copy.commands if each.words[0] == "REPLICAOF")
@@ -222,7 +226,12 @@ class Copies:
         if role != "master":
             if copy.is_primary:
                 copy.role_us = self._world.now_us
-            copy.term = self._terms.get(replid, copy.term)
+                assert copy.term is not None
+                for name, client in self._clients.items():
+                    copy.term.excuses[name] = self._succession.move_excuse(client, None)
+            own, copy.term = copy.term, self._terms.get(replid, copy.term)
+            if own is not None and own is not copy.term and own.node == copy.node.name:
+                own.joined = own.joined or copy.term
             copy.was_synced |= link_up or copy.is_primary
         elif copy.is_primary:
             assert copy.term is not None
@@ -242,7 +251,13 @@ class Copies:
             self._note_own_change(copy, client, new, 0)
 
     def _begin_term(self, copy: Copy, start: Start, election: Election | None) -> None:
-        node, parent = copy.node, copy.term
+        node, parent, shard = copy.node, copy.term, self._succession.shard(copy.node)
+        if election is not None and election.is_detached:
+            start, parent = Start.BOOT, None
+        elif parent is not None and election is not None and parent.shard != shard:
+            parent = None  # it has changed its shard, and has not synced since then
+        elif parent is not None and start is Start.RESTART:
+            shard = parent.shard  # even if it has a new ID after the loss of its disk
         candidates = {} if election is None else election.candidates
         self.takeovers += bool(candidates or (election is not None and election.is_handover))
         witnesses = {
@@ -252,6 +267,7 @@ class Copies:
         }
         term = Term(node.name, start, self._world.now_us, parent, dict(copy.held), witnesses)
         term.election, term.was_synced, term.restart = election, copy.was_synced, copy.ending
+        term.shard = shard
         if parent is not None:
             parent.children.append(term)
         copy.term = self._terms[node.parts.replication.history.replid] = term
@@ -303,13 +319,13 @@ class Copies:
             arrived_us[number] = self._world.now_us
         return gained, before & ~writes
 
-    def _note_change(self, copy: Copy, client: Client, by_stream: bool) -> None:
+    def _note_change(self, copy: Copy, client: Client, position: _Position) -> None:
         gained, dropped = self._read(copy, client)
         if copy.is_primary:
             self._note_own_change(copy, client, gained, dropped)
         elif not dropped or self._discarding(copy, client):
             return
-        elif not by_stream:
+        elif _is_in_full_sync(copy, position):
             copy.flushed[client.name] = copy.flushed.get(client.name, 0) | dropped
             if not any(copy.held.values()) and not copy.node.parts.replication.link_up:
                 copy.was_synced = False
@@ -327,6 +343,7 @@ class Copies:
             deletion = Deletion(self._world.now_us, excuse)
             term.dropped[name] = term.dropped.get(name, 0) | dropped
             term.deleted.update(((name, number), deletion) for number in numbers(dropped))
+        term.shard = self._succession.shard(copy.node)  # a new node joins its shard later
         term.held[name] = term.held.get(name, 0) | gained
         is_new = False
         for number in numbers(gained):
@@ -358,7 +375,7 @@ class Copies:
         return None
 
     def _check_replica_deletion(self, copy: Copy, term: Term, client: Client, writes: int) -> None:
-        """A replica in sync may drop only what its primary has deleted."""
+        """Outside a full sync, a replica may drop only what its primary has deleted."""
         for each in term.lineage():
             writes &= ~each.dropped.get(client.name, 0)
         if writes:
@@ -386,6 +403,17 @@ class Copies:
         for name, writes in gone.items():
             for number in numbers(writes):
                 copy.term.overwrote.setdefault((name, number), overwrite)
+
+
+def _is_in_full_sync(copy: Copy, position: _Position) -> bool:
+    """Whether a full sync can explain why a replica has dropped data in this batch."""
+    node, (role, replid, _, link_up) = copy.node, position
+    if role == "master":
+        return False
+    if link_up:
+        return position != copy.position
+    is_empty = not any(db.data for db in node.engine.ks.dbs)
+    return is_empty or node.parts.replication.intake is not None or replid != copy.position[1]
 
 
 def numbers(writes: int) -> Iterator[int]:

@@ -40,6 +40,7 @@ class Election(NamedTuple):
     order: Command | None = None  # that asked for this change of the primary
     is_named: bool = False  # the order named the server, so there was no choice
     is_handover: bool = False  # the old primary paused its writes, and promised to lose none
+    is_detached: bool = False  # the server has left its primary, and does not replace it
     outranked: frozenset[str] = frozenset()  # candidates with a worse priority
 
 
@@ -59,6 +60,10 @@ class Succession:
     def serves(self, node: DataNode, client: Client) -> bool:
         """Whether a running primary would execute a request for the client's ledger."""
         return True
+
+    def shard(self, node: DataNode) -> str:
+        """The ID of the server's shard. A primary succeeds only primaries of the same shard."""
+        return ""
 
     def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
         """How a server that has just been promoted was chosen.

@@ -256,6 +256,18 @@ def test_two_primaries_do_not_excuse_a_deletion() -> None:
     assert "b deleted them" in violation(run(text, (12.5, deletes("b"))))
 
 
+def test_a_primary_of_another_shard_is_no_second_primary() -> None:
+    def give_slots_away(simulation: Simulation) -> None:
+        node = simulation.nodes["b1"]
+        node.on_request = None  # so the commands are not an operator's
+        own_id = simulation.resolve("{b1.id}")
+        node.ask_now("CLUSTER", "SETSLOT", "0", "NODE", own_id)
+
+    text = f"{CLUSTER}at 1s a1: CLUSTER DELSLOTSRANGE 1 5460\nend 10s\n"
+    text += "config *: cluster-require-full-coverage no\nat 6500ms b1: CLUSTER BUMPEPOCH"
+    assert "of another shard" in violation(run(text, (7, give_slots_away)))
+
+
 # priority
 
 
@@ -312,6 +324,11 @@ def test_an_interrupted_move_does_not_excuse_a_deletion_by_the_owner() -> None:
 def test_a_deletion_is_not_excused_by_the_files_of_a_replica_that_is_down() -> None:
     text = f"{PAIR}config b: appendonly yes\nat 6s kill b\nat 8s kill a\nend 9s"
     assert "a deleted them" in violation(run(text, (7, deletes("a"))))
+
+
+def test_a_replica_without_a_link_must_not_delete_data() -> None:
+    text = f"{PAIR}at 1s a: SET other 1\nat 6s kill a\nend 8s"
+    assert "b has deleted write 0" in violation(run(text, (7, deletes("b"))))
 
 
 def test_a_slot_that_an_operator_assigns_without_its_keys() -> None:
