@@ -43,6 +43,14 @@ FAILOVER_MARGIN_MS: Final = 2000
 _DATA_LINES: Final = ('save ""', "repl-diskless-sync-delay 0", "hz 1")
 
 
+def patient_info(process: Process, section: str) -> dict[str, str]:
+    """Return a section of INFO. A slow reply is a result here, so wait for up to a minute."""
+    for _ in range(11):
+        with contextlib.suppress(TimeoutError):
+            return process.info(section)
+    return process.info(section)
+
+
 class Fleet(NamedTuple):
     """The processes of one run. Group ``gN`` has ``primaries[N]``."""
 
@@ -61,7 +69,7 @@ class Fleet(NamedTuple):
 
     def cpu_s(self) -> list[float]:
         """Return the CPU time of each Sentinel."""
-        infos = [each.info("cpu") for each in self.sentinels]
+        infos = [patient_info(each, "cpu") for each in self.sentinels]
         return [float(each["used_cpu_sys"]) + float(each["used_cpu_user"]) for each in infos]
 
 
@@ -111,7 +119,7 @@ def healthy(options: argparse.Namespace) -> bool:
                 infos = []
                 for each in fleet.sentinels:
                     asked_s = time.monotonic()
-                    infos.append(each.info("sentinel"))
+                    infos.append(patient_info(each, "sentinel"))
                     latencies_ms.append((time.monotonic() - asked_s) * 1000)
                 if met_s is None and all(map(fleet.has_met, infos)):
                     met_s = time.monotonic() - start_s
@@ -139,10 +147,10 @@ def killed(options: argparse.Namespace) -> bool:
     with running(options, 1) as fleet:
 
         def is_ready() -> bool:
-            return all(fleet.has_met(each.info("sentinel")) for each in fleet.sentinels)
+            return all(fleet.has_met(patient_info(each, "sentinel")) for each in fleet.sentinels)
 
         def is_served() -> bool:
-            infos = (each.info("sentinel") for each in fleet.sentinels)
+            infos = (patient_info(each, "sentinel") for each in fleet.sentinels)
             return all(
                 f"address={HOST}:{replica.port}," in info[f"master{number}"]
                 for info in infos
