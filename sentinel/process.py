@@ -92,9 +92,9 @@ class SentinelProcess(Program):
         self.ready()
 
     def _note_poll(self) -> None:
-        """Tell the machine that all links have been read, unless input is still waiting."""
+        """Tell the machine that all links have been read, unless old input is still waiting."""
         service = self.node.service
-        if not self.server.driver_of(service).is_behind:
+        if self.server.driver_of(service).has_caught_up():
             service.machine.polled(service.now_ms, 1000 // self.config.hz)
 
     # The shell of the service

@@ -90,13 +90,14 @@ class Driver:
         self.loop = loop
         self.deliver = deliver
         self.log = log
-        self.is_behind = False  # the last batch was full, so more links may have unread input
         self.resolver = Resolver(loop)
         self.found: dict[str, tuple[str, ...]] = {}  # the last known addresses of each name
         self._links: dict[int, Link] = {}
         self._poller = best_poller(loop, self._on_ready)
         self._watched: dict[int, Link] = {}  # by descriptor
         self._listeners: list[Listener] = []
+        self._is_drained = True  # the last batch had room for all links that were ready
+        self._unserved = 0  # events to serve until every link has had a turn; see ``has_caught_up``
         self._accepted = 0
         self._log_again_s = 0.0  # when it may be logged again that links cannot be taken
 
@@ -165,6 +166,16 @@ class Driver:
         link = self._links.get(number)
         return 0 if link is None else link.unsent_bytes
 
+    def has_caught_up(self) -> bool:
+        """Return whether all links with input have had a turn since this last returned True.
+
+        Ready links are served in order, so new input that keeps arriving does not matter.
+        """
+        if not self._is_drained and self._unserved > 0:
+            return False
+        self._unserved = len(self._watched)
+        return True
+
     def give_up(self, number: int, reason: str) -> None:
         """End a link from our side; the machine hears of it as of any other loss."""
         if (link := self._links.get(number)) is not None:
@@ -199,7 +210,8 @@ class Driver:
 
     def _on_ready(self, ready: Ready) -> bool:
         """Serve the links that are ready. Returns False: small batches let clients in between."""
-        self.is_behind = len(ready) >= SMALL_BATCH
+        self._is_drained = len(ready) < SMALL_BATCH
+        self._unserved -= len(ready)
         for link, events in [(self._watched.get(fd), events) for fd, events in ready]:
             if link is not None and self._watched.get(link.fd) is link:
                 try:

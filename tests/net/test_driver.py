@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import socket
 import ssl
 import struct
@@ -21,6 +22,7 @@ import uvloop
 from pyredis.config.config import Config
 from pyredis.net.driver import Driver
 from pyredis.net.listeners import Listener
+from pyredis.net.poller import SMALL_BATCH
 from pyredis.ports.machine import (
     Address,
     Close,
@@ -293,6 +295,23 @@ def resolver(
 
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     return names
+
+
+def test_a_driver_that_is_always_busy_still_catches_up(bench: Bench) -> None:
+    """Refused links that are opened again at once fill every batch, but none of them waits long."""
+    driver, port, count = bench.driver, free_port(), 4 * SMALL_BATCH
+    numbers, answers = itertools.count(count), []
+
+    def reconnect(event: Any) -> None:
+        driver.perform([Connect(next(numbers), "127.0.0.1", port)])
+        answers.append(driver.has_caught_up())
+
+    driver.deliver = reconnect
+    driver.perform([Connect(number, "127.0.0.1", port) for number in range(count)])
+    assert driver.has_caught_up()
+    for _ in range(20):
+        bench.turns(1)
+    assert answers.count(True) >= 2
 
 
 def test_links_that_are_closed_say_nothing(bench: Bench) -> None:

@@ -40,6 +40,7 @@ from tests.sentinel.groups import (
 
 INFO_LIMIT_MS: Final = 100
 FAILOVER_MARGIN_MS: Final = 2000
+PATIENCE_S: Final = 15
 _DATA_LINES: Final = ('save ""', "repl-diskless-sync-delay 0", "hz 1")
 
 
@@ -142,6 +143,19 @@ def healthy(options: argparse.Namespace) -> bool:
     return met_s is not None and not any(sdowns + tilts) and latencies_ms[-1] <= INFO_LIMIT_MS
 
 
+def explain(fleet: Fleet) -> None:
+    """Print what each Sentinel has logged about the first group that is not served."""
+    print(f"+tilt {fleet.count('+tilt')}")
+    for number, replica in enumerate(fleet.replicas):
+        name = f"g{number}"
+        named = [each("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name) for each in fleet.sentinels]
+        if any(int(port) != replica.port for _, port in named):
+            for each in fleet.sentinels:
+                lines = [line for line in each.log().splitlines() if f" {name} " in line]
+                print(each, each("SENTINEL", "WHY", name), *lines[-12:], sep="\n")
+            return
+
+
 def killed(options: argparse.Namespace) -> bool:
     """Kill all primaries at once; print the figures and return whether the run passes."""
     with running(options, 1) as fleet:
@@ -164,9 +178,10 @@ def killed(options: argparse.Namespace) -> bool:
         for each in fleet.primaries:
             each.signal_kill()
         try:
-            until(is_served, options.down_after / 1000 + 60)
+            until(is_served, options.down_after / 1000 + PATIENCE_S)
         except TookTooLongError:
-            print("not all are served a minute after down-after")
+            print(f"not all are served {PATIENCE_S} s after down-after")
+            explain(fleet)
             return False
         late_ms = (time.monotonic() - start_s) * 1000 - options.down_after
         cpu_s = max(b - a for a, b in zip(before, fleet.cpu_s(), strict=True))

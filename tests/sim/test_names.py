@@ -44,6 +44,14 @@ def test_a_slow_resolver_delays_the_connection() -> None:
     )
 
 
+def test_a_lookup_that_outlasts_repl_timeout_serves_the_next_attempt() -> None:
+    run(
+        "config b: repl-timeout 2\nconfig a: repl-ping-replica-period 1\n"
+        "at 1s slow-resolver b 5s\nat 1s b: REPLICAOF a\n"
+        f"eventually from 6s within 5s {LINK} == up\nend 11s"
+    )
+
+
 def test_a_broken_resolver_hides_a_new_name() -> None:
     run(
         "at 1s break-resolver b\nat 1s b: REPLICAOF a\nat 4s repair-resolver b\n"
