@@ -20,6 +20,7 @@ import heapq
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from pyredis.pace import NEVER
 from pyredis.ports.machine import Connected, Lost, Received, Tick
 from pyredis.ports.machine import Event as LinkEvent
 from sentinel import configuration, election, hello
@@ -56,7 +57,8 @@ class Sentinel:
         self._agenda: list[tuple[int, int, Group]] = []  # when the rules want a turn
         self._turns = 0
         self._save_ms = 0  # the earliest time for a write that ``save_soon`` has asked for
-        self._poll_ms: int | None = None  # when the event loop should next read its sockets
+        self._turn_ms = NEVER  # when the event loop should next complete a turn; see ``polled``
+        self._read_ms = NEVER  # when all links should next have been read
         self._forgiven_ms = 0  # time up to this instant has been taken off the links' silence
         self._due_ms: int | None = None  # what ``deadline`` has said last
 
@@ -157,31 +159,38 @@ class Sentinel:
         group.wake()
         return group
 
-    def polled(self, now_ms: int, period_ms: int) -> None:
-        """Note that the driver has read all its links, and should do so again in ``period_ms``.
+    def polled(self, now_ms: int, period_ms: int, has_read_all: bool) -> None:
+        """Note a turn of the event loop; the next one is due in ``period_ms``.
 
-        Deadlines are also met while the process is so busy that replies wait unread in the
-        sockets. A driver that calls this has that time counted as lost.
+        Deadlines are also met while the process is so busy that replies wait unread in the sockets.
+        That time does not count as silence. A single long turn also causes TILT. A backlog over
+        many turns does not, because the failure of many primaries at once produces one.
         """
         self.look_at_clock(now_ms)
-        self._poll_ms = now_ms + period_ms
+        self._turn_ms = now_ms + period_ms
+        if has_read_all:
+            self._read_ms = self._turn_ms
 
     def look_at_clock(self, now_ms: int) -> None:
         """Notice lost time, before anything is judged by it."""
         due_ms = self._due_ms if self.groups else None
-        if due_ms is not None and self._poll_ms is not None and self._poll_ms < due_ms:
-            due_ms = self._poll_ms
+        if due_ms is not None:
+            due_ms = min(due_ms, self._turn_ms)
         if self.tilt.watch(now_ms, self._clock.now_ms(), due_ms):
             for group in self.groups.values():
                 if self.shared.in_tilt:
                     group.failover.interrupt(now_ms)
                 group.wake()
-        lost_ms = min(self.tilt.lost_ms, now_ms - self._forgiven_ms)  # each interval counts once
-        if lost_ms > LATE_MS:
+        new_ms = now_ms - self._forgiven_ms  # each interval is forgiven once
+        late_ms = min(self.tilt.lost_ms, new_ms)
+        unread_ms = min(now_ms - self._read_ms, new_ms)
+        if max(late_ms, unread_ms) > LATE_MS:
             self._due_ms = self._forgiven_ms = now_ms
-            members = [each for group in self.groups.values() for each in group.members()]
-            for link in {id(each.link): each.link for each in members}.values():
-                link.forgive_silence(now_ms, lost_ms)
+            # A server that is already down stays down: only a reply shows that it is back.
+            members = (each for group in self.groups.values() for each in group.members())
+            for link in dict.fromkeys(each.link for each in members if not each.is_down):
+                # A refused connection is an answer, so a backlog does not explain that silence.
+                link.forgive_silence(now_ms, late_ms if link.refusals else max(late_ms, unread_ms))
 
     def tend(self, now_ms: int) -> None:
         """Apply the rules where something has happened or time has come."""

@@ -92,10 +92,10 @@ class SentinelProcess(Program):
         self.ready()
 
     def _note_poll(self) -> None:
-        """Tell the machine that all links have been read, unless old input is still waiting."""
+        """Tell the machine that the event loop runs, and whether input is waiting."""
         service = self.node.service
-        if self.server.driver_of(service).has_caught_up():
-            service.machine.polled(service.now_ms, 1000 // self.config.hz)
+        has_read_all = self.server.driver_of(service).has_caught_up()
+        service.machine.polled(service.now_ms, 1000 // self.config.hz, has_read_all)
 
     # The shell of the service
 

@@ -10,8 +10,8 @@ Sentinel does not do so: with a short ``down-after-milliseconds`` it then takes 
 
 Two signs:
 
-1. A deadline is long past, or the event loop has not read its sockets for a long time. The second
-   also happens when this process is busy, for example with a slow disk.
+1. A deadline is long past, or one turn of the event loop has taken that long, for example because
+   of a slow disk.
 2. The calendar has moved further than the steady clock, or back. Time is measured by the steady
    clock here, so a calendar that was set harms nothing by itself; but it is also what a suspended
    machine looks like, whose steady clock stands still while the others go on, and the two cannot be

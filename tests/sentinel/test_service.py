@@ -143,15 +143,46 @@ def test_replies_of_any_type_are_tolerated(body: bytes) -> None:
     assert watcher.group.config_epoch == 0
 
 
-@pytest.mark.parametrize(("busy_ms", "is_tilt"), [(1800, False), (2500, True)])
-def test_time_without_reading_the_links_is_lost_time(busy_ms: int, is_tilt: bool) -> None:
+@pytest.mark.parametrize(
+    ("busy_ms", "loop_turns", "is_tilt"),
+    [(1800, False, False), (2500, False, True), (9000, True, False)],
+)
+def test_time_without_reading_the_links_is_lost_time(
+    busy_ms: int, loop_turns: bool, is_tilt: bool
+) -> None:
     """The Sentinel meets every deadline, but is too busy to read the replies to its PINGs."""
     world = World(sentinels=1, quorum=1)
     world.run(3000)
-    watcher = world.watchers[0]
-    watcher.machine.polled(world.now_ms, 100)
+    machine = world.watchers[0].machine
+    machine.polled(world.now_ms, 100, has_read_all=True)
     for now_ms in range(world.now_ms, world.now_ms + busy_ms, 10):
-        watcher.machine.step(now_ms, Tick())
-        watcher.machine.deadline()
-        assert not any(each.is_down for each in watcher.group.members())
-    assert watcher.machine.shared.in_tilt == is_tilt
+        if loop_turns:
+            machine.polled(now_ms, 100, has_read_all=False)
+        machine.step(now_ms, Tick())
+        machine.deadline()
+        assert not any(each.is_down for each in machine.groups[NAME].members())
+    assert machine.shared.in_tilt == is_tilt
+
+
+def test_a_backlog_does_not_hide_a_refused_connection() -> None:
+    world = World(sentinels=1, quorum=2)
+    world.run(3000)
+    watcher = world.watchers[0]
+    watcher.machine.polled(world.now_ms, 100, has_read_all=True)
+    world.kill(world.data[0])
+    for _ in range(11):
+        world.run(100)
+        watcher.machine.polled(world.now_ms, 100, has_read_all=False)
+    assert watcher.group.primary.is_down
+
+
+def test_lost_time_does_not_bring_a_dead_server_back() -> None:
+    world = World(sentinels=1, quorum=2)
+    world.run(3000)
+    watcher = world.watchers[0]
+    world.kill(world.data[0])
+    assert world.run(2000, lambda: watcher.group.primary.is_down)
+    watcher.machine.polled(world.now_ms, 10, has_read_all=True)
+    watcher.machine.step(world.now_ms + 1500, Tick())
+    watcher.machine.polled(world.now_ms + 1500, 10, has_read_all=True)
+    assert watcher.group.primary.is_down
