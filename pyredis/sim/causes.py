@@ -187,7 +187,7 @@ class Inquiry:
             return self._by_move() if self._succession.moves_keys else None
         # If the primary itself was overwritten, that decides. The overwritten data of a replica
         # matter only if no later failover passed over the write.
-        node, time_us, order = victor.overwrote[self._write]
+        node, time_us, order, is_configured = victor.overwrote[self._write]
         later = [each for each in since if each.start in _ELECTED]
         later = [each for each in later if each.start_us > writer.start_us]
         if later and (order is None or later[0].start_us > time_us):
@@ -196,7 +196,9 @@ class Inquiry:
         if order is not None:
             return Verdict(Cause.ORDERED, f"{order}; {why}")
         if not self._succession.is_automatic:
-            return Verdict(Cause.ORDERED, f"{why}, as the operator's configuration says")
+            if is_configured:
+                return Verdict(Cause.ORDERED, f"{why}, as the operator had configured it")
+            return Verdict(None, f"{why}, which no operator had ordered")
         was_primary = any(each.node == victor.node for each in writer.lineage())
         if was_primary or victor.start_us < self._client.acknowledged[self._number].time_us:
             return Verdict(Cause.TWO_PRIMARIES, f"{writer.node} was a second primary; {why}")

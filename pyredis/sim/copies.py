@@ -69,6 +69,7 @@ class Overwrite(NamedTuple):
     node: str
     time_us: int
     order: Command | None  # that made the node a replica of this primary
+    is_configured: bool  # its configuration file or a FAILOVER did that
 
 
 @dataclass(eq=False, slots=True)
@@ -114,6 +115,7 @@ class Copy:
         self.role_us = 0  # since when
         self.was_synced = False  # in this life, with the primary of ``term``
         self.order: Command | None = None  # that told it which primary to follow
+        self.is_configured = False  # its configuration file or a FAILOVER did that
         self.flushed: Writes = {}  # given up for a full sync that is not complete
         self.ending = ""  # how its last process ended, and which files it left
         self.disk: object = None  # the disk with these files; None if there were none
@@ -167,7 +169,7 @@ class Copies:
         copy = self.of[node.name]
         was_primary, before = copy.is_primary, copy.term
         copy.is_ready, copy.was_synced, copy.order = True, False, None
-        copy.flushed, copy.position, copy.ending = {}, (), ending
+        copy.flushed, copy.position, copy.ending, copy.is_configured = {}, (), ending, True
         for client in self._clients.values():
             self._read(copy, client)
         copy.is_primary = node.engine.role == "master"
@@ -222,6 +224,7 @@ class Copies:
         if copy.position and address != copy.position[2]:
             orders = (each for each in copy.commands if each.words[0] == "REPLICAOF")
             copy.order = next(orders, None) if address else None
+            copy.is_configured = copy.node.parts.replication.failover.active
         copy.position = position
         if role != "master":
             if copy.is_primary:
@@ -399,7 +402,7 @@ class Copies:
                 self._begin_term(source, Start.REELECTION, election)
                 copy.held, copy.term = held, source.term
         assert copy.term is not None
-        overwrite = Overwrite(copy.node.name, self._world.now_us, copy.order)
+        overwrite = Overwrite(copy.node.name, self._world.now_us, copy.order, copy.is_configured)
         for name, writes in gone.items():
             for number in numbers(writes):
                 copy.term.overwrote.setdefault((name, number), overwrite)

@@ -6,21 +6,21 @@ pauses writes, and each replica that leads to a running primary has that primary
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from pyredis.sim.node import State
 
 if TYPE_CHECKING:
     from pyredis.sim.server import DataNode
-    from pyredis.sim.simulation import Simulation
 
 
-def unsettled(run: Simulation) -> str:
-    """What has not recovered yet; "" if everything has."""
-    for node in run.nodes.values():
+def unsettled(nodes: Mapping[str, DataNode], node_at: Callable[[str, str], str]) -> str:
+    """What has not recovered yet; "" if everything has. ``node_at`` names a host and port."""
+    for node in nodes.values():
         if node.state is State.DOWN:
             continue
-        primary = _primary_of(run, node)
+        primary = _primary_of(node, nodes, node_at)
         if primary is None:
             continue
         if node.parts.replication.failover.active or node.engine.pause.pauses_writes:
@@ -29,18 +29,21 @@ def unsettled(run: Simulation) -> str:
             continue
         if not node.parts.replication.link_up:
             return f"{node.name} has no link to its primary"
-        if run.position(node.name) != run.position(primary.name):
+        own, other = node.parts.replication.history, primary.parts.replication.history
+        if (own.replid, own.offset) != (other.replid, other.offset):
             return f"{node.name} has not caught up with {primary.name}"
     return ""
 
 
-def _primary_of(run: Simulation, node: DataNode) -> DataNode | None:
+def _primary_of(
+    node: DataNode, nodes: Mapping[str, DataNode], node_at: Callable[[str, str], str]
+) -> DataNode | None:
     """The primary at the top of a chain of replicas; None for a circle or a server that is down."""
-    for _ in run.nodes:
+    for _ in nodes:
         address = node.parts.replication.address
         if address is None:
             return node
-        above = run.nodes.get(run.node_at(address[0], str(address[1])))
+        above = nodes.get(node_at(address[0], str(address[1])))
         if above is None or above.state is State.DOWN:
             return None
         node = above

@@ -519,7 +519,9 @@ class Simulation:
 
     def unsettled(self) -> str:
         """What the liveness checks still wait for; "" if nothing."""
-        return unsettled(self) if self.kind_checks is None else self.kind_checks.unsettled()
+        if self.kind_checks is None:
+            return unsettled(self.nodes, self.node_at)
+        return self.kind_checks.unsettled()
 
     def watchers(self) -> list[str]:
         """All Sentinels, or all nodes of the cluster."""

@@ -202,6 +202,12 @@ def test_an_order_about_other_data_excuses_no_deletion(order: str) -> None:
     assert "a deleted them" in violation(run(f"{PAIR}{order}\nend 7s", (6, deletes("a"))))
 
 
+def test_only_an_order_excuses_following_a_foreign_primary() -> None:
+    text = f"{PAIR}nodes f\nconfig f: repl-diskless-sync-delay 0\nend 9s\n"
+    assert causes(run(text + "at 6s a: REPLICAOF f")) == {Cause.ORDERED}
+    assert "no operator had ordered" in violation(run(text, (6, follows("a", "f"))))
+
+
 def test_only_an_order_excuses_the_promotion_of_a_replica_that_is_behind() -> None:
     text = f"{GROUP}{B_IS_BEHIND}at 6s kill s\n"
     assert causes(run(text + "at 6200ms b: REPLICAOF NO ONE")) == {Cause.ORDERED}

@@ -164,6 +164,20 @@ def test_a_server_that_cannot_start_again() -> None:
     assert run(text + "expect down a", damage).succeeded
 
 
+@pytest.mark.parametrize(
+    ("lines", "said"),
+    [
+        ("at 3s a: CONFIG SET requirepass x\nat 3s cut a b", "b has no link to its primary"),
+        ("at 2s partition a -> b", "b has not caught up with a"),
+        ("at 2s pause b\nat 3s a: FAILOVER", "a still pauses writes"),
+    ],
+)
+def test_replication_that_has_not_settled(lines: str, said: str) -> None:
+    text = PAIR + "load w to a until 2500ms mix none\nexpect settled\nend 5s\n"
+    assert run(text).succeeded
+    assert said in run(text + lines).violations[0].text
+
+
 def test_a_client_whose_waits_are_never_answered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyredis.sim.clients.Client._on_wait_reply", lambda client, reply: None)
     outcome = run(PAIR + "load w to a until 4s wait 1 100ms")
