@@ -40,6 +40,8 @@ def flags(node: Node) -> int:
         found |= messages.PFAIL if node.health is _PFAIL else messages.FAILED
     if node.never_leads:
         found |= messages.NOFAILOVER
+    if node.knows_extensions:
+        found |= messages.EXTENSIONS
     return found if node.host else found | messages.NOADDR
 
 
@@ -135,6 +137,8 @@ def _introduce(cluster: Cluster, entry: Gossip) -> None:
         node = Node(node_id, entry.host, entry.port, entry.bus_port)
         node.other_port = entry.other_port
         node.is_replica = bool(entry.flags & messages.REPLICA)
+        # Then our first PING carries our host name, and the node never lists us without it.
+        node.knows_extensions = bool(entry.flags & messages.EXTENSIONS)
         members.add(cluster, node)
 
 

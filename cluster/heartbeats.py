@@ -264,6 +264,7 @@ def hear(cluster: Cluster, link: Link, sender: Node | None, message: Message) ->
         if sender is None:
             return
         epochs.adopt(cluster, message.epoch)
+        sender.knows_extensions = bool(message.marks & messages.EXT_DATA)
         contact = sender
     elif contact is not None and contact.id != profile.node_id:
         _somebody_else(cluster, contact)
@@ -345,10 +346,15 @@ def judge_profile(cluster: Cluster, sender: Node, message: Message) -> None:
 
 def _learn(cluster: Cluster, sender: Node, extensions: tuple[Extension, ...]) -> None:
     """A node has sent other extensions than before."""
+    # Differs from Redis: a restarted node sends no extensions until it knows that we support
+    # them. Its names are kept meanwhile, so that clients are not redirected to "?". Only Redis 7.0,
+    # which has no shard IDs, removes its host name by sending no extensions.
+    is_withheld = not extensions and any(e.type == messages.SHARD_ID for e in sender.extensions)
     sender.extensions = extensions
     texts = {each.type: each.text for each in extensions if messages.is_word(each.text)}
-    sender.hostname = texts.get(messages.HOSTNAME, "")
-    sender.human_name = texts.get(messages.HUMAN_NAME, "")
+    if not is_withheld:
+        sender.hostname = texts.get(messages.HOSTNAME, "")
+        sender.human_name = texts.get(messages.HUMAN_NAME, "")
     sender.shard_id = texts.get(messages.SHARD_ID, sender.shard_id)
     for each in extensions:
         if each.type == messages.FORGOTTEN and len(each.data) == 48:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from cluster import changes, messages
+from cluster import changes, members, messages
 from cluster.bus import DROP_ALL, DROP_NONE
 from cluster.nodes import Health
-from tests.cluster.world import World
+from tests.cluster.world import Member, World
 
 
 @pytest.mark.parametrize("timeout_ms", [0, 1, 10])
@@ -45,3 +45,30 @@ def test_the_packet_filter_drops_only_its_type(dropped: int, health: Health) -> 
     one.cluster.bus.dropped_type = dropped
     world.run(4000)
     assert one.cluster.nodes[two.id].health is health
+
+
+def test_a_new_node_learns_a_host_name_together_with_the_slots() -> None:
+    world = World(replicas=0, cluster_announce_hostname="name.example")
+    world.form()
+    introducer, owner, _ = world.members
+    new = world.by_port[7100] = Member(world, 7100, {})
+    # Only the owner's PINGs get through, so it has never received a message from the new node.
+    owner.cluster.bus.dropped_type = messages.PING
+    introducer.command(lambda: members.shake_hands(introducer.cluster, new.host, 7100, 17100, True))
+    known = new.cluster.nodes
+    assert world.run(5000, lambda: owner.id in known and known[owner.id].slots != 0)
+    assert known[owner.id].hostname == "name.example"
+
+
+def test_a_host_name_is_kept_while_its_node_restarts_but_can_be_removed() -> None:
+    world = World(replicas=0, cluster_announce_hostname="name.example")
+    world.form()
+    world.run(2000)
+    observer, restarted, _ = world.members
+    peer = observer.cluster.nodes[restarted.id]
+    world.kill(restarted)
+    world.run(500)
+    restarted.start()
+    assert not world.run(2000, lambda: peer.hostname != "name.example")
+    restarted.config.cluster_announce_hostname = ""
+    assert world.run(2000, lambda: peer.hostname == "")
