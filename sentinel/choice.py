@@ -98,7 +98,7 @@ def _outdated(group: Group, now_ms: int, replica: Node) -> str | None:
     lost_ms = now_ms if primary.down_since_ms is None else primary.down_since_ms
     if not primary.report.is_primary:
         lost_ms = min(lost_ms, primary.role_since_ms - group.shared.periods.info_ms)
-    if primary.rebooted_ms is not None and primary.link.pong_ms <= primary.rebooted_ms:
+    if primary.is_rebooting:
         lost_ms = min(lost_ms, primary.link.pong_ms)
     if report.link_down_ms > now_ms - lost_ms + 10 * down_after_ms:
         return f"it has been without its primary for {report.link_down_ms // 1000} seconds"

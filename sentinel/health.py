@@ -43,7 +43,7 @@ def down_at_ms(group: Group, instance: Instance) -> int:
         if instance is group.primary:
             if not instance.report.is_primary:
                 at_ms = min(at_ms, _demoted_at_ms(group))
-            if instance.rebooted_ms is not None and link.pong_ms <= instance.rebooted_ms:
+            if instance.rebooted_ms is not None and instance.is_rebooting:
                 at_ms = min(at_ms, instance.rebooted_ms + settings.reboot_down_after_ms)
             if has_lost_data(group):
                 at_ms = min(at_ms, instance.info_ms or 0)

@@ -100,7 +100,7 @@ class Node(Instance):
         self.change_since_ms: int | None = None  # INFO is to show a change: ask again soon
         self.role_since_ms = now_ms  # since when it has reported its present role
         self.follows_since_ms = now_ms  # since when it has followed its present primary
-        self.rebooted_ms: int | None = None  # it has restarted, and not answered PONG since
+        self.rebooted_ms: int | None = None  # when its last restart as the primary was seen
         self.has_risen = False  # it has become a primary while ours was down
         self.is_promoted = False  # chosen to be the next primary
         self.reconf = Reconf.NONE
@@ -116,6 +116,11 @@ class Node(Instance):
         """Return the address under which this primary lists a replica; FAILOVER TO needs it."""
         listed = (address for address in self.report.replicas if replica.is_at(*address))
         return next(listed, (replica.ip, replica.port))
+
+    @property
+    def is_rebooting(self) -> bool:
+        """Whether it has restarted, and has not answered PONG since."""
+        return self.rebooted_ms is not None and self.link.pong_ms <= self.rebooted_ms
 
     def expect_change(self, now_ms: int) -> None:
         """INFO will show something new soon: ask at once, and again and again."""

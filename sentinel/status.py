@@ -58,7 +58,7 @@ def flags(group: Group, now_ms: int, instance: Instance) -> Iterator[str]:
     if isinstance(instance, Node):
         if instance.is_killing_script:
             yield "script_kill_sent"
-        if instance.rebooted_ms is not None:
+        if instance.is_rebooting:
             yield "master_reboot"
 
 

@@ -75,7 +75,9 @@ def test_reasons_to_be_down() -> None:
     primary.rebooted_ms, group.settings.reboot_down_after_ms = now_ms, 300
     primary.link.pong_ms = now_ms - 5
     assert down_at_ms(group, primary) == now_ms + 300
+    assert "master_reboot" in flags(group, now_ms, primary)
     primary.link.pong_ms = now_ms + 1
+    assert "master_reboot" not in flags(group, now_ms, primary)
     assert down_at_ms(group, primary) == NEVER
 
 
