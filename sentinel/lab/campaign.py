@@ -24,11 +24,12 @@ from typing import Final
 from pyredis.sim.render import with_steps
 from pyredis.sim.scenario import Expectation, Scenario, Step
 from pyredis.sim.world import US_PER_MS, US_PER_S, World
-from sentinel.lab.deployment import Deployment, command
+from sentinel.lab.deployment import NAMED, Deployment, command
 
 _START_US: Final = 3 * US_PER_S  # all know each other by then
 _REDISCOVERY_US: Final = 2500 * US_PER_MS  # a hello period, and some slack
 _SETTLE_US: Final = 300 * US_PER_S  # longer than every bound of the liveness checks
+_NO_FAILOVER: Final = ("events", "+switch-master", "==", "0")
 _ACL: Final = ("ACL", "SETUSER", "default")
 _OBSTACLES: Final = {
     "acl": ((*_ACL, "-failover"), (*_ACL, "+@all")),
@@ -54,6 +55,7 @@ class _Draw(Deployment):
         self.end_us = _START_US
         self.name, self.nodes = next(iter(self.groups.items()))  # the group in focus
         self.primary = self.nodes[0]  # its primary, as far as that can be predicted
+        self.expectations = [Expectation(("settled",), within_us=_SETTLE_US, line=1)]
 
     def scenario(self, seed: int) -> Scenario:
         """The whole scenario."""
@@ -77,7 +79,7 @@ class _Draw(Deployment):
             config=tuple(self.config()),
             network=tuple(self.network()),
             loads=tuple(self.loads(self.end_us + US_PER_S)),
-            expectations=(Expectation(("settled",), within_us=_SETTLE_US, line=1),),
+            expectations=tuple(self.expectations),
             end_us=self.end_us + 2 * US_PER_S,
         )
         return with_steps(scenario, steps)
@@ -99,18 +101,25 @@ class _Draw(Deployment):
 
     def _maintenance(self) -> Iterator[Step]:
         """One or two operations, one after the other."""
-        episodes: list[Episode] = [self._forget, self._replace_disk, self._restart_in_turn]
+        harmless: list[Episode] = [self._forget]  # must not cause a failover
         if self.naming != "address":
-            episodes += (self._respell, self._disturb_resolvers)
+            harmless.append(self._respell)
+        if self.naming in NAMED:
+            harmless.append(self._disturb_resolvers)
+        episodes = [*harmless, self._replace_disk, self._restart_in_turn]
         if self.naming != "ipv6":
             episodes.append(self._move)
-        for _ in range(self.one_of(1, 1, 2)):
+        for number in range(self.one_of(1, 1, 2)):
             time_us, self.end_us = self.end_us, self.end_us + _SETTLE_US
-            steps = list(self.one_of(*episodes)(time_us))
+            episode = self.one_of(*episodes)
+            steps = list(episode(time_us))
             yield from steps
             # A Sentinel that knows no peers is a majority by itself, unless the quorum prevents it.
             pause_us = _REDISCOVERY_US if self.quorum < self.majority else 0
             self.end_us = max(step.time_us for step in steps) + pause_us + self._ms(100, 2500)
+            if number == 0 and episode in harmless and not self.is_lossy:
+                last_us = max(step.time_us for step in steps) + 50 * US_PER_MS
+                self.expectations.append(Expectation(_NO_FAILOVER, last_us, line=2))
 
     def _forget(self, time_us: int) -> Iterator[Step]:
         """Sentinels are reset one after the other, or remove the group and monitor it again."""
@@ -156,7 +165,7 @@ class _Draw(Deployment):
 
     def _disturb_resolvers(self, time_us: int) -> Iterator[Step]:
         """Lookups are slow or fail on some machines, and a server loses its connections."""
-        until_us = time_us + self._ms(1000, 6000)
+        until_us = max(time_us, min(self.end_us, time_us + self._ms(1000, 6000)))
         delay_us, fails = self.one_of(0, self._ms(10, 500), self._ms(500, 5000)), self.chance(1, 2)
         for machine in self.one_of(self.sentinels, self._some(self.machines)):
             if delay_us:
@@ -192,13 +201,20 @@ class _Draw(Deployment):
             time_us = election_us + self._ms(300, 8000)
             self.name, self.nodes = self.one_of(*self.groups.items())
             self.primary = self.one_of(*self.nodes)
-        yield from (step for step in steps if step.time_us < self.end_us)
+        yield from (step for step in steps if step.time_us <= self.end_us)
         yield from self._repairs()
 
     def _side_faults(self, election_us: int) -> Iterator[Step]:
         """What else goes wrong at the time of an election."""
         if self.chance(1, 4):
             yield from self.split(election_us - self._ms(0, 500))
+        elif self.chance(1, 6):
+            ones, others = (",".join(self._some(self.machines)) for _ in range(2))
+            start_us = election_us - self._ms(0, 500)
+            yield Step(start_us, ("delay", ones, others, str(self._ms(20, 800))))
+            yield Step(self.until(start_us, 3000, 8000), ("heal",))
+        if self.naming in NAMED and self.chance(1, 8):
+            yield from self._disturb_resolvers(election_us - self._ms(0, 1000))
         for _ in range(self.one_of(0, 0, 1, 2)):
             yield from self._hurt_sentinel(election_us + self._ms(-20, 80))
 
@@ -209,19 +225,28 @@ class _Draw(Deployment):
         return self.cut_off(self.primary, time_us)
 
     def _outage(self, time_us: int) -> Iterator[Step]:
-        """A zone fails: the primary, a replica, and Sentinels. They return in any order."""
-        replica = self.one_of(*(node for node in self.nodes if node != self.primary))
-        count = self.one_of(1, len(self.sentinels) - self.majority + 1, self.majority)
+        """A zone fails with the primary in it. The primary returns at any time, often last."""
+        yield Step(time_us, (self.one_of("kill", "power-off"), self.primary))
+        steps = list(self._zone(time_us))
+        yield from steps
+        late_us = steps[-1].time_us + 2 * self.down_after_ms * US_PER_MS
+        back_us = self.one_of(late_us, self.rng.randrange(time_us + 1, late_us))
+        yield Step(back_us, ("start", self.primary))
+
+    def _zone(self, time_us: int) -> Iterator[Step]:
+        """A replica and some Sentinels fail, often too many for a failover, and return in turn."""
+        replicas = [node for node in self.nodes if node != self.primary]
+        replica = self.one_of(*replicas, *(node for node in replicas if node in self.attached))
+        too_many = len(self.sentinels) - self.majority + 1
+        order = self._some(self.sentinels, self.one_of(1, too_many, too_many, self.majority))
         how = self.one_of("kill", "power-off")
         # A replica that fails first misses the last writes.
         yield Step(time_us - self._ms(0, 800), (how, replica))
-        others = [self.primary, *self._some(self.sentinels, count)]
-        yield from (Step(time_us, (how, machine)) for machine in others)
+        yield from (Step(time_us, (how, sentinel)) for sentinel in order)
         if self.chance(1, 3):
             yield Step(time_us + 1, ("erase", replica))
-        order = self._some(tuple(others), len(others))
         order.insert(self.one_of(0, self.rng.randrange(len(order) + 1)), replica)
-        time_us += self.one_of(0, 2, 2) * self.down_after_ms * US_PER_MS
+        time_us += self.one_of(0, 3, 3, 3) * self.down_after_ms * US_PER_MS // 2
         for machine in order:
             time_us += self._ms(20, 1500)
             yield Step(time_us, ("start", machine))
@@ -307,6 +332,10 @@ class _Draw(Deployment):
         self.end_us = election_us + US_PER_S
         spare = len(self.sentinels) - max(self.majority, self.quorum)
         if self.chance(1, 5):
+            steps = list(self._zone(time_us + 1))
+            yield from steps
+            self.end_us = steps[-1].time_us
+        elif self.chance(1, 4):
             yield from self._side_faults(election_us)
             for sentinel in self.sentinels:
                 yield Step(self.end_us, ("cut-write", sentinel, "0"))

@@ -24,6 +24,8 @@ _SPELLINGS: Final = {
     "any": ("{%s.host}", "{%s.host}.lab", "{%s.ip}", "{%s.ip6}"),
 }
 """How the configuration files of a deployment refer to a host (``pyredis/sim/names.py``)."""
+NAMED: Final = ("name", "aliases", "any")
+"""The styles that use host names."""
 _AOF: Final = ("appendonly yes", "aof-load-corrupt-tail-max-size 65536")
 _PERSISTENCE: Final = (
     (),
@@ -49,7 +51,7 @@ class Deployment(Crises):
         self.machines = (*self.servers, *self.sentinels)
         self.majority = count // 2 + 1
         self.quorum = self.one_of(self.majority, 1 + rng.randrange(count))
-        self.down_after_ms = self.one_of(300, 1000, 1000, 3000)
+        self.down_after_ms = self.one_of(1000, 1000, 3000, 300 if len(self.groups) == 1 else 2000)
         self.timeout_ms = self.one_of(_DEFAULT_TIMEOUT_MS, *rng.sample(range(2000, 8000, 1000), 2))
         self.naming = self.one_of("name", "name", "address", "aliases", "aliases", "ipv6", "any")
         self.delay_us = self.one_of(50, 200, 2000, 5000)
@@ -57,7 +59,7 @@ class Deployment(Crises):
         self.renamed = ""  # a command that the servers know by another name
         replicas = [node for nodes in self.groups.values() for node in nodes[1:]]
         # After a restart these are primaries, until a failover has rewritten their files.
-        self.attached = [node for node in replicas if self.chance(1, 3)]
+        self.attached = [node for node in replicas if self.chance(2, 5)]
 
     def _draw_groups(self) -> dict[str, tuple[str, ...]]:
         if self.chance(4, 5):
@@ -112,11 +114,11 @@ class Deployment(Crises):
         yield from self.one_of(*_PERSISTENCE)
 
     def _sentinel_lines(self, sentinel: str, options: dict[str, object]) -> Iterator[str]:
-        if self.naming in ("address", "ipv6"):
+        if self.naming not in NAMED:
             yield "sentinel resolve-hostnames no"
         if self.naming != "name":
             yield f'sentinel announce-ip "{self.announced(sentinel)}"'
-            if self.naming in ("address", "ipv6") or self.chance(1, 2):
+            if self.naming not in NAMED or self.chance(1, 2):
                 yield "sentinel announce-hostnames no"
         for name, (primary, *_) in self.groups.items():
             address = f"{self.spelled(primary)} {{{primary}.port}}"
