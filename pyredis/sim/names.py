@@ -28,7 +28,7 @@ class Resolver:
     def __init__(self) -> None:
         self.delay_us = 0  # the duration of each lookup, successful or not
         self.fails = False
-        self.changed_us = 0  # when a fault last began or ended
+        self.changed_us = 0  # when the last change took effect for all lookups
 
     @property
     def is_healthy(self) -> bool:

@@ -306,7 +306,8 @@ class Simulation:
             self.network.readdress(node.name)
         elif verb.endswith("-resolver"):
             resolver = node.host.resolver
-            resolver.changed_us = self.world.now_us
+            # A lookup in progress still ends in the old way.
+            resolver.changed_us = max(resolver.changed_us, self.world.now_us + resolver.delay_us)
             if verb == "slow-resolver":
                 resolver.delay_us = int(args[0])
             else:

@@ -152,7 +152,11 @@ class GroupChecks:
             return
         since_us = now_us - 2 * group.settings.down_after_ms * US_PER_MS - SLACK_US
         is_asked = max(each.commanded_us for each in self._run.machines.values()) > since_us
-        if not is_asked and self._calm.since_us(primary, self._sentinels) <= since_us:
+        calm_us = self._calm.since_us(primary, self._sentinels)
+        for each in self._sentinels:
+            if each.life > 1 or primary.calm_us:  # else it has the right address in its cache
+                calm_us = max(calm_us, self._calm.resolves_since_us(each))
+        if not is_asked and calm_us <= since_us:
             self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
 
     def _check_splits(self, node: SentinelNode, group: Group) -> None:
