@@ -148,7 +148,7 @@ class _Draw(Routines):
     def _episodes(self) -> Iterator[Step]:
         time_us = self.soon(self.start_us, 1000)
         if self.theme is Theme.ONE_LOSS:
-            yield from self.one_of(self.lag, self.lag, self.lose_for_good, self.lose_source)(
+            yield from self.one_of(self.lag, self.lag, self.lose_for_good, *[self.lose_source] * 2)(
                 time_us
             )
             return

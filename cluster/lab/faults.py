@@ -117,15 +117,17 @@ class ClusterFaults(Crises):
         yield from self.hurt(node, how, time_us, 40, 400, 4000)
 
     def slow_links(self, time_us: int) -> Iterator[Step]:
-        """Some one-way links are slow, between single nodes or from all nodes of a shard."""
-        groups = [(node,) for node in self.nodes] if self.chance(3) else self.shards
+        """One-way links are slow: from other shards to a few nodes, and between some primaries."""
+        links = [
+            (tuple(other for other in self.nodes if other not in shard), node)
+            for shard in self.shards
+            for node in shard
+            if self.chance(8 if node == shard[0] else 2)
+        ]
+        links += [(a[:1], b[0]) for a, b in permutations(self.shards, 2) if self.chance(3)]
         lag_ms = self.rng.randrange(100, min(1000, self.timeout_ms))
-        pairs = [(ones, node) for ones in groups for node in self.nodes if node not in ones]
-        pairs += [(ones[:1], others[0]) for ones, others in permutations(self.shards, 2)]
-        share = self.one_of(3, 4, 6)
-        for ones, other in pairs:
-            if self.chance(share):
-                lag_us = self.rng.randrange(lag_ms // 2, lag_ms) * US_PER_MS
-                words = "delay", ",".join(ones), other, str(lag_us)
-                yield Step(min(self.end_us, self.soon(time_us, 1, 200)), words)
-        yield Step(min(self.end_us, self.soon(time_us + 300 * US_PER_MS, 1500)), ("heal",))
+        for sources, target in links:
+            lag_us = self.rng.randrange(lag_ms // 2, lag_ms) * US_PER_MS
+            words = "delay", ",".join(sources), target, str(lag_us)
+            yield Step(self.soon(time_us, 1, 200), words)
+        yield Step(self.soon(time_us + 500 * US_PER_MS, 1500), ("heal",))

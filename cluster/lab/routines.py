@@ -54,18 +54,16 @@ class Routines(ClusterFaults):
         """Several moves overlap: a swap, a ring, or any; whole, key by key, or both."""
         slots = self.rng.sample(sorted(self.owners), self.one_of(2, 2, 3))
         targets = [self.owners[slot] for slot in (*slots[1:], slots[0])]
-        ways, gap_ms = (
-            self.one_of((True,), (True,), (False,), (True, False)),
-            self.one_of(2, 20, 400),
-        )
+        ways = self.one_of((True,), (True,), (False,), (True, False))
+        gap_ms = self.one_of(2, 20, 200, 400)
         if self.one_of(True, True, False):
             yield from self.slow_links(time_us)
         for slot, target in zip(slots, targets, strict=True):
             is_any = target == self.owners[slot] or self.chance(4)
             goal = self._other_primary(slot) if is_any else target
             yield self._move(self.soon(time_us, gap_ms), slot, goal, self.one_of(*ways))
-        if self.chance(3):
-            yield from self.bump_epoch(self.soon(time_us, gap_ms, 400))
+        if self.chance(2):
+            yield from self.bump_epoch(self.soon(time_us, gap_ms, 500))
 
     def move_and_lose(self, time_us: int) -> Iterator[Step]:
         """One end of a move goes down, or hands over to its replica, in the middle of it."""
