@@ -6,7 +6,7 @@ aimed by the roles that the nodes begin with.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import permutations
 
 from pyredis.sim.crises import Crises
@@ -117,17 +117,18 @@ class ClusterFaults(Crises):
         yield from self.hurt(node, how, time_us, 40, 400, 4000)
 
     def slow_links(self, time_us: int) -> Iterator[Step]:
-        """One-way links are slow: from other shards to a few nodes, and between some primaries."""
-        links = [
-            (tuple(other for other in self.nodes if other not in shard), node)
-            for shard in self.shards
-            for node in shard
-            if self.chance(8 if node == shard[0] else 2)
-        ]
-        links += [(a[:1], b[0]) for a, b in permutations(self.shards, 2) if self.chance(3)]
-        lag_ms = self.rng.randrange(100, min(1000, self.timeout_ms))
-        for sources, target in links:
-            lag_us = self.rng.randrange(lag_ms // 2, lag_ms) * US_PER_MS
-            words = "delay", ",".join(sources), target, str(lag_us)
-            yield Step(self.soon(time_us, 1, 200), words)
+        """Some nodes receive late from other shards; then some primaries send late to others."""
+        longest_ms = self.rng.randrange(200, min(1000, self.timeout_ms))
+
+        def delay(start_us: int, sources: Iterable[str], target: str) -> Step:
+            lag_us = self.rng.randrange(longest_ms // 2, longest_ms) * US_PER_MS
+            return Step(start_us, ("delay", ",".join(sources), target, str(lag_us)))
+
+        for shard in self.shards:
+            for node in shard:
+                if self.chance(8 if node == shard[0] else 2):
+                    yield delay(time_us, (n for n in self.nodes if n not in shard), node)
+        for ones, others in permutations(self.shards, 2):
+            if self.chance(3):
+                yield delay(self.soon(time_us, 20, 200), ones[:1], others[0])
         yield Step(self.soon(time_us + 500 * US_PER_MS, 1500), ("heal",))

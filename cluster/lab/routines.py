@@ -51,19 +51,20 @@ class Routines(ClusterFaults):
         return Step(time_us, ("reshard", f"{slot}-{last}", "to", target))
 
     def rebalance(self, time_us: int) -> Iterator[Step]:
-        """Several moves overlap: a swap, a ring, or any; whole, key by key, or both."""
-        slots = self.rng.sample(sorted(self.owners), self.one_of(2, 2, 3))
-        targets = [self.owners[slot] for slot in (*slots[1:], slots[0])]
-        ways = self.one_of((True,), (True,), (False,), (True, False))
+        """Several moves, at once or in turn: a swap, a ring, or any; whole, key by key, or both."""
+        slots = self.rng.sample(sorted(self.owners), self.one_of(2, 3, 3))
+        targets = [self.owners[slot] for slot in (slots[-1], *slots[:-1])]
+        ways = self.one_of((True,), (True,), (True,), (False,), (True, False))
         gap_ms = self.one_of(2, 20, 200, 400)
         if self.one_of(True, True, False):
             yield from self.slow_links(time_us)
         for slot, target in zip(slots, targets, strict=True):
             is_any = target == self.owners[slot] or self.chance(4)
             goal = self._other_primary(slot) if is_any else target
-            yield self._move(self.soon(time_us, gap_ms), slot, goal, self.one_of(*ways))
+            yield self._move(time_us, slot, goal, self.one_of(*ways))
+            time_us = self.soon(time_us, gap_ms)
         if self.chance(2):
-            yield from self.bump_epoch(self.soon(time_us, gap_ms, 500))
+            yield from self.bump_epoch(self.soon(time_us, gap_ms, 300))
 
     def move_and_lose(self, time_us: int) -> Iterator[Step]:
         """One end of a move goes down, or hands over to its replica, in the middle of it."""
