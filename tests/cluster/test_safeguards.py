@@ -107,7 +107,7 @@ end 5s
 """,
     ),
     "claim-order": (
-        "expectation",
+        "one-owner",
         f"{SMALL}at 4s kill a1\nat 7s start a1\neventually from 7s within 5s agree\nend 13s\n",
     ),
     "updates": ("replaced", f"{CUT_OFF}at 9s partition a1 from a2\nend 12s\n"),
