@@ -215,6 +215,9 @@ class Checkers:
             # The policy also covers writes that came by replication or by a move, once the batch
             # that brought them is over.
             is_own = mark.node == node.name
+            is_last = not is_own and arrived_us[number] == max(arrived_us.values())
+            if is_last and self._failing[node.name]:
+                continue  # the batch that found the disk full ended the process
             if (mark.time_us if is_own else arrived_us[number] + node.sync_us + 1) <= limit_us:
                 self.fail(
                     "restart",

@@ -233,3 +233,16 @@ def test_a_request_for_votes_is_judged_by_the_primary_that_it_is_about() -> None
         end 8s
     """
     run(text, 3, cluster="")
+
+
+def test_a_replica_that_ends_on_a_full_disk_has_promised_nothing_about_its_last_batch() -> None:
+    text = """
+        config a2: appendonly yes
+        config a2: appendfsync always
+        load x to slot 0 rate 20 from 2s until 4s mix none
+        at 3s fill-disk a2
+        at 4s free-disk a2
+        at 4s start a2
+        end 5s
+    """
+    run(text)
