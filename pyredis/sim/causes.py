@@ -122,7 +122,7 @@ class Inquiry:
         if not holders:
             return Verdict(Cause.NOT_PERSISTED, term.restart)
         why = f"{term.restart}, and came back as the primary of {' and '.join(holders)}"
-        promoted = next(each for each in term.lineage() if each.start is not Start.RESTART)
+        promoted = _before_restarts(term)
         election, old = promoted.election, promoted.parent
         is_unasked = election is not None and election.is_handover and election.order is None
         if is_unasked and old is not None and old.node in holders:
@@ -188,8 +188,7 @@ class Inquiry:
         # If the primary itself was overwritten, that decides. The overwritten data of a replica
         # matter only if no later failover passed over the write.
         node, time_us, order, is_configured = victor.overwrote[self._write]
-        later = [each for each in since if each.start in _ELECTED]
-        later = [each for each in later if each.start_us > writer.start_us]
+        later = [each for each in since if each.start_us > writer.start_us and self._concerns(each)]
         if later and (order is None or later[0].start_us > time_us):
             return self._promotion(later[0])
         why = f"{node} made a full sync from {victor.node} at {seconds(time_us)}"
@@ -199,10 +198,24 @@ class Inquiry:
             if is_configured:
                 return Verdict(Cause.ORDERED, f"{why}, as the operator had configured it")
             return Verdict(None, f"{why}, which no operator had ordered")
+        end = self._last_end()
+        copy = self._copies.of[end.term.node]
+        if end.verdict is None and copy.term is end.term and self._is_in(copy.available):
+            return None  # only a replica gave it up, and its primary was not replaced
         was_primary = any(each.node == victor.node for each in writer.lineage())
-        if was_primary or victor.start_us < self._client.acknowledged[self._number].time_us:
+        since_us = _before_restarts(victor).start_us
+        if was_primary or since_us < self._client.acknowledged[self._number].time_us:
             return Verdict(Cause.TWO_PRIMARIES, f"{writer.node} was a second primary; {why}")
         return Verdict(None, f"{why}, which no failover had chosen")
+
+    def _concerns(self, term: Term) -> bool:
+        """Whether a term began with a failover away from a primary that had the write."""
+        if term.start not in _ELECTED or term.election is None:
+            return False
+        holders = list(self._trail)
+        for holder in holders:  # the list grows by the heirs of each
+            holders += (each for each in holder.children if self._is_in(each.held))
+        return term.election.replaced in ("", *(each.node for each in holders))
 
     # Keys that move
 
@@ -244,6 +257,11 @@ class Inquiry:
                 return _End(deletion.time_us, term, self._deletion(term))
             else:
                 return _End(_NEVER_US, term, None)
+
+
+def _before_restarts(term: Term) -> Term:
+    """The term in which the server became the primary that it still is."""
+    return next(each for each in term.lineage() if each.start is not Start.RESTART)
 
 
 def _rank(heir: Term) -> tuple[bool, int]:

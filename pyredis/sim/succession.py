@@ -41,6 +41,7 @@ class Election(NamedTuple):
     is_named: bool = False  # the order named the server, so there was no choice
     is_handover: bool = False  # the old primary paused its writes, and promised to lose none
     is_detached: bool = False  # the server has left its primary, and does not replace it
+    replaced: str = ""  # the primary that the failover was about, if the failover names one
     outranked: frozenset[str] = frozenset()  # candidates with a worse priority
 
 

@@ -79,6 +79,7 @@ class GroupSuccession(Succession):
             {each.name: choice.begun_us for each in candidates},
             order,
             is_handover=order is not None and "COORDINATED" in order.words,
+            replaced=choice.old,
             outranked=frozenset(
                 each.name for each in candidates if each.engine.config.replica_priority > priority
             ),

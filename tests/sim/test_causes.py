@@ -361,6 +361,12 @@ def test_a_value_that_goes_back_is_seen_though_it_returns() -> None:
     assert "w sees its ledger go back on a" in violation(outcome)
 
 
+@pytest.mark.parametrize("lines", ["", "config f: appendonly yes\nat 5900ms kill f"])
+def test_a_failover_loses_no_writes_of_a_foreign_primary(lines: str) -> None:
+    text = GROUP + "nodes f\nconfig f: repl-diskless-sync-delay 0\nload v to f until 5s mix none\n"
+    assert not causes(run(f"{text}at 5500ms c: REPLICAOF f\nat 6s kill a\nend 10s\n{lines}"))
+
+
 @pytest.mark.parametrize(
     ("text", "where"),
     [
