@@ -216,7 +216,7 @@ class Checkers:
             # that brought them is over.
             is_own = mark.node == node.name
             is_last = not is_own and arrived_us[number] == max(arrived_us.values())
-            if is_last and self._failing[node.name]:
+            if is_last and node.ended_by_itself:
                 continue  # the batch that found the disk full ended the process
             if (mark.time_us if is_own else arrived_us[number] + node.sync_us + 1) <= limit_us:
                 self.fail(
