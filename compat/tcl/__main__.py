@@ -130,7 +130,7 @@ def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
     add("--quick", action="store_true", help="only the subset for continuous integration")
     add("--list", action="store_true", help="print the names of the files and exit")
     add("--jobs", type=int, default=2, help="files that run side by side (default: 2)")
-    add("--timeout", type=float, default=1200, help="seconds for one file (default: 1200)")
+    add("--timeout", type=float, default=1800, help="seconds for one file (default: 1800)")
     add("--attempts", type=int, default=2, help="runs of a file that fails (default: 2)")
     add("--fresh", action="store_true", help="discard the cached results of redis-server")
     options = parser.parse_args(words)

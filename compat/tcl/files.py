@@ -26,7 +26,7 @@ QUICK: Final = (
     "sentinel/tests/00-base",
     "sentinel/tests/05-manual",
     "cluster/tests/02-failover",
-    "cluster/tests/10-manual-failover",
+    "cluster/tests/11-manual-takeover",
     "unit/cluster/misc",
     "integration/failover",
     "integration/psync2-master-restart",

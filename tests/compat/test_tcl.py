@@ -70,6 +70,11 @@ def test_only_tests_that_the_reference_passes_count() -> None:
     assert "1 not reached, the first: c" in text
 
 
+@pytest.mark.parametrize("results", [{"a": "no server"}, {"a": PASSED, OUTSIDE: "abort"}])
+def test_a_run_that_breaks_on_both_servers_fails(results: dict[str, str]) -> None:
+    assert compare(FILE, results, results, []).unexplained
+
+
 def test_a_known_difference_explains_only_its_own_test_and_does_not_count_as_passed() -> None:
     reference = dict.fromkeys(["size (a)", "size (b)", "size", "other"], PASSED)
     known = [Known(FILE, "size (*)", "internal"), Known("unit/else", "other", "another file")]
