@@ -263,14 +263,14 @@ class Liveness:
         return any(self._was_current_us(each) >= max(0, oldest_us) for each in replicas)
 
     def _was_current_us(self, node: DataNode) -> int:
-        """When a server last replicated, by its INFO; negative if it has not since its start."""
+        """When a server last replicated, by its INFO. Negative if a restart has left it empty."""
         lines = text(node.ask_now("INFO", "replication")).split()
         facts = dict(line.split(":", 1) for line in lines if ":" in line)
-        if facts.get("role") != "slave":
-            is_promoted = facts.get("second_repl_offset", "-1") != "-1"
-            return self._world.now_us if is_promoted else -1
         down_s = int(facts.get("master_link_down_since_seconds", 0))
-        return -1 if down_s < 0 else self._world.now_us - (down_s + 1) * US_PER_S
+        if facts.get("role") == "slave" and down_s >= 0:
+            return self._world.now_us - (down_s + 1) * US_PER_S
+        is_empty = node.life > 1 and not any(db.data for db in node.engine.ks.dbs)
+        return -1 if is_empty else self._world.now_us
 
     def _outage(self, view: _View) -> str:
         """Why the group does not serve writes by exactly one primary; "" if it does."""
