@@ -47,7 +47,7 @@ CHECKS: Final = (
 """The kinds of checks that are made in every run: see ``checkers.py``."""
 GROUP_CHECKS: Final = (
     *("vote", "leader", "config-epoch", "quorum", "false-alarm", "split-vote", "choice"),
-    *("failover-time", "liveness", "agreement"),
+    *("candidacy", "failover-time", "liveness", "agreement"),
 )
 """Those that are made where there are Sentinels, too: see ``sentinel/lab/checks.py``."""
 CLUSTER_CHECKS: Final = (

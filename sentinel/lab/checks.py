@@ -1,6 +1,7 @@
 """What must be true of any group, whatever the scenario: checked in every run with Sentinels.
 
     vote           A Sentinel has one vote in an epoch, also if it was started again in between.
+    candidacy      A vote goes to a Sentinel that is a candidate for that group in that epoch.
     leader         An epoch has one leader at most.
     config-epoch   The config epoch of a Sentinel never decreases, and an epoch has one primary.
     quorum         Nobody starts a failover before as many Sentinels as the quorum says have seen
@@ -9,7 +10,7 @@
     split-vote     Sentinels that are well do not split their votes again and again.
     choice         No replica with priority 0 is promoted.
 
-The first four make an election safe. ``liveness.py`` checks that the group recovers in time.
+The first five make an election safe. ``liveness.py`` checks that the group recovers in time.
 
 The checks know what nobody in the group can know: which machines run, and which routes are open.
 They hold nobody to more than the algorithm promises. So most look only where one thing has gone
@@ -49,6 +50,7 @@ class GroupChecks:
         self._liveness = Liveness(run, self._calm, self._sentinels)
         self._read: dict[str, int] = {}  # lines of the log, by Sentinel
         self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
+        self._candidacies: dict[str, dict[int, str]] = {}  # by Sentinel ID and epoch: the group
         self._leaders: dict[tuple[str, int], str] = {}  # by group and epoch
         self._primaries: dict[tuple[str, int], str] = {}  # by group and config epoch
         self._epochs: dict[tuple[str, str], int] = {}  # config epochs, by Sentinel and group
@@ -73,8 +75,14 @@ class GroupChecks:
         sentinel = node.sentinel
         known = self._read.get(node.name, 0)
         self._read[node.name] = len(node.lines)
+        candidacies, tried = self._candidacies.setdefault(sentinel.settings.my_id, {}), ""
         for _, _, line in node.lines[known:]:
             event, *words = line.split()
+            if event == "+try-failover":
+                tried = words[1]
+            elif event == "+vote-for-leader" and words[0] == sentinel.settings.my_id:
+                # The second epoch of a forced failover is logged without the name of the group.
+                candidacies[int(words[1])], tried = tried, ""
             group = sentinel.groups.get(_group_named(event, words))
             if group is not None:
                 self._liveness.on_event(node, group, event)
@@ -94,9 +102,19 @@ class GroupChecks:
         key = node.sentinel.settings.my_id, group.name, epoch
         if key not in self._votes:
             self._looked["vote"] += 1
+            self._check_candidacy(node, group)
         given = self._votes.setdefault(key, leader)
         if given != leader:
             self._fail("vote", f"{node.name} votes twice in epoch {epoch}: {given}, then {leader}")
+
+    def _check_candidacy(self, node: SentinelNode, group: Group) -> None:
+        """A vote in any other epoch is counted by no candidate, and is lost to the election."""
+        leader, epoch = group.ballot
+        if leader in self._candidacies:  # else a client has asked for the vote
+            self._looked["candidacy"] += 1
+            if self._candidacies[leader].get(epoch) not in (group.name, ""):
+                said = f"{leader[:8]}, which is no candidate for {group.name} in epoch {epoch}"
+                self._fail("candidacy", f"{node.name} votes for {said}")
 
     def _check_config(self, node: SentinelNode, group: Group) -> None:
         epoch, key = group.config_epoch, (node.sentinel.settings.my_id, group.name)
@@ -179,8 +197,10 @@ class GroupChecks:
     def _on_choice(self, node: SentinelNode, group: Group, words: list[str]) -> None:
         chosen = self._run.nodes.get(self._run.node_at(words[2], words[3]))
         known = group.replicas.get(words[1], group.primary)  # the switch may be done already
-        # The INFO of a server that takes itself for a primary does not tell its priority.
-        if chosen is not None and chosen.life and not known.report.is_primary:
+        # The INFO of a server that takes itself for a primary does not tell its priority, and
+        # a Sentinel forgets the last one in a restart or a reset.
+        may_not_know = known.report.is_primary and (node.life > 1 or node.commanded_us >= 0)
+        if chosen is not None and chosen.life and not may_not_know:
             self._looked["choice"] += 1
             if chosen.engine.config.replica_priority == 0:
                 self._fail("choice", f"{node.name} promotes {chosen.name}, whose priority is 0")

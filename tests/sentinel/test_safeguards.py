@@ -40,7 +40,7 @@ MANY = "\n".join(
     ]
 )
 CASES = {
-    "own-epoch": ("split-vote", MANY),
+    "own-epoch": ("candidacy", MANY),
     "restart-is-no-promotion": (  # c restarts empty, as a primary, while no majority is up
         "expectation",
         """nodes a b c
