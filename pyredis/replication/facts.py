@@ -64,6 +64,10 @@ class Facts:
         node, history = self._node, self._node.history
         if node.own_writes.look() and self._config.replica_read_only:
             return "?", NO_OFFSET  # it is to be like its primary
+        if node.divergence.is_repairing and node.has_history:
+            # No backlog holds byte 0. Unlike "?", the ID tells the primary's startup guard
+            # (guard.py) that this replica has data.
+            return history.replid, 0
         return (history.replid, history.offset + 1) if node.has_history else ("?", NO_OFFSET)
 
     def ack_offset(self) -> int:

@@ -32,6 +32,7 @@ from pyredis.engine.moments import Last
 from pyredis.engine.reads import Reads
 from pyredis.ports.machine import Address, Close, Connect, Hold, Resume, Send, Tick
 from pyredis.protocol.resp import Error, RequestReader
+from pyredis.replication.divergence import Divergence
 from pyredis.replication.downstream import Phase
 from pyredis.replication.facts import Facts
 from pyredis.replication.failover import Failover
@@ -68,8 +69,6 @@ if TYPE_CHECKING:
     from pyredis.specs.registry import Entry
 
 _PIECE_BYTES: Final = 16384  # what the hot path likes; the driver reads more at once
-DIVERGED_AGAIN_MS: Final = 60_000
-_NOT_UNDERSTOOD: Final = ("ERR unknown", "ERR syntax error", "ERR wrong number", "EXECABORT")
 UNBLOCKED: Final = (
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
 )
@@ -93,6 +92,7 @@ class Replication(MachinePart):
         self.moving = Moving(engine)
         self.local_expiry = LocalExpiry(engine)
         self.own_writes = engine.own_writes
+        self.divergence = Divergence(engine)
         self.address: tuple[str, int] | None = None  # of the primary that we follow
         self.session: Session | None = None  # by which the primary's commands come
         self.has_history = False  # a primary could go on where we are
@@ -107,7 +107,6 @@ class Replication(MachinePart):
         self._promised: tuple[str, int] | None = None  # the history of the snapshot on its way
         self._intake: IncomingSnapshot | None = None
         self._refused = ""  # what was wrong in the last snapshot
-        self._skipped_until_ms: dict[str, int] = {}  # the last error of the stream, while recent
         self._urgent = False  # whatever is held up
         self._owes_ack = False  # our primary has asked us
         self.primary.hands_over = lambda: self.failover.active
@@ -204,6 +203,8 @@ class Replication(MachinePart):
         self.address = None
         if self.own_writes.look():
             self.break_history("This replica holds writes that its primary never had")
+        elif self.divergence.is_found:
+            self.break_history("This replica has skipped a command of its primary")
         else:
             history.fork()
             engine.log(
@@ -212,6 +213,7 @@ class Replication(MachinePart):
                 f"{history.second_offset}. New replication ID is {history.replid}",
             )
         self.has_history = False
+        self.divergence.clear()
         self.primary.disconnect_all()
         self.primary.select_anew()
         self._set_role("master")
@@ -382,11 +384,9 @@ class Replication(MachinePart):
         finally:
             ks.ignore_expiry = False
             self.own_writes.end_stream()
-        skipped = self._tell_of_errors(session) if engine.stats.total_errors != errors else ""
+        if engine.stats.total_errors != errors:
+            self.divergence.note_errors(session)
         session.out.clear()
-        if skipped and session is self.session:
-            self._diverged(skipped)
-            return
         if session.closing:
             if session is self.session:
                 self.has_history = False  # some of what came may be applied: nobody can go on
@@ -404,47 +404,11 @@ class Replication(MachinePart):
         self.unapplied_bytes = len(whole) - end
         if end:
             self.primary.pass_on(whole[:end])
-
-    def _diverged(self, error: str) -> None:
-        """A command of the primary has failed here, so the data differ: get a full copy.
-
-        If the same error recurs soon, another full copy would only load the primary.
-        """
-        # Differs from Redis, which logs the error and keeps replicating with different data.
-        engine, now_ms = self.engine, self.engine.steady_ms
-        kind = error.partition(", with args")[0]
-        is_lasting = now_ms < self._skipped_until_ms.get(kind, now_ms)
-        self._skipped_until_ms = {kind: now_ms + DIVERGED_AGAIN_MS}
-        self.has_history = False
-        self.own_writes.found = True  # if this replica is promoted, its history is a new one
-        remedy = "Nothing more is tried until REPLICAOF" if is_lasting else "A full sync follows"
-        engine.log("warning", f"The primary's stream cannot be applied here: {error}. {remedy}.")
-        self._do((self.replica.rest if is_lasting else self.replica.drop)(now_ms, kind))
-        self.apply_gates()
-
-    def _tell_of_errors(self, session: Session) -> str:
-        """Log the errors that the stream has caused; returns the first that needs a full sync."""
-        config, skipped = self.engine.config, ""
-        for reply in session.out:
-            if reply.startswith(b"-"):
-                text = reply[1:].rstrip().decode("utf-8", "backslashreplace")
-                last = session.last_command.name if session.last_command else "?"
-                self.engine.stats.unexpected_errors += 1
-                self.engine.log(
-                    "warning",
-                    "== CRITICAL == This replica is sending an error to its master: "
-                    f"'{text}' after processing the command '{last}'",
-                )
-                if config.replica_read_only and config.propagation_error_behavior != "ignore":
-                    self.engine.log(
-                        "warning",
-                        "This replica panicked sending an error to its master after processing "
-                        f"the command '{last}'",
-                    )
-                    self.engine.end(1, truthful=False)
-                elif config.replica_read_only or text.startswith(_NOT_UNDERSTOOD):
-                    skipped = skipped or text  # a writable replica may have its own key in the way
-        return skipped
+        if self.divergence.begin_repair(engine.steady_ms):
+            # Differs from Redis, which only logs the error and keeps its different data.
+            engine.log("warning", "A command of the primary has failed here. A full sync follows.")
+            self._do(self.replica.drop(engine.steady_ms, "the data differ from the primary's"))
+            self.apply_gates()
 
     def _open_session(self) -> None:
         """The stream begins, or goes on: make the session that it is fed to."""
@@ -580,6 +544,7 @@ class Replication(MachinePart):
         self.has_history = bool(replid)
         saved = read(dataset.aux)
         self._db_index = saved.stream_db
+        self.divergence.clear()
         self.own_writes.forget()
         self.own_writes.found = saved.is_told and not saved.known
         self.primary.ensure_backlog()
@@ -593,7 +558,9 @@ class Replication(MachinePart):
         self._promised = None
         lasting = error.lasting or (error.content != "" and error.content == self._refused)
         self._refused = error.content
-        if lasting:
+        if lasting and self.divergence.is_repairing:
+            self.divergence.give_up()  # continue the old history, if the primary still can
+        elif lasting:
             self.engine.log(
                 "warning",
                 f"The primary's data cannot be loaded here: {error.content}. Nothing more is tried "
@@ -662,7 +629,7 @@ class Replication(MachinePart):
     def _is_ahead_of_history(self) -> bool:
         """Whether the data hold more than the history says: own writes, or a unit that is open."""
         if self.address is not None:
-            return self.own_writes.look()
+            return self.own_writes.look() or self.divergence.is_found
         ks, unit = self.engine.ks, self.engine.ks.unit
         running = self.engine.running is not None
         return running and bool(unit.depth or unit.commands or ks.dirty != unit.mark)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
+from pyredis.persistence.rdb import writer
 from pyredis.protocol.resp import encode_command
 from tests.group import Group
 
@@ -73,19 +76,82 @@ def test_large_values_come_whatever_the_limits_for_clients() -> None:
 
 
 @pytest.mark.parametrize(
-    "commands", ["NEWCOMMAND a", "SET a 2 NEWOPTION", "MULTI|SET a 2 NEWOPTION|EXEC", "SELECT 99"]
+    "command", ["SETRANGE a 2000000 x", "SETBIT a 16000000 1", "BITFIELD a SET u8 16000000 1"]
 )
-def test_a_command_that_is_not_understood_causes_one_full_sync(commands: str) -> None:
+def test_strings_grow_beyond_the_limit_of_the_replica(command: str) -> None:
     group = Group()
     primary, replica = group.pair()
+    replica("CONFIG", "SET", "proto-max-bulk-len", "1mb")
+    primary(*command.split())
+    primary("APPEND", "a", "x")
+    assert replica.info("stats")["unexpected_error_replies"] == "0"
+    assert replica.digest() == primary.digest()
+
+
+def inject(primary: Any, commands: str) -> None:
+    """Put commands into the stream that the primary has not run."""
     stream = b"".join(encode_command(each.encode().split()) for each in commands.split("|"))
+    primary.replication.primary.pass_on(stream)
+    primary("PING")
+
+
+def full_syncs(primary: Any) -> int:
+    return int(primary.info("stats")["sync_full"])
+
+
+@pytest.mark.parametrize("read_only", ["yes", "no"])
+@pytest.mark.parametrize(
+    "commands", ["NEWCOMMAND a", "SET a 2 NEWOPTION", "MULTI|SET a 2 NEWOPTION|EXEC", "SELECT 99"]
+)
+def test_a_command_that_is_not_understood_causes_a_full_sync(commands: str, read_only: str) -> None:
+    group = Group()
+    primary, replica = group.pair()
+    replica("CONFIG", "SET", "replica-read-only", read_only)
     primary.engine.ks.dbs[0].put(b"a", b"2")  # the effect that the command had there
-    group.wire(replica, primary).down.append(stream)
-    group.settle()
+    inject(primary, commands)
     assert replica.said("A full sync follows")
     group.wait_for_links()
     assert replica("GET", "a") == b"2"
-    group.wire(replica, primary).down.append(stream)
-    group.wait(3000)
-    assert replica.said("Nothing more is tried")
-    assert not replica.replication.link_up
+
+
+def test_recurring_errors_cause_few_full_syncs_and_never_stop_the_replica() -> None:
+    group = Group()
+    primary, replica = group.pair()
+    for second in range(0, 200, 10):
+        inject(primary, f"NEWCOMMAND{second // 20}")
+        group.wait(10_000)
+        primary("SET", "a", second)
+        group.wait_for_links()
+        assert replica("GET", "a") == b"%d" % second
+    assert full_syncs(primary) == 1 + 3, "at 0, 60 and 180 seconds"
+    history = replica.info()["master_replid"]
+    replica("REPLICAOF", "NO", "ONE")
+    assert replica.info()["master_replid2"] != history, "its data are not those of that history"
+
+
+def test_a_replica_continues_if_the_full_sync_cannot_be_loaded(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    group = Group()
+    primary, replica = group.pair()
+    primary("RPUSH", "list", 1)
+    monkeypatch.setattr(writer, "plain_type", lambda value, version: 30)
+    for number in range(2):
+        inject(primary, "JSON.SET document $ 1")
+        primary("SET", "a", number)
+        group.wait(70_000)
+        assert replica("GET", "a") == b"%d" % number
+    assert full_syncs(primary) == 1 + 1
+
+
+def test_keys_that_the_replica_has_evicted_cause_no_full_sync() -> None:
+    group = Group()
+    primary, replica = group.pair()
+    primary("SET", "a", 1)
+    replica("CONFIG", "SET", "replica-ignore-maxmemory", "no", "maxmemory-policy", "allkeys-lru")
+    replica("CONFIG", "SET", "maxmemory", 1)
+    group.wait(300)
+    primary("RENAME", "a", "b")
+    group.wait(300)
+    assert replica.said("no such key")
+    assert not replica.said("A full sync follows")

@@ -60,7 +60,7 @@ def _bit_offset(ctx: Context, arg: bytes, width: int = 0) -> int:
     offset = integer(arg[1:] if counted else arg, _BAD_OFFSET)
     if counted:
         offset *= width
-    if offset < 0 or offset >> 3 >= ctx.config.proto_max_bulk_len:
+    if offset < 0 or (offset >> 3 >= ctx.config.proto_max_bulk_len and not ctx.session.trusted):
         raise Error(_BAD_OFFSET)
     return offset
 

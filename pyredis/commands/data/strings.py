@@ -56,7 +56,7 @@ def as_reply(value: Value | None) -> bytes | None:
 
 def check_length(ctx: Context, size: int) -> None:
     """Raise the error for a string that would become longer than proto-max-bulk-len."""
-    if size > ctx.config.proto_max_bulk_len:
+    if size > ctx.config.proto_max_bulk_len and not ctx.session.trusted:  # accepted elsewhere
         raise Error(TOO_LONG)
 
 
