@@ -6,7 +6,7 @@
 One line for each node, in the form of CLUSTER NODES but for the fields behind the host name. It is
 Redis' own file, so a node of one kind can go on with the file of the other. People do not edit it.
 
-Votes and epochs are what must not be lost; the rest could be learned again.
+Votes, epochs and a slot handoff in progress must not be lost; the rest could be learned again.
 """
 
 from __future__ import annotations
@@ -51,8 +51,13 @@ class ConfigurationError(ValueError):
 def write(cluster: Cluster) -> str:
     """The file as it should be now."""
     lines = [describe(cluster, node, is_file=True) for node in cluster.nodes.values()]
-    lines.append(f"vars currentEpoch {cluster.epoch} lastVoteEpoch {cluster.vote_epoch}\n")
-    return "\n".join(lines)
+    lines.append(f"vars currentEpoch {cluster.epoch} lastVoteEpoch {cluster.vote_epoch}")
+    if cluster.promise is not None:
+        # Differs from Redis, which logs and skips variables that it does not know.
+        node_id, promised = cluster.promise
+        ranges = slots.describe(promised).replace(" ", ",")
+        lines[-1] += f" handoffTarget {node_id} handoffSlots {ranges}"
+    return "\n".join(lines) + "\n"
 
 
 def describe(
@@ -155,6 +160,9 @@ def _read_line(cluster: Cluster, words: list[str]) -> None:
         values = dict(zip(words[1::2], words[2::2], strict=False))
         cluster.epoch = _number(values.get("currentEpoch", "0"), _EPOCH_MAX)
         cluster.vote_epoch = _number(values.get("lastVoteEpoch", "0"), _EPOCH_MAX)
+        if "handoffTarget" in values:
+            promised = slots.parse(values["handoffSlots"].replace(",", " "))
+            cluster.promise = values["handoffTarget"], promised
     else:
         _read_node(cluster, words)
 

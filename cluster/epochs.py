@@ -19,6 +19,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.quorum import majority
+
 if TYPE_CHECKING:
     from cluster.nodes import Node
     from cluster.view import Cluster
@@ -34,6 +36,15 @@ def adopt(cluster: Cluster, epoch: int) -> None:
 def largest(cluster: Cluster) -> int:
     """The largest epoch that we have heard of."""
     return max(cluster.epoch, *(node.config_epoch for node in cluster.nodes.values()))
+
+
+def of_majority(cluster: Cluster) -> int:
+    """The largest current epoch that a majority of the voters has reported; 0 without voters.
+
+    No election in a smaller epoch can be won any more.
+    """
+    known = [cluster.epoch if node is cluster.myself else node.epoch for node in cluster.voters()]
+    return sorted(known)[-majority(len(known))] if known else 0
 
 
 def is_frozen(cluster: Cluster) -> bool:

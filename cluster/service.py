@@ -122,6 +122,7 @@ class Service(MachinePart):
         else:
             self._leave_trimming()
         configuration.check_data(self.cluster)
+        self.migration.resume()
         self._carry_out([*actions, *self.machine.finish()])
 
     def deliver(self, event: Event) -> None:

@@ -116,6 +116,7 @@ class Cluster:
         self.withheld = 0  # slots of ours that we do not claim yet: see claims.withhold
         self.withheld_until_ms = 0
         self.held = 0  # our slots to which writes wait, since another node is taking them over
+        self.promise: tuple[str, int] | None = None  # the ID of a node that may claim these slots
         self.epoch = 0  # the largest number of an election that we know of
         self.vote_epoch = 0  # that of our last vote
         self.vote = ""  # and for whom it was

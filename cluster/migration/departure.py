@@ -84,6 +84,10 @@ class Departure:
         engine.observe()
         self._do(self._machine.begin(engine.steady_ms, engine.now_ms, task))
 
+    def resume(self, task: Task) -> None:
+        """Continue the handoff that ``nodes.conf`` records."""
+        self._do(self._machine.resume(self._engine.steady_ms, self._engine.now_ms, task))
+
     def acknowledge(self, session: Session, run_bytes: int, epoch: int, stamp_ms: int) -> None:
         """The node that gets the slots tells how far it is."""
         if session is self._taker:
@@ -116,15 +120,20 @@ class Departure:
         if self.task is None:
             return
         self._send_keys()
-        copy, progress = self._copy, exporting.Progress(True, True, 0)
+        copy, progress = self._copy, exporting.Progress(True, True, 0, 0)
         if copy is not None:
             if copy.is_flushed:
                 self.cancel("Canceled due to flush")
                 return
             may_end = not (self._cluster.handover.is_pausing or self._engine.ks.unit.depth)
-            sent_bytes = copy.sent_bytes
-            progress = exporting.Progress(not copy.has_work, copy.is_complete, sent_bytes, may_end)
+            epoch = epochs.of_majority(self._cluster) if self._cluster.held else 0
+            progress = exporting.Progress(
+                not copy.has_work, copy.is_complete, copy.sent_bytes, epoch, may_end
+            )
+        was_held = self._cluster.held
         self._do(self._machine.advance(self._engine.steady_ms, progress))
+        if self._cluster.held and not was_held:
+            self.advance()  # the only voter has no answer to wait for
 
     def _tell(self, data: bytes) -> None:
         session = self._taker
@@ -163,13 +172,10 @@ class Departure:
             elif isinstance(each, Log):
                 self._engine.log(each.level, each.text)
             elif isinstance(each, exporting.HoldWrites):
-                assert self.task is not None
-                self._service.hold(self.task.slots)
-                assert self._copy is not None
-                self._copy.finish()
+                self._hold_writes(each.epoch)
             elif isinstance(each, exporting.Promise):
-                cluster.now_ms = self._engine.steady_ms
-                epochs.adopt(cluster, each.epoch)
+                assert self.task is not None
+                self._save_promise((self.task.dest_id, self.task.slots))
                 self._end_copy()
             elif isinstance(each, exporting.TakeBack):
                 cluster.now_ms = self._engine.steady_ms
@@ -179,11 +185,33 @@ class Departure:
             elif isinstance(each, exporting.ResumeWrites):
                 self._service.hold(0)
             else:
+                self._save_promise(None)
                 self._end_copy()
                 self._asked_ms = None
                 session, self._taker = self._taker, None
                 if session is not None:
                     self._engine.close(session)
+
+    def _hold_writes(self, epoch: int) -> None:
+        cluster = self._cluster
+        assert self.task is not None
+        self._service.hold(self.task.slots)
+        if self._copy is not None:
+            self._copy.finish()
+            cluster.now_ms = self._engine.steady_ms
+            epochs.adopt(cluster, epoch)
+            for node in (*cluster.replicas(cluster.myself), *cluster.voters()):
+                if node is not cluster.myself:
+                    heartbeats.ping(cluster, node)
+            self._service.finish()
+
+    def _save_promise(self, promise: tuple[str, int] | None) -> None:
+        """A new promise is synced at the end of this batch, before EOF leaves."""
+        cluster = self._cluster
+        if promise != cluster.promise:
+            cluster.now_ms, cluster.promise = self._engine.steady_ms, promise
+            cluster.save(is_urgent=promise is not None)
+            self._service.finish()
 
     def _end_copy(self) -> None:
         copy, self._copy = self._copy, None
@@ -197,10 +225,10 @@ class Departure:
         node, now_ms = cluster.nodes.get(node_id), self._engine.steady_ms
         if self._asked_ms is None:
             self._asked_ms = max(now_ms, since_ms)
-            if node is not None:
-                heartbeats.ping(cluster, node)
-                self._service.finish()
-            return False
-        if node is None or node.health is Health.FAIL:
+        if node is None or node.health is Health.FAIL or node.pong_ms > self._asked_ms:
             return cluster.is_ok
-        return cluster.is_ok and node.pong_ms > self._asked_ms
+        if node.owes_since_ms is None:  # also after a PONG within the same millisecond
+            cluster.now_ms = now_ms
+            heartbeats.ping(cluster, node)
+            self._service.finish()
+        return False

@@ -14,7 +14,10 @@ stood still. So that counts only when the other node itself has spoken since, wi
 when a majority has found that it has failed: ``may_take_back``.
 
 If the other node says by itself that it gives up, writes go on at once. If the connection is lost
-nobody knows, and we wait.
+nobody knows, and we wait. The same holds after a restart of this node: ``resume``.
+
+EOF is sent only when a majority of the voters knows a larger epoch than the promised one. A replica
+that replaces this node later therefore outbids a claim that the majority has not seen.
 """
 
 from __future__ import annotations
@@ -42,13 +45,13 @@ class Tell(NamedTuple):
 
 
 class HoldWrites(NamedTuple):
-    """Pause writes to the slots, and send the keys that are stale."""
+    """Pause writes to the slots, send the keys that are stale, and announce this current epoch."""
+
+    epoch: int
 
 
 class Promise(NamedTuple):
-    """The copy is complete, and the other node may claim the slots with this epoch."""
-
-    epoch: int
+    """The copy is complete, and the other node may claim the slots: save that first."""
 
 
 class ResumeWrites(NamedTuple):
@@ -72,6 +75,7 @@ class Progress(NamedTuple):
     is_whole: bool  # all that is sent while clients write
     is_complete: bool  # the keys that were left for the write pause, too
     sent_bytes: int
+    majority_epoch: int  # the largest current epoch that a majority of the voters has reported
     may_end: bool = True  # no script is running, and no manual failover
 
 
@@ -93,6 +97,7 @@ class Exporter:
         self._began_ms = self._heard_ms = self._told_ms = 0
         self._whole_ms = 0  # when all keys had been sent
         self._held_ms = 0  # when writes were stopped
+        self._claim_epoch = 0  # with which the other node is to claim the slots
         self._is_promised = False  # EOF has been sent
         self._acked_bytes = self._epoch = self._stamp_ms = 0  # of the last ACK
         self._out: list[Outcome] = []
@@ -107,6 +112,15 @@ class Exporter:
         self._become(now_ms, State.SEND_BULK_AND_STREAM)
         self._out += [Tell(b"+OK\r\n"), task.report()]
         return self._take()
+
+    def resume(self, now_ms: int, calendar_ms: int, task: Task) -> list[Outcome]:
+        """Wait for the claim again: this node had sent EOF before it restarted."""
+        assert self.task is None
+        self.task, self._is_promised = task, True
+        self._calendar_ms = calendar_ms - now_ms
+        self._held_ms = self._told_ms = now_ms
+        self._become(now_ms, State.HANDOFF)
+        return [HoldWrites(0), task.report()]
 
     def deadline(self) -> int | None:
         """When ``advance`` is wanted, though nothing happens."""
@@ -197,7 +211,8 @@ class Exporter:
         is_ready = progress.may_end and progress.is_whole and self._stamp_ms > 0
         if is_close and is_ready:
             self._held_ms = now_ms
-            self._out.append(HoldWrites())
+            self._claim_epoch = max(self._largest_epoch(), self._epoch) + 1
+            self._out.append(HoldWrites(self._claim_epoch + 1))
             self._become(now_ms, State.HANDOFF)
             return
         copied_ms = self._whole_ms - self._began_ms
@@ -208,13 +223,12 @@ class Exporter:
 
     def _promise_if_complete(self, now_ms: int, progress: Progress) -> None:
         pause_ms = self._settings.cluster_slot_migration_write_pause_timeout
-        left_ms = self._held_ms + pause_ms - now_ms
+        left_ms, epoch = self._held_ms + pause_ms - now_ms, self._claim_epoch
         if left_ms < pause_ms // 2:
             self._end(now_ms, State.FAILED, "Write pause timeout")
-        elif progress.is_complete and progress.may_end:
-            epoch = max(self._largest_epoch(), self._epoch) + 1
+        elif progress.is_complete and progress.may_end and progress.majority_epoch > epoch:
             self._is_promised = True
-            self._out += [Promise(epoch), Tell(wire.eof(epoch, self._stamp_ms, left_ms // 2))]
+            self._out += [Promise(), Tell(wire.eof(epoch, self._stamp_ms, left_ms // 2))]
 
     def _become(self, now_ms: int, state: State, error: str = "") -> None:
         assert self.task is not None

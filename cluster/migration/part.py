@@ -47,7 +47,28 @@ class Migration(MachinePart):
         self._retry_ms: int | None = None  # when the failed import is tried again
         self._failures = 0  # attempts of the pending import that count towards FAILURES_MAX
         self._version = -1  # of the cluster, when it was looked at last
-        self.engine.endings.append(lambda: self.stop("Canceled due to server shutdown"))
+        self.engine.endings.append(self._end)
+
+    def resume(self) -> None:
+        """At startup: pause writes to slots that the last run has promised to another node."""
+        cluster = self._cluster
+        node_id, slots = cluster.promise or ("", 0)
+        slots &= cluster.myself.slots
+        if not slots:
+            cluster.promise = None
+            return
+        task = Task(
+            cluster.new_id(), slots, cluster.myself.id, node_id, MIGRATE, self.engine.now_ms
+        )
+        self._remember(task)
+        self.departure.resume(task)
+        self.schedule()
+
+    def _end(self) -> None:
+        """At shutdown: cancel all tasks. A handoff that has sent EOF stays in ``nodes.conf``."""
+        for task in list(self.tasks):
+            if not task.is_over:
+                self._cancel(task, "Canceled due to server shutdown")
 
     # Commands
 
@@ -82,7 +103,7 @@ class Migration(MachinePart):
         return found
 
     def stop(self, reason: str) -> None:
-        """This node has another role now, or none."""
+        """This node is a replica now."""
         for task in list(self.tasks):
             if task is self.departure.task:
                 self.departure.resign(reason)

@@ -45,7 +45,7 @@ class State(Enum):
 _ENDS: Final = (State.FAILED, State.CANCELED)
 
 TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
-    State.NONE: (State.CONNECTING, State.SEND_BULK_AND_STREAM, *_ENDS),
+    State.NONE: (State.CONNECTING, State.SEND_BULK_AND_STREAM, State.HANDOFF, *_ENDS),
     State.CONNECTING: (State.AUTH_REPLY, State.SYNCSLOTS_REPLY, *_ENDS),
     State.AUTH_REPLY: (State.SYNCSLOTS_REPLY, *_ENDS),
     State.SYNCSLOTS_REPLY: (State.STREAMING_BUFFER, *_ENDS),

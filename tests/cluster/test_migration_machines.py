@@ -77,7 +77,6 @@ class Source:
             elif isinstance(each, exporting.HoldWrites):
                 self.holds = True
                 self.send()
-            elif isinstance(each, exporting.Promise):
                 self.epoch = max(self.epoch, each.epoch)
             elif isinstance(each, exporting.ResumeWrites):
                 self.holds = False
@@ -90,7 +89,7 @@ class Source:
     def turn(self) -> None:
         if self.machine.task is not None and self.sent_bytes == 0:
             self.send()
-        progress = exporting.Progress(self.sent_bytes > 0, self.holds, self.sent_bytes)
+        progress = exporting.Progress(self.sent_bytes > 0, self.holds, self.sent_bytes, self.epoch)
         self.do(self.machine.advance(self.world.now_ms, progress))
 
 

@@ -1,0 +1,71 @@
+"""Faults between the write pause of an atomic slot migration and the claim of its target."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster.slots import slot_of
+from tests.cluster.test_lab import run
+
+SLOT = slot_of(b"b")
+IMPORT = f"b1: CLUSTER MIGRATION IMPORT {SLOT} {SLOT}"
+
+
+@pytest.mark.parametrize("fault", ["power-off", "stop"])
+def test_a_source_that_restarts_keeps_its_promise(fault: str) -> None:
+    """The target claims at 8 s, when its replica has confirmed. The source is back at 6.3 s."""
+    run(
+        f"""\
+config *: appendonly yes
+config *: appendfsync always
+load w to slot {SLOT} rate 20 from 3s until 10s mix none
+at 4s delay b2 -> b1 4s
+at 4s {IMPORT}
+at 4100ms partition a1 -> b1
+at 4200ms {fault} a1
+at 4300ms start a1
+at 9s heal
+eventually from 9s within 9s owner {SLOT} == b1
+expect lost-writes == 0
+end 19s
+""",
+        cluster="cluster 3 x 2\nconfig *: cluster-node-timeout 8000\n",
+    )
+
+
+def test_a_source_that_restarts_takes_unclaimed_slots_back() -> None:
+    run(
+        f"""\
+config *: appendonly yes
+config *: cluster-slot-migration-write-pause-timeout 3000
+at 3s a1: SET b 1
+at 4s delay b2 -> b1 4s
+at 4s {IMPORT}
+at 4200ms kill a1
+at 4250ms b1: CLUSTER MIGRATION CANCEL ALL
+at 4300ms start a1
+at 4400ms heal
+at 8s a1: INCR b
+expect at 9s a1: GET b == 2
+expect at 9s events "Write pause timeout" == 1
+end 10s
+""",
+        cluster="cluster 3 x 2\nconfig *: cluster-node-timeout 8000\n",
+    )
+
+
+def test_a_migration_within_a_minority_loses_to_the_failover_of_its_source() -> None:
+    """With equal epochs the node with the smaller ID would win, which is the target here."""
+    run(
+        """\
+config *: cluster-require-full-coverage no
+at 4s partition {a1,b1,b2}
+at 4s b1: CLUSTER MIGRATION IMPORT 0 0
+at 7s a2: SET {3560} majority
+at 7100ms b1: CLUSTER MIGRATION CANCEL ALL
+at 8s heal
+expect at 13s a2: GET {3560} == majority
+end 14s
+""",
+        cluster="cluster {a1,a2} {b1,b2} {c1} {d1} {e1}\nconfig *: cluster-node-timeout 1000\n",
+    )
