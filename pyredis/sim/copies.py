@@ -200,16 +200,24 @@ class Copies:
         engine, replication = server.engine, server.parts.replication
         position = engine.role, replication.history.replid, replication.address, replication.link_up
         # A batch may change both the data and the role. The data changed in the old role, except
-        # for clients' writes, which waited for the promotion.
+        # for clients' writes, which waited for the promotion, and for the keys of moved slots,
+        # which a cluster node deletes as the new primary.
         was_primary = copy.is_primary
-        data, values = engine.ks.dbs[0].data, copy.values
+        may_trim = engine.role == "master" and not was_primary and self._succession.moves_keys
+        data, values, trimmed = engine.ks.dbs[0].data, copy.values, []
         for client in self._clients.values():
-            if data.get(client.ledger) != values.get(client.ledger):
+            if data.get(client.ledger) == values.get(client.ledger):
+                continue
+            if may_trim and client.ledger not in data:
+                trimmed.append(client)
+            else:
                 self._note_change(copy, client, position)
         if position != copy.position:
             self._note_position(copy, position)
         if copy.is_primary and not was_primary:
             self._note_promotion(copy)
+            for client in trimmed:
+                self._note_change(copy, client, position)
         elif copy.flushed and replication.link_up:
             self._note_full_sync(copy)
         if copy.commands:
