@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.sim.parser import parse_scenario
+from pyredis.sim.render import render
 from pyredis.sim.runner import Runner
 from sentinel.lab.kind import SENTINELS
 
@@ -87,3 +88,23 @@ def test_it_comes_to_order(name: str) -> None:
     scenario = parse_scenario(FOUND[name])
     for outcome in Runner(SENTINELS).run_seeds(scenario, range(1, 4)):
         assert outcome.succeeded, f"seed {outcome.seed}: {outcome.violations[0]}"
+
+
+def test_a_drawn_scenario_can_be_printed_and_run_again() -> None:
+    for seed in range(1, 60):
+        drawn = SENTINELS.draw_scenario(seed)
+        parsed = parse_scenario(render(drawn))
+        assert [(s.time_us, s.words) for s in parsed.steps] == [
+            (s.time_us, s.words) for s in drawn.steps
+        ]
+        assert parsed.config == drawn.config
+
+
+def test_the_campaign_draws_what_operators_do() -> None:
+    texts = [render(SENTINELS.draw_scenario(seed)) for seed in range(1, 201)]
+    for words in (
+        *("group_b", ".svc.lab", "ip6-long", "slow-resolver", "break-resolver", "new-address"),
+        *("erase", "restart", "REPLICAOF", "SENTINEL RESET", "SENTINEL REMOVE", "COORDINATED"),
+        *("-failover", "rename-command", "masterauth", "primary of group_", " 180000"),
+    ):
+        assert sum(words in text for text in texts) >= 4, words
