@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import re
 import shutil
 import subprocess
 import sys
@@ -162,7 +161,7 @@ def _reference_version() -> str:
         if shutil.which(program) is None:
             raise FileNotFoundError(f"{program} is not installed")
     banner = subprocess.check_output([*reference_command(), "--version"], text=True)
-    return re.findall(r"v=(\S+)", banner)[0]
+    return banner.partition(" v=")[2].split()[0]
 
 
 def main(words: Sequence[str] | None = None) -> int:
