@@ -15,6 +15,7 @@ from cluster.members import BUS_PORT_OFFSET
 from cluster.redirects import data_address
 from cluster.service import ClusterNode
 from pyredis.config.config import ConfigError
+from pyredis.config.file import overwrite_instead
 from pyredis.net.listeners import Listener, ListenError, listen_tcp
 from pyredis.net.tls import TLSError, server_context
 from pyredis.programs.data_node import DataServer
@@ -47,12 +48,13 @@ class NodesFile:
 
     File systems are slow to let one file take the place of another, even if nobody waits for the
     disk. So a text that only has to outlive the process is written into the old file, if it fits
-    into one page of memory: a power cut leaves the old text or the new one, on disks whose sectors
-    are as large.
+    into that file and into one page of memory: a power cut leaves the old text or the new one, on
+    disks whose sectors are as large. Empty lines fill the rest. The size must not change, because
+    it reaches the disk separately, and could cut off the last line, which holds the vote.
     """
 
     def __init__(self, path: str) -> None:
-        self.path = os.path.abspath(path)
+        self.path = os.path.realpath(path)  # a symbolic link stays one
         self.fd = -1
 
     def open(self) -> str:
@@ -80,17 +82,20 @@ class NodesFile:
         """
         data = text.encode("utf-8", "surrogateescape")
         size = os.fstat(self.fd).st_size
-        if is_synced or max(size, len(data)) > PAGE_BYTES:
-            self._replace(data)
-        else:
+        if not is_synced and len(data) <= size <= PAGE_BYTES:
             os.pwrite(self.fd, data.ljust(size, b"\n"), 0)
-            os.ftruncate(self.fd, len(data))
+            return
+        try:
+            self._replace(data)
+        except OSError as error:
+            overwrite_instead(error, self.path, data)
 
     def _replace(self, data: bytes) -> None:
         temporary = f"{self.path}.tmp"
         fd = os.open(temporary, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            os.fchmod(fd, os.fstat(self.fd).st_mode & 0o7777)
             with open(fd, "wb", closefd=False) as file:
                 file.write(data)
             os.fsync(fd)

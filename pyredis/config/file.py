@@ -494,6 +494,28 @@ def rewrite_file(
 _CANNOT_RENAME = (errno.EBUSY, errno.EXDEV, errno.EROFS, errno.EACCES, errno.EPERM)
 
 
+def overwrite_instead(error: OSError, path: str, content: bytes) -> None:
+    """Write and sync a file in place, if ``error`` shows that it cannot be replaced by a rename.
+
+    Not atomic if the power fails, but a full disk leaves the old content. Raises ``error`` if that
+    has another cause, and OSError if this write fails too.
+    """
+    # Differs from Redis: it never saves a file that is a mount point (EBUSY), as the files of most
+    # containers are, or one whose directory is not writable.
+    if error.errno not in _CANNOT_RENAME or not os.access(path, os.W_OK):
+        raise error
+    with open(path, "r+b") as file:
+        # Empty lines are valid at the end of both contents. They reserve the space first, and
+        # then cover the old tail, so the file is valid between any two system calls.
+        size = file.seek(0, os.SEEK_END)
+        file.write(b"\n" * (len(content) - size))
+        file.seek(0)
+        file.write(content.ljust(size, b"\n"))
+        file.flush()
+        os.fsync(file.fileno())
+        file.truncate(len(content))
+
+
 class DiskFiles:
     """The real disk."""
 
@@ -518,25 +540,7 @@ class DiskFiles:
         try:
             self._replace_by_rename(path, content)
         except OSError as error:
-            # Differs from Redis: it never saves a file that is a mount point (EBUSY), as the files
-            # of most containers are, or one whose directory is not writable.
-            if error.errno not in _CANNOT_RENAME or not os.access(path, os.W_OK):
-                raise
-            self._overwrite(path, content)
-
-    @staticmethod
-    def _overwrite(path: str, content: bytes) -> None:
-        """Write in place. Not atomic if the power fails, but a full disk leaves the old content."""
-        with open(path, "r+b") as file:
-            # Empty lines are valid at the end of both contents. They reserve the space first, and
-            # then cover the old tail, so the file is valid between any two system calls.
-            size = file.seek(0, os.SEEK_END)
-            file.write(b"\n" * (len(content) - size))
-            file.seek(0)
-            file.write(content.ljust(size, b"\n"))
-            file.flush()
-            os.fsync(file.fileno())
-            file.truncate(len(content))
+            overwrite_instead(error, path, content)
 
     @staticmethod
     def _replace_by_rename(path: str, content: bytes) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import re
 import socket
@@ -292,6 +293,52 @@ def test_one_process_has_a_nodes_conf(tmp_path: Path) -> None:
     os.close(other.fd)
 
 
+@pytest.mark.parametrize("is_synced", [False, True])
+def test_a_mounted_nodes_conf_is_written_in_place(
+    is_synced: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*paths: str) -> None:
+        raise OSError(errno.EBUSY, "Device or resource busy")
+
+    monkeypatch.setattr(os, "rename", refuse)
+    path = tmp_path / "nodes.conf"
+    file = NodesFile(str(path))
+    file.open()
+    for text in ("a\n", "long" * 5000, "b\n"):
+        file.write(text, is_synced)
+        assert path.read_text().strip() == text.strip()
+    assert os.listdir(tmp_path) == ["nodes.conf"]
+    with pytest.raises(InUseError):
+        NodesFile(str(path)).open()
+    os.close(file.fd)
+
+
+def test_nodes_conf_keeps_its_symbolic_link_and_its_mode(tmp_path: Path) -> None:
+    real, link = tmp_path / "volume.conf", tmp_path / "nodes.conf"
+    real.touch(0o600)
+    link.symlink_to(real)
+    file = NodesFile(str(link))
+    file.open()
+    file.write("a\n")
+    os.close(file.fd)
+    assert (real.read_text(), real.stat().st_mode & 0o777) == ("a\n", 0o600)
+
+
+def test_nodes_conf_changes_its_size_only_with_a_sync(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a power cut, one text with the size of another could lack its last line: the vote."""
+    path, synced_sizes = tmp_path / "nodes.conf", [0]
+    monkeypatch.setattr(os, "fsync", lambda fd: synced_sizes.append(path.stat().st_size))
+    file = NodesFile(str(path))
+    file.open()
+    for text in ("a long text\n", "short\n", "medium\n", "the longest text\n"):
+        file.write(text, is_synced=False)
+        assert path.read_text().strip() == text.strip()
+        assert path.stat().st_size == synced_sizes[-1]
+    os.close(file.fd)
+
+
 def test_what_a_crash_left_of_nodes_conf_does_not_stay(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -313,7 +360,7 @@ def test_what_a_crash_left_of_nodes_conf_does_not_stay(
     assert Path(file.path).read_text() == "a\n"
     for text in ("longer\n", "b\n", "long" * 5000, "c\n"):
         file.write(text, is_synced=False)
-        assert Path(file.path).read_text() == text
+        assert Path(file.path).read_text().strip() == text.strip()
     os.close(file.fd)
 
 
