@@ -51,13 +51,11 @@ _SUBCOMMANDS: Final[dict[str, Callable[..., Reply]]] = {
     "RESET": changes.reset,
     "SET-CONFIG-EPOCH": changes.set_config_epoch,
     "SETSLOT": changes.setslot,
-    "SHARDS": status.shards,
 }
 _WITH_PORTS: Final[dict[str, Callable[..., Reply]]] = {
     "NODES": status.nodes,
     "REPLICAS": status.replicas,
     "SLAVES": status.replicas,
-    "SLOTS": status.slot_ranges,
 }
 """These tell a client the ports for its kind of connection: with TLS or without."""
 
@@ -71,6 +69,8 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
         subcommands[name.encode()].handler = _handler(function)
     for name, function in _WITH_PORTS.items():
         subcommands[name.encode()].handler = _handler_with_ports(function)
+    subcommands[b"SLOTS"].handler = _slots
+    subcommands[b"SHARDS"].handler = _shards
     subcommands[b"MEET"].handler = _meet
     subcommands[b"SAVECONFIG"].handler = _saveconfig
     subcommands[b"HELP"].handler = lambda ctx: help_reply(ctx, "CLUSTER")
@@ -158,11 +158,23 @@ def _handler(function: Callable[..., Reply]) -> Callable[..., Reply]:
 
 def _handler_with_ports(function: Callable[..., Reply]) -> Callable[..., Reply]:
     def handle(ctx: ClusterContext, *arguments: bytes) -> Reply:
-        run = ctx.node.scripting.run if ctx.session.in_script else None
-        client = ctx.session if run is None else run.caller
-        return _perform(ctx, partial(function, is_tls=client.address.tls), *arguments)
+        return _perform(ctx, partial(function, is_tls=_is_tls(ctx)), *arguments)
 
     return handle
+
+
+def _is_tls(ctx: ClusterContext) -> bool:
+    run = ctx.node.scripting.run if ctx.session.in_script else None
+    return (ctx.session if run is None else run.caller).address.tls
+
+
+def _slots(ctx: ClusterContext) -> Reply:
+    resp3 = None if ctx.session.in_script else ctx.resp3
+    return _perform(ctx, partial(status.slot_ranges, is_tls=_is_tls(ctx), resp3=resp3))
+
+
+def _shards(ctx: ClusterContext) -> Reply:
+    return _perform(ctx, partial(status.shards, is_encoded=not ctx.session.in_script))
 
 
 def _meet(ctx: ClusterContext, *arguments: bytes) -> Reply:

@@ -127,7 +127,7 @@ def _slots(cluster: Cluster, node: Node | None, is_file: bool) -> Iterator[str]:
         # The file cannot mark a slot as released; read back, it would be claimed with this epoch.
         yield from slots.describe(node.claimed).split()
     elif node.slots:
-        yield node.slots_text
+        yield node.render_slots(slots.describe)
     if node is cluster.myself:
         for slot, target in sorted(cluster.migrating.items()):
             yield f"[{slot}->-{target.id}]"
@@ -224,8 +224,12 @@ def _read_node(cluster: Cluster, words: list[str]) -> None:
             if (moving := _MOVING.fullmatch(word)) is None:
                 raise ValueError(word)
             slot, other = _number(moving[1], slots.SLOTS - 1), _named(cluster, moving[3])
-            if node is cluster.myself and not node.is_replica:
-                (cluster.migrating if moving[2] == ">" else cluster.importing)[slot] = other
+            if node is not cluster.myself or node.is_replica:
+                continue
+            if moving[2] == "<":
+                cluster.importing[slot] = other
+            elif node.slots >> slot & 1:  # Redis keeps the mark of a lost slot, and ignores it
+                cluster.migrating[slot] = other
     if node is not cluster.myself:
         members.add(cluster, node)
 

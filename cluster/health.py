@@ -109,8 +109,8 @@ def report(cluster: Cluster, node: Node, voter: Node) -> None:
     agree(cluster, node)
 
 
-def suspecting(cluster: Cluster, node: Node) -> int:
-    """How many voters suspect a node, ourselves included.
+def count_reports(cluster: Cluster, node: Node) -> int:
+    """How many other voters suspect a node. Removes the reports that have expired.
 
     The word of one that was replaced since counts no more, or its shard would count twice.
     """
@@ -118,7 +118,12 @@ def suspecting(cluster: Cluster, node: Node) -> int:
     for voter_id, since_ms in list(node.reports.items()):
         if since_ms < oldest_ms or not cluster.nodes[voter_id].is_voter:
             del node.reports[voter_id]
-    return len(node.reports) + (cluster.myself.is_voter and node.health is not Health.OK)
+    return len(node.reports)
+
+
+def suspecting(cluster: Cluster, node: Node) -> int:
+    """How many voters suspect a node, ourselves included."""
+    return count_reports(cluster, node) + (cluster.myself.is_voter and node.health is not Health.OK)
 
 
 def agree(cluster: Cluster, node: Node) -> None:

@@ -12,13 +12,15 @@ of the voters suspect it. *Voters* are the primaries that have slots.
 from __future__ import annotations
 
 from enum import Enum
-from typing import TYPE_CHECKING, Final
-
-from cluster.slots import describe
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from cluster.bus import Link
     from cluster.messages import Extension, Profile
+
+T = TypeVar("T")
 
 LONG_AGO: Final = -(1 << 62)
 
@@ -81,7 +83,7 @@ class Node(Contact):
         self.never_leads = False  # a replica that does not fail over
         self.config_epoch = 0
         self.slots = 0  # what it owns in our view
-        self._slots_text = 0, ""  # the last result of ``slots_text``, and its input
+        self._rendered: dict[object, tuple[int, Any]] = {}  # by function: slots, result
         self.released = 0  # those of them that it does not claim itself
         self.given = 0  # slots that we have just imported from it: see claims.py
         self.given_ms = LONG_AGO  # when the last of them came
@@ -116,12 +118,13 @@ class Node(Contact):
         """The slots that belong with its config epoch. Only these are passed on or inherited."""
         return self.slots & ~self.released
 
-    @property
-    def slots_text(self) -> str:
-        """Its slots as in CLUSTER NODES (``0-5460 5462``); rendered again only after a change."""
-        if self._slots_text[0] != self.slots:
-            self._slots_text = self.slots, describe(self.slots)
-        return self._slots_text[1]
+    def render_slots(self, render: Callable[[int], T]) -> T:
+        """Return ``render(self.slots)``, which is computed again only after the slots change."""
+        cached = self._rendered.get(render)
+        if cached is None or cached[0] != self.slots:
+            cached = self._rendered[render] = self.slots, render(self.slots)
+        result: T = cached[1]
+        return result
 
     @property
     def is_voter(self) -> bool:

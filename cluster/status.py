@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster import redirects, slots
 from cluster.changes import find, slot_number
 from cluster.configuration import describe
+from cluster.health import count_reports
 from cluster.messages import TYPE_NAMES
 from cluster.nodes import Health, Node
 from pyredis.commands.args import integer, syntax_error
-from pyredis.protocol.resp import Error, Reply, Verbatim
+from pyredis.protocol.resp import Error, Replies, Reply, Verbatim, Wire, encode
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -47,29 +48,49 @@ def replicas(cluster: Cluster, node_id: bytes, *, is_tls: bool = False) -> Reply
 
 def count_failure_reports(cluster: Cluster, node_id: bytes) -> Reply:
     """CLUSTER COUNT-FAILURE-REPORTS node-id"""
-    return len(find(cluster, node_id).reports)
+    return count_reports(cluster, find(cluster, node_id))
 
 
 # Where slots and nodes are
 
 
-def slot_ranges(cluster: Cluster, *, is_tls: bool = False) -> Reply:
-    """CLUSTER SLOTS"""
-    runs = [
-        (first, last, owner)
-        for owner in cluster.voters()
-        for first, last in slots.ranges(owner.slots)
-    ]
-    found: dict[str, list[Reply]] = {
-        owner.id: [
+def slot_ranges(cluster: Cluster, *, is_tls: bool = False, resp3: bool | None = None) -> Reply:
+    """CLUSTER SLOTS
+
+    With ``resp3`` the reply is encoded here, each shard only once: there can be 16,384 ranges. None
+    gives plain values, as scripts need them.
+    """
+    found: dict[Node, list[Reply]] = {
+        owner: [
             _where(cluster, node, is_tls)
             for node in (owner, *cluster.replicas(owner))
             if node is owner or (node.health is not Health.FAIL and offset(cluster, node))
         ]
         for owner in cluster.voters()
     }
-    runs.sort(key=lambda run: run[0])
-    return [[first, last, *found[owner.id]] for first, last, owner in runs]
+    if resp3 is None:
+        return sorted([*run, *found[owner]] for owner in found for run in slots.ranges(owner.slots))
+    by_first, count = [b""] * slots.SLOTS, 0
+    for owner, members in found.items():
+        head, tail = b"*%d\r\n" % (2 + len(members)), encode(Replies(members), resp3)
+        runs = owner.render_slots(_encoded_runs)
+        count += len(runs)
+        for first, edges in runs:
+            by_first[first] = head + edges + tail
+    return Wire([b"*%d\r\n" % count, b"".join(filter(None, by_first))])
+
+
+def _encoded_runs(owned: int) -> list[tuple[int, bytes]]:
+    """For each range of slots: its first slot, and its first and last slot as RESP integers."""
+    return [(run[0], b":%d\r\n:%d\r\n" % run) for run in slots.ranges(owned)]
+
+
+def _edges(owned: int) -> list[int]:
+    return [edge for run in slots.ranges(owned) for edge in run]
+
+
+def _encoded_edges(owned: int) -> Wire:
+    return Wire([encode(_edges(owned))])
 
 
 def _where(cluster: Cluster, node: Node, is_tls: bool) -> Reply:
@@ -96,8 +117,8 @@ def offset(cluster: Cluster, node: Node) -> int:
     return cluster.server.offset() if node is cluster.myself else node.offset
 
 
-def shards(cluster: Cluster) -> Reply:
-    """CLUSTER SHARDS"""
+def shards(cluster: Cluster, *, is_encoded: bool = False) -> Reply:
+    """CLUSTER SHARDS. With ``is_encoded`` the slots are in wire form, which scripts cannot use."""
     # A primary without slots is listed with the node that has replaced it: same shard id.
     serving = {node.shard_id: node for node in cluster.voters() if node.shard_id}
     found: dict[Node, list[Node]] = {}
@@ -108,7 +129,7 @@ def shards(cluster: Cluster) -> Reply:
         found.setdefault(primary, []).append(node)
     return [
         {
-            b"slots": [edge for run in slots.ranges(primary.slots) for edge in run],
+            b"slots": primary.render_slots(_encoded_edges) if is_encoded else _edges(primary.slots),
             b"nodes": [_shard_member(cluster, node) for node in members],
         }
         for primary, members in found.items()

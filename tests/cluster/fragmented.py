@@ -3,15 +3,14 @@
     python -m tests.cluster.fragmented [--nodes 20] [--primaries 5] [--node-timeout 3000]
 
 Prints the seconds from the first ADDSLOTS until every node reports ``cluster_state:ok``, and the
-median milliseconds of CLUSTER SAVECONFIG and CLUSTER NODES. The exit status is 1 if ours is not up
-within 10 s, or if a command takes more than three times as long as on Redis.
+server's CPU time for each of ``COMMANDS``. The exit status is 1 if ours is not up within 10 s, or
+if a command takes more than three times as long as on Redis.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
-import statistics
 import sys
 import tempfile
 import time
@@ -27,18 +26,25 @@ from tests.support import REDIS_SERVER, WireClient
 
 UP_MAX_S: Final = 10
 RATIO_MAX: Final = 3
-COMMANDS: Final = ("SAVECONFIG", "NODES")
+COMMANDS: Final = ("SAVECONFIG", "NODES", "SLOTS", "SHARDS", "INFO")
+CALLS: Final = 10
 
 
-def median_ms(node: Process, subcommand: str) -> float:
-    """The median time of 51 calls of a CLUSTER subcommand."""
+def cpu_ms(node: Process, subcommand: str) -> float:
+    """The server's CPU time for one call of a CLUSTER subcommand: the best of three series."""
     times = []
     with contextlib.closing(WireClient(node.port, 30, node.host)) as client:
-        for _ in range(51):
-            started_s = time.perf_counter()
-            client("CLUSTER", subcommand)
-            times.append(1000 * (time.perf_counter() - started_s))
-    return statistics.median(times)
+        for _ in range(3):
+            started_s = _used_s(node)
+            for _ in range(CALLS):
+                client("CLUSTER", subcommand)
+            times.append(1000 * (_used_s(node) - started_s) / CALLS)
+    return min(times)
+
+
+def _used_s(node: Process) -> float:
+    info = node.info("cpu")
+    return float(info["used_cpu_sys"]) + float(info["used_cpu_user"])
 
 
 def measure(kind: str, options: argparse.Namespace) -> tuple[float, list[float]]:
@@ -60,7 +66,7 @@ def measure(kind: str, options: argparse.Namespace) -> tuple[float, list[float]]
             assert node("CLUSTER", "ADDSLOTS", *share) == b"OK"
         until(lambda: all(map(is_served, group)), 120, "the cluster is up")
         up_s = time.perf_counter() - started_s
-        return up_s, [median_ms(group[0], name) for name in COMMANDS]
+        return up_s, [cpu_ms(group[0], name) for name in COMMANDS]
 
 
 def main() -> int:

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from cluster import changes, nodes, roles
+from cluster import changes, roles, slots, status
 from cluster.commands import command_table
 from cluster.nodes import Node
 from cluster.service import LONG_MS, ClusterNode
@@ -17,7 +17,8 @@ from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.ports.machine import Send
 from pyredis.ports.system import ManualClock
-from tests.support import EngineClient
+from pyredis.protocol.resp import encode
+from tests.support import EngineClient, parse_reply
 
 
 class Shell:
@@ -201,17 +202,36 @@ def test_nodes_conf_is_written_once_for_a_batch() -> None:
     assert " 0-9\n" in shell.text
 
 
-def test_unchanged_slots_are_not_rendered_again(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("subcommand", ["SAVECONFIG", "NODES", "SLOTS", "SHARDS"])
+def test_unchanged_slots_are_not_rendered_again(
+    subcommand: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     node, clock = make()
     cluster, client = node.service.cluster, EngineClient(node, clock)
     node.service.start()
     cluster.assign(0b0101, know(node, "a"))
-    client("CLUSTER", "SAVECONFIG")
-    rendered: list[int] = []
-    monkeypatch.setattr(nodes, "describe", lambda slots: rendered.append(slots) or "1")
-    for words in (["ADDSLOTS", "1"], ["SAVECONFIG"], ["NODES"]):
-        client("CLUSTER", *words)
-    assert rendered == [0b0010]
+    client("CLUSTER", subcommand)
+    rendered: set[int] = set()
+    ranges = slots.ranges
+    monkeypatch.setattr(slots, "ranges", lambda owned: rendered.add(owned) or ranges(owned))
+    client("CLUSTER", "ADDSLOTS", 1)
+    client("CLUSTER", subcommand)
+    assert rendered == {0b0010}
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_encoded_slots_and_shards_equal_the_plain_ones(protocol: int) -> None:
+    node, clock = make()
+    cluster, client = node.service.cluster, EngineClient(node, clock)
+    node.service.start()
+    cluster.assign(0b1100101, know(node, "a"))
+    client("HELLO", protocol)
+    for slot in (1, 16383):
+        client("CLUSTER", "ADDSLOTS", slot)
+        for name, plain in (("SLOTS", status.slot_ranges), ("SHARDS", status.shards)):
+            assert client("CLUSTER", name) == parse_reply(encode(plain(cluster), protocol == 3))[0]
+    script = "return {#redis.call('CLUSTER', 'SLOTS'), #redis.call('CLUSTER', 'SHARDS')}"
+    assert client("EVAL", script, 0) == [5, 2]
 
 
 def test_debug_reaches_the_bus() -> None:
