@@ -180,7 +180,8 @@ def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
     # If the move is given up, the target stays importing: ASK must still reach the keys it has.
     if owner is myself and (source := cluster.importing.pop(slot, None)) is not None:
         claims.claim_imported(cluster, slot, source)
-    is_empty = was_mine and not myself.slots
+    # Differs from Redis, which also follows while it is importing keys, and so deletes them.
+    is_empty = was_mine and not myself.slots and not claims.may_have_only_copies(cluster)
     if is_empty and cluster.settings.cluster_allow_replica_migration:
         cluster.log("warning", f"Configuration change detected: following {owner.id} now")
         roles.follow(cluster, owner)

@@ -22,7 +22,8 @@ them back. The slots in a replica's header are never treated as a claim.
 
 Differs from Redis. The old owner of a slot that we have just imported may still claim it, in a
 message that is on its way, and with an epoch that it has taken for another reason. Accepting that
-would delete the only copy of the keys. So for one node timeout we answer with a larger epoch.
+would delete the only copy of the keys. So we answer with a larger epoch, until the old owner has
+released the slot, and for one node timeout at most.
 """
 
 from __future__ import annotations
@@ -55,6 +56,10 @@ def hear(cluster: Cluster, sender: Node, profile: messages.Profile) -> bool:
         if profile.config_epoch > sender.config_epoch:
             sender.config_epoch = profile.config_epoch
             cluster.changed()
+        if profile.config_epoch < cluster.myself.config_epoch:
+            # No delayed header can beat our claim now. A later claim is deliberate, and outbidding
+            # it would make both nodes raise their epochs in turn.
+            sender.given &= profile.slots
         accept(cluster, sender, profile.config_epoch, profile.slots)
         if old is not None and sender.slots:
             roles.tell_switch(cluster, old, sender)
@@ -92,7 +97,8 @@ def _apply(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) ->
             if owner.config_epoch >= config_epoch:
                 contested &= owner.released
             granted |= contested
-            if owner.claimed and not owner.claimed & ~contested:
+            # A failover: a node without slots takes all slots of another.
+            if owner.claimed and not owner.claimed & ~contested and not claimant.slots:
                 open_slots.replace(cluster, owner, claimant)
     if lost := shard.claimed & granted:
         if not cluster.unconfirmed:
@@ -109,7 +115,8 @@ def _keep_unmoved_keys(cluster: Cluster, claimant: Node, lost: int) -> None:
     reported by ``redis-cli --cluster check``, and ``fix`` moves its keys.
     """
     for slot, target in cluster.migrating.items():
-        if target is claimant and lost >> slot & 1 and cluster.server.count_keys(slot):
+        is_target = target is claimant or target.shard_id == claimant.shard_id != ""
+        if is_target and lost >> slot & 1 and cluster.server.count_keys(slot):
             cluster.log("warning", f"Slot {slot} went to {claimant.id} before all of its keys did")
             cluster.importing[slot] = claimant
 
@@ -140,10 +147,15 @@ def _heir(cluster: Cluster, claimant: Node, lost: int) -> Node | None:
     heir = _successor(cluster, claimant)
     if heir is not None:
         return heir
-    if cluster.unconfirmed or any(map(cluster.server.count_keys, cluster.importing)):
-        return None  # a full sync would delete keys that may exist nowhere else
+    if may_have_only_copies(cluster):
+        return None
     is_allowed = cluster.settings.cluster_allow_replica_migration or claimant.slots == lost
     return claimant if is_allowed else None
+
+
+def may_have_only_copies(cluster: Cluster) -> bool:
+    """Whether a full sync could delete keys, in slots of other nodes, that exist nowhere else."""
+    return bool(cluster.unconfirmed) or any(map(cluster.server.count_keys, cluster.importing))
 
 
 def _successor(cluster: Cluster, claimant: Node) -> Node | None:
@@ -256,5 +268,10 @@ def _remember(cluster: Cluster, replica: messages.Profile) -> None:
     ):
         return  # the claim has been superseded
     cluster.log("warning", f"Others know our claim of epoch {replica.config_epoch}: we keep it")
+    # Slots that only the old file lists have moved since. With this epoch we would win them back,
+    # and their owner would delete its keys.
+    cluster.assign(cluster.myself.slots & ~replica.slots, None)
+    for slot in slots.members(replica.slots & slots.of(cluster.importing)):
+        del cluster.importing[slot]
     roles.lead(cluster, replica.slots, replica.config_epoch)
     roles.drop_lost_keys(cluster)

@@ -356,6 +356,8 @@ def _learn(cluster: Cluster, sender: Node, extensions: tuple[Extension, ...]) ->
         sender.hostname = texts.get(messages.HOSTNAME, "")
         sender.human_name = texts.get(messages.HUMAN_NAME, "")
     sender.shard_id = texts.get(messages.SHARD_ID, sender.shard_id)
+    if sender is cluster.myself.primary:  # it may not have been known when we began to follow
+        cluster.myself.shard_id = sender.shard_id or cluster.myself.shard_id
     for each in extensions:
         if each.type == messages.FORGOTTEN and len(each.data) == 48:
             ban_ms = 1000 * int.from_bytes(each.data[40:], "big")

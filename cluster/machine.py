@@ -78,8 +78,11 @@ class Machine:
     def at(self, now_ms: int) -> Cluster:
         """The cluster at that time, for a command or a look."""
         cluster = self.cluster
+        idle_ms, timeout_ms = now_ms - cluster.now_ms, cluster.node_timeout_ms
         cluster.now_ms = now_ms
-        if now_ms - self._due_ms >= cluster.node_timeout_ms:
+        # A stop can begin right after the last step, up to half a node timeout before the next
+        # PING is due. The second condition tells it from a sleep with nothing to do.
+        if idle_ms >= timeout_ms and now_ms - self._due_ms >= timeout_ms // 2:
             heartbeats.was_suspended(cluster, self._due_ms)
             self._due_ms = now_ms
         return cluster

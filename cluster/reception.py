@@ -68,7 +68,7 @@ def _pass_on(cluster: Cluster, sender: Node, message: Message) -> None:
         votes.hear(cluster, sender, message)
     elif kind == messages.AUTH_ACK:
         election.hear_vote(cluster, sender, message)
+    elif kind == messages.MFSTART and message.profile.primary_id:
+        handover.asked(cluster, sender)  # by its role when it sent this: it may be promoted by now
     elif kind == messages.MFSTART and sender is cluster.myself.primary:
         handover.invited(cluster, sender)
-    elif kind == messages.MFSTART:
-        handover.asked(cluster, sender)

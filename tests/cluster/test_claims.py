@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster import claims, election, messages
+from cluster import claims, configuration, election, messages
 from cluster.messages import Update
 from cluster.nodes import Node
 from cluster.redirects import settled
@@ -23,6 +23,15 @@ def formed() -> World:
 
 def seen_by(member: Member, other: Member) -> Node:
     return member.cluster.nodes[other.id]
+
+
+def move(world: World, slot: int, source: Member, target: Member) -> None:
+    """Move a slot as ``redis-cli --cluster reshard`` does."""
+    run(target, "SETSLOT", slot, "IMPORTING", source.id)
+    run(source, "SETSLOT", slot, "MIGRATING", target.id)
+    for member in (target, source):
+        run(member, "SETSLOT", slot, "NODE", target.id)
+    world.run(50)
 
 
 def report(member: Member, claimant: Member, slots: int) -> None:
@@ -144,6 +153,36 @@ def test_a_primary_that_starts_from_an_old_file_resumes_its_claim() -> None:
     world.check_settled()
 
 
+def test_a_resumed_claim_leaves_out_the_slots_that_only_the_old_file_lists() -> None:
+    world = formed()
+    forgetful, target, other, replica = world.members[:4]
+    forgetful.disk_fails = True
+    move(world, 0, forgetful, target)
+    move(world, 12_000, other, forgetful)
+    target.server.keys, forgetful.server.keys = SLOT, 1 << 12_000
+    world.kill(forgetful)
+    world.part([forgetful], [m for m in world.members if m is not replica])
+    forgetful.start()
+    forgetful.command(lambda: configuration.check_data(forgetful.cluster))
+    world.run(100)
+    world.heal()
+    assert world.run(10_000, world.is_settled)
+    assert target.server.keys == target.cluster.myself.slots & SLOT == SLOT
+    assert settled(forgetful.cluster) >> 12_000 & 1
+
+
+def test_a_slot_that_is_taken_back_at_once_starts_no_race_for_epochs() -> None:
+    world = formed()
+    source, target = world.members[:2]
+    move(world, 0, source, target)
+    epoch = source.cluster.epoch
+    run(source, "SETSLOT", 0, "IMPORTING", target.id)
+    run(source, "SETSLOT", 0, "NODE", source.id)
+    world.run(100)
+    assert world.is_settled()
+    assert (source.cluster.myself.slots & SLOT, source.cluster.epoch) == (SLOT, epoch + 1)
+
+
 def test_a_late_claim_of_the_source_is_outbid_only_for_a_node_timeout() -> None:
     world = formed()
     source, target = world.members[:2]
@@ -216,6 +255,42 @@ def test_a_move_that_is_given_up_leaves_all_keys_reachable(source_has_keys: bool
         assert run(member, "SETSLOT", 0, "NODE", source.id) == b"OK"
     assert bool(source.cluster.migrating) == source_has_keys
     assert 0 in target.cluster.importing
+
+
+def test_a_node_that_gives_its_last_slot_away_keeps_the_keys_that_it_is_importing() -> None:
+    world = formed()
+    source, target = half_moved(world)
+    run(target, "DELSLOTSRANGE", 5462, 10_921)
+    assert run(target, "SETSLOT", 5461, "NODE", source.id) == b"OK"
+    assert (target.is_primary, target.server.keys) == (True, SLOT)
+
+
+def test_a_move_is_not_redirected_to_the_node_that_takes_the_last_slot_of_its_target() -> None:
+    world = formed()
+    source, target = half_moved(world)
+    other = world.members[2]
+    run(target, "DELSLOTSRANGE", 5462, 10_921)
+    world.run(10)
+    run(other, "SETSLOT", 5461, "IMPORTING", target.id)
+    run(other, "SETSLOT", 5461, "NODE", other.id)
+    world.run(100)
+    assert source.cluster.migrating == {0: seen_by(source, target)}
+
+
+def test_unmoved_keys_survive_the_claim_of_the_successor_of_a_target_without_slots() -> None:
+    world = formed()
+    source, target = half_moved(world)
+    heir = world.members[4]
+    run(target, "DELSLOTSRANGE", 5461, 10_921)
+    world.run(10)
+    world.part([target], [m for m in world.members if m is not heir])
+    run(target, "SETSLOT", 0, "NODE", target.id)
+    world.run(10)
+    world.kill(target)
+    run(heir, "FAILOVER", "TAKEOVER")
+    world.run(100)
+    assert source.server.keys == SLOT
+    assert source.cluster.importing == {0: seen_by(source, heir)}
 
 
 # Epochs and votes

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from random import Random
 
 import pytest
@@ -158,3 +159,22 @@ def test_a_node_starts_from_a_file_that_redis_accepts(name: str) -> None:
 def test_numbers_that_fit_no_packet_are_refused(old: str, new: str) -> None:
     with pytest.raises(ConfigurationError):
         load(REDIS_7_0.replace(old, new))
+
+
+def test_a_shard_gets_one_id_after_a_start_from_files_without_shard_ids() -> None:
+    world = World()
+    world.form()
+    world.run(1000)
+    for member in world.members:
+        world.kill(member)
+    for member in world.members:
+        member.file = re.sub(r",,\S+", "", member.file)
+        member.start()
+    world.run(5000)
+    ids = {node.shard_id for member in world.members for node in member.cluster.nodes.values()}
+    assert len(ids) == 3
+
+
+def test_a_migrating_mark_on_a_slot_of_another_node_is_dropped() -> None:
+    """Redis leaves the mark when it loses the slot by gossip, and then ignores it."""
+    assert not load(REDIS_7_0.replace("[5->", "[6000->")).migrating

@@ -2,14 +2,27 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import pytest
 
-from cluster import changes, election, handover, health, heartbeats, inquiry, roles, status, votes
+from cluster import (
+    changes,
+    election,
+    handover,
+    health,
+    heartbeats,
+    inquiry,
+    messages,
+    reception,
+    roles,
+    status,
+    votes,
+)
 from cluster.nodes import Health, Node
 from cluster.view import Cluster
-from tests.cluster.world import Member, World
+from tests.cluster.world import TICK, Member, World
 
 
 def formed(**options: int) -> World:
@@ -398,6 +411,49 @@ def test_a_stopped_primary_that_was_replaced_takes_no_write(is_cut_off: bool) ->
 
     assert not world.run(6000, takes_writes)
     assert not victim.server.is_deferring, "clients get an answer in the end"
+
+
+@pytest.mark.parametrize("phase_ms", range(0, 1000, 125))
+def test_a_stop_of_just_one_node_timeout_is_noticed(phase_ms: int) -> None:
+    """The stop begins some time before the next deadline, and that time counts."""
+    world = formed(node_timeout_ms=2000)
+    victim = world.members[0]
+    world.run(phase_ms)
+    world.freeze(victim)
+    world.run(2000)
+    victim.is_frozen = False
+    victim.event(TICK)
+    assert victim.server.is_deferring
+
+
+def test_an_idle_node_does_not_take_its_sleep_for_a_stop() -> None:
+    world = formed(primaries=1, replicas=0, node_timeout_ms=200)
+    world.run(5000)
+    assert not [line for line in world.members[0].log if "No time passed" in line]
+
+
+def test_an_old_request_of_the_promoted_replica_undoes_no_failover() -> None:
+    """MFSTART waits in a socket of a hung primary, while the operator goes on with FORCE."""
+    world = formed()
+    old, heir = world.members[0], world.members[3]
+    request = heir.cluster.message(messages.MFSTART)
+    heir.command(lambda: changes.failover(heir.cluster, b"FORCE"))
+    assert world.run(1000, lambda: not old.is_primary)
+    link = old.cluster.nodes[heir.id].inbound
+    assert link is not None
+    old.command(lambda: reception.receive(old.cluster, link, request))
+    assert not world.run(1000, lambda: old.is_primary)
+
+
+def test_the_report_of_a_dead_voter_expires_in_the_count() -> None:
+    world = formed()
+    observer, reporter, suspect = world.members[:3]
+    world.part([reporter], [suspect])
+    count = partial(status.count_failure_reports, observer.cluster, suspect.id.encode())
+    assert world.run(5000, lambda: count() == 1)
+    world.kill(reporter)
+    world.run(4100)
+    assert observer.command(count) == 0
 
 
 def test_an_old_fail_flag_of_a_replica_replaces_no_healthy_primary() -> None:
