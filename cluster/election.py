@@ -67,6 +67,8 @@ def objection(cluster: Cluster) -> str | None:
         return None
     if primary.health is not Health.FAIL:
         return "its primary has not failed"
+    if cluster.now_ms < cluster.unsure_until_ms:
+        return "this process was stopped, so the failure of its primary may be over"
     if not primary.claimed:
         return "its primary has no slots"
     if settings.cluster_replica_no_failover:
@@ -142,7 +144,7 @@ def run(cluster: Cluster) -> int:
     if objection(cluster) is not None:
         if election.primary is not None:
             cluster.election = Election()
-        return NEVER
+        return cluster.unsure_until_ms if cluster.now_ms < cluster.unsure_until_ms else NEVER
     if election.primary is not myself.primary:
         election = _prepare(cluster)
     if not election.epoch:

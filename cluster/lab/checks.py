@@ -232,7 +232,7 @@ class ClusterChecks:
             return
         self._looked["replaced"] += 1
         spent_us = self._world.now_us - since_us - _held_us(node)
-        is_ready = cluster.is_ok and not cluster.handover.is_pausing
+        is_ready = cluster.is_ok and not node.engine.pause.pauses_writes
         if is_ready and spent_us > _timeout_us(node) * 3 // 2 + _SLACK_US:
             said = f"{seconds(spent_us)} after another node was elected in its place"
             self._fail("replaced", f"{node.name} takes writes {said}")

@@ -246,3 +246,18 @@ def test_a_replica_that_ends_on_a_full_disk_has_promised_nothing_about_its_last_
         end 5s
     """
     run(text)
+
+
+def test_a_replica_that_was_stopped_asks_for_no_votes_on_an_old_fail_flag() -> None:
+    text = """
+        config a2: cluster-replica-no-failover yes
+        config *: cluster-replica-validity-factor 0
+        at 3s pause a1
+        at 4800ms resume a1
+        at 5s pause a2
+        at 6s a2: CONFIG SET cluster-replica-no-failover no
+        at 14s resume a2
+        expect a2 INFO replication role == slave
+        end 17s
+    """
+    run(text)
