@@ -99,7 +99,9 @@ def _auth(as_user: Callable[..., Reply], ctx: ClusterContext, *credentials: byte
     if not internal.is_secret(ctx.node.service.cluster, credentials[1]):
         raise Error("WRONGPASS invalid internal password")
     session = ctx.session
-    session.user = session.restricted = None
+    if ctx.ks.unit.depth:  # the rest of the transaction would run without the gate
+        raise Error("ERR Command not allowed inside a transaction")
+    session.user, session.restricted = None, internal.permitted
     session.authenticated = True
     ctx.engine.refresh(session)
     return OK

@@ -2,9 +2,12 @@
 
 Each node generates a secret at startup and sends it to the other members in a ping extension. A
 member presents it with ``AUTH "internal connection" <secret>``. The connection then has no ACL
-user, so it needs neither ``masterauth`` nor any ACL rule, and it may run the commands that are
-closed to clients. The secret is never written to a file or shown by a command. As in Redis, anyone
-who can reach the cluster bus can obtain it: protect the bus with TLS or a firewall.
+user, so it needs neither ``masterauth`` nor any ACL rule. It may run CLUSTER SYNCSLOTS, which is
+closed to clients, and no other command. The secret is never written to a file or shown by a command.
+
+As in Redis, the bus authenticates nobody unless it uses TLS with client certificates. Any host that
+can reach it, or that a user with the right to CLUSTER MEET introduces, can obtain the secret, and
+with it the keys of this node. Protect the bus with TLS or a firewall.
 
 Source: the behavior of Redis 8.8.
 """
@@ -14,12 +17,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster import messages, redirects
+from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
     from cluster.messages import Extension
     from cluster.nodes import Node
     from cluster.view import Cluster
     from pyredis.clients.session import Session
+    from pyredis.engine.engine import Engine
+    from pyredis.specs.registry import Entry
 
 USER: Final = b"internal connection"  # ACL user names cannot contain a space
 SECRET_BYTES: Final = 24
@@ -53,6 +59,14 @@ def is_secret(cluster: Cluster, password: bytes) -> bool:
     import hmac
 
     return bool(cluster.secret) and hmac.compare_digest(password, cluster.secret)
+
+
+def permitted(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
+    """The gate of an internal connection: None for a command that it may run."""
+    # Differs from Redis, where the secret grants all commands, also CONFIG SET and ACL SETUSER.
+    if entry.spec.name == "CLUSTER SYNCSLOTS" or "no_auth" in entry.spec.flags:
+        return None
+    return Error(f"NOPERM An internal connection cannot run the '{entry.name}' command")
 
 
 def is_internal(session: Session) -> bool:

@@ -117,9 +117,9 @@ class Guard:
 
     def _restriction(self, session: Session) -> Gate | None:
         """The gate for a session whose user may not do everything."""
-        if session.user is None or self._user(session.user).unrestricted:
-            return None
-        return self.permitted
+        if session.user is None:
+            return session.restricted  # not an ACL user: it keeps the gate that it was given
+        return None if self._user(session.user).unrestricted else self.permitted
 
     def _user(self, name: bytes) -> User:
         return self._acl.users.get(name, self._nobody)

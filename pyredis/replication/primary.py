@@ -428,10 +428,12 @@ class Primary:
         downstream = self.replicas.get(session)
         if downstream is None:
             return
-        downstream.acked_offset = max(downstream.acked_offset, offset)
+        # Differs from Redis: an offset beyond our own would confirm writes that are yet to come.
+        sent = self.history.offset
+        downstream.acked_offset = max(downstream.acked_offset, min(offset, sent))
         downstream.has_aof = fsynced is not None
         if fsynced is not None:
-            downstream.fsynced_offset = max(downstream.fsynced_offset, fsynced)
+            downstream.fsynced_offset = max(downstream.fsynced_offset, min(fsynced, sent))
         downstream.acked_ms = self.engine.steady_ms
         downstream.heard = True
         if downstream.starts_on_ack and downstream.phase is Phase.ONLINE:

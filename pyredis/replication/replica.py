@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     from pyredis.ports.machine import Address
 
 _SECOND_MS: Final = 1000  # between attempts, acknowledgements and newlines
-_FULL_RESYNC: Final = re.compile(rb"\+FULLRESYNC ([0-9A-Za-z]{40}) (\d{1,19})\Z")
+_FULL_RESYNC: Final = re.compile(rb"\+FULLRESYNC ([0-9A-Za-z]{40}) (\d{1,18})\Z")
 _CONTINUE: Final = re.compile(rb"\+CONTINUE ([0-9A-Za-z]{40})\Z")
 _VALKEY_VERSION: Final = b"10.0.0"  # whose snapshots we read; Valkey asks before it sends them
 _LATER: Final = (b"-NOMASTERLINK", b"-LOADING")

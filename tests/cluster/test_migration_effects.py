@@ -83,6 +83,19 @@ def test_syncslots_is_closed_to_clients(words: str) -> None:
     assert not list(node.service.migration.tasks)
 
 
+def test_the_secret_permits_no_other_command() -> None:
+    node, clock = serving()
+    admin, client = EngineClient(node, clock), EngineClient(node, clock)
+    login = ("AUTH", internal.USER, node.service.cluster.secret)
+    admin("MULTI")
+    admin(*login)
+    assert admin("EXEC") == [b"ERR Command not allowed inside a transaction"]
+    assert client(*login) == b"OK"
+    admin("ACL", "SETUSER", "default", ">password")  # all sessions get their gates anew
+    for command in ("GET b", "ACL SETUSER x on", "CONFIG GET masterauth", "EVAL return 0", "SYNC"):
+        assert client(*command.split()).startswith(b"NOPERM"), command
+
+
 @pytest.mark.parametrize(
     "words",
     [

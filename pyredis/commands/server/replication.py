@@ -6,6 +6,7 @@ What they do is in ``pyredis.replication``: who follows whom in ``node``, what r
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from pyredis.commands.args import INT64_MAX, canonical_integer, integer, integer_in, syntax_error
@@ -18,6 +19,8 @@ from pyredis.specs.registry import CommandGroup
 command = CommandGroup("server")
 
 _PORT_MAX: Final = 65535
+_HOST: Final = re.compile(rb"[^\x00-\x20,=]*")  # without the separators of INFO
+_CAPABILITIES: Final = frozenset(("eof", "psync2"))  # others are ignored
 
 
 def _text(word: bytes) -> str:
@@ -149,16 +152,19 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
     for option, value in zip(args[::2], args[1::2], strict=True):
         word = option.lower()
         if word == b"listening-port":
-            downstream.port = integer(value)
+            # Differs from Redis, which puts any port and host into INFO, where Sentinel reads them.
+            downstream.port = integer_in(value, 0, _PORT_MAX)
         elif word == b"ip-address":
             if len(value) > 255:
                 raise Error(
                     b"ERR REPLCONF ip-address provided by replica instance is too long: %d bytes"
                     % len(value)
                 )
+            if not _HOST.fullmatch(value):
+                raise Error("ERR REPLCONF ip-address contains invalid characters")
             downstream.announced_host = _text(value)
         elif word == b"capa":
-            downstream.capabilities.add(_text(value).lower())
+            downstream.capabilities |= {_text(value).lower()} & _CAPABILITIES
         elif word == b"ack":
             if not downstream.attached:
                 return NO_REPLY
