@@ -3,7 +3,7 @@
 Each node generates a secret at startup and sends it to the other members in a ping extension. A
 member presents it with ``AUTH "internal connection" <secret>``. The connection then has no ACL
 user, so it needs neither ``masterauth`` nor any ACL rule. It may run CLUSTER SYNCSLOTS, which is
-closed to clients, and no other command. The secret is never written to a file or shown by a command.
+closed to clients, and no other command. The secret is never saved, and no command shows it.
 
 As in Redis, the bus authenticates nobody unless it uses TLS with client certificates. Any host that
 can reach it, or that a user with the right to CLUSTER MEET introduces, can obtain the secret, and

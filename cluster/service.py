@@ -103,7 +103,7 @@ class Service(MachinePart):
         engine.last.set(Last.CONFIG, self.persist, True)
         engine.cron_jobs.append(self._limit_links)
         engine.endings.append(self._end)
-        engine.replaced.append(self._leave_trimming)
+        engine.replaced.append(self._data_replaced)
         engine.config.subscribe(SETTINGS, self._settings_changed)
 
     # Life
@@ -225,6 +225,13 @@ class Service(MachinePart):
             replication.follow(*address)
         else:
             replication.rest("the address of the primary is not known")
+
+    def _data_replaced(self) -> None:
+        """A full sync, or DEBUG on a primary, has loaded other data, with other marks."""
+        self.migration.cancel(None)
+        self._leave_trimming()
+        if not self.cluster.myself.is_replica:
+            self.trimmer.recall(self.cluster.myself.slots)
 
     def _leave_trimming(self) -> None:
         self.trimmer.follow(self.cluster.myself.shard.slots)

@@ -5,7 +5,7 @@
 
 The names are facts and are in ``redis-commands.txt``. Nothing of the states is typed:
 
-1. *not yet*: our command table has no such command.
+1. *not yet*: neither the table of a lone server nor that of a cluster node has it.
 2. *differs*: a row of ``differences.py`` names it, or it is one of the HELPs, which have a row in
    common; or it lacks what a lone node has no use for, and says so (``LACKS``).
 3. *done*: everything else.
@@ -24,6 +24,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from cluster.commands import command_table as cluster_table
 from compat.differences import ROWS
 from compat.generate import Generator
 from pyredis.commands.table import command_table
@@ -35,11 +36,13 @@ TRANSACTION: Final = ("MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH")
 """What the harness sends by itself, around the commands that it draws."""
 
 LACKS: Final = {
+    "CLUSTER MIGRATION": "between pyredis nodes only",
+    "CLUSTER SYNCSLOTS": "its subcommands are those of our own protocol between nodes",
     "MODULE LOAD": "modules are native code and cannot be loaded here",
     "MODULE LOADEX": "modules are native code and cannot be loaded here",
     "SCRIPT DEBUG": "there is no debugger for scripts",
 }
-"""Commands, or containers, that are there to say what is not."""
+"""Commands, or containers, that lack a part of what they do in Redis, with the reason."""
 
 
 @dataclass(frozen=True)
@@ -76,7 +79,7 @@ def names() -> list[tuple[str, str]]:
 def matrix() -> list[Command]:
     """The state of every command."""
     table = command_table()
-    here = {entry.spec.name for entry in table.all()}
+    here = {entry.spec.name for each in (table, cluster_table()) for entry in each.all()}
     generator = Generator(table.all())
     compared = {name for group in generator.templates.values() for name, _ in group}
     compared |= {template.name for template in generator.blocking} | set(TRANSACTION)

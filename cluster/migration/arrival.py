@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster import epochs, internal
 from cluster.migration import importing
+from cluster.migration.tasks import State
 from cluster.nodes import Health
 from pyredis.ports.machine import Address, Close, Connect, Send
 from pyredis.replication.downstream import Phase
@@ -68,6 +69,13 @@ class Arrival:
     def deliver(self, event: Event) -> None:
         """Something has happened to the link."""
         self._do(self._machine.step(self._engine.steady_ms, event))
+        if self.task is not None and self.task.state is State.TAKEOVER:
+            # The source deletes its keys when it sees the claim. Under ``appendfsync everysec``, a
+            # power cut here would then lose data of any age.
+            try:
+                self._service.node.aof.feed.flush_and_sync()
+            except OSError as error:
+                self.fail(f"The append-only file cannot be synced: {error.strerror}")
 
     def advance(self) -> None:
         """Take the slots over if that is possible now."""

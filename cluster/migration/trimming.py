@@ -51,6 +51,7 @@ class Trimmer:
         self.arriving = 0  # those whose keys are being copied to here
         self._mirrored: dict[bytes, int] = {}  # on a replica: the slots of each mark
         self._mark = b""
+        self._was_flushed = False  # the mark was missing when it was written again
         self._pages: Iterator[list[bytes]] = iter(())
 
     @property
@@ -60,8 +61,8 @@ class Trimmer:
 
     @property
     def is_marked(self) -> bool:
-        """Whether the mark is there; it goes when somebody empties the database."""
-        return self._mark in self._engine.ks.dbs[0].data
+        """Whether the mark has been there since ``expect``; a flush deletes it."""
+        return not self._was_flushed and self._mark in self._engine.ks.dbs[0].data
 
     def recall(self, owned: int) -> None:
         """Go on where an earlier life of this node, or our primary, has stopped. O(keys)."""
@@ -107,6 +108,7 @@ class Trimmer:
         self.keep(arriving)
         self.arriving |= arriving
         self._write_mark()
+        self._was_flushed = False
 
     def follow(self, owned: int) -> None:
         """Leave trimming to a primary that owns these slots, and hide what is marked. O(keys)."""
@@ -173,6 +175,7 @@ class Trimmer:
         """Hide these keys, and have the mark tell the truth: a new one comes before the old one."""
         db, void = self._engine.ks.dbs[0], self.dropped | self.arriving
         self._hide()
+        self._was_flushed = not self.is_marked
         old, self._mark = self._mark, b""
         if void:
             self._mark, value = _mark_for(void), describe(void).encode()

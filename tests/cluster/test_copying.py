@@ -156,3 +156,51 @@ def test_a_large_value_is_sent_in_slices_while_it_changes(add: str) -> None:
     client("EXPIRE", "k", 100)
     client("HEXPIRE", "k", 50, "FIELDS", 1, 7)
     assert max(map(len, copy_under_load(client, lambda turn: write(turn + 2050)))) < 2 * SLICE_BYTES
+
+
+PIECEWISE = """\
+XADD k * f v|XADD k * g w|XADD k MAXLEN ~ 6 * f v|XADD k MAXLEN 4 * f v|XTRIM k MAXLEN 0|XDEL k ID
+XGROUP CREATE k G 0 MKSTREAM|XREADGROUP GROUP G C COUNT 2 STREAMS k >|XACK k G ID|XCLAIM k G C 0 ID
+XREADGROUP GROUP G C NOACK COUNT 1 STREAMS k >|XAUTOCLAIM k G C 0 0 COUNT 2|XGROUP DELCONSUMER k G C
+XGROUP SETID k G ID|XACKDEL k G ACKED IDS 1 ID|XDELEX k DELREF IDS 1 ID|XTRIM k MINID ID
+HSET h F 1 F 2|HPEXPIRE h 3 FIELDS 1 F|HPEXPIRE h 9000 FIELDS 2 F F|HPERSIST h FIELDS 1 F|HGETALL h
+HINCRBYFLOAT h F 1.5|HGETEX h PX 5 FIELDS 1 F|HSETEX h KEEPTTL FIELDS 1 F 4|PEXPIRE h 30
+APPEND s abc|SETRANGE s 20 x|PEXPIRE s 4|GETEX s PERSIST|ZADD z 0.1 F inf F -0 F|PFADD p F|PFCOUNT p
+""".strip().replace("\n", "|")
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_values_that_are_sent_in_pieces_keep_groups_and_deadlines(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster.migration.copying.SLICE_BYTES", 30)
+    monkeypatch.setattr("cluster.migration.copying.LARGE_BYTES", -1)
+    rng, client, other = Random(seed), new_client(), new_client()
+    choices = {"ID": ["1-1"], "G": list("gh"), "C": list("cd"), "F": list("abcde")}
+
+    def change() -> None:
+        template = rng.choice(PIECEWISE.split("|")).split()
+        words = [rng.choice(choices.get(word, [word])[-8:]) for word in template]
+        if "C" in template:  # as in Redis, a consumer that gets no entry is not propagated
+            group, consumer = (words[template.index(each)] for each in "GC")
+            client("XGROUP", "CREATECONSUMER", "k", group, consumer)
+        reply = client(*words)
+        if words[0] == "XADD":
+            choices["ID"].append(reply.decode())
+        client.tick(rng.randrange(2))
+
+    for _ in range(150):
+        change()
+    sent: list[bytes] = []
+    copy = Copy(client.engine, ALL, sent.append)
+    client.engine.feeds.append(copy)
+    client.engine.observe()
+    for _ in range(60):
+        copy.send_some(SECOND_NS)
+        change()
+    finish(copy)
+    other.tick(client.engine.now_ms - other.engine.now_ms)
+    run(sent, other.engine)
+    assert data_digest(client.engine.ks.dbs) == data_digest(other.engine.ks.dbs)
+    for query in ("XINFO GROUPS k", "XPENDING k g - + 99", "XPENDING k h - + 99"):
+        assert client(*query.split()) == other(*query.split())

@@ -69,3 +69,19 @@ end 14s
 """,
         cluster="cluster {a1,a2} {b1,b2} {c1} {d1} {e1}\nconfig *: cluster-node-timeout 1000\n",
     )
+
+
+def test_the_keys_are_on_the_disk_of_the_target_before_the_source_deletes_them() -> None:
+    run(
+        f"""\
+config *: appendonly yes
+at 2500ms a1: SET b old
+at 4100ms b1: SET c 1
+at 4200ms {IMPORT}
+at 4300ms power-off b1
+at 4400ms start b1
+expect at 7s b1: GET b == old
+end 7s
+""",
+        cluster="cluster 3 x 1\n",
+    )

@@ -122,6 +122,36 @@ def test_what_ends_an_import_leaves_no_key(how: str) -> None:
     assert client("DBSIZE") == (0 if how == "FLUSHALL" else 1)
 
 
+def test_fields_on_their_way_do_not_expire() -> None:
+    node, client, _ = importing()
+    commands = (b"HSET {a}h f 1 g 2", b"HPEXPIREAT {a}h 1 FIELDS 1 f")
+    stream = b"".join(encode_command(each.split()) for each in commands)
+    node.service.migration.deliver(Received(1, chunk(stream)))
+    client.tick(200)
+    node.engine.cron()
+    assert len(node.engine.ks.dbs[0].data[b"{a}h"]) == 2, "the source may have made it persistent"
+
+
+def test_a_flush_ends_an_import_though_the_mark_is_written_again() -> None:
+    node, client, other = importing()
+    (task,) = node.service.migration.tasks
+    node.service.cluster.assign(1, other)
+    client.raw(b"FLUSHALL\r\nTRIMSLOTS RANGES 1 0 0\r\n")
+    client.tick()
+    assert task.state is State.CANCELED
+
+
+def test_a_primary_that_reloads_its_file_hides_no_slot_for_good() -> None:
+    node, client, _ = importing()
+    (task,) = node.service.migration.tasks
+    node.engine.data_replaced()  # DEBUG RELOAD NOSAVE
+    for _ in range(3):
+        client.tick(10)
+    assert task.state is State.CANCELED
+    assert not node.service.trimmer.void
+    assert list(node.engine.ks.dbs[0].data) == [b"b"]
+
+
 def test_an_import_ends_when_the_source_turns_out_to_be_redis() -> None:
     node, client, other = importing()
     (task,) = node.service.migration.tasks

@@ -173,6 +173,7 @@ def test_a_replica_hides_the_marked_keys_of_a_snapshot() -> None:
     lose(node, ALL >> 1)
     client = EngineClient(node, clock)
     shown = client("KEYS", "*")
+    node.service.cluster.myself.is_replica = True
     node.engine.data_replaced()
     assert not node.service.trimmer.dropped
     assert len(node.engine.ks.dbs[0].data) > 500

@@ -13,21 +13,15 @@ def test_an_acknowledgement_confirms_no_later_write() -> None:
     group = Group()
     primary, replica = group.pair()
     huge = b"%d" % ((1 << 63) - 1)
-    group.wire(replica, primary).up.append(encode_command((b"REPLCONF", b"ACK", huge, b"FACK", huge)))
+    group.wire(replica, primary).up.append(
+        encode_command((b"REPLCONF", b"ACK", huge, b"FACK", huge))
+    )
     group.settle()
     side = primary.replication.primary
     later = primary.replication.history.offset + 1
     assert (side.count_acked(later), side.count_fsynced(later)) == (0, 0)
 
 
-@pytest.mark.parametrize(
-    ("option", "value"),
-    [
-        ("listening-port", "65536"),
-        ("listening-port", "-1"),
-        ("ip-address", "h\r\nrole:slave"),
-        ("ip-address", "h,port=1"),
-    ],
-)
-def test_an_announced_address_cannot_falsify_info(option: str, value: str) -> None:
-    assert new_client()("REPLCONF", option, value).startswith(b"ERR")
+@pytest.mark.parametrize("host", ["h\r\nrole:slave", "h,port=1"])
+def test_an_announced_address_cannot_falsify_info(host: str) -> None:
+    assert new_client()("REPLCONF", "ip-address", host).startswith(b"ERR")

@@ -152,14 +152,14 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
     for option, value in zip(args[::2], args[1::2], strict=True):
         word = option.lower()
         if word == b"listening-port":
-            # Differs from Redis, which puts any port and host into INFO, where Sentinel reads them.
-            downstream.port = integer_in(value, 0, _PORT_MAX)
+            downstream.port = integer(value)
         elif word == b"ip-address":
             if len(value) > 255:
                 raise Error(
                     b"ERR REPLCONF ip-address provided by replica instance is too long: %d bytes"
                     % len(value)
                 )
+            # Differs from Redis 7.4, which puts any text into INFO, where Sentinel reads it.
             if not _HOST.fullmatch(value):
                 raise Error("ERR REPLCONF ip-address contains invalid characters")
             downstream.announced_host = _text(value)
