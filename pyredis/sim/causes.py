@@ -203,8 +203,11 @@ class Inquiry:
         if end.verdict is None and copy.term is end.term and self._is_in(copy.available):
             return None  # only a replica gave it up, and its primary was not replaced
         was_primary = any(each.node == victor.node for each in writer.lineage())
-        since_us = _before_restarts(victor).start_us
-        if was_primary or since_us < self._client.acknowledged[self._number].time_us:
+        chosen = _before_restarts(victor)
+        is_older = chosen.start_us < self._client.acknowledged[self._number].time_us
+        # A replica restarted as a second primary, and a later failover replaced the first one.
+        is_successor = writer.start is Start.BOOT and chosen.start in _ELECTED
+        if was_primary or is_older or is_successor:
             return Verdict(Cause.TWO_PRIMARIES, f"{writer.node} was a second primary; {why}")
         return Verdict(None, f"{why}, which no failover had chosen")
 

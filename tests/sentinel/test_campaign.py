@@ -80,6 +80,23 @@ at 4s power-off a
 expect primary mymaster == c
 end 7s
 """,
+    # The writes on c are lost because it was a second primary, not by the failover from a to b.
+    "a failover while a replica has restarted as a primary": """\
+nodes a b c
+config b: replicaof {a}
+config *: repl-diskless-sync-delay 0
+sentinels s
+monitor mymaster a quorum 1 down-after 500ms
+load x to a rate 10 mix none until 5s
+load y to c rate 10 mix none from 4s until 5s
+at 10ms c: REPLICAOF a
+at 3s kill c
+at 3500ms start c
+at 5s kill a
+expect primary mymaster == b
+expect lost-writes of y > 0
+end 8s
+""",
 }
 
 
