@@ -6,9 +6,9 @@ delivered in a batch of its own, from a callback of the loop: never from inside 
 runs at the end of a batch and must not begin another.
 
 Names are resolved in the background (``resolver.py``), anew for each link, and all addresses of a
-name are tried in turn. If the lookup fails or takes longer than ``LOOKUP_WAIT_S``, the link uses
-the last known addresses. A lookup outlives its link: when a machine gives up an attempt because the
-resolver is slow, the next attempt has the answer.
+name are tried in turn. A lookup outlives its link: when a machine gives up an attempt because the
+resolver is slow, the next attempt has the answer. Older answers are never used, even if a lookup
+fails: another server may have the address by then, and a replica would copy that server's data.
 
 What the kernel does not take at once is kept, without limit: links carry requests and
 acknowledgements, and the machine that sends too much has itself to blame.
@@ -63,8 +63,8 @@ READ_BYTES: Final = 28 << 10
 ACCEPTS_MAX: Final = 100
 """So many links are taken in one turn of the loop."""
 
-LOOKUP_WAIT_S: Final = 0.25
-"""How long a link waits for a fresh answer when its host has last known addresses."""
+LATE_ANSWER_S: Final = 2.0
+"""How long the answer of a lookup that has outlived its link waits for the next attempt."""
 
 _LOG_AGAIN_S: Final = 60
 """What keeps links from being taken is met in each turn of the loop, and logged so often."""
@@ -91,7 +91,7 @@ class Driver:
         self.deliver = deliver
         self.log = log
         self.resolver = Resolver(loop)
-        self.found: dict[str, tuple[str, ...]] = {}  # the last known addresses of each name
+        self.late_answers: dict[str, tuple[str, ...]] = {}  # by name; see ``LATE_ANSWER_S``
         self._links: dict[int, Link] = {}
         self._poller = best_poller(loop, self._on_ready)
         self._watched: dict[int, Link] = {}  # by descriptor
@@ -273,9 +273,10 @@ class Link:
             self._try_next()
             return
         self._is_resolving = True
-        self._driver.resolver.look_up(self._host, self._resolved)
-        if self._host in self._driver.found:
-            self._loop.call_later(LOOKUP_WAIT_S, self._resolved, (), "")
+        if addresses := self._driver.late_answers.pop(self._host, ()):
+            self._resolved(addresses, "")
+        else:
+            self._driver.resolver.look_up(self._host, self._resolved)
 
     def _add_address(self, host: str) -> bool:
         """Queue an IP address for connecting. Returns False for a name; never waits."""
@@ -288,13 +289,14 @@ class Link:
         return True
 
     def _resolved(self, addresses: tuple[str, ...], reason: str) -> None:
-        if addresses:
-            self._driver.found[self._host] = addresses
         if self._is_resolving:
             self._is_resolving = False
-            for address in self._driver.found.get(self._host, ()):
+            for address in addresses:
                 self._add_address(address)
             self._try_next(reason)
+        else:
+            self._driver.late_answers[self._host] = addresses
+            self._loop.call_later(LATE_ANSWER_S, self._driver.late_answers.pop, self._host, ())
 
     def _try_next(self, reason: str = "the host has no address", is_refused: bool = False) -> None:
         """Connect to the next address; ``reason`` is what the last one failed with."""

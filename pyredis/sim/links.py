@@ -4,7 +4,7 @@ A machine (``pyredis/ports/machine.py``) returns the actions ``Connect``, ``Send
 ``Resume`` and ``Close``, and gets the events ``Connected``, ``Received`` and ``Lost``. A held link
 is not read: bytes wait in the network, and with their sender once the window is full.
 
-Names are resolved anew for each link. If a lookup fails, the last known address is used.
+Names are resolved anew for each link. A lookup that outlives its link serves the next attempt.
 
 Links that others open to a machine have the numbers -1, -2, -3 and so on.
 """
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from pyredis.sim.network import Side
     from pyredis.sim.node import Node
 
-_LOOKUP_WAIT_US = 250_000  # then the last known address is used, as in net/driver.py
+_LATE_ANSWER_US = 2_000_000  # ``LATE_ANSWER_S`` of net/driver.py
 
 
 class Links:
@@ -49,23 +49,24 @@ class Links:
         self._unread: dict[Side, list[bytes]] = {}  # of links that are held
         self._accepted = 0
         self._life = node.life
-        self._resolving: set[int] = set()  # links that wait for a lookup
-        self._addresses: dict[str, str] = {}  # the last result for each name
+        self._resolving: dict[int, Connect] = {}  # links that wait for a lookup
+        self._late: dict[str, tuple[str, int]] = {}  # by name: an unused answer, and its expiry
 
     def perform(self, action: Action) -> None:
         """Carry out an action of a machine."""
         if isinstance(action, Connect):
             node = self._node
+            address, expiry_us = self._late.pop(action.host, ("", 0))
             if is_address(action.host):
                 self._connect(action, action.host)
+            elif node.world.now_us < expiry_us:
+                self._connect(action, address)
             else:
-                self._resolving.add(action.link)
-                node.network.look_up(node.host, action.host, partial(self._resolved, action))
-                if action.link in self._resolving and action.host in self._addresses:
-                    node.world.after(_LOOKUP_WAIT_US, self._resolved, action, None)
+                self._resolving[action.link] = action
+                node.network.look_up(node.host, action.host, partial(self._resolved, action.host))
             return
         if isinstance(action, Close):
-            self._resolving.discard(action.link)
+            self._resolving.pop(action.link, None)
         found = self._sides.get(action.link)
         if found is None:
             return
@@ -81,21 +82,23 @@ class Links:
             found.state = None
             found.close()
 
-    def _resolved(self, action: Connect, address: str | None) -> None:
-        if address is not None:  # also kept if the link has been closed meanwhile
-            self._addresses[action.host] = address
-        if action.link not in self._resolving or not self._node.is_in_life(self._life):
+    def _resolved(self, name: str, address: str | None) -> None:
+        node = self._node
+        if not node.is_in_life(self._life):
             return
-        address = self._addresses.get(action.host)
-        if address is None:
-            self._node.world.after(0, self._node.later, self._unresolved, action.link)
-        else:
-            self._resolving.remove(action.link)
-            self._connect(action, address)
+        waiting = [action for action in self._resolving.values() if action.host == name]
+        if address is not None and not waiting:
+            self._late[name] = (address, node.world.now_us + _LATE_ANSWER_US)
+        for action in waiting:
+            if address is None:
+                node.world.after(0, node.later, self._unresolved, action.link)
+            else:
+                del self._resolving[action.link]
+                self._connect(action, address)
 
     def _unresolved(self, number: int) -> None:
         if number in self._resolving and self._node.is_in_life(self._life):
-            self._resolving.remove(number)
+            del self._resolving[number]
             self._deliver(Lost(number, UNKNOWN_HOST))
 
     def _connect(self, action: Connect, address: str) -> None:

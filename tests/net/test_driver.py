@@ -231,20 +231,21 @@ def test_a_name_that_nobody_has(bench: Bench, monkeypatch: pytest.MonkeyPatch) -
     assert found == ["nobody.example"]
 
 
-def test_a_name_that_cannot_be_resolved_has_the_address_that_it_had(
+def test_the_former_address_of_a_name_that_is_gone_is_not_used(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     resolver(monkeypatch, ["127.0.0.1"])
     bench.connect("one.example")
-    resolver(monkeypatch, socket.gaierror(-3, "Temporary failure in name resolution"))
-    bench.connect("one.example", link=2)
+    resolver(monkeypatch, socket.gaierror(-2, "Name or service not known"))
+    bench.driver.perform([Connect(2, "one.example", bench.port)])
+    assert bench.until(2) == Lost(2, "Name or service not known")
 
 
 def test_a_slow_lookup_serves_the_next_attempt(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each attempt is given up before its lookup ends, as with a short repl-timeout."""
-    monkeypatch.setattr("pyredis.net.driver.LOOKUP_WAIT_S", 0)
+    monkeypatch.setattr("pyredis.net.driver.LATE_ANSWER_S", 60)
     gate = threading.Semaphore(0)
     resolver(monkeypatch, ["127.0.0.1"], gate)
     bench.driver.perform([Connect(1, "slow.example", bench.port), Close(1)])
@@ -253,7 +254,6 @@ def test_a_slow_lookup_serves_the_next_attempt(
     gate.release()
     bench.loop.run_until_complete(asyncio.wait_for(answered, 10))
     bench.connect("slow.example", link=2)
-    gate.release()
 
 
 def test_slow_names_do_not_delay_others(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:

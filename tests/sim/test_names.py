@@ -59,8 +59,8 @@ def test_a_broken_resolver_hides_a_new_name() -> None:
     )
 
 
-def test_the_last_address_is_used_while_lookups_fail() -> None:
+def test_a_replica_does_not_connect_to_an_address_that_no_lookup_confirms() -> None:
     run(
-        "config b: replicaof {a}\nat 1s break-resolver b\nat 2s cut b\nat 5s new-address a\n"
-        f"expect at 4s {LINK} == up\nexpect at 8s {LINK} == down\nend 8s"
+        "config b: replicaof {a}\nat 1s break-resolver b\nat 2s cut b\nat 5s repair-resolver b\n"
+        f"expect at 4s {LINK} == down\nexpect at 8s {LINK} == up\nend 8s"
     )
