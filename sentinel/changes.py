@@ -21,6 +21,7 @@ from pyredis.quorum import majority
 from sentinel.choice import candidates
 from sentinel.names import RETRY_MS, is_ip
 from sentinel.settings import PERIODS, PORT_MAX
+from sentinel.votes import Ballot
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -80,6 +81,8 @@ def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, qu
     if name in sentinel.groups:
         raise Error("ERR Duplicate master name.")
     group = sentinel.add_group(now_ms, name, host, number, votes)
+    # Differs from Redis: a group that was removed a moment ago may have had our vote in this epoch.
+    group.ballot = Ballot("", sentinel.shared.epoch)
     sentinel.shared.save()
     group.event("warning", "+monitor", group.primary, f"quorum {votes}")
     return True

@@ -6,7 +6,7 @@ A replica is eligible if
 2. it has answered a PING within the last five ping periods;
 3. its INFO comes from the current connection, and is fresh: five ping periods if the primary is
    down, else three INFO periods;
-4. its priority is not 0, which means *never*;
+4. its priority is not 0, which means *never*, and no other server has taken over its address;
 5. it is not empty or foreign (``lineage.py``) while a server with the data may be alive;
 6. it has been connected to the primary, or the primary has been silent for all of down-after. With
    ``fast-fail``, a replica that starts before its primary would otherwise win with older data;
@@ -38,7 +38,14 @@ from typing import TYPE_CHECKING, Final
 
 from sentinel.health import is_stranded, responds
 from sentinel.instances import Node
-from sentinel.lineage import Standing, follows_outsider, has_data, standing, useful_offset
+from sentinel.lineage import (
+    Standing,
+    follows_outsider,
+    has_data,
+    is_stranger,
+    standing,
+    useful_offset,
+)
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -60,6 +67,10 @@ def objection(group: Group, now_ms: int, replica: Node, is_forced: bool = False)
         return "its last INFO is too old"
     if replica.report.priority == 0:
         return "its priority is 0"
+    if is_stranger(group, replica):
+        return "an unrelated server seems to have its address"
+    if replica is not primary and primary.report.is_primary and replica.is_same(primary):
+        return "it is the primary under another name"
     if not has_data(group, replica) and (keeper := _keeper(group, now_ms, replica, is_forced)):
         what = "is empty" if standing(group, replica) is Standing.EMPTY else "has foreign data"
         return f"it {what}, and {keeper.name} may have the group's data"

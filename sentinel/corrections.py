@@ -27,6 +27,7 @@ from pyredis.pace import NEVER
 from pyredis.quorum import majority
 from sentinel import orders
 from sentinel.election import TURN_MS, place
+from sentinel.lineage import is_own_replica
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -46,7 +47,7 @@ def correct(group: Group, now_ms: int) -> int:
             node.link.renew(now_ms)  # an order would wait behind a hello that its FAILOVER blocks
             group.wake()
             continue
-        if node.is_same(group.primary) or _awaits_lookup(group, node):
+        if not is_own_replica(group, node) or _awaits_lookup(group, node):
             continue
         known_ms = max(group.switched_ms, node.corrected_ms, node.link.commands.since_ms)
         if node.is_down or node.info_ms is None or node.info_ms <= known_ms:

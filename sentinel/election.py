@@ -35,7 +35,7 @@ from sentinel import orders
 from sentinel.choice import candidates
 from sentinel.health import responds
 from sentinel.instances import Peer
-from sentinel.votes import Ballot, Record, is_plausible, may_grant
+from sentinel.votes import Ballot, Record, may_grant
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -46,6 +46,7 @@ FAILURES_MAX: Final = 20  # doublings of the backoff after failed promotions
 PROBE_DELAY_MS: Final = 50  # most failovers end before their leader is asked about them
 SETTLE_MS: Final = 200  # lets a primary answer again after a failed switch has paused it
 FORCED_STEPS: Final = 1000
+TWIN_STEPS: Final = 1 << 20
 DESYNC_MS: Final = 1000  # Redis' random part of the time until the next attempt
 
 
@@ -195,6 +196,16 @@ def is_first_candidate(group: Group) -> bool:
     return all(group.shared.settings.my_id <= leader for leader in _votes(group))
 
 
+def epoch_step(group: Group) -> int:
+    """Return how far a new election advances the current epoch: normally by 1.
+
+    Differs from Redis: a vote names only an ID, so two Sentinels with one ID would both count it.
+    A Sentinel that has seen its ID elsewhere takes a random epoch, which the other will not take.
+    """
+    shared = group.shared
+    return 1 + shared.rng.randrange(TWIN_STEPS) if shared.twin else 1
+
+
 def forced_epoch(group: Group) -> int:
     """The epoch for a forced failover that has no majority.
 
@@ -259,7 +270,7 @@ def _answered(
     peer.answered_ms = now_ms
     peer.says_down = is_down == 1
     peer.answered_epoch = max(peer.answered_epoch, epoch)
-    if is_plausible(leader_epoch, group.shared.epoch):
+    if group.shared.admits_epoch(leader_epoch):
         group.shared.adopt_epoch(leader_epoch)  # our next attempt must exceed it, and saves it
     if leader != b"*":
         ballot = Ballot(leader.decode("latin-1"), leader_epoch)
@@ -280,7 +291,7 @@ def _is_answer(reply: Reply) -> bool:
 def vote(group: Group, now_ms: int, epoch: int, candidate: str) -> Ballot:
     """Answer a request for our vote: by that vote, or by the one given before."""
     shared = group.shared
-    if not is_plausible(epoch, shared.epoch):
+    if not shared.admits_epoch(epoch):
         return group.ballot
     is_news = shared.adopt_epoch(epoch)
     is_granted = may_grant(group.ballot, epoch_of(group), epoch) and not group.failover.is_leading

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.config.config import encode
 from pyredis.pace import NEVER
 from sentinel import election
 from sentinel.choice import candidates, ranking
@@ -37,9 +38,9 @@ def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
         "votes": _votes(group),
     }
     return {
-        topic.encode(): answer.encode()
+        topic.encode(): encode(answer)
         if isinstance(answer, str)
-        else [line.encode() for line in answer]
+        else [encode(line) for line in answer]
         for topic, answer in answers.items()
     }
 

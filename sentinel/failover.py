@@ -44,6 +44,7 @@ from sentinel import election, orders
 from sentinel.actions import Exit
 from sentinel.choice import INFO_WAIT_MS, candidates, is_informed, is_lost, ranking
 from sentinel.instances import Node, Reconf
+from sentinel.lineage import is_own_replica
 from sentinel.reports import Report, read
 
 if TYPE_CHECKING:
@@ -185,7 +186,7 @@ class Failover:
         self._move(now_ms, "started")
         group.turn.leader, group.turn.free_ms = "", 0
         group.turn.waits_for_replica = False
-        self._advance_epoch(1)
+        self._advance_epoch(election.epoch_step(group))
         group.event("warning", "+try-failover", group.primary)
         self._tell_vote()
         for peer in group.peers.values():
@@ -414,6 +415,7 @@ class Failover:
         end_ms = self.state_ms + group.settings.failover_timeout_ms
         replicas = [node for node in group.replicas.values() if node is not group.former]
         left = [node for node in replicas if node.reconf is not Reconf.DONE and not node.is_down]
+        left = [node for node in left if is_own_replica(group, node)]
         if not left:
             self._move(now_ms, "all follow")
             self.report("warning", "+failover-end")
@@ -512,7 +514,7 @@ class Failover:
     def _redirect(self, now_ms: int, node: Node, event: str) -> None:
         """Have a server follow the new primary."""
         group = self._group
-        if not node.link.is_open or node.is_same(group.primary):
+        if not node.link.is_open or not is_own_replica(group, node):
             return
         orders.follow(now_ms, node, group.host_of(group.primary), group.primary.port)
         if node is group.former:

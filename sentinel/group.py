@@ -132,8 +132,7 @@ class Group:
 
     def drop(self, instance: Instance) -> None:
         """Forget a replica or a peer."""
-        self.replicas.pop(instance.name, None)
-        self.peers.pop(instance.name, None)
+        (self.peers if isinstance(instance, Peer) else self.replicas).pop(instance.name, None)
         instance.link.users.remove(self)
         if not instance.link.users:
             instance.link.close()

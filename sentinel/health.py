@@ -125,6 +125,9 @@ def _mark_up(group: Group, now_ms: int, instance: Instance) -> None:
     group.event("warning", "-sdown", instance)
     if isinstance(instance, Node):
         instance.expect_change(now_ms)
+    if instance is group.primary:
+        for replica in group.replicas.values():
+            replica.has_risen = False  # clients write to the primary again, not to this server
     group.wake()
 
 

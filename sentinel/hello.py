@@ -29,7 +29,6 @@ from sentinel import identity
 from sentinel.health import responds
 from sentinel.instances import node_name
 from sentinel.settings import PORT_MAX
-from sentinel.votes import is_plausible
 
 if TYPE_CHECKING:
     from sentinel.group import Group
@@ -113,7 +112,7 @@ def check_own(shared: Shared, hello: Hello) -> None:
 
 def receive(group: Group, now_ms: int, hello: Hello) -> None:
     """Learn from a message that names this group."""
-    if not is_plausible(max(hello.epoch, hello.config_epoch), group.shared.epoch):
+    if not group.shared.admits_epoch(max(hello.epoch, hello.config_epoch)):
         return
     is_primary_admitted = identity.admits(group, now_ms, hello.primary_host)
     if not identity.admits(group, now_ms, hello.host) or (
@@ -161,11 +160,13 @@ def _meet(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> Peer:
         group.drop(known)
         where = f"ip {hello.host} port {hello.port} for {hello.run_id}"
         group.event("notice", "+sentinel-address-switch", group.primary, where)
-    else:
-        for peer in list(group.peers.values()):
-            if peer.is_at(hello.host, hello.port):
-                group.event("notice", "+sentinel-invalid-addr", peer)
-                group.drop(peer)
+    for peer in list(group.peers.values()):
+        if peer.is_at(hello.host, hello.port):
+            group.event("notice", "+sentinel-invalid-addr", peer)
+            group.drop(peer)
+            # Both are known, so both are voters. Port 0 keeps the one from answering for the other.
+            if known is not None:
+                group.add_peer(now_ms, peer.run_id, peer.host, 0)
     peer = group.add_peer(now_ms, hello.run_id, hello.host, hello.port)
     group.shared.save_soon()
     if known is None:

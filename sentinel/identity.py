@@ -8,7 +8,7 @@ Duplicates are prevented where possible and merged otherwise:
 
 - A name that another server announces is admitted only after its lookup (``admits``).
 - Two entries of a data node are merged when a lookup or an INFO shows that they are one server.
-  The entry that remains keeps the other address as an alias.
+  The entry that remains keeps the other address as an alias, and is replaced if only that works.
 - A peer or a replica may know the primary by an address that no lookup connects with ours, for
   example that of a second network interface. That address is asked for its run ID (``probe``).
 - A link to a Sentinel asks for the Sentinel's ID before anything else (``links.py``). An entry that
@@ -25,6 +25,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.pace import NEVER
+from sentinel.names import is_ip
 from sentinel.reports import read
 
 if TYPE_CHECKING:
@@ -53,6 +54,8 @@ def admits(group: Group, now_ms: int, host: str) -> bool:
 def discover(group: Group, now_ms: int) -> None:
     """Add the replicas that the primary lists in its last INFO."""
     for host, port in group.primary.report.replicas:
+        if (known := group.find(host, port)) is not None and known.is_down:
+            known.aliases.clear()  # it may still be reachable at the address that is listed
         if admits(group, now_ms, host) and (replica := group.add_replica(now_ms, host, port)):
             group.shared.save_soon()
             group.event("notice", "+slave", replica)
@@ -67,10 +70,10 @@ def merge(group: Group) -> None:
             group.shared.names.is_current(each.host) for each in (first, second)
         ):
             kept, duplicate = sorted((first, second), key=partial(_rank, group))
-            if duplicate is group.failover.target:
-                continue  # merged when the failover has ended
+            if duplicate is group.failover.target or _may_be_stale(group, kept, duplicate):
+                continue
             group.event("notice", "-dup-slave", duplicate, f"#same server as {kept.name}")
-            kept.aliases |= {(duplicate.host, duplicate.port), *duplicate.aliases}
+            kept.aliases |= {(duplicate.ip, duplicate.port), *duplicate.aliases}
             if group.former is duplicate:
                 group.former = None if kept is group.primary else kept
             group.drop(duplicate)
@@ -80,10 +83,28 @@ def merge(group: Group) -> None:
             return
 
 
+def _may_be_stale(group: Group, kept: Node, duplicate: Node) -> bool:
+    """Return whether the address of a dead primary may have passed to one of its replicas.
+
+    A DNS cache then leads both names to the replica. Its entry is needed for the failover, and the
+    old primary's entry for the demotion when that server returns at a new address.
+    """
+    if kept is group.primary and not kept.report.is_primary:
+        return True
+    is_name = not is_ip(duplicate.host)
+    return duplicate.was_primary and is_name and duplicate.ip == kept.ip
+
+
 def _rank(group: Group, node: Node) -> tuple[bool, ...]:
     """Sort key for two entries of one server: the smaller one is kept."""
-    is_target = node is group.failover.target
-    return node is not group.primary, not is_target, not node.holds_writes, not node.link.is_open
+    return (
+        node is not group.primary,
+        node is not group.failover.target,
+        not node.holds_writes,
+        node.is_down or not node.link.is_open,
+        not node.was_primary,  # clients have been using this address
+        (node.host, node.port) not in group.primary.report.replicas,  # it announces this one
+    )
 
 
 def probe(group: Group, now_ms: int, host: str, port: int) -> None:
@@ -115,7 +136,7 @@ def _probed(group: Group, link: Link, now_ms: int, reply: Reply) -> None:
     run_id = read(reply).run_id if isinstance(reply, bytes) else ""
     for node in group.nodes():
         if run_id and node.run_id == run_id:
-            node.aliases.add((link.host, link.port))
+            node.aliases.add((link.ip, link.port))
 
 
 def drop_self(group: Group) -> None:

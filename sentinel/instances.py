@@ -38,7 +38,7 @@ class Instance:
         self.name = name
         self.link = link
         self.run_id = ""  # of a data node: empty until its first INFO
-        self.aliases: set[tuple[str, int]] = set()  # other addresses with the same run ID
+        self.aliases: set[tuple[str, int]] = set()  # other IP addresses with the same run ID
         self.down_since_ms: int | None = None
         self.up_since_ms = now_ms  # the end of the last time that it was down
         self.greeted_ms = 0  # when it last got a hello of ours; 0: it shall get one now
@@ -102,6 +102,7 @@ class Node(Instance):
         self.follows_since_ms = now_ms  # since when it has followed its present primary
         self.rebooted_ms: int | None = None  # when its last restart as the primary was seen
         self.has_risen = False  # it has become a primary while ours was down
+        self.is_member = False  # this process has had one of the group's replication IDs
         self.is_promoted = False  # chosen to be the next primary
         self.reconf = Reconf.NONE
         self.reconf_ms = 0  # when SLAVEOF was sent

@@ -44,6 +44,8 @@ def standing(group: Group, node: Node) -> Standing:
     """Classify a server by its last INFO. A server that has sent none is ``LIKELY``."""
     report = node.report
     is_unconnected = report.is_primary or report.has_never_synced
+    if is_stranger(group, node):
+        return Standing.FOREIGN
     if node.has_risen or (group.primary.report.is_synced and node is group.successor):
         return Standing.PROVEN
     # The snapshot of a first full sync has the group's replication ID, and often no keys.
@@ -53,12 +55,50 @@ def standing(group: Group, node: Node) -> Standing:
         return Standing.PROVEN
     if is_unconnected:
         return Standing.EMPTY if report.is_empty else Standing.UNKNOWN
-    return Standing.FOREIGN if follows_outsider(group, node) else Standing.LIKELY
+    is_foreign = follows_outsider(group, node) and not _has_sibling(group, node)
+    return Standing.FOREIGN if is_foreign else Standing.LIKELY
+
+
+def _has_sibling(group: Group, node: Node) -> bool:
+    """Return whether a replica of the primary has the same history as this server.
+
+    The address that the server follows then leads to the primary too, for example through NAT.
+    """
+    return any(
+        group.primary.is_at(*each.report.primary)
+        and not each.report.has_never_synced
+        and not set(each.report.replids).isdisjoint(node.report.replids)
+        for each in group.replicas.values()
+    )
 
 
 def is_descendant(group: Group, node: Node) -> bool:
     """Return whether a server has a replication ID of one of the group's primaries."""
     return any(each in group.replids for each in node.report.replids)
+
+
+def is_stranger(group: Group, node: Node) -> bool:
+    """Return whether an unrelated server seems to have taken over the address of a replica.
+
+    Nothing links the process to this group, and either the name that led to its address is gone,
+    or its history is that of another group.
+
+    Differs from Redis: it makes any server at a known address a replica, which erases its data.
+    """
+    report = node.report
+    if node is group.primary or node.is_member or not (report.replids and group.replids):
+        return False
+    if is_descendant(group, node) or (report.primary[0] and not follows_outsider(group, node)):
+        return False
+    return group.shared.names.has_failed(node.host) or any(
+        is_descendant(other, node) and set(other.replids).isdisjoint(group.replids)
+        for other in group.shared.groups
+    )
+
+
+def is_own_replica(group: Group, node: Node) -> bool:
+    """Return whether a server may be told to follow the primary."""
+    return not node.is_same(group.primary) and not is_stranger(group, node)
 
 
 def has_data(group: Group, node: Node) -> bool:

@@ -17,7 +17,7 @@ but bring nothing are given up after a while: the other end may have forgotten t
 
 Names. A link connects to IP addresses only, and tries those of a name in turn (``names.py``). The
 lookup is not part of a connection attempt, and silence counts from the end of the first lookup. A
-connection to an address that the name no longer has is closed.
+connection is closed when its name has moved to another address.
 
 A link to a Sentinel starts with SENTINEL MYID, and is closed if another Sentinel answers.
 
@@ -241,7 +241,7 @@ class Link:
         return min(at_ms, self._tend_messages(now_ms)) if self.messages is not None else at_ms
 
     def _follow_name(self, now_ms: int) -> bool:
-        """Keep the lookup fresh and apply its result. Returns whether there is an address."""
+        """Keep the lookup fresh and apply its result. Returns whether the link is usable."""
         age_ms = REFRESH_MS if self.is_open else RETRY_MS
         if not self.names.request(now_ms, self.host, self.users, age_ms):
             self._awaits_lookup = True
@@ -252,6 +252,8 @@ class Link:
             self.silent_since_ms = self._lost_ms = now_ms
             self._wake()
         addresses = self.names.addresses(self.host)
+        if not addresses and self.is_open and self.silence_ms(now_ms) < self._patience_ms // 2:
+            return True  # the name is gone, but this connection still leads to the same process
         if addresses and self.ip not in addresses:
             self.ip = addresses[0]
         if self.commands.is_wanted and self._attempt_ip not in addresses:

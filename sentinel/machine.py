@@ -244,7 +244,8 @@ class Sentinel:
             return False, "", 0
         is_down = group.primary.is_down and not self.shared.in_tilt
         ballot = ("", 0)
-        if candidate != "*":
+        # A request with our own ID has come from ourselves, through an entry with a stale address.
+        if candidate not in ("*", self.settings.my_id):
             ballot = election.vote(group, now_ms, epoch, candidate)
         election.ask_again(group, now_ms)
         self.tend(now_ms)

@@ -87,10 +87,14 @@ class Names:
         lookup = self._lookups.get(host.lower())
         return lookup is not None and lookup.is_pending
 
+    def has_failed(self, host: str) -> bool:
+        """Return whether the last lookup of the host returned no address."""
+        lookup = self._lookups.get(host.lower())
+        return lookup is not None and lookup.has_failed
+
     def is_current(self, host: str) -> bool:
         """Return whether the addresses are confirmed: no lookup has failed or is in progress."""
-        lookup = self._lookups.get(host.lower())
-        return lookup is None or not (lookup.is_pending or lookup.has_failed)
+        return not (self.is_pending(host) or self.has_failed(host))
 
     def request(
         self, now_ms: int, host: str, waiters: Iterable[Waiter] = (), age_ms: int = REFRESH_MS

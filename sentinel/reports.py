@@ -20,6 +20,7 @@ _FACT: Final = re.compile(
 )
 _SLAVE: Final = re.compile(r"slave\d+\Z")
 _HOST: Final = re.compile(r"[!-~]{1,255}")  # it goes into a file made of lines
+_NO_HOST: Final = "0.0.0.0"  # stands for a primary whose address is malformed
 _NUMBER: Final = re.compile(r"\d{1,18}")
 
 
@@ -78,8 +79,9 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
             copied=(facts.get("master_replid2", ""), _number(facts, "second_repl_offset", 1) - 1),
             is_guarded=facts.get("startup_guard") == "holding",
         )
+    host = facts.get("master_host", "")
     return common._replace(
-        primary=(facts.get("master_host", ""), _number(facts, "master_port")),
+        primary=_address(host, facts.get("master_port", "")) or (host and _NO_HOST, 0),
         is_synced=facts.get("master_link_status", "").lower() == "up",
         priority=_number(facts, "slave_priority", 100),
         offset=_number(facts, "slave_repl_offset"),
@@ -100,5 +102,9 @@ def _replica(value: str) -> tuple[str, int] | None:
     fields = dict(part.split("=", 1) for part in parts if "=" in part)
     host = fields.get("ip", parts[0])
     port = fields.get("port", parts[1] if len(parts) > 1 else "")
+    return _address(host, port)
+
+
+def _address(host: str, port: str) -> tuple[str, int] | None:
     is_address = _HOST.fullmatch(host) and _NUMBER.fullmatch(port) and int(port) <= PORT_MAX
     return (host, int(port)) if is_address else None

@@ -13,8 +13,11 @@ from sentinel.links import Link
 from sentinel.names import Names, normal_ip
 from sentinel.scripts import Scripts
 from sentinel.settings import Periods, Settings
+from sentinel.votes import epoch_limit
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from pyredis.ports.system import Rng
     from sentinel.group import Group
 
@@ -28,6 +31,8 @@ class Surroundings(Protocol):
 
 class Owner(Protocol):
     """The Sentinel as a whole, for what concerns more than one group."""
+
+    groups: dict[str, Group]
 
     def hello(self, now_ms: int, payload: bytes) -> object:
         """Take a hello, whichever group it is about."""
@@ -63,6 +68,11 @@ class Shared:
         """What our links are called in CLIENT LIST of other servers, up to the last word."""
         return f"sentinel-{self.settings.my_id[:8]}"
 
+    @property
+    def groups(self) -> Iterable[Group]:
+        """All groups that this Sentinel monitors."""
+        return self._sentinel.groups.values()
+
     def log(self, level: str, text: str) -> None:
         """Write a line to the log."""
         self.outbox.actions.append(Log(level, text))
@@ -79,6 +89,16 @@ class Shared:
             return False
         self.epoch = epoch
         return True
+
+    def admits_epoch(self, epoch: int) -> bool:
+        """Return whether a message with this epoch may be used. If not, advance towards the epoch.
+
+        A Sentinel that only ignored such messages would never catch up with peers that are ahead.
+        """
+        limit = epoch_limit(self.epoch)
+        if epoch > limit:
+            self.epoch = limit
+        return epoch <= limit
 
     def save(self) -> None:
         """Write the configuration to disk before any later action is carried out.

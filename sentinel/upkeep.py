@@ -150,13 +150,14 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
             node.change_since_ms = now_ms  # its role and replication ID may change again soon
             if node is group.primary and group.settings.reboot_down_after_ms:
                 node.rebooted_ms = now_ms
-        node.run_id = new.run_id
+        node.run_id, node.is_member = new.run_id, False
     group.shared.names.request(now_ms, new.primary[0], (group,))
     if node is group.primary:
         identity.discover(group, now_ms)
         lineage.remember(group, new)
     elif lineage.is_descendant(group, node) and lineage.follows_outsider(group, node):
         identity.probe(group, now_ms, *new.primary)  # perhaps a second address of the primary
+    node.is_member = node.is_member or lineage.is_descendant(group, node)
     if new.is_primary != old.is_primary:
         node.role_since_ms = node.follows_since_ms = now_ms
         sign = "+" if new.is_primary is (node is group.primary) else "-"

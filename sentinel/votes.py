@@ -60,14 +60,14 @@ class Turn:
         self.waits_for_replica = False
 
 
-def is_plausible(epoch: int, epoch_current: int) -> bool:
-    """Return whether an epoch received from the network may be adopted.
+def epoch_limit(epoch_current: int) -> int:
+    """Return the largest epoch that one message from the network may advance us to.
 
     Differs from Redis: it adopts any epoch, so one message with 2**63 - 1 leaves no epoch for later
     elections. Here any epoch up to the ceiling is accepted, so that a new Sentinel can always catch
     up. Beyond the ceiling, using up the range takes a billion messages.
     """
-    return epoch <= max(epoch_current, EPOCH_CEILING) + EPOCH_LEAP_MAX
+    return max(epoch_current, EPOCH_CEILING) + EPOCH_LEAP_MAX
 
 
 def may_grant(last: Ballot, epoch_current: int, epoch_asked: int) -> bool:

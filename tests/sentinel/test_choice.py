@@ -215,3 +215,29 @@ expect at 10s primary m in "b|c"
 end 10s
 """
     play(steps, down_after="300ms")
+
+
+def test_a_promotion_is_void_once_the_primary_has_returned() -> None:
+    play(f"""
+at 2s kill t
+at 2s kill u
+at 2s partition a from s
+at 3s c: REPLICAOF NO ONE
+at 4500ms heal
+at 6s a: SET k new
+at 6500ms kill a
+at 7s start t
+{B_WINS}""")
+
+
+def test_a_new_sentinel_accepts_a_replica_that_reaches_the_primary_by_another_address() -> None:
+    steps = """
+config b: replicaof {a.ip6} {a.port}
+config b: replica-announce-ip b
+config c: replica-priority 0
+at 2s a: SET k new
+at 3s kill s
+at 4s kill a
+at 5s start s
+"""
+    play(steps + B_WINS, replicas="c", sentinels="s")
