@@ -18,10 +18,13 @@ from typing import TYPE_CHECKING
 
 from sentinel.failover import Failover
 from sentinel.instances import Instance, Node, Peer, node_name
+from sentinel.lineage import carries_hellos
 from sentinel.links import Link
 from sentinel.votes import Ballot, Record, Turn
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from sentinel.hello import Hello
     from sentinel.settings import GroupSettings
     from sentinel.shared import Shared
@@ -102,11 +105,22 @@ class Group:
         return node
 
     def _node(self, now_ms: int, host: str, port: int) -> Node:
-        link = self.new_link(now_ms, host, port)
-        return Node(now_ms, node_name(link.host, port), link)
+        def on_message(now_ms: int, payload: bytes) -> None:
+            if carries_hellos(self, node):
+                self.shared.hear(now_ms, payload)
 
-    def new_link(self, now_ms: int, host: str, port: int, subscribes: bool = True) -> Link:
-        """Return a link to a data node, by default with a subscription to its hello channel."""
+        link = self.new_link(now_ms, host, port, on_message)
+        node = Node(now_ms, node_name(link.host, port), link)
+        return node
+
+    def new_link(
+        self,
+        now_ms: int,
+        host: str,
+        port: int,
+        on_message: Callable[[int, bytes], None] | None = None,
+    ) -> Link:
+        """Return a link to a data node. With ``on_message`` it subscribes to the hello channel."""
         shared = self.shared
         link = Link(
             now_ms,
@@ -118,7 +132,7 @@ class Group:
             shared.client_name,
             lambda: (self.settings.auth_user, self.settings.auth_pass),
             self.settings.renamed,
-            shared.hear if subscribes else None,
+            on_message,
         )
         link.users.append(self)
         return link

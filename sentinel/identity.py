@@ -110,7 +110,7 @@ def _rank(group: Group, node: Node) -> tuple[bool, ...]:
 def probe(group: Group, now_ms: int, host: str, port: int) -> None:
     """Find out whether an address that others use for the primary leads to a known server."""
     if (host, port) not in group.probes and len(group.probes) < PROBES_MAX:
-        link = group.new_link(now_ms, host, port, subscribes=False)
+        link = group.new_link(now_ms, host, port)
         link.on_open = lambda: link.request(
             "INFO", "server", on_reply=partial(_probed, group, link)
         )

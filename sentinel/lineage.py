@@ -96,6 +96,17 @@ def is_stranger(group: Group, node: Node) -> bool:
     )
 
 
+def carries_hellos(group: Group, node: Node) -> bool:
+    """Return whether a server's hello channel may be used.
+
+    The Sentinels of a stranger may use the same group name; one group would then erase the other.
+    """
+    is_unchecked = node.whole_info_ms < node.link.commands.since_ms
+    if is_unchecked and group.shared.names.has_failed(node.host):
+        return False
+    return not is_stranger(group, node)
+
+
 def is_own_replica(group: Group, node: Node) -> bool:
     """Return whether a server may be told to follow the primary."""
     return not node.is_same(group.primary) and not is_stranger(group, node)

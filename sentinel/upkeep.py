@@ -77,7 +77,9 @@ def listen(group: Group, now_ms: int) -> int:
             if due_ms < at_ms:
                 at_ms = due_ms
     for member in group.members():
-        if isinstance(member, Node) and _would_block(group, member):
+        if isinstance(member, Node) and (
+            _would_block(group, member) or not lineage.carries_hellos(group, member)
+        ):
             continue
         if group.hello_waits_until_ms > now_ms and not member.link.is_ours:
             at_ms = min(at_ms, group.hello_waits_until_ms)

@@ -198,3 +198,16 @@ def test_a_sentinel_that_moves_to_the_address_of_another_votes_once_without_myid
     world.run(5000)
     assert len(first.group.peers) == 4
     assert not events(world, "+elected-leader")
+
+
+def test_no_hello_is_exchanged_with_the_sentinels_of_a_stranger() -> None:
+    world = pods(2)
+    ours, primary = world.watchers[0], world.data[0]
+    stranger = replace_by_stranger(world, world.data[1])
+    lines = [f"sentinel monitor {NAME} {stranger.host} 7000 1", f"sentinel config-epoch {NAME} 9"]
+    theirs = Watcher(world, IP, 5001, lines)  # another deployment with the same group name
+    world.watchers.append(theirs)
+    world.run(15_000)
+    assert world.primary() is primary
+    assert not ours.group.peers
+    assert not theirs.group.peers

@@ -146,6 +146,7 @@ def test_the_order_of_replicas() -> None:
         found = Node.__new__(Node)
         found.report = Report(priority=priority, offset=offset, is_primary=bool(what))
         found.run_id, found.has_risen = run_id, what.get("has_risen", False)
+        found.is_member = True
         return found
 
     best_first = [
