@@ -28,6 +28,7 @@ from sentinel.lab.deployment import NAMED, Deployment, command
 
 _START_US: Final = 3 * US_PER_S  # all know each other by then
 _REDISCOVERY_US: Final = 2500 * US_PER_MS  # a hello period, and some slack
+_LAG_US: Final = 500 * US_PER_MS  # several writes of a client
 _SETTLE_US: Final = 300 * US_PER_S  # longer than every bound of the liveness checks
 _NO_FAILOVER: Final = ("events", "+switch-master", "==", "0")
 _ACL: Final = ("ACL", "SETUSER", "default")
@@ -326,6 +327,10 @@ class _Draw(Deployment):
     def _final_loss(self, time_us: int) -> Iterator[Step]:
         """The primary fails for good; if there are several groups, usually all primaries do."""
         how = self.one_of("kill", "kill", "power-off", "stop")
+        if how == "power-off" and len(self.nodes) > 2:  # one replica misses the last writes
+            behind = next(node for node in reversed(self.nodes) if node != self.primary)
+            yield Step(time_us - _LAG_US, ("block", self.primary, behind))
+            yield Step(time_us + 1, ("heal",))
         for name in self.groups if self.chance(4, 5) else (self.name,):
             yield Step(time_us, (how, "primary", "of", name))
         election_us = time_us + self.down_after_ms * US_PER_MS

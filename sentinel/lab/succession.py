@@ -27,6 +27,7 @@ class _Choice(NamedTuple):
     sentinel: Node
     group: str
     old: str  # the primary that is replaced
+    is_odown: bool  # that primary was ODOWN, so it could not hand over
 
 
 class GroupSuccession(Succession):
@@ -78,7 +79,7 @@ class GroupSuccession(Succession):
         return Election(
             {each.name: choice.begun_us for each in candidates},
             order,
-            is_handover=order is not None and "COORDINATED" in order.words,
+            is_handover=order is not None and "COORDINATED" in order.words and not choice.is_odown,
             replaced=choice.old,
             outranked=frozenset(
                 each.name for each in candidates if each.engine.config.replica_priority > priority
@@ -91,16 +92,20 @@ class GroupSuccession(Succession):
         for name in self.run.scenario.sentinels:
             sentinel = self.run.machines[name]
             begun_us: dict[str, int] = {}  # by group
+            odown: dict[str, bool] = {}
             for time_us, _, line in sentinel.lines:
                 if line.startswith("+try-failover "):
                     begun_us[line.split()[2]] = time_us
+                elif line.startswith(("+odown ", "-odown ", "+monitor ", "+reset-master ")):
+                    odown[line.split()[2]] = line.startswith("+odown ")
+                elif line.startswith("+switch-master "):
+                    odown[line.split()[1]] = False
                 elif line.startswith("+selected-slave ") and time_us >= since_us:
                     host, port, _, group, *old = line.split()[3:9]
                     if self.run.node_at(host, port) == node.name:
                         begun = begun_us.get(group, time_us)
-                        found.append(
-                            _Choice(time_us, begun, sentinel, group, self.run.node_at(*old))
-                        )
+                        replaced, is_odown = self.run.node_at(*old), odown.get(group, False)
+                        found.append(_Choice(time_us, begun, sentinel, group, replaced, is_odown))
         return max(found, key=lambda choice: choice.time_us, default=None)
 
     def _replicas_known_to(self, choice: _Choice) -> set[str]:

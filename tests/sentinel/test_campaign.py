@@ -97,6 +97,21 @@ expect primary mymaster == b
 expect lost-writes of y > 0
 end 8s
 """,
+    # The switch goes on as an ordinary failover, which loses what a has accepted meanwhile.
+    "a coordinated failover of a primary that is cut off": """\
+nodes a b
+config b: replicaof {a}
+config *: repl-diskless-sync-delay 0
+sentinels s
+monitor mymaster a quorum 1 down-after 500ms
+load x to a rate 20 mix none until 3500ms
+at 3s partition a from {b,s}
+at 3200ms s: SENTINEL FAILOVER mymaster COORDINATED
+at 5s heal
+expect primary mymaster == b
+expect lost-writes > 0
+end 9s
+""",
 }
 
 
