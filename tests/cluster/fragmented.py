@@ -10,7 +10,7 @@ if a command takes more than three times as long as on Redis.
 from __future__ import annotations
 
 import argparse
-import contextlib
+import socket
 import sys
 import tempfile
 import time
@@ -22,22 +22,31 @@ from typing import Final
 from cluster.slots import SLOTS
 from tests.cluster.groups import is_served, knows, my_id, nodes
 from tests.sentinel.groups import OURS, REDIS, Process, until
-from tests.support import REDIS_SERVER, WireClient
+from tests.support import REDIS_SERVER
 
 UP_MAX_S: Final = 10
 RATIO_MAX: Final = 3
 COMMANDS: Final = ("SAVECONFIG", "NODES", "SLOTS", "SHARDS", "INFO")
-CALLS: Final = 10
+CALLS: Final = 30
+PONG: Final = b"+PONG\r\n"
 
 
 def cpu_ms(node: Process, subcommand: str) -> float:
-    """The server's CPU time for one call of a CLUSTER subcommand: the best of three series."""
+    """The server's CPU time for one call of a CLUSTER subcommand: the best of three pipelines.
+
+    A pipeline is short, so that little of the time is that of the bus.
+    """
     times = []
-    with contextlib.closing(WireClient(node.port, 30, node.host)) as client:
+    with socket.create_connection(node.address, 30) as sock:
         for _ in range(3):
             started_s = _used_s(node)
-            for _ in range(CALLS):
-                client("CLUSTER", subcommand)
+            # The replies can have megabytes, so they are not parsed: the PONG marks their end.
+            sock.sendall((f"CLUSTER {subcommand}\r\n" * CALLS + "PING\r\n").encode())
+            tail = b""
+            while tail != PONG:
+                data = sock.recv(1 << 20)
+                assert data, "the server has closed the connection"
+                tail = (tail + data)[-len(PONG) :]
             times.append(1000 * (_used_s(node) - started_s) / CALLS)
     return min(times)
 
