@@ -134,6 +134,8 @@ def confirm(cluster: Cluster, claimant: Node) -> None:
         cluster.assign(denied, myself)
     if not lost:
         return
+    if not myself.is_replica:
+        open_slots.resume_imports(cluster, claimant, lost)
     if not myself.shard.claimed and (heir := _heir(cluster, claimant, lost)) is not None:
         _follow(cluster, heir)
     elif myself.is_replica:

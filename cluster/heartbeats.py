@@ -223,10 +223,9 @@ def _send(cluster: Cluster, link: Link, contact: Contact | None, kind: int, spea
     """``speaks``: whether the other side understands extensions."""
     about = gossip.collect(cluster, contact.id if contact is not None else "")
     extensions = _extensions(cluster) if speaks else ()
-    if speaks and isinstance(contact, Node) and contact.primary is cluster.myself:
-        told = open_slots.tell(cluster)
-        extensions += () if told is None else (told,)
     if speaks and isinstance(contact, Node):
+        told = open_slots.tell(cluster, contact)
+        extensions += () if told is None else (told,)
         extensions += internal.extensions_for(cluster, contact)
     body = Heartbeat(about, extensions)
     cluster.bus.send([link], cluster.message(kind, body))
@@ -284,10 +283,11 @@ def hear(cluster: Cluster, link: Link, sender: Node | None, message: Message) ->
         return
     if sender is cluster.myself:
         return
+    before, sender.extensions = sender.extensions, body.extensions  # its claim depends on them
     judge_profile(cluster, sender, message)
     gossip.hear(cluster, sender, body.gossip)
-    if body.extensions != sender.extensions:
-        _learn(cluster, sender, body.extensions)
+    if body.extensions != before:
+        _learn(cluster, sender, before)
 
 
 def _answer(cluster: Cluster, link: Link, sender: Node | None, message: Message) -> None:
@@ -344,13 +344,13 @@ def judge_profile(cluster: Cluster, sender: Node, message: Message) -> None:
         ping(cluster, sender)
 
 
-def _learn(cluster: Cluster, sender: Node, extensions: tuple[Extension, ...]) -> None:
+def _learn(cluster: Cluster, sender: Node, before: tuple[Extension, ...]) -> None:
     """A node has sent other extensions than before."""
+    extensions = sender.extensions
     # Differs from Redis: a restarted node sends no extensions until it knows that we support
     # them. Its names are kept meanwhile, so that clients are not redirected to "?". Only Redis 7.0,
     # which has no shard IDs, removes its host name by sending no extensions.
-    is_withheld = not extensions and any(e.type == messages.SHARD_ID for e in sender.extensions)
-    sender.extensions = extensions
+    is_withheld = not extensions and any(e.type == messages.SHARD_ID for e in before)
     texts = {each.type: each.text for each in extensions if messages.is_word(each.text)}
     if not is_withheld:
         sender.hostname = texts.get(messages.HOSTNAME, "")

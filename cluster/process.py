@@ -95,7 +95,8 @@ class NodesFile:
         fd = os.open(temporary, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            os.fchmod(fd, os.fstat(self.fd).st_mode & 0o7777)
+            with suppress(OSError):  # not every file system has modes
+                os.fchmod(fd, os.fstat(self.fd).st_mode & 0o7777)
             with open(fd, "wb", closefd=False) as file:
                 file.write(data)
             os.fsync(fd)

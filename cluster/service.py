@@ -146,7 +146,7 @@ class Service(MachinePart):
 
     def _end(self) -> None:
         """This node ends: write now what could have waited."""
-        if self._is_started and self.cluster.save_at_ms != NEVER:
+        if self._is_started and min(self.cluster.save_at_ms, self.cluster.sync_at_ms) != NEVER:
             self._save(Persist(configuration.write(self.cluster)))
 
     def finish(self) -> None:

@@ -293,6 +293,32 @@ def test_unmoved_keys_survive_the_claim_of_the_successor_of_a_target_without_slo
     assert source.cluster.importing == {0: seen_by(source, heir)}
 
 
+@pytest.mark.parametrize("source_fails", [False, True])
+def test_moved_keys_survive_when_the_claim_of_their_target_was_never_heard(
+    source_fails: bool,
+) -> None:
+    world = formed()
+    source, target = half_moved(world)
+    world.run(10)
+    world.part([target], world.members)
+    run(target, "SETSLOT", 0, "NODE", target.id)
+    world.kill(target)
+    if source_fails:
+        world.kill(source)
+        source = world.members[3]
+    for _ in range(2):  # an epoch above that of the target
+        run(world.members[2], "BUMPEPOCH")
+        world.run(10)
+        run(source, *(["BUMPEPOCH"] if source.is_primary else ["FAILOVER", "TAKEOVER"]))
+        world.run(10)
+    world.heal()
+    target.start()
+    assert world.run(10_000, world.is_settled)
+    assert target.server.keys == SLOT
+    assert target.cluster.importing == {0: seen_by(target, source)}
+    assert source.cluster.migrating == {0: seen_by(source, target)}
+
+
 # Epochs and votes
 
 

@@ -82,10 +82,12 @@ def test_a_replica_goes_on_with_the_slots_that_were_on_their_way() -> None:
     cluster = alone()
     primary, other = add(cluster, "a", span(0, 9), 1), add(cluster, "b", span(10, 19), 2)
     cluster.migrating, cluster.importing = {5: other, 15: other}, {16: other, 6: other}
-    told = open_slots.tell(cluster)
+    replica = add(cluster, "c", 0, 0)
+    replica.primary = cluster.myself
+    told = open_slots.tell(cluster, replica)
     assert told is not None
     cluster.migrating, cluster.importing = {}, {}
-    assert open_slots.tell(cluster) is None
+    assert open_slots.tell(cluster, replica) is None
     primary.extensions = (told,)
     roles.follow(cluster, primary)
     election.take_over(cluster, 3)
