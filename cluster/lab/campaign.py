@@ -152,7 +152,7 @@ class _Draw(Routines):
                 time_us
             )
             return
-        moves: list[Episode] = [*[self.rebalance] * 3, self.give_up]
+        moves: list[Episode] = [self.trade, *[self.rebalance] * 3, self.give_up]
         maintenance: list[Episode] = [
             *(self.switch, self.restart_in_turn) * 2,
             *(self.grow, self.shrink, self.rejoin, self.replace_disk, self.relocate),
@@ -163,7 +163,7 @@ class _Draw(Routines):
                 yield from self.one_of(*moves)(time_us)
                 time_us = self.soon(time_us + 200 * US_PER_MS, 2000)
             elif self.theme is Theme.MAINTENANCE or self.chance(4):
-                yield from self.one_of(*maintenance, *moves[2:])(time_us)
+                yield from self.one_of(*maintenance, *moves[3:])(time_us)
                 time_us = self.soon(time_us + 200 * US_PER_MS, 1000, 4000)
             else:
                 yield from self._crisis(time_us)

@@ -13,6 +13,7 @@
     failover-time  A primary that dies in a cluster that was well is replaced right after
                    cluster-node-timeout.
     agreement      Two primaries that reach each other soon have different config epochs.
+    whole-move     The source of a move that its target has completed does not keep the slots.
     moved-write    A replica that takes over during a move redirects clients to the keys that have
                    left.
 
@@ -32,7 +33,7 @@ from cluster.lab.liveness import Liveness
 from cluster.lab.operator import Operator
 from cluster.lab.process import ClusterNode
 from cluster.nodes import LONG_AGO
-from cluster.slots import slot_of
+from cluster.slots import parse, slot_of
 from pyredis.quorum import majority
 from pyredis.sim.calm import Calm
 from pyredis.sim.clients import Mark
@@ -78,6 +79,7 @@ class ClusterChecks:
         self._collided_us: dict[tuple[str, str], int] = {}  # since when two have one config epoch
         self._liveness = Liveness(run, self._calm)
         self.operator = Operator(run, self._liveness)
+        self._imported: dict[str, tuple[ClusterNode, int]] = {}  # target and time, by task
         self._events: dict[str, Callable[[ClusterNode, str], None]] = {
             r"Starting a failover election": self._on_attempt,
             r"Marking node (\w+) as failing": self._on_failure,
@@ -87,6 +89,8 @@ class ClusterChecks:
             r"Taking over the master": self._on_takeover,
             r"All master replication stream processed": self._on_complete,
             r"configEpoch set to (\d+) after successful failover": self._on_win,
+            r"Importing slots .* \(task (\w+)\) completed": self._on_imported,
+            r"Migrating slots (.* \(task \w+\)) (?!has begun)": self._on_exported,
         }
         for node in self._nodes.values():
             node.on_news = self._on_news
@@ -297,6 +301,23 @@ class ClusterChecks:
             self._fail("failover-time", f"{new.name} is the new primary {said}")
 
     # Slots that move
+
+    def _on_imported(self, node: ClusterNode, task_id: str) -> None:
+        self._imported[task_id] = node, self._world.now_us - _held_us(node)
+
+    def _on_exported(self, node: ClusterNode, text: str) -> None:
+        """A move has ended at its source, which must lose the slots if the target has them."""
+        ranges, _, task_id = text.removesuffix(")").partition(" (task ")
+        if task_id not in self._imported:
+            return
+        target, since_us = self._imported.pop(task_id)
+        trouble_us = max(target.calm_us, self._failed_us.get(target.name, LONG_AGO))
+        if trouble_us >= since_us or target.cluster.myself.is_replica:
+            return  # the claim of the target may never have left it
+        self._looked["whole-move"] += 1
+        if node.cluster.myself.slots & parse(ranges):
+            said = f"has completed the import of {ranges}, and {node.name} has kept them"
+            self._fail("whole-move", f"{target.name} {said}")
 
     def _check_moved_keys(self, old: ClusterNode, new: ClusterNode) -> None:
         """Would the new primary write a key anew that the old one had moved to another shard?"""

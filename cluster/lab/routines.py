@@ -66,6 +66,15 @@ class Routines(ClusterFaults):
         if self.chance(2):
             yield from self.bump_epoch(self.soon(time_us, gap_ms, 300))
 
+    def trade(self, time_us: int) -> Iterator[Step]:
+        """A script starts the whole moves of a swap or a ring in parallel."""
+        slots = self.rng.sample(sorted(self.owners), self.one_of(2, 2, 3))
+        targets = [self.owners[slot] for slot in (slots[-1], *slots[:-1])]
+        owners = dict(self.owners)
+        for slot, target in zip(slots, targets, strict=True):
+            yield self._move(time_us, slot, target, is_whole=True)
+        self.owners = owners  # nodes that are asked in both directions at once may refuse
+
     def move_and_lose(self, time_us: int) -> Iterator[Step]:
         """One end of a move goes down, or hands over to its replica, in the middle of it."""
         slot = self.one_of(*self.owners)

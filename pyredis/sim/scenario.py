@@ -52,7 +52,7 @@ GROUP_CHECKS: Final = (
 """Those that are made where there are Sentinels, too: see ``sentinel/lab/checks.py``."""
 CLUSTER_CHECKS: Final = (
     *("vote", "winner", "epoch", "minority", "replaced", "false-alarm", "choice"),
-    *("failover-time", "moved-write", "one-owner", "served", "agreement", "repair"),
+    *("failover-time", "moved-write", "whole-move", "one-owner", "served", "agreement", "repair"),
 )
 """Those that are made in a cluster, too: see ``cluster/lab/checks.py``."""
 

@@ -157,15 +157,14 @@ end 10s
 """,
     ),
     "one-migration": (  # two nodes take a slot from each other
-        "expectation",
+        "whole-move",
         f"""\
 {SMALL}network delay 1ms..4ms
-load w to slot 0 rate 50 from 3s until 7s mix none
 at 4s b1: CLUSTER MIGRATION IMPORT 0 0
 at 4s a1: CLUSTER MIGRATION IMPORT 5461 5461
-expect at 7s owner 0 == b1
-expect at 7s owner 5461 == a1
-expect lost-writes == 0
+config *: cluster-slot-migration-write-pause-timeout 1000
+expect owner 0 == b1
+expect owner 5461 == a1
 end 8s
 """,
     ),
