@@ -158,6 +158,9 @@ class _Draw(Routines):
             *(self.grow, self.shrink, self.rejoin, self.replace_disk, self.relocate),
             *(self.drain, self.move_and_lose, self.bump_epoch),
         ]
+        if self.theme is Theme.MAINTENANCE and self.spares:
+            yield from self.grow(time_us)
+            time_us = self.soon(time_us, 1000)
         while time_us < self.end_us:
             if self.theme is Theme.MOVES:
                 yield from self.one_of(*moves)(time_us)
