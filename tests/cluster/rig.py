@@ -1,0 +1,108 @@
+"""One node's view of a healthy cluster, detached from the network, for tests of single rules.
+
+A test changes one fact, calls one rule, and looks at what the rule has sent, ordered or saved.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cluster import members, reception, roles
+from cluster.messages import MEET, Body, Heartbeat, Message, Profile
+from cluster.nodes import Node
+from cluster.packets import decode
+from cluster.slots import ALL, span
+from pyredis.pace import NEVER
+from pyredis.ports.machine import Send
+from tests.cluster.world import World
+
+A, B = span(0, 99), span(100, 199)
+C = ALL & ~A & ~B
+
+
+class Rig:
+    """Primaries ``a``, ``b``, ``c`` with the slots A, B, C and the config epochs 1, 2, 3.
+
+    ``r`` and ``s`` are replicas of ``a``, ``t`` of ``b``; ``e`` is a primary without slots. Each ID
+    consists of the node's letter. ``me`` names the node that has this view.
+    """
+
+    def __init__(self, me: str, **options: Any) -> None:
+        world = World(primaries=1, replicas=0, **options)
+        self.machine, self.server = world.members[0].machine, world.members[0].server
+        self.cluster = cluster = self.machine.cluster
+        self.now = cluster.now_ms
+        del cluster.nodes[cluster.myself.id]
+        cluster.myself.rename(me * 40)
+        cluster.nodes[me * 40] = cluster.myself
+        self.a, self.b, self.c, self.e, self.r, self.s, self.t = map(self._add, "abcerst")
+        for epoch, (node, slots) in enumerate(((self.a, A), (self.b, B), (self.c, C)), 1):
+            cluster.assign(slots, node)
+            cluster.epoch = node.config_epoch = epoch
+        for replica, primary in ((self.r, self.a), (self.s, self.a), (self.t, self.b)):
+            roles.set_primary_of(cluster, replica, primary)
+        cluster.is_ok, cluster.started_ms, cluster.answered_ms = True, 0, 0
+        cluster.news.clear()
+        self.clear()
+
+    def _add(self, letter: str) -> Node:
+        cluster = self.cluster
+        node = cluster.nodes.get(letter * 40)
+        if node is None:
+            node = Node(letter * 40, "10.0.0.9", ord(letter), ord(letter) + 10_000)
+            members.add(cluster, node)
+            cluster.bus.open(self.now, node, node.host, False)
+            assert node.link is not None
+            node.link.is_open, node.pong_ms = True, self.now
+        node.shard_id = node.id
+        return node
+
+    def clear(self) -> None:
+        """Forget what the rules have done so far."""
+        cluster = self.cluster
+        cluster.actions.clear()
+        cluster.after_save.clear()
+        cluster.is_awake = cluster.must_sync = False
+        cluster.save_at_ms = NEVER
+        while cluster.agenda.pop(self.now):
+            pass
+
+    def wait(self, duration_ms: int) -> None:
+        self.now = self.cluster.now_ms = self.now + duration_ms
+
+    def header(self, node: Node, **changes: Any) -> Profile:
+        """Return what a node says of itself if it agrees with our view, but for ``changes``."""
+        shard, primary_id = node.shard, node.primary.id if node.primary else ""
+        address = (node.host, node.port, 0, node.bus_port)
+        header = Profile(node.id, shard.config_epoch, shard.slots, primary_id, *address, 0, True)
+        return header._replace(**changes)
+
+    def receive(
+        self, node: Node, kind: int, body: Body = None, marks: int = 0, **header: Any
+    ) -> None:
+        """Deliver a message by our link to its sender. ``epoch`` may be among the keywords."""
+        epoch = header.pop("epoch", self.cluster.epoch)
+        body = Heartbeat() if body is None and kind <= MEET else body
+        assert node.link is not None
+        message = Message(kind, self.header(node, **header), epoch, node.offset, marks, body)
+        reception.receive(self.cluster, node.link, message)
+
+    def told(self, kind: int) -> str:
+        """Return the letters of the nodes that were sent a message of that type, sorted."""
+        links = self.cluster.bus.links
+        sends = [each for each in self.did(Send) if decode(each.data).type == kind]
+        contacts = [links[each.link].contact for each in sends]
+        return "".join(sorted(contact.id[0] for contact in contacts if contact))
+
+    def did(self, kind: type) -> list[Any]:
+        """Return the actions of that type."""
+        return [action for action in self.cluster.actions if type(action) is kind]
+
+    def is_due(self, node: Node) -> bool:
+        """Whether the rules for that contact run in this step."""
+        return node in iter(lambda: self.cluster.agenda.pop(self.now), None)
+
+    @property
+    def is_saved(self) -> bool:
+        """Whether a write of ``nodes.conf`` is scheduled. ``must_sync`` shows an urgent one."""
+        return self.cluster.save_at_ms != NEVER

@@ -1,0 +1,183 @@
+"""Each condition of the two state machines of a slot migration, tested alone."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from cluster.migration import exporting, wire
+from cluster.migration.exporting import End, HoldWrites, Promise, ResumeWrites, TakeBack, Tell
+from cluster.migration.importing import Abandon, Claim, Expect, Importer
+from cluster.migration.tasks import IMPORT, MIGRATE, State, Task
+from pyredis.config.config import Config
+from pyredis.ports.machine import Address, Close, Connected, Lost, Received, Send, Tick
+from pyredis.replication.outcomes import Log
+
+SLOTS = 0b11
+PAUSE_MS = Config().cluster_slot_migration_write_pause_timeout
+READY = exporting.Progress(is_whole=True, is_complete=True, sent_bytes=100, majority_epoch=9)
+
+
+def kinds(outcomes: Sequence[object]) -> list[type]:
+    return [type(each) for each in outcomes]
+
+
+# The source
+
+
+def export(
+    until: str = "", may_take_back: bool = True, **options: int
+) -> tuple[exporting.Exporter, Task]:
+    """Begin at time 0 in epoch 5; go on until writes are "held" or the slots are "promised"."""
+    config, task = Config(), Task("t", SLOTS, "s", "d", MIGRATE, 0)
+    for name, value in options.items():
+        setattr(config, f"cluster_slot_migration_{name}", value)
+    source = exporting.Exporter(config, lambda: 5, lambda *_: may_take_back)
+    source.begin(0, 0, task)
+    source.acknowledge(0, 100, 7, 1)
+    if until:
+        source.advance(0, READY._replace(is_complete=until == "promised"))
+    return source, task
+
+
+@pytest.mark.parametrize(
+    "obstacle", [{"is_whole": False}, {"may_end": False}, {"sent_bytes": 1 << 30}, {}], ids=str
+)
+def test_writes_are_held_only_when_the_target_is_ready(obstacle: Any) -> None:
+    source, _ = export()
+    assert source.advance(0, READY._replace(may_end=False)) == [Tell(wire.SNAPSHOT)]
+    source.acknowledge(0, 100, 7, 1 if obstacle else 0)  # 0: no replica of the target is online
+    assert source.advance(0, READY._replace(**obstacle)) == []
+    source.acknowledge(0, 100, 7, 1)
+    assert source.advance(0, READY)[0] == HoldWrites(9)
+
+
+def test_the_source_waits_a_second_for_a_very_small_lag() -> None:
+    source, task = export()
+    behind = READY._replace(sent_bytes=101 + exporting.NEAR_BYTES)
+    source.advance(0, behind._replace(is_whole=False))
+    assert task.state is State.SEND_BULK_AND_STREAM
+    assert [HoldWrites in kinds(source.advance(ms, behind)) for ms in (0, 999, 1000)] == [0, 0, 1]
+
+
+@pytest.mark.parametrize(
+    "obstacle", [{"is_complete": False}, {"may_end": False}, {"majority_epoch": 8}], ids=str
+)
+def test_the_slots_are_promised_only_when_that_is_safe(obstacle: Any) -> None:
+    source, _ = export("held")
+    assert source.advance(0, READY._replace(**obstacle)) == []
+    assert source.advance(1000, READY) == [Promise(), Tell(wire.eof(8, 1, (PAUSE_MS - 1000) // 2))]
+
+
+def test_nothing_is_promised_in_the_second_half_of_the_pause() -> None:
+    source, task = export("held")
+    assert kinds(source.advance(PAUSE_MS // 2 + 1, READY)) == [ResumeWrites, Tell, End, Log]
+    assert task.state is State.FAILED
+
+
+@pytest.mark.parametrize(("end_ms", "error"), [(3000, "drain timeout"), (60_000, "Connection")])
+def test_a_slow_or_silent_target_is_pinged_and_then_given_up(end_ms: int, error: str) -> None:
+    source, _ = export(sync_buffer_drain_timeout=3000 if "drain" in error else 1 << 30)
+    behind = READY._replace(sent_bytes=1 << 30)
+    source.advance(0, behind)
+    assert source.deadline() == 1000
+    assert source.advance(end_ms - 1, behind) == [Tell(wire.PING)]
+    outcomes = source.advance(end_ms, behind)
+    assert kinds(outcomes) == [Tell, End, Log]
+    assert error in str(outcomes[0])
+
+
+@pytest.mark.parametrize("may_take_back", [False, True])
+def test_promised_slots_are_taken_back_only_late_and_with_proof(may_take_back: bool) -> None:
+    source, _ = export("promised", may_take_back)
+    assert source.deadline() == PAUSE_MS
+    assert source.lost(1) == source.cancel(1, "") == source.advance(PAUSE_MS - 1, READY) == []
+    expected = [TakeBack, ResumeWrites, End, Log] if may_take_back else []
+    assert kinds(source.advance(PAUSE_MS, READY)) == expected
+    assert source.deadline() == (None if may_take_back else PAUSE_MS + 1000)
+
+
+@pytest.mark.parametrize(
+    ("until", "event", "state"),
+    [
+        ("promised", ("owner_is", "d"), State.COMPLETED),
+        ("promised", ("owner_is", "other"), State.CANCELED),
+        ("promised", ("given_up",), State.FAILED),
+        ("promised", ("resign", "why"), State.CANCELED),
+        ("held", ("owner_is", "d"), State.CANCELED),
+        ("held", ("lost",), State.FAILED),
+        ("held", ("cancel", "why"), State.CANCELED),
+    ],
+)
+def test_every_end_resumes_writes_once(until: str, event: tuple[str, ...], state: State) -> None:
+    source, task = export(until)
+    method = getattr(source, event[0])
+    assert (method(1, *event[1:])[0], task.state) == (ResumeWrites(), state)
+    assert method(2, *event[1:]) == source.advance(2, READY) == []
+
+
+def test_a_restarted_source_waits_for_the_claim_again() -> None:
+    source, task = exporting.Exporter(Config(), int, max), Task("t", SLOTS, "s", "d", MIGRATE, 0)
+    assert (source.resume(0, 0, task)[0], task.state) == (HoldWrites(0), State.HANDOFF)
+    assert source.cancel(1, "") == []
+
+
+# The target
+
+REPLIES = [b"+OK\r\n", wire.SNAPSHOT, wire.eof(8, 0, 2000)]
+
+
+def importer(replies: int, **facts: object) -> tuple[Importer, Task, dict[str, Any]]:
+    """Connect at time 0, and receive that many of ``REPLIES``. The facts can be changed later."""
+    known = {"calendar_ms": 0, "silence_max_ms": 3000, "login": (), "is_replicated": True}
+    known |= {"largest_epoch": 5, "used_epoch": 5, "is_copied": True, **facts}
+    server: Any = SimpleNamespace(**{name: lambda name=name: known[name] for name in known})
+    target, task = Importer(server), Task("t", SLOTS, "s", "d", IMPORT, 0)
+    target.begin(0, task, "host", 1, False)
+    target.step(0, Connected(1, Address("", "")))
+    target.step(0, Received(1, b"".join(REPLIES[:replies])))
+    return target, task, known
+
+
+def test_slots_are_claimed_once_a_replica_has_their_keys() -> None:
+    target, task, facts = importer(3, is_copied=False)
+    assert target.advance(1999) == []
+    facts["is_copied"] = True
+    assert target.advance(1999)[:2] == [Claim(SLOTS, 8), Close(1)]
+    assert task.state is State.COMPLETED
+    assert target.advance(1999) == target.fail("") == target.cancel("") == []
+    assert (target.step(1999, Tick()), target.deadline()) == ([], None)
+
+
+@pytest.mark.parametrize(("now_ms", "used_epoch"), [(2000, 5), (0, 8)], ids=["late", "used"])
+def test_an_expired_promise_is_given_up(now_ms: int, used_epoch: int) -> None:
+    target, _, _ = importer(3, used_epoch=used_epoch)
+    assert target.advance(now_ms)[:3] == [Send(1, wire.request("GIVEUP")), Abandon(SLOTS), Close(1)]
+
+
+@pytest.mark.parametrize("replies", [0, 1, 2])
+@pytest.mark.parametrize("end", ["lost", "silent", "fail", "cancel", "-ERR", "+WHAT", "+", "$x"])
+def test_a_broken_import_abandons_the_keys_that_have_come(replies: int, end: str) -> None:
+    target, task, _ = importer(replies)
+    assert target.step(2999, Tick()) == target.step(0, Lost(0)) == []
+    if end in ("fail", "cancel"):
+        outcomes = getattr(target, end)("why")
+    else:
+        line = Received(1, f"{end}\r\n+OK\r\n".encode())
+        outcomes = target.step(3000, {"lost": Lost(1), "silent": Tick()}.get(end, line))  # type: ignore[arg-type]
+    assert kinds(outcomes) == [Abandon] * bool(replies) + [Close, Log]
+    assert task.state is (State.CANCELED if end == "cancel" else State.FAILED)
+
+
+def test_progress_is_acknowledged_after_data_and_once_a_second() -> None:
+    target, _, facts = importer(0, login=(b"user", b"secret"))
+    assert target.step(0, Received(1, REPLIES[0] + wire.PING)) == target.advance(0) == []
+    assert kinds(target.step(0, Received(1, REPLIES[0]))) == [Expect, Log]
+    target.step(5, Received(1, wire.chunk(b"abc")))
+    assert target.advance(5) == [Send(1, wire.request("ACK", 3, 5, 5))]
+    assert (target.advance(1004), target.deadline()) == ([], 1005)
+    facts["is_replicated"] = False
+    assert target.advance(1005) == [Send(1, wire.request("ACK", 3, 5, 0))]

@@ -1,0 +1,83 @@
+"""One Sentinel's view of a healthy group, detached from the network, for tests of single rules.
+
+A test changes one fact, calls one rule, and looks at what the rule has sent, published or saved.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from pyredis.protocol.resp import RequestReader
+from sentinel.actions import Publish
+from sentinel.group import Group
+from sentinel.instances import Instance, Node
+from sentinel.links import OnReply
+from tests.sentinel.world import World
+
+
+class Rig:
+    """Primary ``a`` with replicas ``b`` (the best) and ``c``; peers ``p`` and ``q``; quorum 2."""
+
+    def __init__(self, **settings: Any) -> None:
+        world = World(**settings)
+        assert world.run(5000, world.is_ready)
+        world.run(120)
+        self.machine, self.now = world.watchers[0].machine, world.now_ms
+        self.group: Group = world.watchers[0].group
+        self.shared = self.group.shared
+        self.my_id = self.shared.settings.my_id
+        self.a, self.b, self.c = self.group.nodes()[:3]
+        self.p, self.q = list(self.group.peers.values())[:2]
+        self._requests: dict[Instance, list[tuple[str, OnReply | None]]] = {}
+        for member in self.group.members():
+            self._requests[member] = []
+            member.link.silent_since_ms = None
+            member.link.commands.request = partial(self._record, member)  # type: ignore[method-assign]
+        self.report(self.b, priority=50)
+        self.clear()
+
+    def _record(self, member: Instance, command: bytes, on_reply: OnReply | None = None) -> None:
+        reader = RequestReader()
+        reader.receive(command)
+        self._requests[member].append((b" ".join(reader.next() or ()).decode(), on_reply))
+
+    def clear(self) -> None:
+        """Forget what the rules have done so far."""
+        self.machine.take()
+        self.group.is_awake = self.shared.has_unsaved = False
+        for requests in self._requests.values():
+            requests.clear()
+
+    def report(self, node: Node, **facts: Any) -> None:
+        """Deliver an INFO that differs from the last one in these fields of ``Report``."""
+        node.report, node.info_ms = node.report._replace(**facts), self.now
+
+    def fail_primary(self) -> None:
+        """Make the primary SDOWN and ODOWN, with a fresh INFO of each replica."""
+        self.a.down_since_ms = self.group.odown_since_ms = self.now
+        for node in self.group.replicas.values():
+            self.report(node)
+
+    def sent(self, member: Instance, prefix: str = "") -> list[str]:
+        """Return the commands for a member that start with ``prefix``."""
+        return [text for text, _ in self._requests[member] if text.startswith(prefix)]
+
+    def reply(self, member: Instance, prefix: str, reply: Any) -> None:
+        """Answer the last command that starts with ``prefix``."""
+        *_, on_reply = (each for text, each in self._requests[member] if text.startswith(prefix))
+        assert on_reply is not None
+        on_reply(self.now, reply)
+
+    @property
+    def events(self) -> list[str]:
+        return [each.channel for each in self.shared.outbox.actions if isinstance(each, Publish)]
+
+    @property
+    def is_saved(self) -> bool:
+        """Whether the configuration will be written before anything else is sent."""
+        return self.shared.save_at is not None
+
+
+def address(instance: Instance) -> tuple[str, int]:
+    return instance.host, instance.port

@@ -1,0 +1,355 @@
+"""Each condition of SDOWN, ODOWN, the election and the hello protocol, tested alone."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyredis.pace import NEVER
+from pyredis.protocol.replies import Failure
+from sentinel import election, health, hello
+from sentinel.failover import State
+from sentinel.hello import Hello
+from sentinel.links import PENDING_MAX
+from sentinel.votes import Ballot
+from tests.sentinel.rig import Rig, address
+
+ASK = "SENTINEL is-master-down-by-addr"
+
+
+@pytest.fixture
+def rig() -> Rig:
+    return Rig()
+
+
+# SDOWN and ODOWN
+
+
+def test_a_sentinel_in_tilt_denies_that_the_primary_is_down(rig: Rig) -> None:
+    rig.a.link.silent_since_ms = rig.now - 5000
+    rig.group.wake()
+    assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*") == (True, "", 0)
+    rig.shared.in_tilt, rig.machine.tilt.since_ms = True, rig.now
+    assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*") == (False, "", 0)
+    assert rig.a.is_down
+
+
+def test_a_peer_gets_the_state_of_this_millisecond(rig: Rig) -> None:
+    rig.a.link.silent_since_ms = rig.now - 1000
+    rig.group.wake()
+    assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*")[0]
+    rig.clear()
+    rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*")
+    assert not rig.group.is_awake
+    assert rig.machine.is_master_down(rig.now, *address(rig.b), 1, "x") == (False, "", 0)
+
+
+def test_odown_needs_our_own_sdown_and_recent_answers(rig: Rig) -> None:
+    for peer in (rig.p, rig.q):
+        peer.says_down, peer.answered_ms = True, rig.now
+    assert health.agree(rig.group, rig.now) == NEVER
+    assert not rig.events
+    rig.a.down_since_ms = rig.now
+    assert health.agree(rig.group, rig.now) == rig.now + 5000
+    assert (rig.events, rig.group.is_awake) == (["+odown"], True)
+    rig.clear()
+    health.agree(rig.group, rig.now + 5000)
+    assert (rig.events, rig.group.is_awake, rig.group.odown_since_ms) == (["-odown"], True, None)
+
+
+def test_a_change_of_sdown_requests_info_at_once(rig: Rig) -> None:
+    rig.b.link.silent_since_ms = rig.now - 1000
+    health.judge(rig.group, rig.now)
+    assert (rig.events, rig.group.is_awake) == (["+sdown"], True)
+    assert rig.c.asked_ms, "only the loss of the primary calls for fresh offsets"
+    rig.clear()
+    rig.b.link.silent_since_ms = None
+    health.judge(rig.group, rig.now)
+    assert (rig.events, rig.group.is_awake, rig.b.asked_ms) == (["-sdown"], True, 0)
+    rig.a.link.silent_since_ms = rig.now - 1000
+    health.judge(rig.group, rig.now)
+    assert rig.c.asked_ms == 0
+
+
+@pytest.mark.parametrize(
+    ("error", "kill"), [("BUSY", "SCRIPT"), ("BUSY FUNCTION KILL", "FUNCTION")]
+)
+def test_a_script_is_killed_once_when_its_server_is_down(rig: Rig, error: str, kill: str) -> None:
+    rig.b.link.ping_error = error
+    health.judge(rig.group, rig.now)
+    assert not rig.sent(rig.b)
+    rig.b.link.silent_since_ms = rig.c.link.silent_since_ms = rig.now - 1000
+    for _ in range(2):
+        health.judge(rig.group, rig.now)
+    assert (rig.sent(rig.b), rig.sent(rig.c)) == ([f"{kill} KILL"], [])
+
+
+def test_when_a_primary_that_reports_the_replica_role_is_down(rig: Rig) -> None:
+    def delay_ms() -> int:
+        return health.down_at_ms(rig.group, rig.a) - rig.now
+
+    rig.a.role_since_ms = rig.now
+    rig.report(rig.a, is_primary=False, primary=("10.9.9.9", 1))
+    assert delay_ms() == 1000 + 2 * 10_000
+    rig.report(rig.a, primary=address(rig.b))
+    assert delay_ms() == 1000, "they follow each other"
+    rig.report(rig.a, failover="failover-in-progress")
+    assert delay_ms() == 21_000
+    rig.b.down_since_ms = rig.now
+    assert delay_ms() == 0, "it follows a dead member"
+    rig.report(rig.a, is_synced=True)
+    assert delay_ms() == 21_000
+    rig.report(rig.b, is_primary=True)
+    assert delay_ms() == 4 * 2000, "a hello would have announced this switch"
+    rig.group.turn.free_ms = rig.now + 7
+    assert delay_ms() == 7, "its leader has stopped"
+
+
+def test_an_empty_primary_is_down_only_for_a_live_replica_with_data(rig: Rig) -> None:
+    rig.report(rig.a, is_guarded=True)
+    rig.c.down_since_ms = rig.now
+    assert health.has_lost_data(rig.group)
+    rig.b.info_ms = None
+    assert not health.has_lost_data(rig.group)
+    rig.report(rig.b, is_empty=True, has_never_synced=True)
+    assert not health.has_lost_data(rig.group)
+
+
+# Asking and voting
+
+
+def test_peers_are_asked_only_by_usable_links(rig: Rig) -> None:
+    rig.fail_primary()
+    rig.p.link.commands.is_open = False
+    rig.q.link.commands.pending.extend([None] * PENDING_MAX)
+    assert election.ask(rig.group, rig.now) > rig.now
+    assert (rig.p.asked_ms, rig.sent(rig.q)) == (0, [])
+
+
+@pytest.mark.parametrize("reply", [Failure("ERR"), 1, [1, b"*"], [1, 2, 3]], ids=repr)
+def test_a_malformed_answer_is_ignored(rig: Rig, reply: Any) -> None:
+    rig.fail_primary()
+    election.ask(rig.group, rig.now)
+    rig.reply(rig.p, ASK, reply)
+    assert not rig.p.says_down
+
+
+def test_an_answer_about_the_previous_primary_is_ignored(rig: Rig) -> None:
+    rig.fail_primary()
+    election.ask(rig.group, rig.now)
+    rig.group.switch(rig.now, *address(rig.b), 1)
+    rig.reply(rig.p, ASK, [1, b"*", 0])
+    assert not rig.p.says_down
+
+
+def test_an_answer_tells_a_vote_and_its_epoch(rig: Rig) -> None:
+    rig.fail_primary()
+    election.ask(rig.group, rig.now)
+    for _ in range(2):
+        rig.reply(rig.p, ASK, [1, b"x", 7])
+    assert (rig.p.ballot, rig.shared.epoch, rig.group.is_awake) == (Ballot("x", 7), 7, True)
+    assert len(rig.shared.outbox.actions) == 1, "the vote is logged once"
+    rig.reply(rig.p, ASK, [0, b"*", 2**63 - 1])
+    assert (rig.p.ballot, rig.p.says_down) == (Ballot("x", 7), False)
+    assert rig.shared.epoch < 2**63 - 1, "epochs are left for later elections"
+
+
+def test_one_vote_in_an_epoch_is_saved_and_published(rig: Rig) -> None:
+    assert election.vote(rig.group, rig.now, 3, "x") == Ballot("x", 3)
+    assert rig.events == ["+new-epoch", "+vote-for-leader"]
+    assert (rig.is_saved, rig.group.is_awake, rig.group.turn.leader) == (True, True, "x")
+    rig.clear()
+    assert election.vote(rig.group, rig.now, 3, "y") == Ballot("x", 3)
+    assert (rig.events, rig.is_saved, rig.group.turn.leader) == ([], False, "x")
+    rig.shared.epoch = 9  # by the election of another group
+    assert election.vote(rig.group, rig.now, 4, "y") == Ballot("y", 4)
+    assert rig.is_saved
+    rig.group.config_epoch = 8
+    assert election.vote(rig.group, rig.now, 7, "z") == Ballot("y", 4)
+
+
+def test_a_candidate_yields_to_a_later_epoch_and_a_leader_does_not(rig: Rig) -> None:
+    rig.group.failover.start(rig.now)
+    assert election.vote(rig.group, rig.now, 2, "x") == Ballot("x", 2)
+    assert not rig.group.failover.is_active
+    rig.group.failover.start(rig.now)
+    rig.group.failover.state = State.SELECT_SLAVE
+    rig.clear()
+    assert election.vote(rig.group, rig.now, 4, "x") == Ballot(rig.my_id, 3)
+    assert (rig.shared.epoch, rig.is_saved, rig.group.failover.is_active) == (4, True, True)
+
+
+def test_only_votes_of_our_epoch_count(rig: Rig) -> None:
+    rig.shared.epoch = 4
+    rig.group.failover.start(rig.now)
+    rig.p.ballot = Ballot(rig.my_id, 4)
+    assert election.count(rig.group, rig.now) is None
+    rig.group.ballot = rig.q.ballot = Ballot("", 5)  # withdrawn
+    assert election.count(rig.group, rig.now) is None
+    rig.p.answered_epoch = 5
+    assert election.count(rig.group, rig.now) == "", "one outstanding vote is too few"
+    rig.p.ballot = rig.q.ballot = Ballot("x", 5)
+    assert election.count(rig.group, rig.now) == "x"
+
+
+def test_a_question_makes_us_ask_again_only_while_odown_is_open(rig: Rig) -> None:
+    rig.p.asked_ms, rig.q.asked_ms = rig.now - 100, rig.now
+    election.ask_again(rig.group, rig.now)
+    rig.a.down_since_ms = rig.group.odown_since_ms = rig.now - 200
+    election.ask_again(rig.group, rig.now)
+    assert rig.p.asked_ms
+    rig.group.odown_since_ms = None
+    election.ask_again(rig.group, rig.now)
+    assert (rig.p.asked_ms, rig.q.asked_ms, rig.group.is_awake) == (0, rig.now, True)
+
+
+# Waiting for a leader
+
+
+@pytest.mark.parametrize(
+    ("reply", "is_idle"),
+    [
+        ([b"config-epoch", b"0", b"flags", b"master"], True),
+        ([b"config-epoch", b"0", b"flags", b"master,failover_in_progress"], False),
+        ([b"config-epoch", b"1", b"flags", b"master"], False),
+        ([b"flags", b"master"], False),
+        ([b"config-epoch", 0], False),
+        (None, False),
+        (Failure("ERR No such master with that name"), True),
+        (Failure("NOPERM"), False),
+    ],
+)
+def test_a_voter_waits_until_its_leader_is_idle(rig: Rig, reply: Any, is_idle: bool) -> None:
+    election.wait_for(rig.group, rig.now, rig.p.run_id)
+    election.watch_leader(rig.group, rig.now)
+    assert not rig.sent(rig.p), "most failovers end sooner"
+    election.watch_leader(rig.group, rig.now + 500)
+    rig.reply(rig.p, "SENTINEL MASTER", reply)
+    assert (not rig.group.turn.leader) == rig.group.is_awake == (rig.b.asked_ms == 0) == is_idle
+
+
+def test_an_idle_reply_does_not_end_the_wait_for_a_later_leader(rig: Rig) -> None:
+    election.wait_for(rig.group, rig.now, rig.p.run_id)
+    election.watch_leader(rig.group, rig.now + 500)
+    election.wait_for(rig.group, rig.now + 501, rig.q.run_id)
+    rig.reply(rig.p, "SENTINEL MASTER", Failure("ERR No such master"))
+    assert rig.group.turn.leader == rig.q.run_id
+
+
+@pytest.mark.parametrize(("leader", "unpauses"), [("dead", True), ("slow", False), ("?", False)])
+def test_only_the_pause_of_a_dead_leader_is_ended(rig: Rig, leader: str, unpauses: bool) -> None:
+    election.wait_for(rig.group, rig.now, leader if leader == "?" else rig.p.run_id)
+    rig.p.down_since_ms = rig.now if leader == "dead" else None
+    election.watch_leader(rig.group, rig.now + {"dead": 0, "slow": 41_000, "?": 4000}[leader])
+    assert not rig.group.turn.leader
+    assert rig.sent(rig.a) == ["CLIENT UNPAUSE"] * unpauses
+
+
+def test_no_election_starts_without_enough_voters_or_during_backoff(rig: Rig) -> None:
+    rig.fail_primary()
+    rig.p.link.commands.is_open = False
+    rig.q.link.silent_since_ms = rig.now - 501
+    assert election.start_failover(rig.group, rig.now + 900) == NEVER
+    rig.q.link.silent_since_ms = None
+    for _ in range(2):
+        election.back_off(rig.group, rig.now)
+    for _ in range(2):
+        assert election.start_failover(rig.group, rig.now) == rig.now + 2000
+    assert len(rig.shared.outbox.actions) == 1, "the delay is logged once"
+    assert not rig.group.failover.is_active
+    rig.a.down_since_ms = rig.group.odown_since_ms = None
+    election.start_failover(rig.group, rig.now)
+    assert (rig.group.turn.failures, rig.group.turn.retry_ms) == (0, 0)
+
+
+def test_redis_sentinels_have_no_place_in_the_order(rig: Rig) -> None:
+    rig.shared.settings.my_id = "z"
+    assert election.place(rig.group, rig.now) == 2
+    rig.p.link.is_ours = False
+    assert election.place(rig.group, rig.now) == 1
+
+
+# Hello
+
+
+def hello_of(rig: Rig, **changes: Any) -> Hello:
+    message = Hello(*address(rig.p), rig.p.run_id, 0, rig.group.name, *address(rig.a), 0)
+    return message._replace(**changes)
+
+
+def test_a_hello_without_news_changes_nothing(rig: Rig) -> None:
+    hello.receive(rig.group, rig.now, hello_of(rig))
+    hello.receive(rig.group, rig.now, hello_of(rig, primary_port=rig.b.port))
+    rig.group.config_epoch = 1
+    hello.receive(rig.group, rig.now, hello_of(rig, primary_port=1))
+    assert (rig.events, rig.is_saved, rig.group.probes) == ([], False, {})
+    assert (rig.group.primary, rig.group.peers[rig.p.run_id]) == (rig.a, rig.p)
+
+
+def test_a_later_epoch_in_a_hello_is_saved(rig: Rig) -> None:
+    hello.receive(rig.group, rig.now, hello_of(rig, epoch=5))
+    assert (rig.shared.epoch, rig.events, rig.is_saved) == (5, ["+new-epoch"], True)
+
+
+@pytest.mark.parametrize(("config_epoch", "goes_on"), [(4, True), (5, False)])
+def test_a_hello_that_confirms_the_primary_ends_only_older_failovers(
+    rig: Rig, config_epoch: int, goes_on: bool
+) -> None:
+    rig.shared.epoch = 4
+    rig.group.failover.start(rig.now)
+    rig.clear()
+    hello.receive(rig.group, rig.now, hello_of(rig, config_epoch=config_epoch))
+    assert (rig.group.config_epoch, rig.group.failover.is_active) == (config_epoch, goes_on)
+    assert (rig.is_saved, rig.group.is_awake, rig.a.asked_ms) == (True, True, 0)
+
+
+def test_a_hello_with_a_new_primary_ends_our_failover(rig: Rig) -> None:
+    rig.group.settings.client_reconfig_script = "/bin/reconfigure"
+    rig.group.failover.start(rig.now)
+    rig.clear()
+    hello.receive(rig.group, rig.now, hello_of(rig, primary_port=rig.c.port, config_epoch=1))
+    assert (rig.group.primary, rig.group.failover.is_active, rig.is_saved) == (rig.c, False, True)
+    assert rig.events == ["+config-update-from", "+switch-master", "+slave", "+slave"]
+    assert not any(member.greeted_ms for member in rig.group.members())
+    rig.shared.scripts.tend(rig.now)
+    assert "observer" in str(rig.shared.outbox.actions[-1])
+
+
+def test_a_peer_moves_only_when_its_old_address_is_silent_or_unused(rig: Rig) -> None:
+    rig.p.ballot, rig.p.announced_ms = Ballot("x", 3), rig.now
+    hello.receive(rig.group, rig.now + 3999, hello_of(rig, port=1))
+    assert not rig.events
+    rig.p.link.commands.is_open = False
+    hello.receive(rig.group, rig.now, hello_of(rig, port=1))
+    moved = rig.group.peers[rig.p.run_id]
+    assert (rig.events, moved.port, moved.ballot) == (["+sentinel-address-switch"], 1, rig.p.ballot)
+    assert (rig.p.link.users, rig.shared.has_unsaved, rig.group.is_awake) == ([], True, True)
+    assert rig.p.link not in rig.shared.peer_links.values()
+    rig.q.announced_ms = rig.now
+    hello.receive(rig.group, rig.now + 4000, hello_of(rig, run_id=rig.q.run_id, port=2))
+    assert rig.group.peers[rig.q.run_id].port == 2
+
+
+def test_a_new_id_at_a_known_address_replaces_only_that_peer(rig: Rig) -> None:
+    hello.receive(rig.group, rig.now, hello_of(rig, run_id="new"))
+    assert set(rig.group.peers) == {"new", rig.q.run_id}
+    assert rig.events == ["+sentinel-invalid-addr", "+sentinel"]
+
+
+def test_hellos_that_wait_for_a_lookup_are_bounded(rig: Rig) -> None:
+    for number in range(hello.DEFERRED_MAX + 1):
+        hello.receive(rig.group, rig.now, hello_of(rig, run_id=str(number), host="name"))
+    assert len(rig.group.deferred) == hello.DEFERRED_MAX
+    hello.receive(rig.group, rig.now, hello_of(rig, run_id="0", port=1, primary_host="name"))
+    assert ("0" in rig.group.peers, "0" in rig.group.deferred) == (True, False)
+    assert not rig.group.probes
+    hello.receive(rig.group, rig.now, hello_of(rig, primary_host="name", config_epoch=1))
+    assert rig.group.primary is rig.a
+
+
+@pytest.mark.parametrize("port", ["\u0661", "x", "65536"])
+def test_a_hello_with_a_bad_port_is_rejected(port: str) -> None:
+    assert hello.parse(b"h,1,id,0,m,h,1,0") is not None
+    assert hello.parse(f"h,{port},id,0,m,h,1,0".encode()) is None
+    assert hello.parse(b"h,1,id,%s,m,h,1,0" % (b"1" * 20)) is None

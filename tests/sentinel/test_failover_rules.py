@@ -1,0 +1,466 @@
+"""Each condition of replica selection, the failover states and the corrections, tested alone."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyredis.pace import NEVER
+from pyredis.protocol.replies import Failure
+from sentinel import choice, corrections, lineage
+from sentinel.failover import State, advance
+from sentinel.instances import Reconf
+from sentinel.lineage import Standing
+from sentinel.votes import Ballot
+from tests.sentinel.rig import Rig, address
+
+OUTSIDER = ("10.9.9.9", 1)
+EMPTY = {"is_empty": True, "has_never_synced": True}
+
+
+@pytest.fixture
+def rig() -> Rig:
+    return Rig()
+
+
+def reach(rig: Rig, state: State, **kind: bool) -> None:
+    """Lead a failover that promotes ``b`` up to a state. Without ``kind`` the primary is down."""
+    failover = rig.group.failover
+    if not failover.is_active:
+        if not kind:
+            rig.fail_primary()
+        failover.start(rig.now, **kind)
+        rig.p.ballot = Ballot(rig.my_id, failover.epoch)
+    for _ in State:
+        if failover.state is state:
+            break
+        for node in rig.group.replicas.values():
+            rig.report(node, is_primary=node is rig.b and failover.state is State.WAIT_PROMOTION)
+        advance(rig.group, rig.now)
+    assert failover.state is state
+
+
+# Selection
+
+
+@pytest.mark.parametrize(
+    ("facts", "expected"),
+    [
+        ({}, Standing.LIKELY),
+        ({"is_empty": True}, Standing.LIKELY),
+        ({"replids": ("ours",)}, Standing.PROVEN),
+        ({"replids": ("ours",), **EMPTY}, Standing.EMPTY),
+        ({"replids": ("ours",), "has_never_synced": True}, Standing.PROVEN),
+        ({"has_never_synced": True}, Standing.UNKNOWN),
+        ({"is_primary": True}, Standing.UNKNOWN),
+        ({"primary": OUTSIDER}, Standing.FOREIGN),
+        ({"primary": ("", 0)}, Standing.LIKELY),
+    ],
+    ids=str,
+)
+def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: Standing) -> None:
+    rig.group.replids = ["ours"]
+    rig.report(rig.b, **facts)
+    assert lineage.standing(rig.group, rig.b) is expected
+
+
+def test_the_server_that_the_primary_has_synchronized_with_has_the_data(rig: Rig) -> None:
+    rig.report(rig.b, is_primary=True)
+    rig.report(rig.a, is_primary=False, primary=address(rig.b))
+    assert lineage.standing(rig.group, rig.b) is Standing.UNKNOWN
+    rig.report(rig.a, is_synced=True)
+    assert lineage.standing(rig.group, rig.b) is Standing.PROVEN
+    assert lineage.standing(rig.group, rig.c) is Standing.LIKELY
+    assert choice.has_taken_over(rig.group, rig.b)
+
+
+def test_only_replication_ids_of_a_working_primary_are_remembered(rig: Rig) -> None:
+    for facts in ({"is_primary": False}, {"is_guarded": True}):
+        lineage.remember(rig.group, rig.a.report._replace(replids=("other",), **facts))
+    for replids in (("1",), ("2", "1")):
+        lineage.remember(rig.group, rig.a.report._replace(replids=replids))
+    assert rig.group.replids == ["2", "1"]
+
+
+def test_an_offset_beyond_the_fork_of_the_primary_is_useless(rig: Rig) -> None:
+    rig.report(rig.a, copied=("old", 10))
+    rig.report(rig.b, replids=("old",), offset=20)
+    rig.report(rig.c, replids=("new", "old"), offset=15)
+    assert [lineage.useful_offset(rig.group, node) for node in (rig.b, rig.c)] == [10, 15]
+    rig.report(rig.a, is_primary=False)
+    assert lineage.useful_offset(rig.group, rig.b) == 20
+
+
+@pytest.mark.parametrize(
+    ("facts", "is_stale"),
+    [
+        ({"offset": 5, "is_synced": False}, False),
+        ({"offset": 1, "is_synced": True}, False),
+        ({"offset": 1, "is_synced": False}, True),
+        ({"offset": 5, "has_never_synced": True}, True),
+        ({"offset": 9, "has_never_synced": True}, False),
+        ({"offset": 9, "primary": OUTSIDER}, True),
+    ],
+    ids=str,
+)
+def test_priority_does_not_outweigh_stale_data(rig: Rig, facts: Any, is_stale: bool) -> None:
+    rig.group.replids = ["ours"]
+    rig.report(rig.b, replids=("ours",), **facts)
+    rig.report(rig.c, replids=("ours",), offset=9)
+    assert choice.candidates(rig.group, rig.now)[0] is (rig.c if is_stale else rig.b)
+
+
+def test_a_promoted_replica_has_taken_over_if_it_had_the_most_data(rig: Rig) -> None:
+    rig.report(rig.b, is_primary=True, copied=("ours", 10))
+    for copied, expected in ((("ours", 10), False), (("other", 9), False), (("ours", 9), True)):
+        rig.report(rig.c, copied=copied)
+        assert choice.has_taken_over(rig.group, rig.b) is expected
+    rig.report(rig.b, is_empty=True)
+    assert not choice.has_taken_over(rig.group, rig.b)
+    rig.report(rig.b, is_empty=False)
+    rig.c.down_since_ms = rig.now
+    assert not choice.has_taken_over(rig.group, rig.b), "there is no replica to compare with"
+    rig.b.has_risen = True
+    assert choice.has_taken_over(rig.group, rig.b)
+
+
+def test_force_waives_the_age_of_data_only_if_the_primary_is_down(rig: Rig) -> None:
+    rig.report(rig.b, link_down_ms=11_000, is_synced=False)
+    assert choice.objection(rig.group, rig.now, rig.b, is_forced=True)
+    rig.fail_primary()
+    assert choice.objection(rig.group, rig.now, rig.b)
+    assert choice.candidates(rig.group, rig.now, is_forced=True) == [rig.c]
+    rig.c.down_since_ms = rig.now
+    assert choice.candidates(rig.group, rig.now) == []
+    assert choice.candidates(rig.group, rig.now, is_forced=True) == [rig.b]
+
+
+def test_time_since_a_demotion_or_restart_does_not_age_a_replica(rig: Rig) -> None:
+    rig.report(rig.b, link_down_ms=15_000)
+    rig.a.link.pong_ms = rig.a.role_since_ms = rig.now - 6000
+    assert choice.objection(rig.group, rig.now, rig.b)
+    rig.a.rebooted_ms = rig.now
+    assert not choice.objection(rig.group, rig.now, rig.b)
+    rig.a.rebooted_ms = None
+    rig.report(rig.a, is_primary=False)
+    assert not choice.objection(rig.group, rig.now, rig.b)
+
+
+@pytest.mark.parametrize("facts", [{"has_never_synced": True}, {"is_primary": True}], ids=str)
+def test_an_unconnected_replica_waits_for_a_starting_primary(rig: Rig, facts: Any) -> None:
+    rig.report(rig.b, **facts)
+    assert not choice.objection(rig.group, rig.now, rig.b)
+    rig.a.link.refusals, rig.a.link.silent_since_ms = 3, rig.now - 999
+    assert "still be starting" in str(choice.objection(rig.group, rig.now, rig.b))
+    assert not choice.objection(rig.group, rig.now, rig.c)
+    assert not choice.objection(rig.group, rig.now + 1, rig.b)
+
+
+def test_an_info_from_an_earlier_connection_does_not_count(rig: Rig) -> None:
+    rig.b.link.commands.since_ms = rig.now + 1
+    assert choice.objection(rig.group, rig.now, rig.b) == "its last INFO is too old"
+    assert not choice.is_informed(rig.group, rig.now, 0)
+    rig.b.link.commands.is_open = False
+    assert choice.is_informed(rig.group, rig.now, 0), "it cannot answer"
+
+
+def test_a_hand_over_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
+    rig.report(rig.b, is_synced=False)
+    assert choice.candidates(rig.group, rig.now, is_coordinated=True) == [rig.c]
+    assert choice.candidates(rig.group, rig.now) == [rig.b, rig.c]
+
+
+# The states of a failover
+
+
+def test_an_election_without_result_times_out(rig: Rig) -> None:
+    rig.group.failover.start(rig.now)
+    assert advance(rig.group, rig.now) == rig.now + 10_000
+    advance(rig.group, rig.now + 10_000)
+    assert (rig.events[-1], rig.group.turn.splits) == ("-failover-abort-not-elected", 1)
+    assert rig.group.turn.start_ms >= rig.now + 10_000
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+def test_a_candidate_that_has_lost_waits_for_the_winner(rig: Rig, is_forced: bool) -> None:
+    rig.group.failover.start(rig.now, is_forced)
+    rig.p.ballot = rig.q.ballot = Ballot("z", 1)
+    advance(rig.group, rig.now)
+    assert (rig.group.failover.is_active, rig.group.turn.leader) == (False, "z")
+
+
+@pytest.mark.parametrize(("rival", "goes_on"), [("0", False), ("z", True)])
+def test_of_two_forced_failovers_the_smaller_id_leads(rig: Rig, rival: str, goes_on: bool) -> None:
+    rig.group.failover.start(rig.now, is_forced=True)
+    rig.p.ballot = Ballot(rival, 1)
+    advance(rig.group, rig.now + 200)
+    assert rig.group.failover.is_leading == (rig.shared.epoch > 1000) == goes_on
+    assert rig.events.count("+vote-for-leader") == 1 + goes_on
+
+
+def test_a_forced_failover_waits_until_the_replica_has_all_writes(rig: Rig) -> None:
+    reach(rig, State.SELECT_SLAVE, is_forced=True)
+    assert rig.sent(rig.a, "CLIENT") == ["CLIENT PAUSE 1000 WRITE"]
+    assert rig.b.asked_ms == 0
+    assert advance(rig.group, rig.now) == rig.now + choice.INFO_WAIT_MS
+    rig.reply(rig.a, "INFO", Failure("NOPERM"))
+    rig.group.is_awake = False
+    rig.reply(rig.a, "INFO", b"role:master\r\nmaster_repl_offset:7\r\n")
+    assert rig.group.is_awake
+    assert advance(rig.group, rig.now) == rig.now + choice.INFO_WAIT_MS
+    rig.report(rig.b, offset=7)
+    advance(rig.group, rig.now)
+    assert rig.group.failover.target is rig.b
+    rig.group.failover.give_up(rig.now)
+    assert rig.sent(rig.a)[-1] == "CLIENT UNPAUSE"
+    assert (rig.sent(rig.b), rig.b.is_promoted) == ([], False)
+
+
+@pytest.mark.parametrize("kind", [{}, {"is_forced": True}], ids=str)
+def test_the_choice_waits_only_briefly(rig: Rig, kind: Any) -> None:
+    reach(rig, State.SELECT_SLAVE, **kind)
+    rig.c.info_ms = rig.now - 1
+    assert advance(rig.group, rig.now) == rig.now + choice.INFO_WAIT_MS
+    advance(rig.group, rig.now + choice.INFO_WAIT_MS)
+    assert rig.group.failover.target is rig.b
+
+
+@pytest.mark.parametrize("state", [State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION])
+@pytest.mark.parametrize("change", [{"down_since_ms": 1}, {"run_id": "restarted"}], ids=str)
+def test_a_lost_target_is_replaced(rig: Rig, state: State, change: Any) -> None:
+    reach(rig, state)
+    vars(rig.b).update(change)
+    rig.report(rig.b, is_primary="run_id" in change)
+    advance(rig.group, rig.now)
+    assert rig.group.failover.state is State.SELECT_SLAVE
+    assert (rig.group.primary, rig.b.is_promoted) == (rig.a, False)
+
+
+@pytest.mark.parametrize("state", [State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION])
+def test_a_promotion_times_out_and_backs_off(rig: Rig, state: State) -> None:
+    reach(rig, state)
+    rig.b.link.commands.is_open = False
+    assert advance(rig.group, rig.now) == rig.now + 20_000
+    advance(rig.group, rig.now + 20_000)
+    assert (rig.events[-1], rig.group.turn.failures) == ("-failover-abort-slave-timeout", 1)
+
+
+def test_an_info_from_before_the_order_does_not_show_a_promotion(rig: Rig) -> None:
+    reach(rig, State.WAIT_PROMOTION)
+    rig.report(rig.b, is_primary=True)
+    rig.b.info_ms = rig.now - 1
+    advance(rig.group, rig.now)
+    assert rig.group.failover.state is State.WAIT_PROMOTION
+
+
+def test_a_replica_that_rejects_the_order_is_not_chosen_again(rig: Rig) -> None:
+    reach(rig, State.WAIT_PROMOTION)
+    rig.group.is_awake = False
+    rig.reply(rig.b, "EXEC", [Failure("ERR no"), Failure("ERR no file"), 0, 0])
+    assert (rig.b.refusal, rig.group.is_awake) == ("ERR no", True)
+    assert advance(rig.group, rig.now) == rig.now + 20_000, "only a later INFO shows the result"
+    rig.report(rig.b)
+    for _ in range(2):
+        advance(rig.group, rig.now)
+    assert rig.group.failover.target is rig.c
+
+
+@pytest.mark.parametrize(("later_ms", "repeats"), [(2, True), (20_000, False)])
+def test_an_order_lost_with_its_connection_is_repeated(
+    rig: Rig, later_ms: int, repeats: bool
+) -> None:
+    reach(rig, State.WAIT_PROMOTION)
+    rig.b.link.commands.since_ms = rig.now + 1
+    assert advance(rig.group, rig.now + 1) == rig.now + 20_000
+    rig.b.info_ms = rig.now + 2
+    advance(rig.group, rig.now + later_ms)
+    assert rig.group.failover.state is (State.SELECT_SLAVE if repeats else State.NONE)
+
+
+@pytest.mark.parametrize("state", list(State))
+def test_tilt_ends_a_failover_that_has_no_result(rig: Rig, state: State) -> None:
+    if state is not State.NONE:
+        reach(rig, state)
+    rig.clear()
+    rig.group.failover.interrupt(rig.now)
+    assert rig.group.failover.is_active == (state is State.RECONF_SLAVES)
+    assert bool(rig.events) == (state not in (State.NONE, State.RECONF_SLAVES))
+
+
+@pytest.mark.parametrize("parallel_syncs", [1, 2])
+def test_no_more_replicas_synchronize_at_once_than_parallel_syncs(parallel_syncs: int) -> None:
+    rig = Rig(replicas=5)
+    rig.group.settings.parallel_syncs = parallel_syncs
+    others = rig.group.nodes()[2:]
+    reach(rig, State.RECONF_SLAVES)
+    for progress, more in ((Reconf.SENT, 0), (Reconf.IN_PROGRESS, 0), (Reconf.DONE, 1)):
+        advance(rig.group, rig.now)
+        rig.c.reconf = progress
+        advance(rig.group, rig.now)
+        assert sum(len(rig.sent(node, "SLAVEOF")) for node in others) == parallel_syncs + more
+
+
+def test_reconfiguration_skips_unreachable_replicas_and_ends_at_its_timeout() -> None:
+    rig = Rig(replicas=4)
+    c, d, e = rig.group.nodes()[2:]
+    reach(rig, State.RECONF_SLAVES)
+    c.link.commands.is_open = False
+    assert advance(rig.group, rig.now) == rig.now + 20_000
+    assert [node.reconf for node in (c, d, e)] == [Reconf.NONE, Reconf.SENT, Reconf.NONE]
+    assert advance(rig.group, rig.now) == rig.now + 10_000
+    rig.clear()
+    advance(rig.group, rig.now + 20_000)
+    assert rig.events == ["+slave-reconf-sent-be", "+failover-end-for-timeout", "+failover-end"]
+    assert [len(rig.sent(node, "SLAVEOF")) for node in (c, d, e)] == [0, 0, 1]
+    assert not rig.group.failover.is_active
+
+
+def test_a_replica_that_ignores_its_order_does_not_hold_up_the_end(rig: Rig) -> None:
+    reach(rig, State.RECONF_SLAVES)
+    advance(rig.group, rig.now)
+    rig.clear()
+    advance(rig.group, rig.now + 10_000)
+    assert rig.group.is_awake
+    advance(rig.group, rig.now + 10_000)
+    assert rig.events == ["-slave-reconf-sent-timeout", "+failover-end"]
+
+
+def test_reconfiguration_ends_when_the_new_primary_is_down(rig: Rig) -> None:
+    reach(rig, State.RECONF_SLAVES)
+    rig.group.odown_since_ms = rig.now
+    advance(rig.group, rig.now)
+    assert (rig.group.failover.is_active, rig.sent(rig.c)) == (False, [])
+
+
+def test_a_stranded_primary_is_restored_in_a_new_epoch(rig: Rig) -> None:
+    rig.report(rig.a, is_primary=False, primary=address(rig.b), priority=1)
+    rig.b.down_since_ms = rig.now
+    reach(rig, State.WAIT_PROMOTION)
+    rig.clear()
+    rig.report(rig.a, is_primary=True)
+    advance(rig.group, rig.now)
+    assert (rig.events, rig.group.config_epoch) == (["+promoted-slave", "+failover-end"], 1)
+    assert (rig.is_saved, rig.p.greeted_ms, rig.group.failover.is_active) == (True, 0, False)
+
+
+# Coordinated failover
+
+
+@pytest.mark.parametrize(
+    "state", [State.SELECT_SLAVE, State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION]
+)
+def test_a_hand_over_becomes_an_ordinary_failover_at_odown(rig: Rig, state: State) -> None:
+    reach(rig, state, is_coordinated=True)
+    rig.clear()
+    rig.fail_primary()
+    advance(rig.group, rig.now)
+    undone = ["FAILOVER ABORT", "CLIENT UNPAUSE"] if state is State.WAIT_PROMOTION else []
+    assert rig.sent(rig.a) == undone
+    reach(rig, State.WAIT_PROMOTION)
+    assert rig.sent(rig.b, "SLAVEOF") == ["SLAVEOF NO ONE"]
+
+
+def test_a_late_hand_over_is_aborted_once_and_then_fails_without_backoff(rig: Rig) -> None:
+    reach(rig, State.WAIT_PROMOTION, is_coordinated=True)
+    rig.clear()
+    assert advance(rig.group, rig.now) == rig.now + 6000
+    for _ in range(2):
+        assert advance(rig.group, rig.now + 6000) == rig.now + 7000
+    advance(rig.group, rig.now + 7000)
+    assert rig.sent(rig.a) == ["FAILOVER ABORT", "CLIENT UNPAUSE"]
+    assert (rig.events, rig.group.turn.failures) == (["-failover-abort-master-timeout"], 0)
+
+
+def test_a_hand_over_is_complete_when_the_primary_follows_the_target(rig: Rig) -> None:
+    reach(rig, State.WAIT_PROMOTION, is_coordinated=True)
+    for target, state in ((rig.c, "no-failover"), (rig.b, "failover-in-progress")):
+        rig.report(rig.a, is_primary=False, primary=address(target), failover=state)
+        advance(rig.group, rig.now)
+        assert rig.group.primary is rig.a
+    rig.report(rig.a, failover="no-failover")
+    advance(rig.group, rig.now)
+    assert rig.group.primary is rig.b
+
+
+@pytest.mark.parametrize("end", ["acknowledged", "late", "given up"])
+def test_clients_are_sent_away_once_the_peers_know_the_new_primary(rig: Rig, end: str) -> None:
+    reach(rig, State.RECONF_SLAVES, is_coordinated=True)
+    rig.p.acknowledged_epoch = 1
+    assert advance(rig.group, rig.now) == rig.now + 200
+    assert not rig.sent(rig.a, "CLIENT KILL")
+    rig.clear()
+    rig.q.acknowledged_epoch = end == "acknowledged"
+    if end == "given up":
+        rig.group.failover.give_up(rig.now)
+    advance(rig.group, rig.now + 200 * (end == "late"))
+    rig.group.failover.give_up(rig.now)
+    rig.reply(rig.a, "EXEC", [0, 0])
+    kills = ["CLIENT KILL TYPE normal", "CLIENT KILL TYPE pubsub"]
+    assert rig.sent(rig.a) == ["MULTI", *kills, "EXEC", "CLIENT UNPAUSE", "CONFIG REWRITE"]
+    assert rig.sent(rig.b) == ["CONFIG REWRITE"]
+
+
+# Corrections
+
+
+def wayward(rig: Rig) -> None:
+    """Have ``b`` report the primary role for long enough to be corrected."""
+    rig.b.role_since_ms = rig.b.up_since_ms = rig.now - 8000
+    rig.report(rig.b, is_primary=True)
+
+
+def test_a_wayward_replica_is_corrected_once_for_each_info_and_ping_period(rig: Rig) -> None:
+    wayward(rig)
+    assert corrections.correct(rig.group, rig.now - 1) == rig.now
+    corrections.correct(rig.group, rig.now)
+    assert (rig.events, rig.group.is_awake, rig.b.asked_ms) == (["+convert-to-slave"], True, 0)
+    assert corrections.correct(rig.group, rig.now + 1) == NEVER
+    rig.b.info_ms = rig.now + 1
+    assert corrections.correct(rig.group, rig.now + 1) == rig.now + 1000
+    assert rig.sent(rig.b, "SLAVEOF") == ["SLAVEOF 10.0.0.1 7000"]
+
+
+DOUBTS = {
+    "a failover is in progress": lambda rig: rig.group.failover.start(rig.now),
+    "the primary is down": lambda rig: setattr(rig.a, "down_since_ms", 1),
+    "the primary is a replica": lambda rig: rig.report(rig.a, is_primary=False),
+    "the primary has sent no INFO": lambda rig: setattr(rig.a, "info_ms", None),
+    "the primary's INFO is old": lambda rig: setattr(rig.a, "info_ms", rig.now - 20_000),
+    "no INFO since the switch": lambda rig: setattr(rig.group, "switched_ms", rig.a.info_ms),
+    "the replica is down": lambda rig: setattr(rig.b, "down_since_ms", 1),
+    "the replica has sent no INFO": lambda rig: setattr(rig.b, "info_ms", None),
+    "the replica is disconnected": lambda rig: rig.b.link.close(),
+    "the replica is the primary": lambda rig: setattr(rig.b, "run_id", rig.a.run_id),
+}
+
+
+@pytest.mark.parametrize("doubt", DOUBTS)
+def test_no_replica_is_corrected_in_doubt(rig: Rig, doubt: str) -> None:
+    rig.a.info_ms = rig.now - 1
+    wayward(rig)
+    DOUBTS[doubt](rig)
+    corrections.correct(rig.group, rig.now)
+    assert "+convert-to-slave" not in rig.events
+
+
+@pytest.mark.parametrize("is_current", [False, True])
+def test_a_deposed_primary_is_corrected_early_only_by_a_current_sentinel(
+    rig: Rig, is_current: bool
+) -> None:
+    rig.b.is_deposed, rig.b.role_since_ms = True, rig.now
+    rig.report(rig.b, is_primary=True)
+    rig.p.heard_ms, rig.q.heard_ms = rig.now * is_current, 0
+    corrections.correct(rig.group, rig.now + 100)
+    assert bool(rig.events) == is_current
+
+
+def test_a_replica_is_outdated_if_it_returns_to_a_former_primary(rig: Rig) -> None:
+    rig.report(rig.b, primary=OUTSIDER)
+    assert not corrections.is_outdated(rig.group, rig.b)
+    rig.report(rig.b, primary=address(rig.c))
+    assert not corrections.is_outdated(rig.group, rig.b)
+    rig.c.was_primary = True
+    assert corrections.is_outdated(rig.group, rig.b)
+    rig.group.switched_ms = rig.now
+    assert not corrections.is_outdated(rig.group, rig.b), "the leader is responsible for it"

@@ -1,0 +1,423 @@
+"""Each condition of monitoring, identity, lost time and reconfiguration, tested alone."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyredis.pace import NEVER
+from pyredis.ports.machine import Close, Connect
+from pyredis.protocol.replies import Failure, Status
+from pyredis.protocol.resp import Error
+from sentinel import changes, election, identity, names, orders, upkeep
+from sentinel.actions import Resolve
+from sentinel.instances import Node, Reconf
+from sentinel.links import ATTEMPT_MS, PENDING_MAX, REPLY_MAX_BYTES
+from tests.sentinel.rig import Rig, address
+from tests.sentinel.world import NAME
+
+
+@pytest.fixture
+def rig() -> Rig:
+    return Rig()
+
+
+def inform(rig: Rig, node: Node, follows: Node | None, run_id: str = "", more: str = "") -> None:
+    """Answer a request for the whole INFO of a node."""
+    node.asked_ms, node.info = 0, b""
+    upkeep.listen(rig.group, rig.now)
+    lines = [f"run_id:{run_id or node.run_id}", f"role:{'slave' if follows else 'master'}"]
+    if follows:
+        lines += [f"master_host:{follows.host}", f"master_port:{follows.port}"]
+    rig.reply(node, "INFO", "\r\n".join([*lines, *more.split()]).encode())
+
+
+def count(rig: Rig, kind: type) -> int:
+    return sum(type(action) is kind for action in rig.shared.outbox.actions)
+
+
+# INFO, PING and hello
+
+
+def test_an_overloaded_link_gets_no_more_requests(rig: Rig) -> None:
+    for member in (rig.b, rig.p):
+        member.link.commands.pending.extend([None] * PENDING_MAX)
+    election.wait_for(rig.group, rig.now, rig.p.run_id)
+    for rule in (upkeep.keep_links, upkeep.listen, election.watch_leader):
+        rule(rig.group, rig.now + 10_000)
+    assert (rig.sent(rig.b), rig.sent(rig.p)) == ([], [])
+    assert [text.split()[0] for text in rig.sent(rig.c)] == ["PING", "INFO", "PUBLISH"]
+
+
+def test_a_link_that_another_group_has_just_pinged_is_skipped(rig: Rig) -> None:
+    rig.p.link.ping_sent_ms = rig.now + 900
+    upkeep.keep_links(rig.group, rig.now + 1000)
+    assert (rig.sent(rig.p), rig.sent(rig.q)) == ([], ["PING"])
+
+
+def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
+    rig.group.turn.leader, rig.b.holds_writes = "x", True
+    rig.report(rig.c, failover="waiting-for-sync")
+    rig.group.greet()
+    upkeep.listen(rig.group, rig.now)
+    assert [each for each in rig.group.members() if rig.sent(each, "PUBLISH")] == [rig.p, rig.q]
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_redis_sentinels_learn_later_of_the_successor_of_a_dead_primary(
+    rig: Rig, is_down: bool
+) -> None:
+    rig.p.link.is_ours, rig.a.down_since_ms = False, 1 if is_down else None
+    rig.b.link.silent_since_ms = 1
+    rig.group.switch(rig.now, *address(rig.b), 1)
+    assert (rig.b.link.silent_since_ms, rig.c.asked_ms) == (rig.now, 0)
+    upkeep.listen(rig.group, rig.now)
+    assert bool(rig.sent(rig.p)) != is_down
+    rig.group.is_awake = False
+    rig.reply(rig.q, "PUBLISH", 1)
+    assert (rig.q.acknowledged_epoch, rig.group.is_awake) == (1, True)
+    upkeep.listen(rig.group, rig.now + 200)
+    assert rig.sent(rig.p)
+
+
+@pytest.mark.parametrize("reason", ["", "settled", "reconnected", "empty", "first"])
+def test_a_repeated_info_asks_only_for_the_replication_section(rig: Rig, reason: str) -> None:
+    node = rig.b
+    node.expect_change(rig.now)
+    node.whole_info_ms = rig.now - 1
+    node.change_since_ms = None if reason == "settled" else rig.now
+    node.link.commands.since_ms = rig.now if reason == "reconnected" else 1
+    node.info = b"" if reason == "first" else node.info
+    rig.report(node, is_empty=reason == "empty", has_never_synced=True)
+    upkeep.listen(rig.group, rig.now)
+    assert rig.sent(node, "INFO") == ["INFO" if reason else "INFO replication"]
+    rig.reply(node, "INFO", Failure("NOPERM"))
+    assert not rig.group.is_awake
+
+
+@pytest.mark.parametrize("period_ms", [0, 5000])
+def test_a_new_run_id_is_a_reboot(rig: Rig, period_ms: int) -> None:
+    rig.group.settings.reboot_down_after_ms = period_ms
+    rig.b.aliases.add(("10.0.0.2", 1))
+    rig.c.run_id = ""
+    for node in rig.group.nodes():
+        inform(rig, node, None if node is rig.a else rig.a, f"new{node.port}")
+    assert (rig.events, rig.b.aliases) == (["+reboot"] * 2, set())
+    assert (rig.a.is_rebooting, rig.b.is_rebooting) == (bool(period_ms), False)
+
+
+@pytest.mark.parametrize("doubt", ["", "primary is up", "restart", "empty"])
+def test_a_change_of_role_is_a_promotion_only_during_an_outage(rig: Rig, doubt: str) -> None:
+    rig.a.down_since_ms = None if doubt == "primary is up" else rig.now
+    rig.report(rig.b, is_empty=doubt == "empty", has_never_synced=True)
+    for _ in range(2):
+        inform(rig, rig.b, None, "new" if doubt == "restart" else "")
+        assert rig.b.has_risen == (not doubt)
+    assert (rig.events.count("-role-change"), rig.b.role_since_ms) == (1, rig.now)
+    rig.b.is_deposed = True
+    inform(rig, rig.b, None)
+    assert rig.b.is_deposed
+    inform(rig, rig.b, rig.a)
+    assert (rig.b.has_risen, rig.b.is_deposed, rig.events[-1]) == (False, False, "+role-change")
+
+
+def test_a_replica_is_reconfigured_when_its_link_to_the_primary_is_up(rig: Rig) -> None:
+    rig.b.reconf = Reconf.SENT
+    for follows, link, expected in (
+        (rig.c, "up", Reconf.SENT),
+        (rig.a, "down", Reconf.IN_PROGRESS),
+        (rig.c, "up", Reconf.IN_PROGRESS),
+        (rig.a, "up", Reconf.DONE),
+    ):
+        rig.now += 1
+        inform(rig, rig.b, follows, more=f"master_link_status:{link}")
+        assert (rig.b.reconf, rig.b.follows_since_ms) == (expected, rig.now)
+        assert (rig.b.change_since_ms is None) == (expected is Reconf.DONE)
+    assert rig.events == ["+slave-reconf-inprog", "+slave-reconf-done"]
+
+
+@pytest.mark.parametrize("trouble", ["outage", "failover"])
+def test_info_stays_frequent_during_trouble(rig: Rig, trouble: str) -> None:
+    if trouble == "outage":
+        rig.fail_primary()
+    else:
+        rig.group.failover.start(rig.now)
+    inform(rig, rig.b, rig.a, more="master_link_status:up")
+    assert rig.b.change_since_ms is not None
+
+
+# Identity
+
+
+def test_a_listed_replica_is_added_once(rig: Rig) -> None:
+    listed = (address(rig.a), address(rig.b), ("name", 1), ("10.0.0.2", 1))
+    rig.report(rig.a, replicas=listed)
+    rig.fail_primary()
+    identity.discover(rig.group, rig.now)
+    assert (rig.events, rig.shared.has_unsaved, rig.group.is_awake) == (["+slave"], True, True)
+    assert rig.group.replicas["10.0.0.2:1"].change_since_ms == rig.now
+    rig.shared.names.resolved(rig.now, "name", ())
+    identity.discover(rig.group, rig.now)
+    assert len(rig.group.replicas) == 3
+    rig.shared.settings.resolve_hostnames = True
+    identity.discover(rig.group, rig.now)
+    assert len(rig.group.replicas) == 4
+
+
+def test_duplicates_are_merged_except_the_target_of_a_failover(rig: Rig) -> None:
+    rig.b.run_id = rig.c.run_id = rig.a.run_id
+    rig.group.failover.target, rig.group.former = rig.b, rig.c
+    identity.merge(rig.group)
+    assert (rig.group.nodes(), rig.group.former) == ([rig.a, rig.b], None)
+    assert (rig.events, rig.shared.has_unsaved, rig.group.is_awake) == (["-dup-slave"], True, True)
+    assert (rig.a.is_at(*address(rig.c)), rig.c.link.is_open) == (True, False)
+
+
+def test_three_entries_of_a_server_are_merged_at_once(rig: Rig) -> None:
+    rig.b.run_id = rig.c.run_id = rig.a.run_id
+    identity.merge(rig.group)
+    assert rig.group.nodes() == [rig.a]
+
+
+def test_different_run_ids_outweigh_a_shared_address(rig: Rig) -> None:
+    rig.b.aliases.add(address(rig.c))
+    assert not rig.b.is_same(rig.c)
+    rig.c.run_id = ""
+    assert rig.b.is_same(rig.c)
+    rig.a.run_id = ""
+    assert not rig.a.is_same(rig.c)
+
+
+def test_probes_are_bounded_and_expire(rig: Rig) -> None:
+    for port in range(identity.PROBES_MAX + 1):
+        identity.probe(rig.group, rig.now, "10.0.0.2", port)
+    assert rig.group.is_awake
+    identity.run_probes(rig.group, rig.now)
+    assert count(rig, Connect) == identity.PROBES_MAX
+    assert identity.run_probes(rig.group, rig.now + identity.PROBE_MS) == NEVER
+    assert (count(rig, Close), rig.group.probes) == (identity.PROBES_MAX, {})
+
+
+@pytest.mark.parametrize("is_known", [False, True])
+def test_a_probe_asks_once_and_finds_an_alias(rig: Rig, is_known: bool) -> None:
+    rig.c.run_id = ""
+    identity.probe(rig.group, rig.now, "10.0.0.2", 1)
+    identity.run_probes(rig.group, rig.now)
+    [(link, _)] = rig.group.probes.values()
+    link.connected(rig.now, link.commands, None)
+    info = b"$47\r\nrun_id:%s\r\n" % rig.a.run_id.encode() if is_known else b"-NOPERM\r\n"
+    link.received(rig.now, link.commands, b"+OK\r\n+PONG\r\n" + info)
+    identity.probe(rig.group, rig.now, "10.0.0.2", 1)
+    identity.run_probes(rig.group, rig.now + 1000)
+    assert (count(rig, Connect), count(rig, Close)) == (1, 1)
+    assert [bool(node.aliases) for node in rig.group.nodes()] == [is_known, False, False]
+
+
+def test_a_peer_that_is_this_sentinel_is_dropped(rig: Rig) -> None:
+    rig.p.link.reported_id = rig.my_id
+    upkeep.keep_identities(rig.group, rig.now)
+    assert (rig.events, rig.is_saved, len(rig.group.peers)) == (["-dup-sentinel"], True, 1)
+
+
+def test_a_lookup_is_repeated_only_when_it_is_old_or_has_failed(rig: Rig) -> None:
+    cache = rig.shared.names
+    for at_ms in (0, names.REFRESH_MS):
+        assert not cache.request(at_ms, "Name", (rig.group,))
+    assert (count(rig, Resolve), cache.is_pending("name"), cache.is_current("name")) == (1, 1, 0)
+    cache.resolved(0, "name", ["10.0.0.2"])
+    assert (rig.group.is_awake, cache.is_current("name")) == (True, True)
+    rig.clear()
+    for host in ("name", "", "10.0.0.2"):
+        assert cache.request(names.REFRESH_MS - 1, host, (rig.group,))
+    assert not count(rig, Resolve)
+    cache.request(names.REFRESH_MS, "name")
+    version = cache.version
+    cache.resolved(0, "name", ["10.0.0.2"])
+    assert (cache.version, rig.group.is_awake) == (version, False)
+    cache.resolved(0, "name", [])
+    assert (cache.addresses("name"), cache.is_current("name")) == (("10.0.0.2",), False)
+    cache.request(names.RETRY_MS, "name")
+    assert count(rig, Resolve) == 2
+
+
+def test_a_full_cache_evicts_only_unused_names(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(names, "NAMES_MAX", 3)
+    cache = rig.shared.names
+    for at_ms, name in ((0, "pending"), (0, "old"), (1, "used"), (1, "no room")):
+        cache.request(at_ms, name)
+    for name in ("old", "used"):
+        cache.resolved(1, name, ["10.0.0.2"])
+    assert not cache.request(names.UNUSED_MS, "new")
+    assert [cache.is_pending(name) for name in ("pending", "no room")] == [True, False]
+    assert [bool(cache.addresses(name)) for name in ("old", "used")] == [False, True]
+
+
+# Links
+
+
+def test_a_pong_wakes_the_group_only_if_it_was_missed_or_is_bad(rig: Rig) -> None:
+    for silence_ms, reply, wakes in ((0, "PONG", False), (500, "PONG", True), (0, "OK", True)):
+        rig.b.link.ping(rig.now - silence_ms)
+        rig.group.is_awake = False
+        rig.reply(rig.b, "PING", Status(reply))
+        assert rig.group.is_awake == wakes
+    rig.reply(rig.b, "PING", b"PONG")
+    assert rig.b.link.silent_since_ms is not None
+
+
+def test_a_silent_subscription_is_renewed(rig: Rig) -> None:
+    link = rig.b.link
+    assert link.messages is not None
+    link.messages.heard_ms = rig.now + 10_000
+    assert link.tend(rig.now + 15_999, 1000) == rig.now + 16_000
+    link.tend(rig.now + 16_000, 1000)
+    assert (count(rig, Close), count(rig, Connect), link.is_open) == (1, 1, True)
+
+
+def test_only_refusals_in_a_row_are_counted(rig: Rig) -> None:
+    link = rig.b.link
+    for later_ms in (0, 1):
+        link.lost(rig.now + later_ms, link.commands, is_refused=True)
+    assert link.messages is not None
+    link.lost(rig.now, link.messages)
+    assert (link.refusals, link.refused_since_ms, rig.group.is_awake) == (2, rig.now, True)
+    for later_ms in (100, 100 + ATTEMPT_MS):
+        link.tend(rig.now + later_ms, 1000)
+    assert (link.refusals, count(rig, Connect), count(rig, Close)) == (0, 2, 3)
+
+
+def test_an_endless_reply_ends_the_connection(rig: Rig) -> None:
+    link = rig.b.link
+    link.received(rig.now, link.commands, b"$99999999\r\n" + bytes(REPLY_MAX_BYTES))
+    assert not link.is_open
+
+
+def test_an_order_aborts_a_failover_command_and_keeps_the_first_error(rig: Rig) -> None:
+    rig.report(rig.b, failover="waiting-for-sync")
+    orders.follow(rig.now, rig.b, *address(rig.a))
+    assert rig.sent(rig.b)[:3] == ["MULTI", "FAILOVER ABORT", "SLAVEOF 10.0.0.1 7000"]
+    assert rig.sent(rig.b)[-1] == "EXEC"
+    rig.reply(rig.b, "SLAVEOF", Failure("NOPERM"))
+    rig.reply(rig.b, "EXEC", Failure("EXECABORT"))
+    assert rig.b.refusal == "NOPERM / EXECABORT"
+
+
+# Lost time
+
+
+def test_lost_time_is_forgiven_except_to_servers_that_are_down(rig: Rig) -> None:
+    due_ms = rig.machine.deadline()
+    assert due_ms is not None
+    rig.b.link.silent_since_ms = rig.c.link.silent_since_ms = rig.c.down_since_ms = 1
+    rig.machine.look_at_clock(due_ms + 20)
+    assert rig.b.link.silent_since_ms == 1
+    rig.machine.look_at_clock(due_ms + 300)
+    silences = [node.link.silent_since_ms for node in rig.group.nodes()]
+    assert (silences, rig.events) == ([None, 301, 1], [])
+
+
+def test_tilt_begins_once_and_interrupts_a_failover(rig: Rig) -> None:
+    rig.group.failover.start(rig.now)
+    rig.clear()
+    for later_ms in (5000, 10_000):
+        rig.machine.is_master_down(rig.now + later_ms, "10.0.0.2", 1, 0, "*")
+    assert rig.events == ["+tilt", "-failover-abort-tilt"]
+    assert rig.machine.tilt.ends_ms == rig.now + 40_000
+
+
+def test_only_unsaved_votes_are_withdrawn(rig: Rig) -> None:
+    assert not rig.machine.saved("disk full")
+    for epoch, error in ((1, ""), (2, "disk full")):
+        election.vote(rig.group, rig.now, epoch, "x")
+        rig.clear()
+        assert rig.machine.saved(error) == rig.group.is_awake == bool(error)
+        assert rig.group.ballot == ("" if error else "x", epoch)
+
+
+# Commands
+
+
+@pytest.mark.parametrize(
+    ("name", "arguments", "event"),
+    [
+        ("monitor", ("other", "10.0.0.2", "1", "1"), "+monitor"),
+        ("remove", (NAME,), "-monitor"),
+        ("reset", ("*",), "+reset-master"),
+        ("set_options", (NAME, ["quorum", "1"]), "+set"),
+    ],
+)
+def test_a_change_is_published_and_saved(rig: Rig, name: str, arguments: Any, event: str) -> None:
+    rig.group.failover.start(rig.now)
+    failover = rig.group.failover
+    rig.shared.awake.clear()
+    rig.clear()
+    getattr(changes, name)(rig.machine, rig.now, *arguments)
+    assert (rig.events, rig.is_saved, bool(rig.shared.awake)) == ([event], True, True)
+    is_kept = name in ("monitor", "set_options")
+    assert failover.is_active == rig.a.link.is_open == rig.b.link.is_open == is_kept
+
+
+def test_new_credentials_renew_the_links_that_use_them(rig: Rig) -> None:
+    changes.set_settings(rig.machine, rig.now, ["announce-port", "1"])
+    assert (rig.p.link.is_open, rig.p.greeted_ms, rig.is_saved) == (True, 0, True)
+    changes.set_settings(rig.machine, rig.now, ["sentinel-pass", "x"])
+    assert (rig.p.link.is_open, rig.b.link.is_open) == (False, True)
+    changes.set_options(rig.machine, rig.now, NAME, ["auth-pass", "secret"])
+    assert not rig.b.link.is_open
+    assert "secret" not in str(rig.shared.outbox.actions)
+
+
+@pytest.mark.parametrize(
+    ("name", "arguments", "error"),
+    [
+        ("monitor", ("a\nb", "10.0.0.2", "1", "1"), "control characters"),
+        ("monitor", ("m", "10.0.0.2", "1", "x"), "Invalid quorum"),
+        ("monitor", ("m", "10.0.0.2", "1", "0"), "1 or greater"),
+        ("monitor", ("m", "10.0.0.2", "x", "1"), r"Invalid port(?! number)"),
+        ("monitor", ("m", "10.0.0.2", "65536", "1"), "port number"),
+        ("monitor", ("m", "name", "1", "1"), "hostname"),
+        ("monitor", (NAME, "10.0.0.2", "1", "1"), "Duplicate"),
+        ("remove", ("m",), "No such master"),
+        ("failover", (NAME, "NOW"), "Unknown failover option"),
+        ("set_options", (NAME, ["auth-pass", "a\nb"]), "control characters"),
+        ("set_options", (NAME, ["quorum"]), "number of arguments"),
+        ("set_options", (NAME, ["quorum", "0"]), "Invalid argument"),
+        ("set_options", (NAME, ["fast-fail", "maybe"]), "Invalid argument"),
+        ("set_options", (NAME, ["unknown", "a", "b"]), "Unknown option"),
+        ("set_options", (NAME, ["rename-command", "a"]), "number of arguments"),
+        ("set_options", (NAME, ["rename-command", "a", ""]), "Invalid argument"),
+        ("set_options", (NAME, ["rename-command", "", "a"]), "Invalid argument"),
+        ("set_options", (NAME, ["notification-script", "/bin/x"]), "denied"),
+        ("set_settings", (["announce-ip", "a\nb"],), "control characters"),
+        ("set_settings", (["unknown", "1"],), "Invalid argument"),
+        ("set_settings", (["loglevel", "loud"],), "Invalid value"),
+        ("set_settings", (["announce-ip", "a", "ANNOUNCE-IP", "b"],), "Duplicate"),
+    ],
+)
+def test_a_rejected_command_changes_nothing(
+    rig: Rig, name: str, arguments: Any, error: str
+) -> None:
+    with pytest.raises(Error, match=error):
+        getattr(changes, name)(rig.machine, rig.now, *arguments)
+    assert (rig.shared.outbox.actions, rig.is_saved) == ([], False)
+
+
+def test_a_manual_failover_needs_a_replica_and_no_other_failover(rig: Rig) -> None:
+    rig.report(rig.a, failover="")
+    with pytest.raises(Error, match="NOGOODPRIMARY"):
+        changes.failover(rig.machine, rig.now, NAME, "COORDINATED")
+    with pytest.raises(Error, match="NOGOODSLAVE"):
+        changes.failover(rig.machine, rig.now + 60_000, NAME)
+    changes.failover(rig.machine, rig.now, NAME)
+    with pytest.raises(Error, match="INPROG"):
+        changes.failover(rig.machine, rig.now, NAME)
+
+
+def test_ckquorum_names_only_what_is_missing(rig: Rig) -> None:
+    rig.p.down_since_ms, rig.group.settings.quorum = rig.now, 3
+    with pytest.raises(Error, match=r"2 usable Sentinels\. [^.]*specified quorum[^.]*$"):
+        changes.check_quorum(rig.machine, NAME)
+    rig.q.down_since_ms, rig.group.settings.quorum = rig.now, 1
+    with pytest.raises(Error, match=r"1 usable Sentinels\. [^.]*majority[^.]*$"):
+        changes.check_quorum(rig.machine, NAME)
