@@ -167,7 +167,7 @@ def _primary(node: Node) -> Node:
 def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
     """SETSLOT NODE: finish a move, or give it up."""
     myself, was_mine = cluster.myself, bool(cluster.myself.slots >> slot & 1)
-    if was_mine and owner is not myself and cluster.server.slots_with_keys() >> slot & 1:
+    if was_mine and owner is not myself and cluster.server.count_keys(slot):
         raise Error(
             f"ERR Can't assign hashslot {slot} to a different node "
             "while I still hold keys for this hash slot."

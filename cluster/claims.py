@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from cluster.nodes import Node
     from cluster.view import Cluster
 
+WITHHOLD_MIN_MS: Final = 250
 WITHHOLD_MS: Final = 2000
 
 
@@ -178,22 +179,29 @@ def withhold(cluster: Cluster, taken: int) -> None:
     ``redis-cli --cluster fix`` gives a slot to the node with most of its keys, and only then makes
     the old owner release it. An old owner that sees the new claim in between deletes its keys.
     Redis usually wins that race, because it sends the claim only with its next regular ping.
+
+    A slot with keys waits briefly even if nobody else claims it. The tool gives up, and leaves keys
+    behind, if a node that has released the slot learns of the new owner between two commands.
     """
-    if contested := taken & _claimed_by_others(cluster):
+    # The tool adds one slot at a time. Counting the keys of thousands of slots would be slow.
+    has_keys = taken.bit_count() == 1 and cluster.server.count_keys(taken.bit_length() - 1)
+    if contested := taken if has_keys else taken & _claimed_by_others(cluster):
         cluster.withheld |= contested
-        cluster.withheld_until_ms = cluster.now_ms + WITHHOLD_MS
+        cluster.withheld_ms = cluster.now_ms
 
 
 def end_withholding(cluster: Cluster) -> int:
     """A rule: claim withheld slots once they are released or the time is up."""
     if not cluster.withheld:
         return NEVER
-    is_over = cluster.now_ms >= cluster.withheld_until_ms
-    left = 0 if is_over else cluster.withheld & _claimed_by_others(cluster)
+    if cluster.now_ms < cluster.withheld_ms + WITHHOLD_MIN_MS:
+        return cluster.withheld_ms + WITHHOLD_MIN_MS
+    end_ms = cluster.withheld_ms + WITHHOLD_MS
+    left = 0 if cluster.now_ms >= end_ms else cluster.withheld & _claimed_by_others(cluster)
     if left != cluster.withheld:
         cluster.withheld = left
         cluster.changed()
-    return cluster.withheld_until_ms if left else NEVER
+    return end_ms if left else NEVER
 
 
 def _claimed_by_others(cluster: Cluster) -> int:

@@ -353,8 +353,10 @@ class Service(MachinePart):
 
     def count_keys(self, slot: int) -> int:
         """How many keys a slot has."""
-        is_gone = self.trimmer.void >> slot & 1
-        return 0 if is_gone else keys.count(self.engine.ks.dbs[0], slot)
+        db = self.engine.ks.dbs[0]
+        if not db.data or self.trimmer.void >> slot & 1:  # an empty node builds no index
+            return 0
+        return keys.count(db, slot)
 
     def slots_in_migration(self) -> int:
         """The slots that CLUSTER MIGRATION is moving, from here or to here."""

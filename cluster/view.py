@@ -114,7 +114,7 @@ class Cluster:
         self.unconfirmed = 0  # slots that our shard has lost only by an UPDATE: see claims.py
         self.unconfirmed_epoch = 0  # our config epoch when the first of them was lost
         self.withheld = 0  # slots of ours that we do not claim yet: see claims.withhold
-        self.withheld_until_ms = 0
+        self.withheld_ms = 0  # when the last of them was added
         self.held = 0  # our slots to which writes wait, since another node is taking them over
         self.promise: tuple[str, int] | None = None  # the ID of a node that may claim these slots
         self.epoch = 0  # the largest number of an election that we know of

@@ -246,6 +246,19 @@ def test_addslots_is_not_announced_while_the_old_owner_claims_the_slot(is_releas
     assert source.cluster.table.owners[0] is seen_by(source, target)
 
 
+def test_addslots_with_keys_is_not_announced_between_two_commands_of_fix() -> None:
+    """If DELSLOTS fails at the old owner, redis-cli goes on only if the slot is unassigned."""
+    world = formed()
+    source, target = half_moved(world)
+    run(source, "DELSLOTS", 0)
+    world.run(10)
+    for words in (["DELSLOTS", 0], ["ADDSLOTS", 0], ["BUMPEPOCH"]):
+        run(target, *words)
+    world.run(100)
+    assert source.cluster.table.owners[0] is None
+    assert world.run(claims.WITHHOLD_MIN_MS, world.is_settled)
+
+
 @pytest.mark.parametrize("source_has_keys", [False, True])
 def test_a_move_that_is_given_up_leaves_all_keys_reachable(source_has_keys: bool) -> None:
     world = formed()
