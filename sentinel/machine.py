@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 
 LATE_MS = 20  # a busy machine is late by so much all the time
 SAVE_DELAY_MS = 200  # minimum time between two writes that only record discovered members
+SAVE_RETRY_MS = 5000  # time from a failed write to the next attempt
 
 Event = LinkEvent | Resolved | ScriptStarted | ScriptEnded
 
@@ -57,6 +58,7 @@ class Sentinel:
         self._agenda: list[tuple[int, int, Group]] = []  # when the rules want a turn
         self._turns = 0
         self._save_ms = 0  # the earliest time for a write that ``save_soon`` has asked for
+        self._tended_ms = 0  # the time of the last call of ``tend``
         self._turn_ms = NEVER  # when the event loop should next complete a turn; see ``polled``
         self._read_ms = NEVER  # when all links should next have been read
         self._forgiven_ms = 0  # time up to this instant has been taken off the links' silence
@@ -145,6 +147,9 @@ class Sentinel:
         shared = self.shared
         groups, shared.unsaved_votes = shared.unsaved_votes, []
         shared.save_error = error
+        if error:  # Differs from Redis: it tries again only at the next change.
+            self._save_ms = self._tended_ms + SAVE_RETRY_MS
+            shared.save_soon()
         for group in groups if error else ():
             election.withdraw_vote(group)
         return bool(error and groups)
@@ -195,6 +200,7 @@ class Sentinel:
     def tend(self, now_ms: int) -> None:
         """Apply the rules where something has happened or time has come."""
         agenda, awake = self._agenda, self.shared.awake
+        self._tended_ms = now_ms
         while agenda and agenda[0][0] <= now_ms:
             entry = heapq.heappop(agenda)
             if self._is_valid(entry):

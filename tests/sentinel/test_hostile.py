@@ -89,3 +89,14 @@ def test_two_sentinels_with_one_id_do_not_lead_in_the_same_epoch(seed: int) -> N
     third.group.turn.retry_ms = third.group.turn.free_ms = world.now_ms + 5000  # it only votes
     assert_fails_over(world, 3000)
     assert events(world, "+elected-leader")
+
+
+def test_a_failed_save_is_repeated_and_why_stops_blaming_the_disk() -> None:
+    world = ready()
+    watcher = world.watchers[0]
+    watcher.machine.saved("No space left on device")
+    saves = watcher.saves
+    world.run(30_000)
+    assert watcher.saves == saves + 1
+    assert not events(world, "+tilt")
+    assert "cannot vote" not in str(explain.why(watcher.group, watcher.machine.tilt, world.now_ms))
