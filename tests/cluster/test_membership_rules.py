@@ -165,7 +165,10 @@ def test_added_slots_are_withheld_while_a_connected_primary_claims_them() -> Non
     changes.delslots(rig.cluster, b"100")
     changes.addslots(rig.cluster, b"100")
     rig.clear()
-    assert claims.end_withholding(rig.cluster) == rig.now + claims.WITHHOLD_MS
+    end_ms = rig.now + claims.WITHHOLD_MS
+    assert claims.end_withholding(rig.cluster) == rig.now + claims.WITHHOLD_MIN_MS
+    rig.wait(claims.WITHHOLD_MIN_MS)
+    assert claims.end_withholding(rig.cluster) == end_ms
     assert (rig.cluster.profile().slots, rig.is_saved) == (A, False)
     rig.b.link = None
     assert claims.end_withholding(rig.cluster) == NEVER

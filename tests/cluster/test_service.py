@@ -189,6 +189,19 @@ def test_moving_slots_does_not_wait_for_the_disk() -> None:
     assert shell.is_synced
 
 
+def test_an_unsynced_nodes_conf_is_synced_at_the_exit() -> None:
+    node, clock = make()
+    shell, client = node.service.shell, EngineClient(node, clock)
+    assert isinstance(shell, Shell)
+    node.service.start()
+    client("CLUSTER", "SAVECONFIG")
+    client("CLUSTER", "SETSLOT", 0, "IMPORTING", know(node, "a").id)
+    assert not shell.is_synced
+    for ending in node.engine.endings:
+        ending()
+    assert shell.is_synced
+
+
 def test_nodes_conf_is_written_once_for_a_batch() -> None:
     node, _ = make()
     service, shell = node.service, node.service.shell
