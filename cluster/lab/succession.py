@@ -1,8 +1,8 @@
 """How a cluster replaces primaries and moves slots, for the judge of lost writes.
 
-A replica *could take over* if it may fail over, and if it and all primaries ran and reached each
-other since its primary was lost. Ranks only order the first requests for votes: if a voter misses
-these, any replica may win.
+A replica *could take over* if it may fail over, and if it has reached all running voters without a
+lost packet since its primary was lost. Ranks only order the first requests for votes: if a voter
+misses these, or has voted for another shard in that epoch, any replica may win.
 
 The move of a slot is not atomic with a failover or a restart. From such an event during a move
 until the slot has settled, the slot may be separated from its keys (``Cause.INTERRUPTED_MOVE``).
@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.lab.process import ClusterNode
 from cluster.slots import slot_of
+from pyredis.quorum import majority
 from pyredis.sim.losses import Cause, Verdict, seconds
 from pyredis.sim.node import State
 from pyredis.sim.succession import Command, Election, Succession
-from pyredis.sim.world import US_PER_MS
+from pyredis.sim.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.sim.clients import Client
@@ -39,6 +40,7 @@ class ClusterSuccession(Succession):
         super().__init__(run)
         self._nodes = cast(dict[str, ClusterNode], run.nodes)
         self._excuses: dict[str, Verdict] = {}  # by client, until its slot has settled
+        self._separated: set[str] = set()  # clients that have ever had an excuse
         self._moving_at_end: set[tuple[str, str]] = set()  # node and client
 
     def serves(self, node: DataNode, client: Client) -> bool:
@@ -67,9 +69,25 @@ class ClusterSuccession(Succession):
             if line.startswith("All master replication stream processed"):
                 return Election({}, order or self._shutdown_order(old), is_handover=True)
             if line.startswith(("Forced failover user request", "Taking over the master")):
+                # The log says how the node went on; only the command says what was ordered.
+                order = self._order_at(node, time_us)
+                if order is not None and not {"FORCE", "TAKEOVER"}.intersection(order.words):
+                    return Election({}, order, is_handover=True)
                 replicas = {each.name: now_us for each in self.replicas() if each is not node}
                 return Election(replicas, order, is_named=order is not None)
-        return Election({} if old is None else self._candidates(node, old))
+        if old is None:
+            return Election({})
+        # A failure report is valid for two node timeouts, and FAIL then lasts at least two more.
+        timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
+        is_member = self.shard(old) == self.shard(node)  # not after an erased disk or a RESET
+        suspect = old.name, now_us - 5 * timeout_us - US_PER_S if is_member else 0
+        return Election(self._candidates(node, old), suspect=suspect)
+
+    def _order_at(self, node: DataNode, time_us: int) -> Command | None:
+        """The CLUSTER FAILOVER that a node executed at that time, if any."""
+        wanted = node.name, time_us, ("CLUSTER", "FAILOVER")
+        found = (each for each in self.commands if (*each[:2], each.words[:2]) == wanted)
+        return next(found, None)
 
     def _shutdown_order(self, old: DataNode | None) -> Command | None:
         """The SHUTDOWN of a primary, if the operator has asked for a handover at a shutdown."""
@@ -83,8 +101,6 @@ class ClusterSuccession(Succession):
 
     def _candidates(self, node: DataNode, old: DataNode) -> dict[str, int]:
         now_us, calm = self.run.world.now_us, self.calm
-        if calm.is_lossy:
-            return {}
         timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
         # Replicas learn each other's offsets by gossip, which may be a node timeout old.
         lost_us = old.calm_us if old.state is not State.UP else now_us - 2 * timeout_us
@@ -93,27 +109,54 @@ class ClusterSuccession(Succession):
             for each in self._nodes.values()
             if each.life and each not in (node, old) and each.cluster.myself.is_voter
         ]
-        if any(calm.since_us(each, []) >= lost_us for each in voters):
+        shard_id = self.shard(node)
+        # A voter that was down all the time has favored no replica.
+        voters = [each for each in voters if each.state is not State.DOWN or each.calm_us > lost_us]
+        if any(calm.since_us(each, []) >= lost_us for each in voters) or any(
+            time_us >= lost_us and line.startswith("Starting a failover election")
+            for each in self._nodes.values()
+            if each.life and self.shard(each) != shard_id
+            for time_us, _, line in each.lines
+        ):
             return {}
         offered_us = now_us if old.state is not State.UP else lost_us
-        shard_id = self._nodes[node.name].cluster.myself.shard_id
         return {
             each.name: offered_us
             for each in self.replicas()
             if each is not old
             and self._nodes[each.name].cluster.myself.shard_id == shard_id
             and not each.engine.config.cluster_replica_no_failover
-            and calm.since_us(each, [node, *voters]) < lost_us
+            and calm.prompt_since_us(each, [node, *voters]) < lost_us
         }
+
+    def obstacle(self, client: Client) -> str:
+        """Why no replica can win an election; "" if one reaches a majority of the voters."""
+        found = []
+        for node in map(self._nodes.__getitem__, (each.name for each in self.replicas())):
+            primary = node.cluster.myself.primary
+            if primary is not None and primary.slots >> slot_of(client.ledger) & 1:
+                ids = {voter.id for voter in node.cluster.voters()}
+                voters = (n for n in self._nodes.values() if n.life and n.cluster.myself.id in ids)
+                found.append((len(self.calm.reached(node, voters)), len(ids), majority(len(ids))))
+        if not found or any(count >= needed for count, _, needed in found):
+            return ""
+        return "{} of {} primaries can vote, and a replica needs {} votes".format(*max(found))
 
     # Slots that move
 
-    def move_excuse(self, client: Client, deleter: DataNode | None) -> Verdict | None:
+    def is_in_one_place(self, client: Client) -> bool:
+        """Whether the client's slot is not moving, and has never been separated from its keys."""
+        ends = [each for each in self._primaries() if _is_involved(each, client)]
+        return client.name not in self._separated and not _is_moving(ends, slot_of(client.ledger))
+
+    def move_excuse(
+        self, client: Client, deleter: DataNode | None, is_sent: bool = False
+    ) -> Verdict | None:
         """Why the client's slot may be separated from its keys at present; None if it may not."""
         if deleter is not None and not _has_key(deleter, client):
             node, slot = self._nodes[deleter.name], slot_of(client.ledger)
-            if _owns(node, slot) and not _is_open(node, slot):
-                return None  # no move makes the owner of a stable slot delete a key
+            if _owns(node, slot) and not (_is_open(node, slot) and is_sent):
+                return None  # an owner deletes a key only after MIGRATE has sent it
         return self._excuses.get(client.name)
 
     def on_term(self, node: DataNode, old: DataNode | None) -> None:
@@ -159,6 +202,7 @@ class ClusterSuccession(Succession):
                 self._excuse(client, Verdict(Cause.ORDERED, why))
 
     def _excuse(self, client: Client, verdict: Verdict) -> None:
+        self._separated.add(client.name)
         if client.name not in self._excuses:
             self._excuses[client.name] = verdict
             self.run.world.after(_PERIOD_US, self._end_excuse, client)

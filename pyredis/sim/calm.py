@@ -7,18 +7,11 @@ promises something only to those who can reach each other, and only a while afte
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from itertools import combinations
-from typing import TYPE_CHECKING, Final
 
-from pyredis.sim.node import State
-from pyredis.sim.world import US_PER_MS
-
-if TYPE_CHECKING:
-    from pyredis.sim.network import Network
-    from pyredis.sim.node import Node
-
-_SLOW_US: Final = 50 * US_PER_MS  # with longer delays in the network, times are not judged
+from pyredis.sim.network import SLOW_US, Network, Route
+from pyredis.sim.node import Node, State
 
 
 class Calm:
@@ -32,7 +25,7 @@ class Calm:
     def is_lossy(self) -> bool:
         """Whether the network itself makes servers look dead."""
         settings = self._network.settings
-        return bool(settings.loss_ppm or settings.rate_bytes_s or settings.delay_max_us > _SLOW_US)
+        return bool(settings.loss_ppm or settings.rate_bytes_s or settings.delay_max_us > SLOW_US)
 
     @property
     def is_whole(self) -> bool:
@@ -51,13 +44,29 @@ class Calm:
 
     def since_us(self, node: Node, others: Iterable[Node]) -> int:
         """Since when no fault has been felt at a machine, nor between it and these others."""
-        now_us, routes = node.world.now_us, self._network.routes
+        now_us = node.world.now_us
         if node.state is not State.UP:
             return now_us
-        names = [each.name for each in others]
-        ways = [way for name in names for way in ((node.name, name), (name, node.name))]
-        felt = [routes[way] for way in ways if way in routes]
+        felt = self._routes(node, others)
         return max([node.calm_us, *(now_us if each.is_faulty else each.calm_us for each in felt)])
+
+    def prompt_since_us(self, node: Node, others: Collection[Node]) -> int:
+        """As ``since_us``, but a packet that was lost or slow also counts as a fault."""
+        late = (each.late_us for each in self._routes(node, others))
+        return max([self.since_us(node, others), *late])
+
+    def reached(self, node: Node, others: Iterable[Node]) -> list[Node]:
+        """Those of the others that run, and have open routes to and from a machine now."""
+        return [
+            each
+            for each in others
+            if each.state is State.UP and not any(way.blocked for way in self._routes(node, [each]))
+        ]
+
+    def _routes(self, node: Node, others: Iterable[Node]) -> list[Route]:
+        routes, names = self._network.routes, [each.name for each in others]
+        ways = [way for name in names for way in ((node.name, name), (name, node.name))]
+        return [routes[way] for way in ways if way in routes]
 
     def resolves_since_us(self, node: Node) -> int:
         """Since when the resolver of a machine has been healthy; the present time if it is not."""

@@ -378,8 +378,20 @@ class Checkers:
                 if lost.cause == VIOLATION and not self._has_lost:
                     self.fail("lost-write", str(lost))
         if complete:
+            self._check_reads()
             self._check_servers(exempt)
             self._check_clients(exempt)
+
+    def _check_reads(self) -> None:
+        """Check that GET returns the ledger that the judge has seen in a server's memory."""
+        for node in self._nodes.values():
+            for client in self._clients.values() if node.state is State.UP else ():
+                value = node.engine.ks.dbs[0].data.get(client.ledger)
+                if value is None:
+                    continue
+                before, reply = bitmap(value), node.ask_now("GET", client.ledger)
+                if reply is None or (isinstance(reply, bytes) and reply != before):
+                    self.fail("lost-write", f"{node.name} serves a stale ledger of {client.name}")
 
     def _check_servers(self, exempt: Collection[str]) -> None:
         """Check that no server has ended by itself."""

@@ -17,11 +17,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.sim.losses import Cause, Verdict, bitmap, seconds
+from pyredis.sim.network import SLOW_US
 from pyredis.sim.node import Node, State
 from pyredis.sim.succession import Command, Election, Succession
 
 if TYPE_CHECKING:
     from pyredis.sim.clients import Client
+    from pyredis.sim.scenario import Step
     from pyredis.sim.server import DataNode
 
 Writes = dict[str, int]
@@ -29,6 +31,10 @@ Writes = dict[str, int]
 
 _Position = tuple[Any, ...]  # role, replication ID, address of the primary, whether the link is up
 
+_STALLING: Final = frozenset(
+    "ACL CLIENT CLUSTER CONFIG DEBUG EVAL FAILOVER FCALL REPLICAOF SAVE SHUTDOWN".split()
+)
+"""Commands after which a server may stop answering other servers."""
 _REVERSED_BITS: Final = bytes(int(f"{byte:08b}"[::-1], 2) for byte in range(256))
 _EMPTYING: Final = (("FLUSHALL",), ("FLUSHDB",), ("SWAPDB",), ("CLUSTER", "RESET"))
 _DISCARDING: Final = frozenset(
@@ -113,6 +119,7 @@ class Copy:
         self.ready_us = 0  # since when
         self.is_primary = False
         self.role_us = 0  # since when
+        self.position_us = 0  # when its role, its history or its link last changed
         self.was_synced = False  # in this life, with the primary of ``term``
         self.order: Command | None = None  # that told it which primary to follow
         self.is_configured = False  # its configuration file or a FAILOVER did that
@@ -233,7 +240,7 @@ class Copies:
             orders = (each for each in copy.commands if each.words[0] == "REPLICAOF")
             copy.order = next(orders, None) if address else None
             copy.is_configured = copy.node.parts.replication.failover.active
-        copy.position = position
+        copy.position, copy.position_us = position, self._world.now_us
         if role != "master":
             if copy.is_primary:
                 copy.role_us = self._world.now_us
@@ -271,8 +278,9 @@ class Copies:
             shard = parent.shard  # even if it has a new ID after the loss of its disk
         candidates = {} if election is None else election.candidates
         self.takeovers += bool(candidates or (election is not None and election.is_handover))
+        since = {} if election is None or election.order else dict([election.suspect])
         witnesses = {
-            name: self._witness(other, candidates.get(name))
+            name: self._witness(other, candidates.get(name), since.get(name, 0))
             for name, other in self.of.items()
             if other is not copy and other.node.life
         }
@@ -283,7 +291,7 @@ class Copies:
             parent.children.append(term)
         copy.term = self._terms[node.parts.replication.history.replid] = term
 
-    def _witness(self, copy: Copy, offered_us: int | None) -> Witness:
+    def _witness(self, copy: Copy, offered_us: int | None, since_us: int) -> Witness:
         held = dict(copy.available)
         offered: Writes = {}
         if offered_us is not None:
@@ -292,26 +300,43 @@ class Copies:
                 late = (1 << n for n in numbers(writes) if arrived_us[n] > offered_us)
                 offered[client] = writes & ~sum(late)
         is_primary = copy.is_ready and copy.is_primary
-        return Witness(held, offered, copy.term, is_primary, self._trouble(copy), copy.order)
+        trouble = self._trouble(copy, max(since_us, copy.role_us))
+        return Witness(held, offered, copy.term, is_primary, trouble, copy.order)
 
-    def _trouble(self, copy: Copy) -> str:
-        """How a server was lost or cut off since it took its role; "" if it was not."""
-        node, calm = copy.node, self._succession.calm
+    def _trouble(self, copy: Copy, since_us: int) -> str:
+        """How a server was lost or cut off since that time; "" if it was not."""
+        node, calm, run = copy.node, self._succession.calm, self._succession.run
         if node.state is State.DOWN:
             return f"{node.name} went down at {seconds(node.ended_us)} ({node.end})"
         if node.state is State.PAUSED:
             return f"{node.name} was paused at {seconds(node.paused_us)}"
-        if not copy.is_ready or (node.life > 1 and copy.role_us == copy.ready_us):
+        if not copy.is_ready or (node.life > 1 and since_us == copy.ready_us):
             return f"{node.name} was restarted at {seconds(node.booted_us)}"
-        if calm.since_us(node, self._succession.run.machines.values()) > copy.role_us:
+        is_moved = any(step.words == ("new-address", node.name) for step in self._steps(copy))
+        if is_moved or node.disk.room_bytes == 0 or node.sync_us > SLOW_US:
+            return f"{node.name} had a new address, or a full or slow disk"
+        if calm.since_us(node, run.machines.values()) >= max(since_us, copy.role_us + 1):
             return f"{node.name} was cut off or stalled"
-        if calm.is_lossy:
+        if calm.prompt_since_us(node, run.machines.values()) > since_us:
             return f"the network of {node.name} was unreliable"
+        if any(calm.resolves_since_us(run.machines[n]) > since_us for n in run.scenario.sentinels):
+            return f"a Sentinel could not resolve the name of {node.name}"
         if not copy.is_primary and copy.order is None:
             return f"{node.name} had become a replica"
-        if self._succession.is_automatic and node.commanded_us > copy.role_us:
+        if self._succession.is_automatic and self.is_stalled(node, since_us):
             return f"{node.name} was disturbed by a command at {seconds(node.commanded_us)}"
         return ""
+
+    def _steps(self, copy: Copy) -> Iterator[Step]:
+        """The steps of the scenario since a server took its role."""
+        steps = self._succession.run.scenario.steps
+        return (step for step in steps if copy.role_us <= step.time_us <= self._world.now_us)
+
+    def is_stalled(self, node: DataNode, since_us: int) -> bool:
+        """Whether the scenario has given a server a command that can stall it, since that time."""
+        return node.commanded_us > since_us and any(
+            self._succession.last_command(node.name, since_us, verb) for verb in _STALLING
+        )
 
     # Data
 
@@ -348,7 +373,9 @@ class Copies:
         assert term is not None
         if dropped:
             command = self._discarding(copy, client)
-            excuse = self._succession.move_excuse(client, copy.node)
+            trails = (self.trails.get((name, number), ()) for number in numbers(dropped))
+            is_sent = all(any(each.shard != term.shard for each in trail) for trail in trails)
+            excuse = self._succession.move_excuse(client, copy.node, is_sent)
             if command is not None:
                 excuse = Verdict(Cause.ORDERED, str(command))
             deletion = Deletion(self._world.now_us, excuse)

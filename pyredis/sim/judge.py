@@ -10,7 +10,12 @@ An acknowledged write is in one of three states:
 
 The judge decides that at the end of a run. It also looks at the ledger each time a primary executes
 a client's write, and so sees what a GET of that client would return. A value that goes back without
-a cause is a violation at that moment, even if the writes come back later.
+a cause is a violation at that moment, even if the writes come back later. At such a write it also
+requires two facts that a later failover would hide:
+
+    - A replica with a healthy link has all writes that are older than a second.
+    - The primary has the client's other keys that existed at an earlier write in its ledger, as far
+      as the workload never deletes them.
 """
 
 from __future__ import annotations
@@ -20,13 +25,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.sim.causes import Inquiry
 from pyredis.sim.copies import Copies, Copy, Term, numbers
-from pyredis.sim.losses import LostWrites, Verdict
+from pyredis.sim.losses import LostWrites, Verdict, seconds
+from pyredis.sim.workload import lasting_keys
+from pyredis.sim.world import US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.sim.clients import Client
     from pyredis.sim.succession import Succession
 
 VIOLATION: Final = "violation"
+_LAG_MAX_US: Final = US_PER_S
 
 
 class Findings(NamedTuple):
@@ -42,14 +50,70 @@ class Judge:
 
     def __init__(self, succession: Succession, fail: Callable[[str], None]) -> None:
         """``fail`` reports a violation."""
-        self.copies = Copies(succession, self._check_value, fail)
+        self.copies = Copies(succession, self._on_write, fail)
         self._succession = succession
         self._fail = fail
         self._seen: dict[tuple[Term, str], int] = {}  # missing writes that were judged, by client
         self._excused: dict[tuple[str, int], Verdict] = {}  # by client and number
+        self._keys: dict[str, dict[int, frozenset[bytes]]] = {}  # lasting, by client and write
+
+    def _on_write(self, copy: Copy, client: Client) -> None:
+        """A primary has executed a write of a client."""
+        self._check_value(copy, client)
+        self._check_replicas(copy, client)
+        if client.load.mix:
+            self._check_keys(copy, client)
+
+    def _check_replicas(self, copy: Copy, client: Client) -> None:
+        """Otherwise ``not-replicated`` would excuse a primary that has stopped replicating."""
+        node, calm, name = copy.node, self._succession.calm, client.name
+        for other in self.copies.of.values():
+            replica = other.node
+            if other.is_primary or not other.is_ready or other.term is not copy.term:
+                continue
+            behind = copy.held[name] & ~other.held.get(name, 0)
+            if not behind or not replica.parts.replication.link_up:
+                continue
+            number = next(numbers(behind))
+            since_us = max(copy.arrived_us[name][number], other.position_us)
+            if node.world.now_us - since_us <= _LAG_MAX_US + 4 * (node.sync_us + replica.sync_us):
+                continue
+            address = replica.parts.replication.address
+            if (
+                address is not None
+                and self._succession.run.node_at(address[0], str(address[1])) == node.name
+                and max(calm.prompt_since_us(replica, [node]), node.calm_us) < since_us
+                and not any(
+                    self.copies.is_stalled(each, other.position_us) for each in (node, replica)
+                )
+                and replica.disk.room_bytes != 0
+            ):
+                self._fail(
+                    f"{replica.name} lacks write {number} of {name}, though its link to "
+                    f"{node.name} has been healthy since {seconds(since_us)}"
+                )
+
+    def _check_keys(self, copy: Copy, client: Client) -> None:
+        """Data keep their order: a server with a write has the keys that existed at that write."""
+        data, held = copy.node.engine.ks.dbs[0].data, copy.held[client.name]
+        known, last = self._keys.setdefault(client.name, {}), held.bit_length() - 1
+        before = known.get((held ^ 1 << last).bit_length() - 1, frozenset())
+        present = frozenset(key for key in lasting_keys(client.hash_tag()) if key in data)
+        known[last] = present
+        if before <= present or copy.node.engine.config.maxmemory:
+            return
+        if not self._succession.is_in_one_place(client):
+            known[last] |= before  # look again after the move
+            return
+        commands = (each.words for each in self._succession.commands if each.words[0] != "MIGRATE")
+        named = {word for words in commands for word in words}
+        for key in sorted(before - present):
+            if key.decode().upper() not in named:
+                self._fail(f"{copy.node.name} has lost the key {key.decode()} of {client.name}")
+                return
 
     def _check_value(self, copy: Copy, client: Client) -> None:
-        """A primary has executed a write: judge the earlier writes that the ledger lacks."""
+        """Judge the earlier writes that the ledger lacks."""
         assert copy.term is not None
         key = copy.term, client.name
         seen = self._seen.get(key, 0)

@@ -40,6 +40,8 @@ from pyredis.sim.world import US_PER_MS, US_PER_S, World
 if TYPE_CHECKING:
     from pyredis.sim.trace import Trace
 
+SLOW_US: Final = 50_000
+"""A longer delay counts as a fault of the network."""
 _RTO_US: Final = 200 * US_PER_MS
 _RTO_MAX_US: Final = 120 * US_PER_S
 _SYN_TRIES: Final = 7
@@ -130,6 +132,7 @@ class Route:
         "calm_us",
         "draw",
         "lag_us",
+        "late_us",
         "settings",
         "stalled",
         "world",
@@ -141,6 +144,7 @@ class Route:
         self.blocked = False
         self.lag_us = 0  # added to every delay while the route is slow
         self.calm_us = 0  # since when no fault has been felt on it
+        self.late_us = 0  # when the last bytes arrive that took longer than SLOW_US
         self.stalled: dict[Side, None] = {}
         self._bits = world.stream(f"route {source} {target}").getrandbits
         # 32 random bits: the lower half is for the delay, the upper half for other choices.
@@ -166,6 +170,8 @@ class Route:
             now_us = self.world.now_us
             self._free_us = max(self._free_us, now_us) + size * US_PER_S // settings.rate_bytes_s
             delay_us += self._free_us - now_us
+        if delay_us > SLOW_US:
+            self.late_us = max(self.late_us, self.world.now_us + delay_us)
         return delay_us + self.lag_us
 
 

@@ -18,7 +18,7 @@ from pyredis.commands.table import command_table
 from pyredis.keyspace.digest import data_digest
 from pyredis.protocol.replies import Failure, Reply, show
 from pyredis.sim.checkers import Checkers
-from pyredis.sim.clients import Client
+from pyredis.sim.clients import TIMEOUT_US, Client
 from pyredis.sim.expect import NOTHING_ACKED, check_condition
 from pyredis.sim.faults import draw_faults
 from pyredis.sim.groups import SENTINEL_PORT, aimed
@@ -141,8 +141,8 @@ class Simulation:
             self.nodes[name].exit_max_us = _EXIT_MAX_US
         self.clients: dict[str, Client] = {}
         self.machines: dict[str, Node] = {**self.nodes}
-        succession = kind.succession(self) if kind and scenario.kind else Succession(self)
-        self.checkers = Checkers(succession, self._report)
+        self._succession = kind.succession(self) if kind and scenario.kind else Succession(self)
+        self.checkers = Checkers(self._succession, self._report)
         for load in self.scenario.loads:
             make = kind.client if kind is not None and load.finds_by_kind else Client
             self.clients[load.name] = make(
@@ -217,6 +217,8 @@ class Simulation:
                 f"{client}; they are on {where}"
                 for where, count in found.unavailable.items()
             )
+            if found.unavailable:
+                outcome.remarks.append(self._outage(self.clients[client], bool(found.lost)))
             if found.split:
                 outcome.remarks.append(
                     f"there are several primaries of the same data, and {found.split} acknowledged "
@@ -232,6 +234,16 @@ class Simulation:
             "split-writes": sum(found.split for found in findings.values()),
             "events": self.trace.count,
         }
+
+    def _outage(self, client: Client, has_lost: bool) -> str:
+        """Why and for how long a client with acknowledged writes has had no primary."""
+        last_us = next(reversed(client.acknowledged.values())).time_us
+        spent_us = min(self.world.now_us, client.load.end_us) - last_us
+        obstacle = self._succession.obstacle(client)
+        parts = [f"no failover for {client.name}" + (f": {obstacle}" if obstacle else "")]
+        if spent_us > TIMEOUT_US:
+            parts.append(f"no writes for {spent_us / US_PER_S:.1f} s")
+        return "; ".join(parts if has_lost else [*parts, "none lost"])
 
     # Steps
 

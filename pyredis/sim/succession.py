@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from pyredis.sim.calm import Calm
 from pyredis.sim.losses import seconds
 from pyredis.sim.node import State
+from pyredis.sim.world import US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.sim.clients import Client
@@ -43,6 +44,8 @@ class Election(NamedTuple):
     is_detached: bool = False  # the server has left its primary, and does not replace it
     replaced: str = ""  # the primary that the failover was about, if the failover names one
     outranked: frozenset[str] = frozenset()  # candidates with a worse priority
+    suspect: tuple[str, int] = ("", 0)
+    """The primary that was taken for failed, and a time: no earlier fault can be the reason."""
 
 
 class Succession:
@@ -77,19 +80,40 @@ class Succession:
         if order is None and old is not None:
             failover = self.last_command(old.name, since_us, "FAILOVER")
             abort = self.last_command(old.name, since_us, "FAILOVER", "ABORT")
-            if failover is None or not (failover == abort or "FORCE" in failover.words):
+            if failover is None or self._is_over(failover, old, node):
+                return Election(others, is_handover=True, suspect=(old.name, now_us))
+            if not (failover == abort or "FORCE" in failover.words):
                 return Election(others, failover, is_handover=True)
             order = failover
         return Election(others, order, is_named=order is not None)
+
+    def _is_over(self, failover: Command, old: DataNode, node: DataNode) -> bool:
+        """Whether a FAILOVER has ended so long ago that no request of it can still be in flight."""
+        if old.engine.role != "master" or old.parts.replication.failover.active:
+            return False
+        felt_us = max(self.calm.prompt_since_us(old, [node]), node.calm_us, node.commanded_us)
+        ended_us = max((time_us for time_us, _, line in old.lines if "FAILOVER" in line), default=0)
+        return max(failover.time_us, ended_us, felt_us) < self.run.world.now_us - US_PER_S
 
     def reelection(self, node: DataNode, since_us: int) -> Election | None:
         """The election, if a server that has been a primary since then was chosen in one."""
         return None
 
-    def move_excuse(self, client: Client, deleter: DataNode | None) -> Verdict | None:
+    def obstacle(self, client: Client) -> str:
+        """Why no failover can give the client a primary at present; "" if that is not known."""
+        return "plain replication has no automatic failover"
+
+    def is_in_one_place(self, client: Client) -> bool:
+        """Whether all keys of the client must be on the primary that has its ledger."""
+        return True
+
+    def move_excuse(
+        self, client: Client, deleter: DataNode | None, is_sent: bool = False
+    ) -> Verdict | None:
         """Why the client's slot may be separated from its keys at present; None if it may not.
 
         ``deleter`` is the primary that has just deleted or replaced the ledger, if one has.
+        ``is_sent`` says whether another shard has received all writes that were removed.
         """
         return None
 

@@ -234,6 +234,12 @@ CLUSTER_MIX: Final = tuple(name for name in DEFAULT_MIX if name not in ("others"
 """Those whose keys all have the tag."""
 
 
+def lasting_keys(tag: str) -> list[bytes]:
+    """The keys of database 0 that no operation deletes, and that never expire."""
+    prefixes = ("ns", "fs", "bs", "gz")
+    return [f"{prefix}{n}{tag}".encode() for prefix in prefixes for n in range(KEYS)]
+
+
 class Workload:
     """Operations of the families of a mix, one after the other."""
 

@@ -6,14 +6,16 @@ Sentinels from before the failover began. The rules read the Sentinels' events, 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from pyredis.sim.node import State
 from pyredis.sim.succession import Election, Succession
-from pyredis.sim.world import US_PER_S
+from pyredis.sim.world import US_PER_MS, US_PER_S
+from sentinel.election import votes_needed
+from sentinel.lab.process import SentinelNode
 
 if TYPE_CHECKING:
-    from pyredis.sim.node import Node
+    from pyredis.sim.clients import Client
     from pyredis.sim.server import DataNode
 
 _RECONNECT_US: Final = 4 * US_PER_S  # a Sentinel needs so long to trust a replica again
@@ -24,7 +26,7 @@ class _Choice(NamedTuple):
 
     time_us: int
     begun_us: int  # of the failover
-    sentinel: Node
+    sentinel: SentinelNode
     group: str
     old: str  # the primary that is replaced
     is_odown: bool  # that primary was ODOWN, so it could not hand over
@@ -81,16 +83,44 @@ class GroupSuccession(Succession):
             order,
             is_handover=order is not None and "COORDINATED" in order.words and not choice.is_odown,
             replaced=choice.old,
+            suspect=(choice.old, self._suspected_us(choice)),
             outranked=frozenset(
                 each.name for each in candidates if each.engine.config.replica_priority > priority
             ),
         )
 
+    def _suspected_us(self, choice: _Choice) -> int:
+        """The earliest time at which a fault can have caused the SDOWN before this failover."""
+        group = choice.sentinel.sentinel.groups.get(choice.group)
+        down_after_us = 0 if group is None else group.settings.down_after_ms * US_PER_MS
+        sdown = f"+sdown master {choice.group} "
+        times = (time_us for time_us, _, line in choice.sentinel.lines if line.startswith(sdown))
+        sdown_us = max((each for each in times if each <= choice.begun_us), default=choice.begun_us)
+        return sdown_us - 2 * down_after_us - US_PER_S
+
+    def obstacle(self, client: Client) -> str:
+        """Why the Sentinels cannot elect a leader; "" if they can."""
+        sentinels = self._sentinels()
+        running = [each for each in sentinels if each.state is State.UP]
+        if not running:
+            return "no Sentinel runs"
+        found = []
+        for node in running:
+            voters = self.calm.reached(node, running)
+            for name, group in node.sentinel.groups.items():
+                if client.load.group in ("", name):
+                    found.append((len(voters), len(group.peers) + 1, votes_needed(group)))
+        if not found or any(count >= needed for count, _, needed in found):
+            return ""
+        return "{} of {} Sentinels can vote, and a leader needs {} votes".format(*max(found))
+
+    def _sentinels(self) -> list[SentinelNode]:
+        return [cast(SentinelNode, self.run.machines[name]) for name in self.run.watchers()]
+
     def _choice(self, node: DataNode, since_us: int) -> _Choice | None:
         """The last time that a Sentinel selected this server, if that was since then."""
         found = []
-        for name in self.run.scenario.sentinels:
-            sentinel = self.run.machines[name]
+        for sentinel in self._sentinels():
             begun_us: dict[str, int] = {}  # by group
             odown: dict[str, bool] = {}
             for time_us, _, line in sentinel.lines:
