@@ -3,6 +3,9 @@
     python -m tests.real                         all; they mostly wait, so several run at once
     python -m tests.real --only 'row0*' 'cut-*'  those with these names
     python -m tests.real --kind sentinels -- --server sentinels=redis-sentinel --patience 60
+    python -m tests.real --only 'loss-*' --redis -- --patience 30
+
+The last line shows on Redis itself each property of the protocol for which a write may be lost.
 
 What follows ``--`` is for ``pyredis lab run --real``. A scenario holds, holds late (within the
 patience), fails, or is refused with a reason. The exit status is 1 if one fails.
@@ -28,13 +31,17 @@ from tests.support import ROOT
 FOLDERS = (SHIPPED, ROOT / "tests" / "scenarios", ROOT / "tests" / "cluster" / "scenarios")
 
 
-def judge(options: list[str], path: Path) -> tuple[str, list[str]]:
+def judge(options: list[str], on_redis: bool, path: Path) -> tuple[str, list[str]]:
     """Run a scenario; returns the verdict and its reasons."""
+    scenario = parse_scenario(path.read_text())
     try:
-        check_possible(parse_scenario(path.read_text()))
+        check_possible(scenario)
     except CannotBeReal as error:
         return "refused", [str(error)]
     command = [Path(sys.executable).with_name("pyredis"), "lab", "run", path, "--real"]
+    if on_redis:
+        command += ["--server", "redis-server"]
+        command += ["--server", "sentinels=redis-sentinel"] if scenario.sentinels else []
     done = subprocess.run([*command, "--quiet", "--json", *options], capture_output=True, text=True)
     if not done.stdout or done.stderr:
         return "FAILS", done.stderr.splitlines()
@@ -51,6 +58,7 @@ def main() -> int:
     parser.add_argument("--only", nargs="+", default=["*"], metavar="PATTERN")
     parser.add_argument("--kind", choices=("plain", "sentinels", "cluster"))
     parser.add_argument("--jobs", type=int, default=3, help="runs at the same time (3)")
+    parser.add_argument("--redis", action="store_true", help="run Redis in place of all servers")
     parser.add_argument("rest", nargs="*")
     options = parser.parse_args()
     paths = [
@@ -64,7 +72,7 @@ def main() -> int:
         parser.error("there is no such scenario")
     counts: Counter[str] = Counter()
     with ThreadPoolExecutor(options.jobs) as pool:
-        results = pool.map(partial(judge, options.rest), paths)
+        results = pool.map(partial(judge, options.rest, options.redis), paths)
         for path, (verdict, reasons) in zip(paths, results, strict=True):
             counts[verdict] += 1
             print(f"{verdict:8}{path.stem}", *reasons, sep="\n          ", flush=True)

@@ -37,7 +37,7 @@ _STALLING: Final = frozenset(
 """Commands after which a server may stop answering other servers."""
 _REVERSED_BITS: Final = bytes(int(f"{byte:08b}"[::-1], 2) for byte in range(256))
 _EMPTYING: Final = (("FLUSHALL",), ("FLUSHDB",), ("SWAPDB",), ("CLUSTER", "RESET"))
-_DISCARDING: Final = frozenset(
+DISCARDING: Final = frozenset(
     "DEL UNLINK GETDEL SET GETSET SETBIT SETRANGE RENAME MOVE RESTORE EVAL".split()
 )
 
@@ -408,7 +408,7 @@ class Copies:
             words = command.words
             if any(words[: len(each)] == each for each in _EMPTYING):
                 return command
-            if key in words[1:] and words[0] in _DISCARDING:
+            if key in words[1:] and words[0] in DISCARDING:
                 return command
         return None
 

@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.sim.causes import Inquiry
-from pyredis.sim.copies import Copies, Copy, Term, numbers
+from pyredis.sim.copies import DISCARDING, Copies, Copy, Term, numbers
 from pyredis.sim.losses import LostWrites, Verdict, seconds
 from pyredis.sim.workload import lasting_keys
 from pyredis.sim.world import US_PER_S
@@ -105,7 +105,7 @@ class Judge:
         if not self._succession.is_in_one_place(client):
             known[last] |= before  # look again after the move
             return
-        commands = (each.words for each in self._succession.commands if each.words[0] != "MIGRATE")
+        commands = (each.words for each in self._succession.commands if each.words[0] in DISCARDING)
         named = {word for words in commands for word in words}
         for key in sorted(before - present):
             if key.decode().upper() not in named:

@@ -382,3 +382,52 @@ def test_unavailable_is_not_lost(text: str, where: str) -> None:
     assert not causes(outcome)
     assert outcome.remarks[0].startswith("unavailable, not lost")
     assert f"they are on {where}" in outcome.remarks[0]
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        (
+            GROUP.replace("sentinels s", "sentinels s t") + "at 4s power-off a\nat 4s power-off s",
+            "1 of 2 Sentinels can vote, and a leader needs 2 votes",
+        ),
+        (
+            CLUSTER + "at 4s kill a1\nat 4s kill b1",
+            "1 of 3 primaries can vote, and a replica needs 2 votes",
+        ),
+    ],
+    ids=["sentinel", "cluster"],
+)
+def test_the_result_says_why_there_was_no_failover(text: str, said: str) -> None:
+    text = text.replace("until 5s", "until 9s").replace("until 6s", "until 9s")
+    remarks = run(f"{text}\nend 10s").remarks
+    assert f"no failover for w: {said}; no writes for 5.0 s; none lost" in remarks
+
+
+# Verdicts that must not be violations
+
+
+def test_a_replica_that_was_reset_is_no_successor_of_its_primary() -> None:
+    text = """cluster {a1} {b1,b2,b3} {c1}
+config *: cluster-node-timeout 1000
+load w to slot 0 from 2500ms until 6s mix none
+at 3s b2: CLUSTER RESET HARD
+at 3500ms partition b1 from b3
+at 4s reshard 0 to b1
+at 6500ms b3: CLUSTER FAILOVER TAKEOVER
+at 7s heal
+end 12s"""
+    assert causes(run(text)) == {Cause.NOT_REPLICATED}
+
+
+def test_a_second_primary_loses_to_one_that_was_elected_before_its_restart() -> None:
+    text = GROUP.replace("config {b,c}: replicaof {a}", "config c: replica-priority 0")
+    text = text.replace("until 5s", "until 14s")
+    text += """config *: appendonly yes
+at 100ms b: REPLICAOF a\nat 100ms c: REPLICAOF a
+at 11s kill b\nat 11100ms start b\nat 11500ms kill a
+at 11500ms partition a from s
+at 12600ms start a\nat 13500ms kill b\nat 13600ms start b\nat 15s heal
+eventually from 15s within 40s a INFO replication master_link_status == up
+end 16s"""
+    assert Cause.TWO_PRIMARIES in causes(run(text))
