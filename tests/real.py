@@ -38,7 +38,7 @@ def judge(options: list[str], on_redis: bool, path: Path) -> tuple[str, list[str
         check_possible(scenario)
     except CannotBeReal as error:
         return "refused", [str(error)]
-    command = [Path(sys.executable).with_name("pyredis"), "lab", "run", path, "--real"]
+    command = [str(Path(sys.executable).with_name("pyredis")), "lab", "run", str(path), "--real"]
     if on_redis:
         command += ["--server", "redis-server"]
         command += ["--server", "sentinels=redis-sentinel"] if scenario.sentinels else []

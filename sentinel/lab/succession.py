@@ -139,8 +139,13 @@ class GroupSuccession(Succession):
         return max(found, key=lambda choice: choice.time_us, default=None)
 
     def _replicas_known_to(self, choice: _Choice) -> set[str]:
-        """The servers that the Sentinel had discovered as members of the group."""
-        known = set()
+        """The servers that the Sentinel had as members of the group: configured or discovered."""
+        lines = self.run.scenario.directives(choice.sentinel.name)
+        known = {
+            self.run.node_at(*words[3:5])
+            for words in (self.run.resolve(line).split() for line in lines)
+            if words[1:3] in (["known-replica", choice.group], ["known-slave", choice.group])
+        }
         for time_us, _, line in choice.sentinel.lines:
             if line.startswith(("+slave ", "+reset-master ")) and time_us < choice.begun_us:
                 words = line.split()
