@@ -162,7 +162,7 @@ class GroupChecks:
             said = f"only {', '.join(agreeing)} of {group.settings.quorum} have seen it down"
             self._fail("quorum", f"{node.name} wants to replace {self._name_of(group)}, but {said}")
         self._check_splits(node, group)
-        primary = self._run.nodes.get(words[2])
+        primary = self._run.nodes.get(self._run.node_at(words[2], words[3]))
         if primary is None or self._calm.is_lossy:
             return
         self._looked["false-alarm"] += 1
