@@ -205,8 +205,8 @@ class Inquiry:
         was_primary = any(each.node == victor.node for each in writer.lineage())
         chosen = _before_restarts(victor)
         is_older = chosen.start_us < self._client.acknowledged[self._number].time_us
-        # A replica restarted as a second primary, and a later failover replaced the first one.
-        is_successor = writer.start is Start.BOOT and chosen.start in _ELECTED
+        # A server restarted as a second primary, and a later failover replaced the first one.
+        is_successor = writer.start not in _ELECTED and chosen.start in _ELECTED
         if was_primary or is_older or is_successor:
             return Verdict(Cause.TWO_PRIMARIES, f"{writer.node} was a second primary; {why}")
         return Verdict(None, f"{why}, which no failover had chosen")
