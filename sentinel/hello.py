@@ -134,8 +134,11 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
         _adopt(group, now_ms, hello, peer)
     elif is_primary_admitted and hello.config_epoch == group.config_epoch:
         address = hello.primary_host, hello.primary_port
-        if not group.primary.is_at(*address) and group.find(*address) is None:
-            identity.probe(group, now_ms, *address)
+        if group.find(*address) is None:
+            if group.primary.is_down and not identity.is_dialed(group, *address):
+                identity.probe(group, now_ms, *address, group.config_epoch)
+            elif not group.primary.is_at(*address):
+                identity.probe(group, now_ms, *address)
     peer.heard_ms = now_ms
 
 

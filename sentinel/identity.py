@@ -11,6 +11,8 @@ Duplicates are prevented where possible and merged otherwise:
   The entry that remains keeps the other address as an alias, and is replaced if only that works.
 - A peer or a replica may know the primary by an address that no lookup connects with ours, for
   example that of a second network interface. That address is asked for its run ID (``probe``).
+- If the primary is unreachable, and proves to be at the address that a peer gives for the same
+  config epoch, the group switches to that address.
 - A link to a Sentinel asks for the Sentinel's ID before anything else (``links.py``). An entry that
   leads to this Sentinel itself is removed. One that leads to a different Sentinel stays
   disconnected and counts as a voter, until a hello message corrects it.
@@ -26,7 +28,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.pace import NEVER
 from sentinel.names import is_ip
-from sentinel.reports import read
+from sentinel.reports import Report, read
 
 if TYPE_CHECKING:
     from pyredis.protocol.replies import Reply
@@ -107,12 +109,16 @@ def _rank(group: Group, node: Node) -> tuple[bool, ...]:
     )
 
 
-def probe(group: Group, now_ms: int, host: str, port: int) -> None:
-    """Find out whether an address that others use for the primary leads to a known server."""
+def probe(group: Group, now_ms: int, host: str, port: int, epoch: int | None = None) -> None:
+    """Find out whether an address that others use for the primary leads to a known server.
+
+    With ``epoch``, a peer names it as the primary of that config epoch while ours is down.
+    """
     if (host, port) not in group.probes and len(group.probes) < PROBES_MAX:
         link = group.new_link(now_ms, host, port)
+        sections = ("server",) if epoch is None else ()
         link.on_open = lambda: link.request(
-            "INFO", "server", on_reply=partial(_probed, group, link)
+            "INFO", *sections, on_reply=partial(_probed, group, link, epoch)
         )
         group.probes[host, port] = (link, now_ms + PROBE_MS)
         group.wake()
@@ -130,13 +136,43 @@ def run_probes(group: Group, now_ms: int) -> int:
     return at_ms
 
 
-def _probed(group: Group, link: Link, now_ms: int, reply: Reply) -> None:
+def _probed(group: Group, link: Link, epoch: int | None, now_ms: int, reply: Reply) -> None:
     link.close()
     link.users.clear()
-    run_id = read(reply).run_id if isinstance(reply, bytes) else ""
+    if not isinstance(reply, bytes):
+        return
+    report, old = read(reply), group.primary
     for node in group.nodes():
-        if run_id and node.run_id == run_id:
+        if report.run_id and node.run_id == report.run_id:
             node.aliases.add((link.ip, link.port))
+    is_unknown = group.find(link.host, link.port) is None
+    if epoch == group.config_epoch and is_unknown and _has_moved(group, report):
+        # Differs from Redis: it keeps the old address until the next failover, which may never
+        # come, because the peers that know the primary by name see it up.
+        old.aliases.clear()
+        group.switch(now_ms, link.host, link.port, epoch)
+        group.run_reconfig_script("observer", old, group.primary)
+
+
+def _has_moved(group: Group, report: Report) -> bool:
+    """Return whether an INFO from another address is that of our unreachable primary.
+
+    It has the same run ID, or all replicas that are up replicate from it. A peer's word is not
+    enough: the primary of another deployment would overwrite the group's data.
+    """
+    old = group.primary
+    if not report.is_primary or not old.is_down or old.link.is_open or group.failover.is_active:
+        return False
+    followed = {each.report.replids[:1] for each in group.replicas.values() if not each.is_down}
+    is_followed = bool(report.replids) and followed == {report.replids[:1]}
+    return is_followed or (bool(report.run_id) and report.run_id == old.run_id)
+
+
+def is_dialed(group: Group, host: str, port: int) -> bool:
+    """Return whether this is the address at which we connect to the primary, not an alias."""
+    addresses, primary = group.shared.names.addresses, group.primary
+    is_host = host == primary.host or any(ip in addresses(primary.host) for ip in addresses(host))
+    return is_host and port == primary.port
 
 
 def drop_self(group: Group) -> None:

@@ -157,8 +157,12 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
     if node is group.primary:
         identity.discover(group, now_ms)
         lineage.remember(group, new)
-    elif lineage.is_descendant(group, node) and lineage.follows_outsider(group, node):
-        identity.probe(group, now_ms, *new.primary)  # perhaps a second address of the primary
+    elif not group.primary.is_down and lineage.follows_outsider(group, node):
+        # That may be a second address of the primary. While the primary is down, the probe is left
+        # to the hello messages, which can also show that it has moved.
+        is_ours = lineage.is_descendant(group, node)
+        if is_ours:
+            identity.probe(group, now_ms, *new.primary)
     node.is_member = node.is_member or lineage.is_descendant(group, node)
     if new.is_primary != old.is_primary:
         node.role_since_ms = node.follows_since_ms = now_ms

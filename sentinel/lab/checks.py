@@ -51,6 +51,7 @@ class GroupChecks:
         self._read: dict[str, int] = {}  # lines of the log, by Sentinel
         self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
         self._candidacies: dict[str, dict[int, str]] = {}  # by Sentinel ID and epoch: the group
+        self._owners: dict[str, str] = {}  # by host: its server, also after a new address
         self._leaders: dict[tuple[str, int], str] = {}  # by group and epoch
         self._primaries: dict[tuple[str, int], str] = {}  # by group and config epoch
         self._epochs: dict[tuple[str, str], int] = {}  # config epochs, by Sentinel and group
@@ -218,7 +219,11 @@ class GroupChecks:
 
     def _name_of(self, group: Group) -> str:
         """The node that a Sentinel takes for the primary."""
-        return self._run.node_at(group.primary.host, str(group.primary.port))
+        host, port = group.primary.host, str(group.primary.port)
+        name = self._run.node_at(host, port)
+        if name in self._run.nodes:
+            self._owners[host] = name
+        return self._owners.get(host, name)
 
 
 def _group_named(event: str, words: list[str]) -> str:

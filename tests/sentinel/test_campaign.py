@@ -112,6 +112,20 @@ expect primary mymaster == b
 expect lost-writes > 0
 end 9s
 """,
+    # t follows the name and sees a up, so there is no failover from which s could learn.
+    "a primary moves that one Sentinel knows by its address": """\
+nodes a b
+config b: replicaof {a}
+config *: repl-diskless-sync-delay 0
+sentinels s t
+config s: sentinel monitor mymaster {a.ip} {a.port} 2
+config t: sentinel monitor mymaster {a} 2
+config sentinels: sentinel down-after-milliseconds mymaster 1000
+at 3s new-address a
+expect primary mymaster == a
+expect config-epoch mymaster == 0
+end 16s
+""",
 }
 
 

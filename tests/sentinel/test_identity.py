@@ -138,6 +138,19 @@ def test_a_different_primary_under_the_same_group_name_is_no_alias() -> None:
     assert not watcher.group.probes
 
 
+def test_a_different_primary_under_the_same_group_name_does_not_replace_a_dead_one() -> None:
+    world = ready()
+    world.data.append(Data(world, "10.0.0.9", 7009))
+    watcher, primary = world.watchers[0], world.watchers[0].group.primary
+    for server in (world.data[0], *world.watchers[1:]):
+        world.kill(server)
+    assert world.run(60_000, lambda: primary.is_down)
+    hello(watcher, IP, "10.0.0.9", port=7009)
+    world.run(1000)
+    assert watcher.group.probes
+    assert watcher.group.primary is primary
+
+
 def test_a_planned_switch_and_back_with_a_primary_known_by_name() -> None:
     world = ready(("db0", "db0", "db0"))
     first, second, third = world.data
