@@ -116,7 +116,8 @@ class Liveness:
             self._time_failover(record, record.healthy_us, is_replaced=True)
         elif event in ("+monitor", "+reset-master", "+switch-master"):
             record.watched_us[node.name] = now_us
-        if event == "+reset-master":
+        # SENTINEL MONITOR starts from nothing; the same event at a restart follows the file.
+        if event == "+reset-master" or (event == "+monitor" and node.commanded_us > node.booted_us):
             record.seen.pop(node.sentinel.settings.my_id, None)
 
     def _record(self, name: str) -> _Record:
