@@ -6,7 +6,9 @@ misses these, or has voted for another shard in that epoch, any replica may win.
 
 The move of a slot is not atomic with a failover or a restart. From such an event during a move
 until the slot has settled, the slot may be separated from its keys (``Cause.INTERRUPTED_MOVE``).
-The same holds after an operator has assigned the slot to a node without its keys.
+The same holds after an operator has assigned the slot to a node without its keys. An atomic
+migration (CLUSTER MIGRATION) survives a restart of its source: the source must still delete only
+writes that the target has received.
 """
 
 from __future__ import annotations
@@ -41,6 +43,8 @@ class ClusterSuccession(Succession):
         self._nodes = cast(dict[str, ClusterNode], run.nodes)
         self._excuses: dict[str, Verdict] = {}  # by client, until its slot has settled
         self._separated: set[str] = set()  # clients that have ever had an excuse
+        self._exporting_at_end: set[tuple[str, str]] = set()  # node and client; atomic migrations
+        self._sources: dict[str, str] = {}  # by client, if such a restart is the only excuse
         self._moving_at_end: set[tuple[str, str]] = set()  # node and client
 
     def serves(self, node: DataNode, client: Client) -> bool:
@@ -157,6 +161,9 @@ class ClusterSuccession(Succession):
             node, slot = self._nodes[deleter.name], slot_of(client.ledger)
             if _owns(node, slot) and not (_is_open(node, slot) and is_sent):
                 return None  # an owner deletes a key only after MIGRATE has sent it
+        source = self._sources.get(client.name)
+        if source is not None and not is_sent and (deleter is None or deleter.name == source):
+            return None
         return self._excuses.get(client.name)
 
     def on_term(self, node: DataNode, old: DataNode | None) -> None:
@@ -169,16 +176,24 @@ class ClusterSuccession(Succession):
             is_moving = _is_moving(ends, slot)
             was_end = (new.name, client.name) in self._moving_at_end
             self._moving_at_end.discard((new.name, client.name))
+            was_source = (new.name, client.name) in self._exporting_at_end
+            self._exporting_at_end.discard((new.name, client.name))
             if was_end or (is_moving and (new in ends or old in ends)):
                 now = seconds(self.run.world.now_us)
                 why = f"{node.name} {how} at {now}, during the move of slot {slot}"
+                is_first = client.name not in self._excuses
                 self._excuse(client, Verdict(Cause.INTERRUPTED_MOVE, why))
+                if is_first and was_source and old is node:
+                    self._sources[client.name] = node.name
 
     def on_end(self, node: DataNode) -> None:
         """Remember the open slots of a node, which it may have forgotten after its restart."""
         for client in self.run.clients.values():
-            if _is_open(self._nodes[node.name], slot_of(client.ledger)):
+            ended, slot = self._nodes[node.name], slot_of(client.ledger)
+            if _is_open(ended, slot):
                 self._moving_at_end.add((node.name, client.name))
+            if _owns(ended, slot) and ended.cluster.server.slots_in_migration() >> slot & 1:
+                self._exporting_at_end.add((node.name, client.name))
 
     def on_command(self, command: Command) -> None:
         """Note the slots that an operator's command has separated from their keys."""
@@ -203,6 +218,7 @@ class ClusterSuccession(Succession):
 
     def _excuse(self, client: Client, verdict: Verdict) -> None:
         self._separated.add(client.name)
+        self._sources.pop(client.name, None)
         if client.name not in self._excuses:
             self._excuses[client.name] = verdict
             self.run.world.after(_PERIOD_US, self._end_excuse, client)
@@ -214,6 +230,7 @@ class ClusterSuccession(Succession):
             self.run.world.after(_PERIOD_US, self._end_excuse, client)
         else:
             del self._excuses[client.name]
+            self._sources.pop(client.name, None)
 
     def _primaries(self, old: DataNode | None = None) -> list[ClusterNode]:
         """The primaries. One that is down counts until it is replaced, or if it is ``old``."""
