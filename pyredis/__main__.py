@@ -1,10 +1,10 @@
-"""``pyredis-server``, and ``python -m pyredis``: the entry of the process.
+"""The entry point of ``pyredis-server`` and ``python -m pyredis``.
 
-As with Redis, ``--sentinel`` makes it a Sentinel, and so does the name redis-sentinel. With
-``cluster-enabled`` it is a node of a cluster.
+As in Redis, ``--sentinel`` or the program name redis-sentinel starts a Sentinel, and
+``cluster-enabled`` starts a cluster node.
 
-Next to nothing is imported here, so that Ctrl-C during the start, most of which is imports, ends
-the process as it ends a compiled program: at once and in silence.
+This module imports almost nothing at the top. Startup time is mostly imports, and Ctrl-C during
+them should end the process immediately and without a traceback, as it would a C program.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a server with redis-server's arguments; returns the exit status."""
-    signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server takes it over when it is ready
+    """Run a server with redis-server's command-line arguments, and return the exit status."""
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server installs its own handler later
     if arguments is None:
         ignore_locale()
     words = sys.argv[1:] if arguments is None else arguments
@@ -39,7 +39,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _program(config: Config) -> type[Program]:
-    """The kind of data node that the configuration asks for."""
+    """Return the server class that the configuration selects: cluster node or standalone."""
     if config.cluster_enabled:
         from cluster.process import ClusterServer
 

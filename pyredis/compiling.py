@@ -1,7 +1,7 @@
-"""What differs when a module is compiled (see ARCHITECTURE.md), and how to do without it.
+"""Helpers that hide the differences between the pure and the compiled build (see ARCHITECTURE.md).
 
-A compiled function has no docstring, and a compiled class has no ``__slots__`` and another size.
-The functions here give the same answers in both builds.
+A compiled function has no docstring, and a compiled class has no ``__slots__`` and a different
+instance size. ``docstring`` and ``size_of`` return the same results in both builds.
 """
 
 from __future__ import annotations
@@ -15,24 +15,24 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-_HEAD_BYTES: Final = 32  # of an object, with the part for the garbage collector
+_HEAD_BYTES: Final = 32  # the object header, including the garbage collector's header
 _ATTRIBUTE_BYTES: Final = 8
 
 
 def is_compiled() -> bool:
-    """Whether this is the compiled build."""
+    """Return whether this is the compiled build."""
     return find_spec("pyredis.compiled__mypyc") is not None
 
 
 def build_name() -> str:
-    """Which build this is, in one word."""
+    """Return "compiled" or "pure"."""
     return "compiled" if is_compiled() else "pure"
 
 
 def docstring(function: Callable[..., object]) -> str:
-    """The docstring of a function of a module, without indentation; empty if it has none.
+    """Return the dedented docstring of a module-level function, or "" if it has none.
 
-    That of a compiled one is read from the source, which is installed beside it. Raises OSError.
+    For a compiled function it is read from the installed source file, which may raise OSError.
     """
     if inspect.isfunction(function):
         return inspect.cleandoc(function.__doc__ or "")
@@ -58,7 +58,7 @@ def _count_slots(kind: type) -> int:
 
 
 def size_of(thing: object) -> int:
-    """``sys.getsizeof`` as it is in pure Python, so that both builds evict the same keys."""
+    """Return ``sys.getsizeof`` as in the pure build, so that both builds evict the same keys."""
     kind: type = type(thing)
     slots = _count_slots(kind)
     return _HEAD_BYTES + _ATTRIBUTE_BYTES * slots if slots else sys.getsizeof(thing)

@@ -1,11 +1,11 @@
-"""Our own defects: the log says where it happened and what went wrong, and the server goes on.
+"""Logging of unexpected exceptions (bugs in the server), after which the server keeps running.
 
-What fails costs whoever it was for, and nobody else; so something that fails in each turn of the
-loop would fill the disk with its story. ``Defects`` logs it in full once, and then at most once a
-minute how often it has come again.
+A failure affects only the client or job concerned, so it can recur in every event loop iteration
+and fill the disk with tracebacks. ``Defects`` logs the full traceback once, and after that a repeat
+count at most once per minute.
 
-The text of an exception may quote what a client has sent (``KeyError: b'name:of:a:key'``). With
-``hide-user-data-from-log`` only the places and the kinds of exceptions are logged.
+An exception message may quote client data (``KeyError: b'name:of:a:key'``). With
+``hide-user-data-from-log``, only code locations and exception types are logged.
 """
 
 from __future__ import annotations
@@ -19,21 +19,22 @@ _AGAIN_NS: Final = 60_000_000_000
 
 
 class Defects:
-    """What has failed in one server, and when that was logged."""
+    """The rate-limited log of one server's unexpected exceptions."""
 
     def __init__(
         self, log: Callable[[str], None], hides: Callable[[], bool], clock_ns: Callable[[], int]
     ) -> None:
-        """``log`` takes a warning; ``hides`` says whether user data are to be kept out of it."""
+        """``log`` writes a warning; ``hides`` returns whether user data must be omitted from it."""
         self._log = log
         self._hides = hides
         self._clock_ns = clock_ns
         self._reported: dict[tuple[str, type[BaseException], str], tuple[int, int]] = {}
 
     def report(self, what: str, detail: str = "", error: BaseException | None = None) -> None:
-        """Log that ``what`` failed with an exception: the one being handled if none is given.
+        """Log that the job ``what`` failed with ``error`` (default: the exception being handled).
 
-        ``detail`` (who, how many) makes no difference to whether it is the same defect.
+        Failures count as repeats if job, exception type and code location match. ``detail``, such
+        as a client address, is only added to the message.
         """
         error = error or sys.exc_info()[1]
         assert error is not None
@@ -54,15 +55,15 @@ class Defects:
 
 
 def name_of(job: Callable[..., object]) -> str:
-    """What to call a piece of work in the log."""
+    """Return the name of a job for the log."""
     return getattr(getattr(job, "func", job), "__qualname__", type(job).__name__)
 
 
 def story(hidden: bool, error: BaseException | None = None) -> list[str]:
-    """The lines of an exception's traceback, of the one being handled if none is given.
+    """Return the traceback lines of ``error`` (default: the exception being handled).
 
-    Without user data if ``hidden``. What the exception itself says stays one line, whatever is in
-    it.
+    With ``hidden``, exception messages are omitted because they may contain user data. A message
+    always stays one list item, even if it contains newlines.
     """
     error = error or sys.exc_info()[1]
     lines: list[str] = []
@@ -70,7 +71,7 @@ def story(hidden: bool, error: BaseException | None = None) -> list[str]:
         for part in traceback.format_exception(error):
             lines += part.splitlines() if part.startswith("  ") else [part.strip("\n")]
         return lines
-    while error is not None:  # from the last one to what it came from
+    while error is not None:  # follow the chain of causes
         for place in traceback.format_tb(error.__traceback__):
             lines += place.splitlines()
         lines.append(f"{type(error).__qualname__}, whose text is hidden")
@@ -79,7 +80,7 @@ def story(hidden: bool, error: BaseException | None = None) -> list[str]:
 
 
 def _place(error: BaseException) -> str:
-    """Where it was raised."""
+    """Return the file name and line number at which an exception was raised."""
     at = error.__traceback__
     while at is not None and at.tb_next is not None:
         at = at.tb_next

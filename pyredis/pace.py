@@ -1,19 +1,18 @@
-"""When to look again.
+"""Timer deadlines and retry backoff for the state machines.
 
-Nothing here is polled: every rule names the instant at which it wants a turn.
+Timers fire at their deadline, whereas Redis polls at 10 Hz. Each rule of a state machine is a
+function that does what is due and returns when it must be called next, or ``NEVER``. The earliest
+of these times is the state machine's deadline. An unresponsive server is therefore detected exactly
+when its timeout expires.
 
-A rule is a function that does what is due and returns when it has to be called next, or
-``NEVER``. The earliest of these instants is the deadline of the whole machine. So a silent
-server is down exactly when its time is over, not at the next of ten looks a second.
+Remote state has no deadline and must be polled: whether a port is open again, whether a peer has
+detected the failure, whether INFO shows a promotion. Such polls use exponential backoff, where the
+delay is half of the time elapsed so far:
 
-What somebody else has to answer cannot be known by a deadline: whether a port is open again,
-whether a peer sees the failure by now, whether a promotion shows in INFO. That is asked again
-after half the time that the matter has lasted already:
+    0, 10, 20, 30, 45, 67, 100, 150, ... milliseconds after the start
 
-    0, 10, 20, 30, 45, 67, 100, 150, ... milliseconds after its beginning
-
-A change is seen late by a third of the time it took at most, and what lasts for hours costs no
-more than one question per period.
+At most a third of the total wait is thus due to polling. The delay is capped, so a condition that
+lasts for hours costs only one request per period.
 """
 
 from __future__ import annotations
@@ -21,11 +20,14 @@ from __future__ import annotations
 from typing import Final
 
 NEVER: Final = 1 << 62
-"""An instant that does not come."""
+"""A deadline that is never reached."""
 
 SHORTEST_MS: Final = 10
 
 
 def next_try(since_ms: int, last_ms: int, longest_ms: int) -> int:
-    """When to ask again about what began at ``since_ms`` and was last asked at ``last_ms``."""
+    """Return the time of the next retry, with exponential backoff capped at ``longest_ms``.
+
+    ``since_ms`` is when the wait began, and ``last_ms`` is the time of the previous attempt.
+    """
     return last_ms + max(SHORTEST_MS, min(longest_ms, (last_ms - since_ms) // 2))

@@ -1,8 +1,8 @@
-"""How many votes decide, and whether they still can. Arithmetic without state.
+"""Vote counting for elections: majorities, winners and split votes.
 
-More than half of all voters is a majority; two majorities always share a voter, and a voter has
-one vote in an epoch, so an epoch has one winner at most. The dead count as voters: otherwise a
-minority that is cut off could declare the others dead and elect somebody by itself.
+Any two majorities share a voter, and each voter votes once per epoch, so an epoch has at most one
+winner. Unreachable nodes still count as voters. Otherwise a partitioned minority could declare the
+others dead and elect a leader on its own.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from collections.abc import Iterable
 
 
 def majority(voters: int) -> int:
-    """The smallest number of votes of which there cannot be two."""
+    """Return the smallest majority of ``voters``: n // 2 + 1. Any two majorities overlap."""
     return voters // 2 + 1
 
 
 def winner(votes: Iterable[str], needed: int) -> str | None:
-    """Who has at least ``needed`` of these votes; None if nobody has."""
+    """Return the candidate with the most votes if it has at least ``needed``, otherwise None."""
     for candidate, count in Counter(votes).most_common(1):
         if count >= needed:
             return candidate
@@ -25,5 +25,5 @@ def winner(votes: Iterable[str], needed: int) -> str | None:
 
 
 def is_split(votes: Iterable[str], outstanding: int, needed: int) -> bool:
-    """Whether nobody can win any more, even if all ``outstanding`` votes went to one candidate."""
+    """Return whether no candidate can reach ``needed``, even with all ``outstanding`` votes."""
     return max(Counter(votes).values(), default=0) + outstanding < needed

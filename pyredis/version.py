@@ -1,5 +1,5 @@
-"""The two versions: ours, and the Redis that we are compatible with."""
+"""The version of pyredis, and the Redis version that it is compatible with."""
 
 VERSION = "0.1.0"
 REDIS_VERSION = "7.4.2"
-"""The newest Redis version that libraries may take this server for."""
+"""The Redis version reported to clients, which libraries use to detect features."""

@@ -1,16 +1,16 @@
-"""Clients that wait: first come, first served, each key with its own queue.
+"""The registry of blocked clients, with a first-in, first-out queue per key.
 
-A handler that finds nothing returns a ``Block``. The session is then in the queue of
-every key it named. When such a key comes into being, and the unit that made it is over,
-the queue is walked from its head and each client's command simply runs again: it either
-gets something (and leaves all its queues) or stays where it was, with its place kept.
+A blocking command that finds no data returns a ``Block``, and the session joins the queue of every
+key it named. When such a key is created and the creating command, transaction or script has
+finished, the queue is walked from its head and each client's command runs again. The client either
+gets a result and leaves all its queues, or keeps its position.
 
-A deadline ends the wait with the reply the handler gave for it. An *alarm* is a time at which a
-command runs again though no key has changed. Both go by the number of the wait, so that nothing
-holds on to a client that was served or is gone, whatever its timeout was.
+A *deadline* ends the wait with the handler's timeout reply. An *alarm* retries the command even
+though no key has changed. Both are keyed by the wait's sequence number, so no timer keeps a served
+or disconnected client alive, however long its timeout.
 
-A client held up by CLIENT PAUSE is parked here too, without keys: it is
-*postponed*, not blocked, and nothing but the end of the pause ends that.
+A client *postponed* by CLIENT PAUSE is also registered here, without keys. Only the end of the
+pause releases it.
 
 Source: redis.io, BLPOP, "Serving blocking operations".
 """
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class Waiters:
-    """Who waits for what, in one server."""
+    """The blocked clients of one server, indexed by what they wait for."""
 
     __slots__ = (
         *("_alarms", "_deadlines", "_next", "_timed", "_unkeyed", "blocked", "ks"),
@@ -40,22 +40,22 @@ class Waiters:
     def __init__(self, ks: Keyspace) -> None:
         self.ks = ks
         self.blocked: dict[Session, None] = {}
-        # The same clients by what they wait for: who looks for some does not pass by all.
+        # The blocked clients grouped by what they wait for, so that no event has to scan all.
         self.for_key: dict[Session, None] = {}
-        self.for_replicas: dict[Session, None] = {}  # to confirm
-        self.for_disk: dict[Session, None] = {}  # to confirm, and perhaps for replicas, too
-        self.for_freeing: dict[Session, None] = {}  # of flushed databases
-        self.for_pause: dict[Session, None] = {}  # to end
+        self.for_replicas: dict[Session, None] = {}  # acknowledgments
+        self.for_disk: dict[Session, None] = {}  # an fsync, and perhaps replicas too
+        self.for_freeing: dict[Session, None] = {}  # lazy freeing of flushed databases
+        self.for_pause: dict[Session, None] = {}  # the end of a pause
         self._deadlines: Deadlines[int] = Deadlines()
         self._alarms: Deadlines[int] = Deadlines()
-        self._timed: dict[int, Session] = {}  # who has either, by the number of the wait
-        self._next = 0  # numbers the waits: equal deadlines are met in order of arrival
+        self._timed: dict[int, Session] = {}  # sessions with either timer, by wait number
+        self._next = 0  # numbers the waits: equal deadlines fire in order of arrival
         self._unkeyed = 0  # clients that are to be woken by a key's removal too
 
     def block(
         self, session: Session, block: Block, entry: Entry, argv: list[bytes], since_ns: int
     ) -> None:
-        """Park the session: at the end of each key's queue, with its deadline."""
+        """Block a session: append it to each key's queue and start its timers."""
         if block.argv is not None:
             argv = list(block.argv)
         kin = self._kin(session, block)
@@ -82,7 +82,7 @@ class Waiters:
         return self.for_freeing if block.freed else self.for_key
 
     def set_alarm(self, session: Session, again_ms: int) -> None:
-        """Have a session that waits try again at that time, and at no other; not at all if 0."""
+        """Set or replace the retry time of a blocked session; 0 cancels it."""
         state = session.blocked
         if again_ms and state is not None:
             self._alarms.set(state.number, again_ms)
@@ -91,11 +91,11 @@ class Waiters:
             self._alarms.discard(state.number)
 
     def alarmed(self, now_ms: int) -> list[Session]:
-        """The sessions whose alarm has come, in order. They have no alarm any more."""
+        """Return the sessions whose retry time has come, in order, and clear those times."""
         return [self._timed[each] for each in self._alarms.due(now_ms, len(self._alarms))]
 
     def release(self, session: Session) -> Blocked | None:
-        """Take the session out of all queues; returns what it waited for, None if nothing."""
+        """Remove a session from all queues; return its ``Blocked`` state, if it had one."""
         state = session.blocked
         if state is None:
             return None
@@ -114,9 +114,9 @@ class Waiters:
         return state
 
     def queue(self, db: Database, key: bytes) -> Iterator[Session]:
-        """Who waits for a key, in order, while those served leave the queue.
+        """Yield the sessions blocked on a key, in order. The caller may release them meanwhile.
 
-        As long as the head is served each time, which is the rule, no copy is made.
+        The queue is not copied as long as its head is released each time, which is the usual case.
         """
         waiting = db.waiting
         while queue := waiting.get(key):
@@ -127,13 +127,13 @@ class Waiters:
                 return
 
     def none_served_by(self, value: Any) -> bool:
-        """Whether a key with this value cannot end anybody's wait: it is missing."""
+        """Return whether ``value`` can unblock no client: it is None and none awaits a deletion."""
         return value is None and not self._unkeyed
 
     def may_serve(self, session: Session, value: Any) -> bool:
-        """Whether running the command again can have an outcome, given the key's value.
+        """Return whether retrying a session's command could unblock it, given the key's value.
 
-        A client that is being closed gets nothing more: what it took would be lost.
+        A closing client is never served, because an element popped for it would be lost.
         """
         state = session.blocked
         if state is None or session.closing:
@@ -144,14 +144,14 @@ class Waiters:
         return block.kind is None or type(value) is block.kind or block.on_removal
 
     def next_deadline_ms(self) -> int | None:
-        """When the next wait ends or a command is to be tried again, None if never."""
+        """Return the monotonic time of the next timeout or retry, or None."""
         times = (self._deadlines.next_ms(), self._alarms.next_ms())
         return min((each for each in times if each is not None), default=None)
 
     def expired(self, now_ms: int) -> list[Session]:
-        """The sessions whose deadline has come, in the order of their deadlines.
+        """Return the sessions that have timed out, in deadline order.
 
-        They are to be released at once.
+        The caller must release them at once.
         """
         return [self._timed[each] for each in self._deadlines.due(now_ms, len(self._deadlines))]
 
@@ -159,7 +159,7 @@ class Waiters:
 
     @property
     def key_count(self) -> int:
-        """Number of distinct keys somebody waits for."""
+        """The number of distinct keys that clients are blocked on."""
         return sum(len(db.waiting) for db in self.ks.dbs)
 
     def _states(self) -> list[Blocked]:

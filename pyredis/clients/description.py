@@ -1,8 +1,8 @@
-"""A client in one line, as CLIENT LIST and the logs show it: the fields of Redis in their order.
+"""The one-line description of a client for CLIENT LIST and the log, with Redis' fields in order.
 
-Where ours differs the nearest true number stands: there is no reply buffer of fixed size, so
-``rbs`` and ``rbp`` tell what lies ready in this batch, as ``obl`` does; ``oll`` and ``omem`` tell
-what the connection could not take yet.
+Fields without an exact equivalent show the closest real value. There is no fixed-size reply buffer,
+so ``rbs``, ``rbp`` and ``obl`` all show the output produced in the current batch. ``oll`` and
+``omem`` show the output that the socket has not accepted yet.
 """
 
 from __future__ import annotations
@@ -41,10 +41,10 @@ def _flags(session: Session) -> str:
 
 
 def client_line(session: Session, steady_ms: int, request: list[bytes] | None = None) -> bytes:
-    """What there is to say of a client, without a line's end; ``request`` is what it runs now."""
+    """Return a client's CLIENT LIST line, without newline. ``request`` is its running command."""
     waiting = session.blocked
     argv = request or (waiting.argv if waiting is not None else [])
-    running_bytes = 0  # the request itself is still in the buffer, in Redis' eyes
+    running_bytes = 0  # Redis counts the running request as part of the query buffer
     if request:
         running_bytes = len(encode_command(request))
     ready_bytes = session.output_bytes()

@@ -1,8 +1,8 @@
-"""Publish and subscribe: channels, patterns and the notifications of the keyspace.
+"""Pub/Sub: channel, shard channel and pattern subscriptions, also used by keyspace notifications.
 
-A message goes to the subscribers of its channel in the order of their subscription, then
-to those of each matching pattern. It is encoded once for each protocol version, not once
-for each receiver. Publishing costs O(subscribers of the channel + patterns).
+A message goes to the subscribers of its channel in subscription order, then to those of each
+matching pattern. It is encoded once per protocol version, not once per receiver. Publishing costs
+O(subscribers of the channel + patterns).
 
 Source: redis.io, "Redis Pub/Sub" and "Redis keyspace notifications".
 """
@@ -19,13 +19,13 @@ from pyredis.types.weight import weight
 
 Deliver = Callable[[Session, bytes], None]
 
-_ENTRY_BYTES: Final = 400  # what is kept for a name beside its text, about
+_ENTRY_BYTES: Final = 400  # approximate overhead per subscription, excluding its name
 
 
 class PubSub:
     """All subscriptions of one server.
 
-    ``deliver`` takes a session and bytes that it is to receive outside any reply.
+    ``deliver(session, data)`` sends an out-of-band message.
     """
 
     __slots__ = ("_deliver", "_matchers", "channels", "patterns", "shard_channels")
@@ -38,35 +38,35 @@ class PubSub:
         self._matchers: dict[bytes, Callable[[bytes], bool]] = {}
 
     def subscribe(self, session: Session, channel: bytes) -> bool:
-        """Add a channel; False if it was subscribed already."""
+        """Subscribe a session to a channel; return False if it was already subscribed."""
         return _add(self.channels, session.channels, session, channel)
 
     def unsubscribe(self, session: Session, channel: bytes) -> bool:
-        """Drop a channel; False if it was not subscribed."""
+        """Unsubscribe a session from a channel; return False if it was not subscribed."""
         return _drop(self.channels, session.channels, session, channel)
 
     def ssubscribe(self, session: Session, channel: bytes) -> bool:
-        """Add a shard channel; False if it was subscribed already."""
+        """Subscribe a session to a shard channel; return False if it was already subscribed."""
         return _add(self.shard_channels, session.shard_channels, session, channel)
 
     def sunsubscribe(self, session: Session, channel: bytes) -> bool:
-        """Drop a shard channel; False if it was not subscribed."""
+        """Unsubscribe a session from a shard channel; return False if it was not subscribed."""
         return _drop(self.shard_channels, session.shard_channels, session, channel)
 
     def psubscribe(self, session: Session, pattern: bytes) -> bool:
-        """Add a pattern; False if it was subscribed already."""
+        """Subscribe a session to a pattern; return False if it was already subscribed."""
         self._matchers.setdefault(pattern, compile_glob(pattern))
         return _add(self.patterns, session.patterns, session, pattern)
 
     def punsubscribe(self, session: Session, pattern: bytes) -> bool:
-        """Drop a pattern; False if it was not subscribed."""
+        """Unsubscribe a session from a pattern; return False if it was not subscribed."""
         dropped = _drop(self.patterns, session.patterns, session, pattern)
         if pattern not in self.patterns:
             self._matchers.pop(pattern, None)
         return dropped
 
     def forget(self, session: Session) -> None:
-        """Drop everything the session subscribed to, without telling it."""
+        """Remove all subscriptions of a session without sending confirmations."""
         for channel in list(session.channels):
             self.unsubscribe(session, channel)
         for channel in list(session.shard_channels):
@@ -75,7 +75,7 @@ class PubSub:
             self.punsubscribe(session, pattern)
 
     def publish(self, channel: bytes, message: bytes) -> int:
-        """Send a message; returns how many times it was received."""
+        """Publish a message, and return the number of deliveries to channels and patterns."""
         receivers = 0
         subscribed = self.channels.get(channel)
         if subscribed:
@@ -86,7 +86,7 @@ class PubSub:
         return receivers
 
     def spublish(self, channel: bytes, message: bytes) -> int:
-        """Send a message to a shard channel; returns the number of receivers."""
+        """Publish a message to a shard channel, and return the number of receivers."""
         subscribed = self.shard_channels.get(channel)
         return self._send(subscribed, [b"smessage", channel, message]) if subscribed else 0
 

@@ -1,9 +1,10 @@
-"""One client as the engine sees it: identity, protocol, modes, and the output it is owed.
+"""The state of one client connection: identity, protocol version, modes and pending output.
 
-A session knows no socket. The shell feeds its bytes to the engine, and after each batch
-sends what the engine left in ``out``. The modes a connection can be in (not yet
-authenticated, inside MULTI, subscribed under RESP2, a monitor, blocked, replies off)
-are data here and *gates* in ``gates.py``: a plain session has none and pays for none.
+A session has no socket. The event loop feeds the client's bytes to the engine, and after each batch
+sends what the engine left in ``out``. The modes of a connection (unauthenticated, inside MULTI,
+subscribed under RESP2, monitor, blocked, replies off) are stored here and enforced by the engine,
+mostly through admission checks (``gates.py``). An ordinary session has no such checks and pays for
+none.
 """
 
 from __future__ import annotations
@@ -25,22 +26,23 @@ if TYPE_CHECKING:
     from pyredis.specs.registry import Entry
 
 REPLY_ON, REPLY_OFF, REPLY_SKIP_NEXT, REPLY_SKIP = range(4)
-_QUEUE_BYTES: Final = 300  # what a client takes in the queue of a key that it waits for, about
+_QUEUE_BYTES: Final = 300  # approximate size of a client's entry in a key's wait queue
 
 
 @dataclass(slots=True)
 class Block:
-    """What a handler returns when it has to wait.
+    """The value that a command handler returns to block its client.
 
-    ``keys`` wake the client when they come into being with a value of type ``kind`` (any
-    when None); the command then runs again with the same arguments, or with ``argv``.
-    ``deadline_ms`` is when it gives up, 0 for never. ``on_timeout`` is the reply then, and also at
-    once where waiting is impossible (MULTI, scripts). With ``on_removal`` the client is
-    woken by the key's deletion too (a consumer group that is gone). ``again_ms`` is a time at
-    which to run the command again though no key has changed, 0 for none. Both times are by the
-    steady clock. With ``on_ack`` the client is woken whenever a replica confirms something, with
-    ``on_sync`` whenever our own disk does, too. ``freed`` has it wait until so many databases have
-    been freed in the background (``LazyFree.done``).
+    - ``keys``: wake the client when one of these gets a value of type ``kind`` (any type if None).
+      The command then runs again, with ``argv`` if given and otherwise with the same arguments.
+    - ``deadline_ms``: the monotonic time of the timeout, or 0 for none.
+    - ``on_timeout``: the timeout reply, or a function that returns it. It is also sent at once
+      where blocking is impossible (MULTI, scripts).
+    - ``on_removal``: also wake the client when a key is deleted (along with its consumer group).
+    - ``again_ms``: a monotonic time at which to retry even if no key has changed, or 0 for none.
+    - ``on_ack``: wake the client whenever a replica acknowledges an offset.
+    - ``on_sync``: wake it on such acknowledgments and also after a local fsync.
+    - ``freed``: wait until this many databases have been lazily freed (``LazyFree.done``).
     """
 
     keys: tuple[bytes, ...]
@@ -55,64 +57,69 @@ class Block:
     freed: int = 0
 
     def given_up(self) -> Any:
-        """The reply to one who does not wait any longer."""
+        """Return the timeout reply."""
         return self.on_timeout() if callable(self.on_timeout) else self.on_timeout
 
 
 @dataclass(slots=True)
 class Blocked:
-    """The state of a session that waits: what, since when, until when."""
+    """The state of a blocked session: its command, what it waits for, and since when."""
 
     block: Block
     entry: Entry
     argv: list[bytes]
     db: Database
     since_ns: int
-    number: int  # of this wait
-    kin: dict[Session, None]  # all that wait for what no key brings; see ``Waiters``
-    weight: int = -1  # what the wait takes, once somebody has asked
+    number: int  # the sequence number of this wait
+    kin: dict[Session, None]  # the ``Waiters.for_*`` group that the session is in
+    weight: int = -1  # memory used by the wait, in bytes; computed on first use
 
 
 class Follower(Protocol):
-    """What a session is as a replica of ours, as far as others than replication look at it."""
+    """The state of a connected replica, as seen by code outside the replication package."""
 
-    acked_ms: int  # when it has last been heard of
-    held_bytes: int  # what waits for it until its snapshot has come
+    acked_ms: int  # the monotonic time of its last sign of life
+    held_bytes: int  # stream bytes buffered until its snapshot has been transferred
 
     @property
     def attached(self) -> bool:
-        """Whether it has asked to be a replica."""
+        """Whether the client has requested synchronization, and so is a replica."""
         ...
 
     @property
     def name(self) -> str:
-        """For the log."""
+        """The name of the replica in log messages."""
         ...
 
 
 class Screen(Protocol):
-    """What some gates let pass in any case. It may let pass less than they do, never more.
+    """A fast-path filter: it identifies requests that are certain to pass some admission checks.
 
-    Requests that are not well-formed do not matter: the hot path stops at them by itself.
+    It may accept fewer requests than the checks do, but never more. It can ignore malformed
+    requests, because the hot path stops at those anyway.
     """
 
     gates: tuple[Gate, ...]
-    """The gates that it stands for."""
+    """The admission checks that this filter covers."""
 
     def passes(self, name: bytes, arguments: Sequence[bytes]) -> bool:
-        """Whether a request passes; ``name`` is as the client has written it."""
+        """Return whether a request passes; ``name`` is spelled as the client sent it."""
         ...
 
     def passes_all(self, name: bytes, columns: Sequence[Sequence[bytes]], data: bytes) -> bool:
-        """The same for many requests of one command: all first arguments, all second ones ...
+        """Return whether all requests in a pipeline of the command ``name`` pass.
 
-        ``data`` is the input that they are in: what is not in there is in none of them. It was
-        split at line ends, so no argument contains one.
+        ``columns`` holds all first arguments, all second arguments, and so on. ``data`` is the raw
+        input, so a substring absent from it is absent from every argument. No argument contains
+        CRLF, because the input was split there.
         """
         ...
 
     def reach(self, parts: list[bytes], at: int, end: int) -> int:
-        """How far the requests pass that begin at ``at``. ``parts`` is input split at line ends."""
+        """Return the line index at which the passing requests that start at ``at`` end.
+
+        ``parts`` is the input split at CRLF.
+        """
         ...
 
 
@@ -120,7 +127,7 @@ class Screen(Protocol):
 class Session:
     """State of one client. Created and owned by the engine."""
 
-    in_script: ClassVar[bool] = False  # no client: the commands that scripts call come by it
+    in_script: ClassVar[bool] = False  # True for the pseudo-client that runs a script's commands
 
     __slots__ = (
         "address",
@@ -188,57 +195,57 @@ class Session:
         self.name = b""
         self.lib_name = b""
         self.lib_ver = b""
-        self.user: bytes | None = b"default"  # None may do everything
+        self.user: bytes | None = b"default"  # None means no ACL restrictions
         self.authenticated = True
-        self.trusted = False  # no client: commands that were accepted elsewhere or before
-        self.restricted: Gate | None = None  # judges requests of a user who may not do everything
+        self.trusted = False  # the primary or the AOF loader: its commands were already accepted
+        self.restricted: Gate | None = None  # the ACL check of a user with limited permissions
         self.resp3 = False
         self.db = db
         self.reader = RequestReader()
         self.held = False  # the reader holds bytes of an unfinished request
-        self.waits_turn = False  # it has had its time: the rest of its input runs in the next batch
+        self.waits_turn = False  # time slice used up: the rest of its input runs in the next batch
         self.out: list[bytes] = []
         self.queued = False  # already among the engine's sessions with output
         self.measured_bytes = 0  # what output_bytes() has counted of out
         self.measured_pieces = 0
-        self.unsent_bytes = 0  # what the shell could not send yet
+        self.unsent_bytes = 0  # output that the socket has not accepted yet
         self.unsent_pieces = 0
         self.obuf_soft_since_ms: int | None = None
         self.closing = ""  # "", "reply" (close once the output is sent) or "now"
         self.gates: tuple[Gate, ...] = ()
-        self.screen: Screen | None = None  # knows what all the gates let pass: see gates.py
-        self.gated = False  # by gates without a screen: then it does not take the hot path
+        self.screen: Screen | None = None  # a fast-path filter covering all gates: see gates.py
+        self.gated = False  # has gates but no filter, so it cannot take the hot path
         self.reply_mode = REPLY_ON
-        self.wants_notices = False  # of hand-overs: CLIENT MAINT_NOTIFICATIONS
-        self.moved: Gate | None = None  # its writes are to go to another node
+        self.wants_notices = False  # failover notices: CLIENT MAINT_NOTIFICATIONS
+        self.moved: Gate | None = None  # a gate for a client that should move to another node
         self.no_touch = False
         self.readonly = False  # in a cluster: it has sent READONLY
         self.asking: bool | None = None  # True from ASKING on, False while the next command runs
         self.no_evict = False
         self.monitor = False
-        self.tracker: Tracker | None = None  # how it tracks keys for its cache
+        self.tracker: Tracker | None = None  # its CLIENT TRACKING options
         self.multi: list[tuple[Entry, list[bytes]]] | None = None
-        self.multi_bytes = 0  # the arguments in the queue, as CLIENT LIST tells them
-        self.multi_weight = 0  # what the queue takes
+        self.multi_bytes = 0  # the size of the queued arguments, for CLIENT LIST
+        self.multi_weight = 0  # the memory used by the queue
         self.dirty_exec = ""  # "" , "cas" (a watched key changed) or "error" (bad queued command)
         self.watching: dict[tuple[Database, bytes], bool] = {}
         self.channels: dict[bytes, None] = {}
         self.patterns: dict[bytes, None] = {}
         self.shard_channels: dict[bytes, None] = {}
-        self.names_bytes = 0  # what its subscriptions, watched keys and tracked prefixes take
+        self.names_bytes = 0  # memory used by subscriptions, watched keys and tracked prefixes
         self.blocked: Blocked | None = None
         self.postponed = False  # its next command waits for the end of CLIENT PAUSE
         self.last_command: Entry | None = None
-        self.wanted_bytes = 0  # how much more the argument being read needs, when that is a lot
+        self.wanted_bytes = 0  # bytes still missing from the argument being read
         self.query_peak_bytes = 0
-        self.wire: Any = None  # the shell's side of this session
-        self.replica: Follower | None = None  # what is known of it as a replica of ours
-        self.from_primary = False  # the stream of our primary comes by it
+        self.wire: Any = None  # the event loop's connection object
+        self.replica: Follower | None = None  # its state, if it is a replica of this server
+        self.from_primary = False  # it carries the primary's replication stream
         self.refill: Callable[[], None] | None = None  # appends to ``out`` when all is sent
         self.write_offset = 0  # the offset of the replication stream after its last write
 
     def output_bytes(self) -> int:
-        """Size of ``out``. Amortized O(1) a piece, as ``out`` only grows within a batch."""
+        """Return the size of ``out`` in bytes. Amortized O(1) per chunk: each is measured once."""
         out = self.out
         pieces = len(out)
         if pieces < self.measured_pieces:
@@ -248,9 +255,9 @@ class Session:
         return self.measured_bytes
 
     def memory_bytes(self) -> int:
-        """What the client takes, about: its state, input, queued commands and output. O(1).
+        """Estimate the client's memory use: state, input, queued commands and output. O(1).
 
-        Small objects take far more than their content, and count in full.
+        Per-object overhead is included, since it far exceeds the content of small objects.
         """
         blocked = self.blocked
         if blocked is not None and blocked.weight < 0:
@@ -270,17 +277,17 @@ class Session:
 
     @property
     def subscriptions(self) -> int:
-        """Channels and patterns together: what SUBSCRIBE replies count."""
+        """The number of subscribed channels and patterns, as reported in SUBSCRIBE replies."""
         return len(self.channels) + len(self.patterns)
 
     @property
     def listens(self) -> bool:
-        """Whether it is sent a stream: a replica or a monitor."""
+        """Whether the client receives a stream of commands, as a replica or a monitor."""
         return self.monitor or (self.replica is not None and self.replica.attached)
 
     @property
     def kind(self) -> str:
-        """The class of client: normal, replica, pubsub, or our primary's own session."""
+        """The client type: "normal", "replica", "pubsub", or "master" for the primary's link."""
         if self.replica is not None and self.replica.attached:
             return "replica"
         if self.from_primary:

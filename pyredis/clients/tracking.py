@@ -1,40 +1,39 @@
-"""Client-side caching: who may hold a copy of which key, and the word to drop it.
+"""Client-side caching (CLIENT TRACKING): tracking cached keys and sending invalidation messages.
 
-A client that keeps copies of values asks the server to *track* for it. There are two ways.
+There are two ways to track keys:
 
-* The server remembers the keys that the client reads. In the *table* each key has the numbers of
-  its readers. A change takes the key out of the table and is announced to the readers once; who
-  reads the key again is entered again. The mode ``ALL`` remembers every key, ``OPTIN`` those of
-  commands announced by CLIENT CACHING YES, ``OPTOUT`` all but those after CLIENT CACHING NO.
-* ``BCAST``: the client names *prefixes* and hears of every changed key that begins with one,
-  read or not. The table is not used. Keys gather with their prefix until the batch ends, and
-  go out in one message for each prefix: a busy prefix costs a message a batch, not a write.
+* By default the server remembers the keys that a client reads. The *tracking table* maps each key
+  to the IDs of its readers. A modification removes the key from the table and notifies the readers
+  once; reading it again adds it again. Mode ``ALL`` remembers every key, ``OPTIN`` only those read
+  after CLIENT CACHING YES, and ``OPTOUT`` all but those read after CLIENT CACHING NO.
+* In ``BCAST`` mode the client registers prefixes and is notified of every modified key that starts
+  with one, whether it read the key or not. The table is not used. Keys are collected until the end
+  of the batch, so a busy prefix costs one message per batch rather than one per write.
 
-An *invalidation* carries a list of keys, or null for "all of them" after FLUSHALL or FLUSHDB.
-RESP3 clients get it as a push. A RESP2 connection cannot take one, so such a client names
-another connection that subscribes to ``__redis__:invalidate`` and gets it as a message there.
-When that connection is gone the client, if it speaks RESP3, hears ``tracking-redir-broken``.
+An invalidation message holds a list of keys, or null (all keys) after FLUSHALL or FLUSHDB. RESP3
+clients receive it as a push message. A RESP2 client must redirect it to another connection that
+subscribes to ``__redis__:invalidate``. If the redirection target has disconnected, a RESP3 client
+receives ``tracking-redir-broken``.
 
-The table knows no databases: a key of that name in any of them counts. It holds at most
-``keys_max`` keys: beyond that, keys drawn at random are invalidated as if they had changed, so a
-client may drop a copy too early but never keeps one too long. Entries of clients that left,
-or stopped, stay until their key is met; numbers of clients are never used twice. A client that
-stopped may begin again, and then hears of what it had read before. So changes are looked at as
-long as one of those is connected.
+The table ignores database numbers. It holds at most ``keys_max`` keys. Beyond that, random keys are
+invalidated as if modified, so a client may drop a cached value too early but never too late.
+Entries of clients that disconnected or turned tracking off stay until their key is invalidated,
+which is safe because client IDs are never reused. A client that turns tracking on again is notified
+about its earlier reads, so modifications are processed as long as such a client is connected.
 
-Whoever may not read every key hears by BCAST only of those that he may read (``may_read``).
+Source: redis.io, "Client-side caching in Redis". Differs from Redis:
 
-Source: redis.io, "Client-side caching in Redis". Departures: that last rule; null comes in the
-protocol of the connection that receives it, not of the one that tracks; NOLOOP hides what the
-client itself changed, by scripts too, but not what the table let go; once nobody is left who tracks
-or did, the table is dropped.
+* In BCAST mode a client is notified only of keys that its ACL rules let it read (``may_read``).
+* Null is encoded in the protocol of the receiving connection, not of the tracking one.
+* NOLOOP hides the client's own writes, including those of its scripts, but not table evictions.
+* The table is dropped once no connected client tracks keys or has entries from earlier tracking.
 
-Prefixes of one client never overlap, those of several may. So they are kept in *layers*: in each
-none begins with another, and a changed key is looked up in each. There are as many layers as
-prefixes of different clients lie within each other, most often one.
+The prefixes of one client never overlap, but those of different clients may. They are therefore
+stored in *layers*, within which no prefix starts with another, and a modified key is looked up in
+each layer. The number of layers is the nesting depth of the prefixes, usually one.
 
-Cost: remembering O(1) a key; a change O(readers of the key + layers * log prefixes); a broadcast
-O(k log k) for k changed keys, encoded once for each protocol.
+Cost: O(1) to remember a key; O(readers of the key + layers * log prefixes) per modification; O(k
+log k) to broadcast k keys, encoded once per protocol version.
 """
 
 from __future__ import annotations
@@ -58,13 +57,13 @@ Deliver = Callable[["Session", bytes], None]
 
 CHANNEL: Final = b"__redis__:invalidate"
 EFFORT_KEYS: Final = 100
-"""How many keys leave a table that is too large in the first go; each further go adds as many."""
+"""Keys evicted from an oversized table in the first attempt; each retry adds this many more."""
 _PREFIX_BYTES: Final = 500
-"""What is kept for one prefix beside its text, about."""
+"""The approximate overhead per prefix, excluding its text."""
 
 
 class Mode(Enum):
-    """Which changed keys a client hears of."""
+    """The tracking mode, which determines the keys that a client is notified about."""
 
     ALL = "all"
     OPTIN = "optin"
@@ -74,18 +73,18 @@ class Mode(Enum):
 
 @dataclass(slots=True)
 class Tracker:
-    """How one client tracks. ``redirect`` is the client that hears of them instead, 0 for none."""
+    """One client's tracking options. ``redirect`` is the ID of the client to notify, or 0."""
 
     mode: Mode = Mode.ALL
     redirect: int = 0
-    noloop: bool = False  # it need not hear of its own changes
-    caching: bool = False  # CLIENT CACHING was said of the coming command
+    noloop: bool = False  # do not notify it of its own writes
+    caching: bool = False  # CLIENT CACHING applies to the next command
     broken: bool = False  # the client to redirect to was found to be gone
     prefixes: Prefixes = field(default_factory=Prefixes)
 
     @property
     def remembers(self) -> bool:
-        """Whether the keys that the running command reads go into the table."""
+        """Whether the keys that the current command reads are added to the tracking table."""
         if self.mode is Mode.OPTIN:
             return self.caching
         if self.mode is Mode.OPTOUT:
@@ -95,9 +94,9 @@ class Tracker:
 
 @dataclass(slots=True)
 class Prefix:
-    """The clients that named a prefix, and the keys changed since the last broadcast.
+    """The clients registered for a BCAST prefix, and the keys modified since the last broadcast.
 
-    Each key has the client that changed it last, None if time did.
+    Each key maps to the client that modified it last, or None if no client did (as with expiry).
     """
 
     clients: dict[Session, None] = field(default_factory=dict)
@@ -105,10 +104,10 @@ class Prefix:
 
 
 class Tracking:
-    """Everything that is tracked in one server.
+    """The client tracking state of one server.
 
-    ``sessions`` are all clients by number; ``deliver`` takes a session and bytes that it is to
-    receive outside any reply.
+    ``sessions`` maps client IDs to sessions. ``deliver(session, data)`` sends an out-of-band
+    message.
     """
 
     __slots__ = (
@@ -133,26 +132,26 @@ class Tracking:
         self._deliver = deliver
         self._rng = rng
         self.clients: dict[Session, None] = {}
-        self._stopped: dict[Session, None] = {}  # who may have entries and track again
+        self._stopped: dict[Session, None] = {}  # turned tracking off, but may still have entries
         self.prefixes: dict[bytes, Prefix] = {}
         self.keys_max = 0  # no limit
         self.may_read: Callable[[Session, bytes], bool] = lambda session, key: True
         self._layers: list[Prefixes] = []  # each prefix is in one of them
         self._changed: dict[bytes, None] = {}  # the prefixes with changed keys
-        self._goes = 0  # how often in a row shrinking did not reach the limit
+        self._goes = 0  # consecutive eviction attempts that did not reach the limit
         self._forget_all()
 
     def _forget_all(self) -> None:
         self.keys: dict[bytes, dict[int, None]] = {}
         self.item_count = 0
-        self._index: KeyIndex | None = None  # built when keys first have to be drawn
+        self._index: KeyIndex | None = None  # built when keys are first sampled
 
     @property
     def needs_changes(self) -> bool:
         """Whether ``invalidate`` has to be called for changed keys."""
         return bool(self.clients or self._stopped)
 
-    # Who tracks
+    # Turning tracking on and off
 
     def enable(
         self,
@@ -163,9 +162,10 @@ class Tracking:
         noloop: bool = False,
         prefixes: Iterable[bytes] = (),
     ) -> None:
-        """Track for a client from now on, or change how. ``BCAST`` without prefixes means all.
+        """Turn on tracking for a client, or change its options.
 
-        Prefixes come in addition to those it has. A change from or to BCAST needs ``disable``.
+        ``BCAST`` without prefixes covers all keys. Prefixes are added to the existing ones.
+        Switching to or from BCAST requires ``disable`` first.
         """
         tracker = session.tracker
         if tracker is None:
@@ -195,7 +195,7 @@ class Tracking:
         prefix.clients[session] = None
 
     def disable(self, session: Session) -> None:
-        """Track no longer for this client, if it was tracked for. What it was owed is dropped."""
+        """Turn off tracking for a client, if it is on. Its pending broadcasts are dropped."""
         tracker = session.tracker
         if tracker is None:
             return
@@ -214,16 +214,16 @@ class Tracking:
         self._layers = [layer for layer in self._layers if len(layer)]
 
     def forget(self, session: Session) -> None:
-        """The client is gone."""
+        """Remove a disconnected client, and drop the table if no other client needs it."""
         self.disable(session)
         self._stopped.pop(session, None)
         if not self.needs_changes:
             self._forget_all()
 
-    # What clients hear of
+    # Invalidation
 
     def remember(self, session: Session, keys: Iterable[bytes]) -> None:
-        """The client has read these keys."""
+        """Record in the tracking table that a client has read these keys."""
         number = session.id
         for key in keys:
             readers = self.keys.get(key)
@@ -236,7 +236,10 @@ class Tracking:
                 self.item_count += 1
 
     def invalidate(self, key: bytes, author: Session | None) -> None:
-        """The key has changed; ``author`` is the client whose command did it, None if none."""
+        """Notify the readers of a modified key, and queue it for matching BCAST prefixes.
+
+        ``author`` is the client whose command modified it, or None.
+        """
         for layer in self._layers:
             name = layer.of(key)
             if name is not None:
@@ -246,7 +249,7 @@ class Tracking:
             self._release(key, author)
 
     def _release(self, key: bytes, author: Session | None) -> None:
-        """Take a key out of the table, and send invalidations to those who read it."""
+        """Remove a key from the table and send an invalidation message to its readers."""
         readers = self.keys.pop(key)
         self.item_count -= len(readers)
         if self._index is not None:
@@ -261,7 +264,7 @@ class Tracking:
                 self._tell(session, tracker, [key], wires)
 
     def flush(self) -> None:
-        """All keys of a database are gone: every client is to drop all copies."""
+        """Tell every tracking client to drop its whole cache, after FLUSHDB or FLUSHALL."""
         self._forget_all()
         wires: dict[bool, bytes] = {}
         for session in list(self.clients):
@@ -269,10 +272,10 @@ class Tracking:
                 self._tell(session, session.tracker, None, wires)
 
     def command_over(self, session: Session, entry: Entry | None) -> None:
-        """A client that tracks has had its reply: CLIENT CACHING held for that command only.
+        """Reset a client's CLIENT CACHING flag after a command, and enforce the table's size limit.
 
-        It holds for a whole transaction, and other CLIENT commands do not use it up. Here too
-        the table is brought back to its size.
+        The flag lasts for a whole transaction or blocking command, and CLIENT commands do not reset
+        it.
         """
         tracker = session.tracker
         if tracker is not None and tracker.caching:
@@ -283,7 +286,7 @@ class Tracking:
             self._shrink()
 
     def end_batch(self) -> None:
-        """Send the broadcasts."""
+        """Send the pending BCAST messages, and enforce the table's size limit."""
         if self._changed:
             changed, self._changed = self._changed, {}
             for name in sorted(changed):
@@ -313,7 +316,7 @@ class Tracking:
                 self._tell(session, tracker, own, {})
 
     def _shrink(self) -> None:
-        """Let keys go that are drawn at random, as many as this go may: it must not take long."""
+        """Shrink the table by invalidating random keys, a bounded number per call."""
         if self._index is None:
             self._index = KeyIndex(self.keys)
         self._goes += 1
@@ -331,7 +334,10 @@ class Tracking:
         keys: list[bytes] | None,
         wires: dict[bool, bytes],
     ) -> None:
-        """Send an invalidation where the client wants it. ``wires`` keeps it per protocol."""
+        """Send an invalidation message to a client or its redirection target.
+
+        ``wires`` caches the encoded message per protocol version.
+        """
         receiver: Session | None = session
         if tracker.redirect:
             receiver = self._sessions.get(tracker.redirect)

@@ -1,10 +1,9 @@
 """WATCH: optimistic locking of keys until EXEC.
 
-A session that watches a key is in the key's set of watchers; a change of the key spoils
-the session's transaction (``dirty_exec`` becomes "cas"). What counts as a change is
-subtle for expired keys: such a key is as good as none, so its deletion is no
-change for somebody who watched it in that state. That is the flag kept with each watched
-key.
+Each watched key has a set of watching sessions. Modifying the key makes their transactions fail
+(``dirty_exec`` becomes "cas"). An expired key is logically missing, so its deletion is not a
+modification for a session that started watching after it expired. ``Session.watching`` records that
+fact as a flag per key.
 
 Source: redis.io, "Transactions".
 """
@@ -20,11 +19,14 @@ if TYPE_CHECKING:
     from pyredis.clients.session import Session
     from pyredis.keyspace.database import Database
 
-_ENTRY_BYTES: Final = 400  # what is kept for a key beside its name, about
+_ENTRY_BYTES: Final = 400  # approximate overhead per watched key, excluding its name
 
 
 class Watches:
-    """Who watches what. ``on_change`` is called when the first watcher comes or the last goes."""
+    """The sessions that are watching keys in one server.
+
+    ``on_change`` is called when the first session starts watching and when the last one stops.
+    """
 
     __slots__ = ("_on_change", "sessions")
 
@@ -33,7 +35,7 @@ class Watches:
         self.sessions: set[Session] = set()
 
     def watch(self, session: Session, key: bytes) -> None:
-        """Note the key; a change before EXEC makes EXEC fail."""
+        """Watch a key, so that modifying it makes the session's next EXEC fail."""
         db = session.db
         if (db, key) in session.watching:
             return
@@ -62,16 +64,19 @@ class Watches:
             self._on_change()
 
     def touch(self, db: Database, key: bytes) -> None:
-        """A watched key has changed."""
+        """Mark the transactions that watch a modified key as failed."""
         gone = key not in db.data
         for session in db.watched[key]:
             if gone and session.watching[db, key]:
-                session.watching[db, key] = False  # it was as good as gone when watched
+                session.watching[db, key] = False  # it had already expired when it was watched
             else:
                 _spoil(session)
 
     def touch_all(self, db: Database, gained: Database | None = None) -> None:
-        """All of a database is about to vanish, or be replaced by ``gained``."""
+        """Fail the transactions affected by flushing ``db``, or by replacing it with ``gained``.
+
+        Call this before the contents change.
+        """
         for key, sessions in db.watched.items():
             had = key in db.data
             gets = gained is not None and key in gained.data

@@ -1,18 +1,17 @@
-"""One loop for all clients of a batch.
+"""An optimized loop that serves all clients of a batch (one event loop iteration).
 
-Most clients send one command and wait for its reply. For them the way through ``Engine.feed`` and
-``hotpath.run`` costs more than the command itself, since it is prepared anew for each input. Here
-it is prepared once a batch, and an input that is exactly one plain request is checked, run and
-answered in place. It is checked as ``hotpath.py`` explains. Every other input takes the usual way,
-at its place in the order.
+Most clients send one command and wait for its reply. For them, the setup that ``Engine.feed`` and
+``hotpath.run`` repeat for each input costs more than the command itself. This loop does the setup
+once per batch. An input that is exactly one plain request is validated (as ``hotpath.py``
+explains), run and answered inline. Any other input takes the usual path, in its original order.
 
-The inputs come from an iterator, and the next one is asked for only when the one before is done.
-So the shell reads a client when its turn has come, and a script that keeps the server busy finds
-all clients behind it unread, and can answer them.
+Inputs come from an iterator that is advanced only when the previous input is done. The shell
+therefore reads a socket only when its turn comes. A script that keeps the server busy finds the
+remaining clients still unread, and can answer them.
 
-Each call is timed by itself. Between two calls lies the reading of a socket, which takes longer
-than most commands: timed across clients, INFO commandstats would show mostly that, and SLOWLOG
-would name the wrong client.
+Each call is timed separately, because a socket read lies between two calls and takes longer than
+most commands. If timing spanned several clients, INFO commandstats would mostly show read time, and
+SLOWLOG would name the wrong client.
 """
 
 from __future__ import annotations
@@ -34,10 +33,10 @@ if TYPE_CHECKING:
 def serve(
     engine: Engine, inputs: Iterable[tuple[Session, bytes]], failed: Callable[[Session], None]
 ) -> None:
-    """Do what ``Engine.feed`` does, for each client and its input in turn.
+    """Process each ``(session, input)`` pair as ``Engine.feed`` would.
 
-    If that raises, ``failed`` is called while the exception is handled; the next client follows.
-    This is one long function, since each call in it would add a twentieth to the cost of a GET.
+    If one raises, ``failed(session)`` is called from the exception handler, and the next client is
+    served. This is one long function because each extra call would add 5 % to the cost of a GET.
     """
     ks, ctx, table, clock_ns = engine.ks, engine.ctx, engine.table, engine.clock_ns
     of_two, of_three, of_four, unit = table.of_two, table.of_three, table.of_four, ks.unit
@@ -130,7 +129,7 @@ def serve(
                 engine.serving.park(session, reply, entry, parts[2:end:2])
             else:
                 put_reply(engine, session, reply)
-            if kind is not Block:  # which is counted when its wait ends
+            if kind is not Block:  # a blocked call is counted when it completes
                 entry.duration_ns += spent_ns
                 entry.latency[spent_ns.bit_length()] += 1
                 if spent_ns > engine.slow_ns:

@@ -1,17 +1,17 @@
-"""What clients take, and closing the largest of them when that is too much.
+"""Client memory accounting and client eviction (``maxmemory-clients``).
 
-A client's size (its buffers, arguments, queued commands, subscriptions) is measured when it has
-been active, and of every client about once a second; the sum is kept. That happens only while
-``maxmemory`` or ``maxmemory-clients`` asks for it. A large request counts as the client's until it
-has run, and what could be sent at the end of a batch does not count any more.
+A client's size (buffers, arguments, queued commands, subscriptions) is measured after it has been
+active, and about once per second in any case; a running total is kept. This happens only while
+``maxmemory`` or ``maxmemory-clients`` is set. A large request counts toward its client until it has
+run. Output that was sent at the end of a batch no longer counts.
 
-``maxmemory-clients`` limits the sum, in bytes or as a share of maxmemory. Beyond it, clients are
-closed, from the largest on, until it is kept. Sizes are compared by powers of two, from 32 kB
-on and up to 8 GB; within such a bucket the client goes first that came into it first. Clients
-that said CLIENT NO-EVICT ON stay, but count. Links to replicas and to a primary neither stay nor
-count.
+``maxmemory-clients`` limits the total, in bytes or as a percentage of maxmemory. Above the limit,
+clients are disconnected, largest first, until the total is below it. Sizes are compared in
+power-of-two buckets from 32 kB to 8 GB; within a bucket, the client that entered it first is
+evicted first. Clients with CLIENT NO-EVICT ON count but are never evicted. Replication links are
+neither counted nor evicted.
 
-Source: Redis' redis.conf, "maxmemory-clients"; the bounds are Redis'.
+Source: Redis' redis.conf, "maxmemory-clients"; the bounds are those of Redis.
 """
 
 from __future__ import annotations
@@ -24,38 +24,38 @@ from pyredis.clients.session import Session
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
 
-NOTABLE_BYTES: Final = 16 * 1024  # an unfinished request that makes its client be measured anew
-LIMIT_MIN: Final = 128 * 1024  # a lower one would leave no client to set it right
+NOTABLE_BYTES: Final = 16 * 1024  # a request of this size triggers a new measurement
+LIMIT_MIN: Final = 128 * 1024  # a lower limit would evict even the client that could raise it
 
 _BUCKET_MIN: Final = 15
 _BUCKET_MAX: Final = 33
 _COUNTED: Final = ("normal", "pubsub")
-_SHARE_MIN: Final = 5  # clients looked at in each turn of the cron
+_SHARE_MIN: Final = 5  # minimum number of clients measured per cron run
 
 
 def bucket(size_bytes: int) -> int:
-    """The power of two that stands for a size when clients are compared."""
+    """Return the bucket (a power-of-two exponent) by which client sizes are compared."""
     return max(_BUCKET_MIN, min(size_bytes.bit_length(), _BUCKET_MAX))
 
 
 def limit_of(setting: int, maxmemory: int) -> int:
-    """The limit in bytes, 0 for none. A negative setting is a percentage of maxmemory."""
+    """Return the limit in bytes, 0 for none. A negative setting is a percentage of maxmemory."""
     if setting == 0 or (setting < 0 and not maxmemory):
         return 0
     return max(LIMIT_MIN, setting if setting > 0 else maxmemory * -setting // 100)
 
 
 class ClientMemory:
-    """The sizes of a server's clients."""
+    """The memory usage of a server's clients."""
 
     __slots__ = ("_engine", "_sweep", "limit_bytes", "on", "sizes", "stale", "total")
 
     def __init__(self, engine: Engine) -> None:
-        """Measures nothing until ``apply_settings`` finds a reason."""
+        """Start with accounting off; ``apply_settings`` turns it on."""
         self._engine = engine
         self.on = False
         self.limit_bytes = 0
-        self.sizes: dict[Session, int] = {}  # within a bucket in the order of their coming
+        self.sizes: dict[Session, int] = {}  # ordered by when each client entered its bucket
         self.total = 0
         self.stale: dict[Session, None] = {}  # was active since it was measured
         self._sweep: list[Session] = []
@@ -71,7 +71,7 @@ class ClientMemory:
                 self.measure(session)
 
     def measure(self, session: Session, more_bytes: int = 0) -> None:
-        """Bring the size of a client up to date; it has so much more than it knows of."""
+        """Update a client's size, adding ``more_bytes`` that the session does not account for."""
         if session.closing == "now" or session.kind not in _COUNTED:
             self.forget(session)
             return
@@ -83,7 +83,7 @@ class ClientMemory:
         self.total += size - before
 
     def measure_all(self) -> int:
-        """What all clients take now. O(clients)."""
+        """Measure all clients and return their total size in bytes. O(clients)."""
         sessions = self._engine.sessions.values()
         if not self.on:
             return sum([each.memory_bytes() for each in sessions if each.kind in _COUNTED])
@@ -92,12 +92,12 @@ class ClientMemory:
         return self.total
 
     def forget(self, session: Session) -> None:
-        """The client is gone."""
+        """Remove a client from the accounting."""
         self.total -= self.sizes.pop(session, 0)
         self.stale.pop(session, None)
 
     def may_run(self, session: Session, argv: list[bytes]) -> bool:
-        """Whether a client may run the request that has come, or goes (now) for its size."""
+        """Charge a large request to its client; return False if the client is then being closed."""
         size = sum(map(len, argv))
         if size >= NOTABLE_BYTES:
             self.measure(session, size)
@@ -107,20 +107,20 @@ class ClientMemory:
         return not session.closing
 
     def measure_stale(self) -> None:
-        """Measure who was active."""
+        """Measure the clients that have been active since their last measurement."""
         stale, self.stale = self.stale, {}
         for session in stale:
             self.measure(session)
 
     def begin_batch(self) -> None:
-        """What is due between batches: measure who was active, keep the limit."""
+        """Measure recently active clients, and evict clients if the limit is reached."""
         if self.stale:
             self.measure_stale()
         if 0 < self.limit_bytes <= self.total:
             self._evict()
 
     def cron(self) -> None:
-        """Measure the next clients."""
+        """Measure the next group of clients, so that each is measured about once per second."""
         if not self.on:
             return
         engine = self._engine

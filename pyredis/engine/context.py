@@ -1,4 +1,4 @@
-"""What a handler sees of the world: the session it serves, the data, and the time."""
+"""The context passed to every command handler: the current session, the data and the time."""
 
 from __future__ import annotations
 
@@ -19,11 +19,12 @@ if TYPE_CHECKING:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Context:
-    """One a server, pointed at the running session by the engine.
+    """The first argument of every handler. Each server has one, which the engine points at the
+    current session.
 
-    ``db`` is the session's selected database. ``config`` holds the settings as
-    attributes (``ctx.config.hash_max_listpack_entries``). ``argv`` is the whole request;
-    only handlers of subcommands may rely on it.
+    ``db`` is the session's selected database. ``config`` holds the settings as attributes
+    (``ctx.config.hash_max_listpack_entries``). ``argv`` is the whole request; only handlers of
+    subcommands may rely on it, because the hot path does not set it.
     """
 
     __slots__ = ("argv", "config", "db", "engine", "ks", "rng", "session")
@@ -39,12 +40,12 @@ class Context:
 
     @property
     def now_ms(self) -> int:
-        """Unix time in ms, the same for a whole unit of execution."""
+        """The Unix time in ms, constant during a command, transaction or script."""
         return self.ks.now_ms
 
     @property
     def steady_ms(self) -> int:
-        """The same instant by the steady clock, for what is to happen after a time."""
+        """The cached monotonic time in ms, for timeouts and intervals."""
         return self.ks.steady_ms
 
     @property
@@ -53,20 +54,20 @@ class Context:
         return self.session.resp3
 
     def describe(self, session: Session) -> bytes:
-        """What there is to say of a client, be it the running one, in one line."""
+        """Return the CLIENT LIST line of a session, which may be the current one."""
         request = self.argv if session is self.session else None
         return client_line(session, self.steady_ms, request)
 
     def propagate(self, *argv: bytes, only: str = "") -> None:
-        """Replicas and the AOF get this command instead of the request. May be called often.
+        """Propagate this command to replicas and the AOF instead of the request.
 
-        ``only`` is "aof" or "replicas" where the other is to get nothing.
+        May be called several times. ``only`` ("aof" or "replicas") restricts it to one destination.
         """
         if self.ks.has_feeds:
             self.ks.propagate(self.db.index, argv, only=only)
 
     def propagate_nothing(self) -> None:
-        """Replicas and the AOF get nothing for this request, though it counted as a change."""
+        """Suppress the propagation of the current request, even though it counted as a change."""
         if self.ks.has_feeds:
             self.ks.unit.explicit = True
-            self.ks.work_pending = True  # so that the mark is taken off again
+            self.ks.work_pending = True  # so that ``explicit`` is reset after the command

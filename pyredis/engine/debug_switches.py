@@ -1,4 +1,4 @@
-"""What DEBUG can switch in a running server, for tests of the server and of its clients."""
+"""Switches that the DEBUG command sets, for testing the server and its clients."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class Switches:
-    """All off by default."""
+    """The DEBUG switches of one server, all off by default."""
 
     cron_paused: bool = False
     checksums_ignored: bool = False  # of RDB files and DUMP payloads that are read

@@ -1,18 +1,18 @@
-"""How requests run, without I/O: bytes of clients in, bytes for clients out.
+"""Command execution without I/O: request bytes in, reply bytes out.
 
-Theory of operation. The shell calls ``begin_batch`` once for all connections that are
-readable, ``feed`` for each (or ``batch.py`` for all), and ``end_batch``; then it sends what is in
-``out`` of every session in ``take_output``. The time is read once a batch, as Redis
-reads it once an event-loop cycle.
+The *shell* (the event loop or the simulator) drives the engine in *batches*, one per event loop
+iteration. It calls ``begin_batch``, then ``feed`` for each readable connection (or ``batch.py`` for
+all of them), then ``end_batch``. Finally it sends the ``out`` buffer of every session that
+``take_output`` returns. As in Redis, the clocks are read once per iteration.
 
-Plain requests run in ``hotpath.py``. Everything else (cut requests, odd spellings,
-subcommands, sessions in a special mode) goes through the exact parser and ``execute``,
-where every step that a request takes can be read in order: admission, the call itself
-with its counters, the reply, and the closing of its unit of effects.
+Ordinary requests run on the hot path (``hotpath.py``). All others (partial requests, unusual
+formatting, subcommands, sessions in a special mode) take the general path through the full parser
+and ``execute``, which shows every step in order: admission checks, the handler call and its
+statistics, the reply, and the propagation of effects (``keyspace/unit.py``).
 
-The engine has clients and a keyspace, and knows how commands run. Whatever else a server consists
-of (users, files, replicas, scripts) are *parts* that ``pyredis/node`` builds around it. They are
-not named here; ``moments.py`` explains how they take part.
+The engine knows only clients, the keyspace and commands. Everything else (ACL users, persistence,
+replication, scripting) is a component that ``pyredis/node`` builds around it and that attaches
+itself through the hooks in ``moments.py``.
 """
 
 from __future__ import annotations
@@ -71,20 +71,20 @@ if TYPE_CHECKING:
     from pyredis.ports.system import Clock, Rng
 
 _UNMONITORED: Final = frozenset(("skip_monitor", "admin"))
-_TIDY_STEPS: Final = 1000  # places of a key index looked at in one turn of the cron
+_TIDY_STEPS: Final = 1000  # key index positions examined per cron run
 
 _OF_BROWSERS: Final = (b"post", b"host:")
-"""First words of lines that HTTP requests to strange servers cannot do without."""
+"""Words that start a line of an HTTP request, which indicates cross-protocol scripting."""
 
 
 _HELD_MAX_BYTES: Final = 4096
-"""A cut request up to this size is put before the next input, for the hot path to try again."""
+"""A partial request up to this size is prepended to the next input and retried on the hot path."""
 
 LogFn = Callable[[str, str], None]
 
 
 class Engine(Moments):
-    """What runs the commands of one server. Nothing here blocks or waits."""
+    """The command executor of one server. No method blocks."""
 
     def __init__(
         self,
@@ -95,7 +95,7 @@ class Engine(Moments):
         log: LogFn = lambda level, text: None,
         host: Host | None = None,
     ) -> None:
-        """Long, since it lists all state of an engine in one place."""
+        """Create the engine. All of its state is declared here."""
         super().__init__()
         self.config = config
         self.clock = clock
@@ -112,11 +112,11 @@ class Engine(Moments):
         self.run_id = f"{rng.getrandbits(160):040x}"
         self.mode = "cluster" if config.cluster_enabled else "standalone"
         self.role = "master"  # or "replica"
-        self.loading = False  # there are no data to work with yet
-        self.busy = ""  # what others are answered while one command goes on and on
+        self.loading = False  # the dataset is being loaded
+        self.busy = ""  # the error that other clients get while a long command (a script) runs
         self.was_busy = False  # such a command has ended, and the clock has not been read since
-        self.needs_password = False  # whoever connects
-        self.random_bytes: Callable[[int], bytes] = rng.randbytes  # the shell's: fit for secrets
+        self.needs_password = False  # new connections must authenticate
+        self.random_bytes: Callable[[int], bytes] = rng.randbytes  # the shell sets a secure source
         self.sessions: dict[int, Session] = {}
         self.next_id = 1
         self.waiters = Waiters(self.ks)
@@ -137,12 +137,12 @@ class Engine(Moments):
         self.work = Work(self)
         self.run, self.attend, self.end = self.work.run, self.work.attend, self.work.end
         self.endings = self.work.endings
-        self.input = b""  # what the running client has sent last
+        self.input = b""  # the latest input of the current client
         self.config_path: str | None = None
         self.arguments: list[str] = []
         self.ctx = Context(self, config, self.ks, rng)
-        self.slow_ns = self.slowlog_ns = 10_000_000  # slow_ns: the latency monitor's, too
-        self.limits_normal_output = False  # client-output-buffer-limit does; by default not
+        self.slow_ns = self.slowlog_ns = 10_000_000  # slow_ns also covers the latency monitor
+        self.limits_normal_output = False  # normal clients have an output buffer limit
         self.with_output: list[Session] = []
         self.running: Session | None = None
         self.deferred: list[tuple[Session, bytes]] = []
@@ -151,29 +151,29 @@ class Engine(Moments):
         self.attack_logged_ms = self.disk_told_ms = -ATTACK_LOG_MS
         apply_settings(self)
 
-    # The shell's side
+    # Interface for the shell
 
     @property
     def exit_status(self) -> int | None:
-        """What the process is to end with, None while it is not to end. Set by ``end`` alone."""
+        """The exit status of the process, or None until ``end`` is called."""
         return self.work.exit_status
 
     @property
     def now_ms(self) -> int:
-        """The time of the running batch by the calendar, which may jump: see ``ports.Clock``."""
+        """The wall clock time of the current batch, in Unix milliseconds. It may jump."""
         return self.ks.now_ms
 
     @property
     def steady_ms(self) -> int:
-        """The time of the running batch by the steady clock: for deadlines, periods and ages."""
+        """The monotonic time of the current batch in ms, for deadlines, intervals and ages."""
         return self.ks.steady_ms
 
     def read_clocks(self) -> None:
-        """Have it be as late as it is."""
+        """Update the cached time from the wall clock and the monotonic clock."""
         self.ks.set_time(self.clock.now_ms(), self.clock.steady_ns() // 1_000_000)
 
     def connect(self, address: Address) -> Session:
-        """A client has come."""
+        """Create and register the session of a newly connected client."""
         session = Session(self.next_id, self.ks.dbs[0], address, self.ks.steady_ms)
         self.next_id += 1
         self.sessions[session.id] = session
@@ -186,7 +186,7 @@ class Engine(Moments):
         return session
 
     def disconnect(self, session: Session) -> None:
-        """The client is gone: forget all that was kept for it."""
+        """Release all state of a disconnected client. A second call does nothing."""
         if self.sessions.pop(session.id, None) is None:
             return
         session.closing = "now"
@@ -204,14 +204,14 @@ class Engine(Moments):
             self.refresh_all()
         for part in self.partings:
             self.run(part, session)
-        session.replica = None  # it refers to the session
+        session.replica = None  # breaks a reference cycle
         session.multi = None
         session.out.clear()
 
     def begin_batch(self) -> None:
-        """Fix the time for the commands that follow."""
+        """Start a batch: cache the time, run the start hooks and resume deferred pipelines."""
         if self.busy:
-            return  # time stands still for a script
+            return  # time is frozen while a script runs
         ks = self.ks
         now_ms, steady_ms = self.clock.now_ms(), self.clock.steady_ns() // 1_000_000
         if self.was_busy:
@@ -223,12 +223,15 @@ class Engine(Moments):
             for job in self.first:
                 self.run(job)
         if self.client_memory.limit_bytes:
-            self.run(self.client_memory.begin_batch)  # all that could be sent has been
+            self.run(self.client_memory.begin_batch)  # sent output no longer counts
         if self.serving.turn_over:
             self.run(self.serving.next_turns)
 
     def end_batch(self) -> None:
-        """Serve what time has brought, then do what is left to do before replies leave."""
+        """Finish a batch: handle timeouts, then run the hooks that must precede the replies.
+
+        This corresponds to Redis' ``beforeSleep``.
+        """
         run, serving = self.run, self.serving
         if self.waiters.blocked:
             run(serving.serve_times)
@@ -248,7 +251,7 @@ class Engine(Moments):
             run(job)
 
     def cron(self) -> None:
-        """The chores. The shell calls it ``hz`` times a second between begin and end of a batch."""
+        """Run the periodic tasks. The shell calls this ``hz`` times per second, inside a batch."""
         if self.switches.cron_paused:
             return
         self.run(self._expire, "slow")
@@ -264,10 +267,7 @@ class Engine(Moments):
         self.latency.add("expire-cycle", self.expire.spent_ns - before_ns, self.now_ms)
 
     def deadline_ms(self) -> int | None:
-        """When ``end_batch`` has to run next even if no input comes, None if it need not.
-
-        By the steady clock.
-        """
+        """Return the monotonic time by which a batch must run even without input, or None."""
         blocked, serving = self.waiters.blocked, self.serving
         if serving.resumed or serving.turn_over or (blocked and self.lazyfree.awaited):
             return self.ks.steady_ms
@@ -281,11 +281,11 @@ class Engine(Moments):
 
     @property
     def has_output(self) -> bool:
-        """Whether output has come up since ``take_output``."""
+        """Whether output has been queued since the last ``take_output``."""
         return bool(self.with_output)
 
     def take_output(self) -> list[Session]:
-        """The sessions with bytes in ``out``, each once, for the shell to send all of it."""
+        """Return and dequeue the sessions with pending output. The shell must send all of it."""
         sessions, self.with_output = self.with_output, []
         steady_ms = self.ks.steady_ms
         for session in sessions:
@@ -298,26 +298,26 @@ class Engine(Moments):
         return sessions
 
     def refill(self, session: Session) -> None:
-        """All output of a session is sent: if it is being sent a file, the next piece follows."""
+        """Queue the next chunk of a file transfer, if any. Called when ``out`` has been sent."""
         if session.refill is not None:
             session.refill()
 
     def take_doomed(self) -> list[Session]:
-        """The sessions to close: at once, or ("reply") when their output is sent."""
+        """Return and dequeue the sessions to close; ``Session.closing`` says when to close each."""
         doomed, self.doomed = self.doomed, []
         return doomed
 
     def feed(self, session: Session, data: bytes) -> None:
-        """Take input of a client and run the requests in it, in order.
+        """Process input from a client: run the requests in it, in order.
 
-        Replies are appended to ``session.out``. Bytes of an unfinished request, and all
-        input of a blocked client, are kept for later. A protocol error becomes the last
-        reply; the session is then among ``take_doomed``.
+        Replies are appended to ``session.out``. An incomplete request, and all input of a blocked
+        client, is buffered. A protocol error becomes the last reply, and ``take_doomed`` then
+        returns the session.
         """
         session.last_ms = self.ks.steady_ms
         self.input = data
         if session.closing:
-            return  # what comes now would be accepted in vain
+            return  # a closing client runs no more commands
         if session.held:
             stopped = session.blocked or session.waits_turn
             held = None if stopped else session.reader.take_back(_HELD_MAX_BYTES)
@@ -330,10 +330,10 @@ class Engine(Moments):
             data = hotpath.run(self, session, data)
         self.feed_carefully(session, data)
 
-    # The careful path
+    # The general path
 
     def feed_carefully(self, session: Session, data: bytes) -> None:
-        """The end of ``feed``: take what the hot path has left, which may be nothing."""
+        """Run the input that the hot path left over (possibly none), and queue the output."""
         if data:
             reader = session.reader
             reader.receive(data)
@@ -343,13 +343,15 @@ class Engine(Moments):
         self.queue_output(session)
 
     def drain(self, session: Session) -> None:
-        """Run the requests the exact reader has, until it has none, the session stops or has had
-        its time.
+        """Run a session's buffered requests through the full parser.
+
+        Stops when no complete request is left, the session blocks or closes, or its time slice
+        (``TURN_NS``) is used up.
         """
         reader = session.reader
         bulk_max_bytes = self.config.proto_max_bulk_len
         if session.trusted:
-            bulk_max_bytes = sys.maxsize  # what it has taken has to be taken here
+            bulk_max_bytes = sys.maxsize  # the primary or the AOF already accepted these requests
         elif session.replica is not None:
             session.replica.acked_ms = self.steady_ms  # a newline is a sign of life, too
         turn_end_ns = self.clock_ns() + TURN_NS
@@ -373,7 +375,7 @@ class Engine(Moments):
             check_input(self, session)
 
     def execute(self, session: Session, argv: list[bytes]) -> None:
-        """Run one request through all gates and put its reply into ``session.out``."""
+        """Admit and run one request, and append its reply to ``session.out``."""
         ctx = self.ctx
         ctx.session = self.running = session
         ctx.db = session.db
@@ -394,7 +396,11 @@ class Engine(Moments):
             self.tracking.command_over(session, entry)
 
     def admit(self, session: Session, argv: list[bytes]) -> tuple[Entry | None, Any]:
-        """The entry to run and None; or a reply that stands in for running it."""
+        """Look up the command and run the admission checks, like Redis' ``processCommand``.
+
+        Returns ``(entry, None)`` if the command may run, otherwise ``(entry or None, reply)`` with
+        the reply to send instead. An error makes an open transaction fail.
+        """
         entry = self.table.find(argv)
         if entry is None and argv[0].lower() in _OF_BROWSERS:
             abort_attack(self, session)
@@ -426,10 +432,10 @@ class Engine(Moments):
         return entry, problem
 
     def call(self, session: Session, entry: Entry, argv: list[bytes], again: bool = False) -> Any:
-        """Run an admitted command and count it. An error is returned, not raised.
+        """Run an admitted command and update its statistics. An error is returned, not raised.
 
-        ``again`` means that the command waited and was shown to monitors before. Where
-        nobody can wait (inside EXEC and scripts) a ``Block`` becomes its timeout reply.
+        ``again`` marks the retry of a blocked command, which monitors have already seen. Inside
+        EXEC and scripts, where blocking is impossible, a ``Block`` becomes its timeout reply.
         """
         ks = self.ks
         unit = ks.unit
@@ -437,7 +443,7 @@ class Engine(Moments):
         ctx = self.ctx
         ctx.argv = argv
         mode = ks.touch_mode
-        hush = session.no_touch or mode == TOUCH_NOT  # it may be a script's caller who wants it
+        hush = session.no_touch or mode == TOUCH_NOT  # a script inherits its caller's NO-TOUCH
         if hush:
             ks.touch_mode = TOUCH_NOT if entry.spec.name != "TOUCH" else ks.touch_mode_usual
         db_index = session.db.index
@@ -466,7 +472,7 @@ class Engine(Moments):
             if unit.commands:
                 ks.work_pending = True
         if unit.depth and unit.changes:
-            # Inside EXEC and scripts events come between the commands, as messages do.
+            # Inside EXEC and scripts, notify after each command, in order with PUBLISH messages.
             changes, unit.changes = unit.changes, []
             self.announce(changes)
         if self.tracking.clients and "readonly" in entry.spec.flags:
@@ -474,10 +480,11 @@ class Engine(Moments):
         return reply
 
     def _remember_keys(self, entry: Entry, argv: list[bytes]) -> None:
-        """Enter what the running client has read into the tracking table.
+        """Add the keys that the current client has read to the tracking table.
 
-        What reading set off (an expired key is gone) comes before: it must not take the
-        new entry out again. Of a script not its keys count, but the commands that it calls.
+        Changes caused by the read (the deletion of an expired key) are announced first, so that
+        they do not invalidate the new entry. For a script, the keys of the commands that it calls
+        are tracked, not its declared keys.
         """
         session = self.running
         tracker = session.tracker if session is not None else None
@@ -491,12 +498,13 @@ class Engine(Moments):
         self.tracking.remember(session, [argv[key.at] for key in find_keys(entry.spec, argv)])
 
     def reply(self, session: Session, reply: Any) -> None:
+        """Append a reply to the session's output, honoring CLIENT REPLY and output limits."""
         if session.replica is not None and reply is not NO_REPLY and session.replica.attached:
-            abort_replica(self, session, reply)  # it would come between the stream's bytes
+            abort_replica(self, session, reply)  # it would corrupt the replication stream
             return
         mode = session.reply_mode
         if mode in (REPLY_OFF, REPLY_SKIP):
-            # Confirmations of SUBSCRIBE are messages and come through.
+            # SUBSCRIBE confirmations are push messages, which CLIENT REPLY does not suppress.
             reply = _messages(reply)
         if reply is not NO_REPLY:
             encode_into(session.out, reply, session.resp3)
@@ -508,7 +516,7 @@ class Engine(Moments):
             self.refresh(session)
 
     def after_command(self, session: Session, argv: list[bytes]) -> None:
-        """Close the unit of the command that has just run, unless an outer one is open."""
+        """Propagate the effects of the command that just ran, unless it is in EXEC or a script."""
         unit = self.ks.unit
         if self.ks.has_feeds:
             unit.end_command(self.ks.dirty, session.db.index, tuple(argv))
@@ -521,10 +529,9 @@ class Engine(Moments):
                 self.make_room()
 
     def close_unit(self) -> None:
-        """Derive everything from the recorded changes, then serve whom they concern.
+        """Finish the execution unit: notify, propagate, and serve clients blocked on ready keys.
 
-        Called by the engine after each command, and by whoever runs units of another kind
-        (an expired key, an evicted key) after each of them.
+        The engine calls this after each command. Active expiry and eviction call it after each key.
         """
         ks = self.ks
         unit = ks.unit
@@ -539,12 +546,12 @@ class Engine(Moments):
                 self.serving.serve_ready()
 
     def propagate_raw(self, db_index: int, wire: bytes) -> None:
-        """Give requests that are to be executed elsewhere as they came to all feeds."""
+        """Propagate RESP-encoded requests verbatim to all feeds (the AOF and the replicas)."""
         for feed in self.feeds:
             feed.take(db_index, wire)
 
     def announce(self, changes: list[tuple[Database, bytes, str]]) -> None:
-        """Report changes to WATCH, trackers and subscribers."""
+        """Report key changes to WATCH, client tracking and keyspace notifications."""
         notify = self.notify_flags
         tracking = self.tracking if self.tracking.needs_changes else None
         run = self.run
@@ -562,10 +569,10 @@ class Engine(Moments):
                     channel = b"__keyevent@%d__:%b" % (db.index, event.encode())
                     run(self.pubsub.publish, channel, key)
 
-    # What handlers ask for
+    # Services for command handlers
 
     def push(self, session: Session, wire: bytes) -> None:
-        """Send bytes outside any reply; to the running client, behind its reply."""
+        """Send an out-of-band message. The current client receives it after its reply."""
         if session is self.running:
             self.deferred.append((session, wire))
             self.ks.work_pending = True
@@ -575,7 +582,7 @@ class Engine(Moments):
             self.queue_output(session)
 
     def flush_deferred(self) -> None:
-        """Send what was to come behind the reply of the running client."""
+        """Send the messages that ``push`` deferred until after the current client's reply."""
         deferred, self.deferred = self.deferred, []
         for session, wire in deferred:
             if not session.closing:
@@ -584,17 +591,17 @@ class Engine(Moments):
                 self.queue_output(session)
 
     def set_gate(self, place: Place, gate: Gate, wanted: bool) -> None:
-        """Have all clients pass that gate, in its place among the others; or not any more."""
+        """Add or remove a server-wide admission check; ``place`` determines its order."""
         if self.gates.set(place, gate, wanted):
             self.refresh_all()
 
     def data_replaced(self) -> None:
-        """All data have been exchanged for those of our primary."""
+        """Tell the components that the dataset has been replaced with the primary's."""
         for job in self.replaced:
             self.run(job)
 
     def close(self, session: Session, when: str = "reply") -> None:
-        """Have the shell close the connection: "now", or once its output is sent."""
+        """Ask the shell to close a connection: "now", or after its output is sent ("reply")."""
         if session.closing != "now":
             if not session.closing or when == "now":
                 self.doomed.append(session)
@@ -602,14 +609,14 @@ class Engine(Moments):
         self.ks.work_pending = True
 
     def record_slow(self, session: Session, entry: Entry, argv: list[bytes], spent_ns: int) -> None:
-        """A call took as long as the slow log or the latency monitor cares for."""
+        """Report a slow call to the latency monitor and, if it is slow enough, to the slow log."""
         event = "fast-command" if "fast" in entry.spec.flags else "command"
         self.latency.add(event, spent_ns, self.now_ms)
         if spent_ns >= self.slowlog_ns:
             self.stats.record_slow(self, session, entry, argv, spent_ns)
 
     def kill(self, session: Session) -> None:
-        """End a client: itself when its reply is sent, another one here and now."""
+        """Disconnect a client immediately, or after its reply if it is the current client."""
         if session is self.running:
             self.close(session)
         else:
@@ -617,12 +624,12 @@ class Engine(Moments):
             self.disconnect(session)
 
     def refresh(self, session: Session) -> None:
-        """The session's mode has changed: find its gates anew."""
+        """Recompute a session's admission checks after its mode has changed."""
         set_gates(self, session)
         self.ks.work_pending = True
 
     def refresh_all(self) -> None:
-        """A gate of the server has changed, or what it lets pass."""
+        """Recompute all sessions' admission checks, and whether keys may expire. O(clients)."""
         for session in self.sessions.values():
             set_gates(self, session)
         self.ks.may_expire = (
@@ -631,7 +638,7 @@ class Engine(Moments):
         self.ks.work_pending = True
 
     def observe(self) -> None:
-        """Find out whether anybody derives something from changes."""
+        """Recompute whether key changes and commands have consumers and so must be recorded."""
         ks = self.ks
         ks.has_feeds = bool(self.feeds)
         ks.unit.mark = ks.dirty
@@ -641,7 +648,7 @@ class Engine(Moments):
         self.last.set(Last.TRACKING, self.tracking.end_batch, bool(self.tracking.clients))
 
     def untrack(self, session: Session) -> None:
-        """Track keys no longer for this client, if it was tracked for."""
+        """Turn off client tracking for a session, if it is on."""
         if session.tracker is not None:
             self.tracking.disable(session)
             self.observe()
@@ -663,19 +670,19 @@ class Engine(Moments):
     # Output and errors
 
     def queue_output(self, session: Session) -> None:
-        """Have the shell send what is in ``out``."""
+        """Queue a session for ``take_output`` if it has pending output."""
         if session.out and not session.queued:
             session.queued = True
             self.with_output.append(session)
 
     def count_failure(self, entry: Entry, error: Error) -> Error:
-        """A handler has raised an error; returns it as the reply."""
+        """Count an error that a handler raised, and return it as the reply."""
         entry.failed += 1
         self.stats.count_error(error)
         return error.caught()
 
     def crashed(self, entry: Entry, argument_count: int) -> Error:
-        """A defect of ours: the client gets an error, the log the whole story."""
+        """Log an unexpected exception in a handler, and return the error reply for the client."""
         self.work.defects.report(entry.name, f" with {argument_count} arguments")
         entry.failed += 1
         self.stats.unexpected_errors += 1
@@ -683,7 +690,7 @@ class Engine(Moments):
 
 
 def _messages(reply: Any) -> Any:
-    """What of a reply a client gets that wants no replies."""
+    """Return only the push messages in a reply, for a client that has turned replies off."""
     if type(reply) is PushReply:
         return reply
     if type(reply) is Replies:

@@ -1,25 +1,23 @@
-"""Admission: what may keep a known, well-formed command from running now.
+"""Admission checks ("gates"): the conditions that can keep a valid command from running now.
 
-A gate is a function ``gate(engine, session, entry, argv)`` that returns None to let the
-command pass, or the reply that it gets instead (an ``Error`` counts as rejected and
-spoils an open MULTI). Order matters and is Redis': authentication, whether the command
-may be in a transaction at all, the rights of the user, pauses, then what concerns the whole
-server (memory, persistence, roles: ``Place``), the mode of the session, at last the queue
-of MULTI.
+A gate is a function ``gate(engine, session, entry, argv)``. It returns None to let the command
+pass, or else the reply to send instead. An ``Error`` counts as a rejected call and makes an open
+transaction fail. The order matters and follows Redis: authentication, whether the command is
+allowed in a transaction, ACL permissions, pauses, server-wide conditions (memory, persistence,
+role: see ``Place``), the session's mode, and finally queuing for MULTI.
 
-Parts bring gates: for the whole server by ``Engine.set_gate``, for a user who may not do
-everything as ``Session.restricted``.
+Components install server-wide gates with ``Engine.set_gate``. The gate of a user with limited
+permissions is ``Session.restricted``. A gate that tests command flags uses ``flags_of``, so that
+EXEC has the flags of all its queued commands.
 
-EXEC is as heavy as what it will run: a gate that judges by flags asks ``flags_of``.
+Each session holds a tuple of only the gates that currently apply to it. An ordinary session on a
+healthy server therefore pays for one truth test.
 
-A gate that does not apply now is not in the session's tuple, so a plain session on a
-healthy server pays one truth test of an empty tuple.
-
-Gates that always apply, to everybody, would keep all off the hot path. So there can be a *screen*
-(``Session.screen``), which looks at a whole input at once and tells which requests they would let
-pass in any case. These take the hot path; from the first other one on, everything goes through
-the gates. A screen never changes. When a gate judges otherwise than before, ``refresh_all`` gives
-all sessions another one, and the hot path stops behind the command that has caused it.
+A gate that applies permanently would keep every client off the hot path. To avoid that, a session
+can have a fast-path filter (``Session.screen``), which examines a whole input and reports which
+requests are certain to pass. These run on the hot path; from the first other request on, everything
+goes through the gates. A filter is immutable. When a gate's criteria change, ``refresh_all`` gives
+every session a new filter, and the hot path stops after the command that caused the change.
 """
 
 from __future__ import annotations
@@ -37,7 +35,7 @@ if TYPE_CHECKING:
     from pyredis.specs.registry import Entry
 
 _SHOWN_BYTES = 128
-"""How much of a request error texts repeat."""
+"""The maximum number of bytes of a request that an error message quotes."""
 
 _SUBSCRIBED = frozenset(
     "PING SUBSCRIBE SSUBSCRIBE PSUBSCRIBE UNSUBSCRIBE SUNSUBSCRIBE PUNSUBSCRIBE QUIT RESET".split()
@@ -64,58 +62,58 @@ MASTERDOWN: Final = (
 LOADING: Final = "LOADING Redis is loading the dataset in memory"
 
 POSTPONED: Final = Block((), 0, NO_REPLY)
-"""Instead of a reply: the request is put off until no pause holds it any more."""
+"""Returned instead of a reply to postpone the request until the pause ends."""
 
 
 def require_auth(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Only AUTH, HELLO, QUIT and RESET before the password, as long as there is one."""
+    """Reject all commands but AUTH, HELLO, QUIT and RESET until the client authenticates."""
     if "no_auth" in entry.spec.flags:
         return None
     return Error("NOAUTH Authentication required.")
 
 
 def forbid_in_multi(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Some commands cannot be part of a transaction."""
+    """Reject commands that are not allowed inside a transaction."""
     if "no_multi" in entry.spec.flags:
         return Error("ERR Command not allowed inside a transaction")
     return None
 
 
 def script_busy(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """While a script has been running for too long, little else than ending it is possible."""
+    """Reject commands without the ``allow_busy`` flag while a script is over its time limit."""
     return None if "allow_busy" in entry.spec.flags else Error(engine.busy)
 
 
 def loading(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """While data are being loaded there are none to work with."""
+    """Reject commands without the ``loading`` flag while the dataset is being loaded."""
     if all("loading" in each.spec.flags for each, _ in requests_of(session, entry, argv)):
         return None
     return Error(LOADING)
 
 
 def streamed_to(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Replicas and monitors are sent a stream and may not touch keys."""
+    """Reject commands that access keys on the connection of a replica or a monitor."""
     if flags_of(engine, session, entry, argv) & _TOUCHING:
         return Error("ERR Replica can't interact with the keyspace")
     return None
 
 
 def unsaved(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Saving has failed, so data must not change; PING is to fail as well."""
+    """Reject writes and PING with MISCONF after an RDB save has failed."""
     if "write" in flags_of(engine, session, entry, argv) or entry.spec.name == "PING":
         return Error(MISCONF)
     return None
 
 
 def few_replicas(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Too few good replicas are there to hold a copy of what would be written."""
+    """Reject writes while fewer than ``min-replicas-to-write`` good replicas are connected."""
     if "write" in flags_of(engine, session, entry, argv):
         return Error(NOREPLICAS)
     return None
 
 
 def read_only(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """A replica's data are its primary's."""
+    """Reject writes on a read-only replica."""
     if "write" in flags_of(engine, session, entry, argv):
         if engine.config.close_on_replica_write:
             engine.close(session)
@@ -124,16 +122,16 @@ def read_only(engine: Engine, session: Session, entry: Entry, argv: list[bytes])
 
 
 def link_down(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """A replica that has lost its primary does not show what may be out of date."""
+    """Reject commands without the ``stale`` flag on a replica whose primary link is down."""
     if all("stale" in engine.flags_of(*each) for each in requests_of(session, entry, argv)):
         return None
     return Error(MASTERDOWN)
 
 
 def undurable(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Our primary's writes come while our disk fails: end, unless data in memory are worth it.
+    """Stop the server if the primary sends a write while this replica cannot write to disk.
 
-    See ``replica-ignore-disk-write-errors``; that is logged either way.
+    With ``replica-ignore-disk-write-errors`` the write is applied instead. Both cases are logged.
     """
     if "write" not in entry.spec.flags:
         return None
@@ -151,14 +149,14 @@ def undurable(engine: Engine, session: Session, entry: Entry, argv: list[bytes])
 
 
 def loading_aside(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """New data come while the old ones are served: what would spoil either has to wait."""
+    """Reject ``no_async_loading`` commands while a new dataset loads and the old one is served."""
     if "no_async_loading" in flags_of(engine, session, entry, argv):
         return Error(LOADING)
     return None
 
 
 def subscribed_resp2(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Under RESP2 a subscriber's connection carries messages, so few commands are allowed."""
+    """Restrict a RESP2 subscriber to the subscription commands, PING, QUIT and RESET."""
     if entry.spec.name in _SUBSCRIBED:
         return None
     return Error(
@@ -168,13 +166,13 @@ def subscribed_resp2(engine: Engine, session: Session, entry: Entry, argv: list[
 
 
 def paused(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """CLIENT PAUSE: the command waits, whole, until the pause ends."""
+    """Postpone a command that an active pause (such as CLIENT PAUSE) applies to."""
     flags = flags_of(engine, session, entry, argv)
     return POSTPONED if engine.pause.holds(flags) else None
 
 
 def queue_in_multi(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Inside MULTI commands are queued; EXEC, DISCARD and a few more still run."""
+    """Queue a command inside MULTI. EXEC, DISCARD, MULTI, WATCH, QUIT and RESET run at once."""
     if session.multi is None or entry.spec.name in _NOT_QUEUED:
         return None
     if not session.dirty_exec:  # else EXEC will run nothing of it
@@ -185,35 +183,35 @@ def queue_in_multi(engine: Engine, session: Session, entry: Entry, argv: list[by
 
 
 def always(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Passes everything; its presence keeps a session off the hot path."""
+    """Accept every command. This gate exists only to keep a session off the hot path."""
     return None
 
 
 class Place(IntEnum):
-    """The order of the gates that concern the whole server: ``Engine.gates``."""
+    """The order of the server-wide gates in ``Engine.gates``."""
 
-    REDIRECT = 0  # another node has the key
-    MEMORY = 1  # there is no room
+    REDIRECT = 0  # another node serves the key
+    MEMORY = 1  # maxmemory is exceeded
     SNAPSHOT = 2  # saving has failed
     LOG = 3  # the append-only file cannot be written
-    REPLICAS = 4  # too few are there
-    ROLE = 5  # data are changed elsewhere
-    LINK = 6  # to our primary, whose data we show
-    LOADING = 7  # other data are on their way
+    REPLICAS = 4  # too few good replicas
+    ROLE = 5  # read-only replica
+    LINK = 6  # the link to the primary is down
+    LOADING = 7  # a new dataset is being loaded
     GUARD = 8  # this primary has restarted empty, and a failover may replace it
 
 
 def requests_of(
     session: Session, entry: Entry, argv: list[bytes]
 ) -> list[tuple[Entry, list[bytes]]]:
-    """What is about to run: the request, with EXEC all queued ones too. O(queued) then."""
+    """Return the request, followed by all queued requests if it is EXEC. O(queued) for EXEC."""
     if session.multi and entry.spec.name == "EXEC":
         return [(entry, argv), *session.multi]
     return [(entry, argv)]
 
 
 def flags_of(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> frozenset[str]:
-    """The flags of a request; for EXEC those of all queued ones too. O(queued) then."""
+    """Return a request's command flags; for EXEC, also those of all queued commands (O(queued))."""
     flags = engine.flags_of(entry, argv)
     if session.multi and entry.spec.name == "EXEC":
         return flags.union(*(engine.flags_of(*queued) for queued in session.multi))
@@ -221,7 +219,7 @@ def flags_of(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) 
 
 
 def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
-    """The gates that apply to a session in its present mode, in order."""
+    """Return the gates that apply to a session in its current mode, in order."""
     found: list[Any] = []
     if session.trusted:
         if session.from_primary and (Place.SNAPSHOT in engine.gates or Place.LOG in engine.gates):
@@ -240,8 +238,8 @@ def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
     if session.moved is not None:
         found.append(session.moved)
     if engine.pause.active:
-        # Before those that look at the server's state, which may be about to change: a write that
-        # comes during a failover must not be refused by the replica that the server is by then.
+        # The pause precedes the server-wide gates, since the role may be about to change: a write
+        # that arrives during a failover must wait, not fail because the server is now a replica.
         found.append(paused)
     found.extend(engine.gates.now)
     if not session.resp3 and (session.channels or session.patterns or session.shard_channels):
@@ -262,7 +260,7 @@ def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
 
 
 def set_gates(engine: Engine, session: Session) -> None:
-    """Find the gates that apply to a session in its present mode, and what it may do without."""
+    """Store a session's gates, and its fast-path filter if one covers all of those gates."""
     gates = session.gates = gates_for(engine, session)
     screen = engine.screen_for(session) if gates else None
     is_enough = screen is not None and all(gate in screen.gates for gate in gates)
@@ -271,7 +269,7 @@ def set_gates(engine: Engine, session: Session) -> None:
 
 
 class Pause:
-    """CLIENT PAUSE and the pauses that failovers ask for, each with its own end."""
+    """The active client pauses (CLIENT PAUSE, failovers), each with a reason and an end time."""
 
     __slots__ = ("reasons",)
 
@@ -285,16 +283,18 @@ class Pause:
 
     @property
     def strength(self) -> int:
-        """What has to wait: 0 for nothing, 1 for whatever may write, 2 for all."""
+        """The strictest active pause: 0 for none, 1 for writes only, 2 for all commands."""
         return max((1 + whole for _, whole in self.reasons.values()), default=0)
 
     @property
     def pauses_writes(self) -> bool:
-        """Whether data must not change by itself either: no expiry, no eviction."""
+        """Whether writes are paused, which also suspends expiry and eviction."""
         return bool(self.reasons)
 
     def set(self, reason: str, until_ms: int, all_commands: bool) -> None:
-        """Pause for a reason. A second pause for it never shortens or weakens the first."""
+        """Pause until a monotonic time. An existing pause for ``reason`` can only be extended or
+        made stricter.
+        """
         before = self.reasons.get(reason)
         if before is not None:
             until_ms = max(until_ms, before[0])
@@ -302,25 +302,26 @@ class Pause:
         self.reasons[reason] = (until_ms, all_commands)
 
     def clear(self, reason: str) -> None:
-        """End the pause for that reason."""
+        """End the pause that was set for ``reason``, if any."""
         self.reasons.pop(reason, None)
 
     def end_ms(self) -> int | None:
-        """The next time at which a pause ends."""
+        """Return the earliest end time of a pause, or None if there is no pause."""
         return min((until for until, _ in self.reasons.values()), default=None)
 
     def expire(self, now_ms: int) -> bool:
-        """Drop the pauses that are over; True if one was."""
+        """Remove the pauses that have ended, and return whether there were any."""
         over = [reason for reason, (until, _) in self.reasons.items() if until <= now_ms]
         for reason in over:
             del self.reasons[reason]
         return bool(over)
 
     def holds(self, flags: frozenset[str]) -> bool:
-        """Whether a request with these flags has to wait. In write mode, whatever may write waits.
+        """Return whether a command with these flags must wait.
 
-        As in Redis no command is exempt: under a full pause even CLIENT UNPAUSE waits,
-        and inside MULTI a write waits before it is queued.
+        A write pause applies to every command that may write. As in Redis, no command is exempt:
+        under a full pause even CLIENT UNPAUSE waits, and inside MULTI a write waits before it is
+        queued.
         """
         if any(all_commands for _, all_commands in self.reasons.values()):
             return True
@@ -328,9 +329,9 @@ class Pause:
 
 
 def request_error(entry: Entry | None, argv: list[bytes]) -> Error | None:
-    """What is wrong with a request whatever the state: its name or its number of arguments.
+    """Return the error for an unknown command or a wrong number of arguments, or None.
 
-    ``entry`` is what ``Table.find`` says of it: for an unknown subcommand, the container.
+    ``entry`` is the result of ``Table.find``: for an unknown subcommand, its container command.
     """
     if entry is None:
         return _unknown_command(argv)
@@ -344,12 +345,12 @@ def request_error(entry: Entry | None, argv: list[bytes]) -> Error | None:
 
 
 def _shown(data: bytes, limit: int) -> bytes:
-    """Bytes as C's string functions print them: up to a NUL."""
+    """Truncate ``data`` to ``limit`` bytes and at the first NUL, as C's printf does."""
     return data[:limit].split(b"\0", 1)[0]
 
 
 def _unknown_command(argv: list[bytes]) -> Error:
-    """Redis' error for a name that is no command, with the beginning of the arguments."""
+    """Return Redis' "unknown command" error, which quotes the first arguments."""
     text = b""
     for arg in argv[1:]:
         if len(text) >= _SHOWN_BYTES:

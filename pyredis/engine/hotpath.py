@@ -1,28 +1,27 @@
-"""The hot path: plain requests of a plain session, as fast as Python goes.
+"""The hot path: the fastest way to run plain requests of a session that has no admission checks.
 
-One C call splits the input at line ends. In a well-formed request every second part is
-a length header, so a request is recognised by comparing headers with a table (``b"$0",
-b"$1", ...``) indexed by the real lengths: no number is parsed, and a value that holds a
-line break simply fails the comparison. For requests of two to four parts everything
-is spelled out; their commands come from tables that hold only those whose arity fits,
-so nothing is left to check. ``run`` stops at the first thing that is not plain (a cut
-or odd request, a subcommand, an error in the protocol, a session that has changed its
-mode) and says where; the exact parser and ``Engine.execute`` do the same work from
-there, in the open. So do they where the session has a *screen* (``gates.py``) that does not let a
-request pass.
+One ``bytes.split`` call divides the input into lines (``parts``). In a well-formed request every
+second line is a length header. A request is therefore validated by comparing each header with a
+table (``b"$0", b"$1", ...``) indexed by the actual length of the next line. No number is parsed,
+and a value that contains CRLF simply fails the comparison. Requests of two to four words have
+unrolled code, and their commands come from tables that hold only commands of matching arity.
 
-Pipelines are mostly *alike*: the same command with the same number of arguments, many
-times. ``_run_alike`` notices that by a few slices of the parts, and then a request costs
-little more than its handler. GET, SET and MSET can even take all at once (``Spec.at_once``).
+``run`` stops at the first request that is not *plain* (a partial or unusually formatted request, a
+subcommand, a protocol error), or when the session changes its mode, and returns the remaining
+input. The full parser and ``Engine.execute`` continue from there. They also take over at the first
+request that the session's fast-path filter (see ``gates.py``) does not accept.
 
-Around a handler's run there is little more than the encoding of its reply. What else a
-command can cause is announced in one flag, ``ks.work_pending``. Durations are measured for
-*runs* of the same command in one input: reading the clock, and the bookkeeping for INFO
-commandstats, LATENCY and SLOWLOG, would otherwise be a tenth of a GET. Calls and total
-time stay exact; within a run each call is credited with the mean. Commands that are not
-``constant_time`` (those whose cost depends on the data) are timed alone, and so are all when the
-slow log is set to watch for less than a millisecond. These also end the client's turn when it has
-lasted too long.
+Most pipelines are uniform: they repeat one command with the same number of arguments.
+``_run_alike`` detects this with a few slices, after which a request costs little more than its
+handler. GET, SET and MSET can even process a whole pipeline in one call (``Spec.at_once``).
+
+Apart from calling the handler, the hot path does little more than encode the reply. A command
+signals any other effect with one flag, ``ks.work_pending``. Consecutive calls of the same command
+in one input are timed together, because reading the clock and updating INFO commandstats, LATENCY
+and SLOWLOG would otherwise add 10 % to a GET. Call counts and total time stay exact; each call is
+credited with the mean. Commands whose cost depends on the data (not ``constant_time``) are timed
+individually, as are all commands if the slow log threshold is below one millisecond. After an
+individually timed command, the hot path also stops if the client's time slice is used up.
 """
 
 from __future__ import annotations
@@ -49,9 +48,9 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
 
 INPUT_MAX_BYTES: Final = 32768
-"""Largest input taken apart by splitting."""
+"""The largest input that the hot path accepts."""
 LINES: Final = {b"*%d" % count: 2 * count + 1 for count in range(1, 1025)}
-"""How many lines a request has, by its first one."""
+"""The number of lines in a request, keyed by its array header."""
 LENGTHS: Final = tuple(b"$%d" % n for n in range(INPUT_MAX_BYTES + 1))
 _SINGLE_NS: Final = 1_000_000
 _ALIKE_MIN: Final = 4
@@ -59,18 +58,18 @@ _ALIKE_PARTS_MIN: Final = _ALIKE_MIN * 5
 
 
 def run(engine: Engine, session: Session, data: bytes) -> bytes:
-    """Run the plain requests at the beginning of ``data``; returns the bytes from there on.
+    """Run the plain requests at the start of ``data``, and return the remaining bytes.
 
-    Replies go to ``session.out``. The session may be blocked, closing, or in another mode
-    when this returns.
+    Replies go to ``session.out``. The session may be blocked, closing, or in another mode when this
+    returns.
     """
     if engine.ks.work_pending:
-        engine.close_unit()  # what came about between commands is not the first one's effect
+        engine.close_unit()  # earlier effects must not be attributed to the first command
     return run_split(engine, session, data, data.split(CRLF))
 
 
 def run_split(engine: Engine, session: Session, data: bytes, parts: list[bytes]) -> bytes:
-    """``run`` for input that is split into ``parts`` already. No work may be pending."""
+    """Like ``run``, for input already split into lines. ``ks.work_pending`` must be False."""
     engine.ctx.session = engine.running = session
     engine.ctx.db = session.db
     end, screen = len(parts) - 1, session.screen
@@ -84,7 +83,7 @@ def run_split(engine: Engine, session: Session, data: bytes, parts: list[bytes])
 
 
 def plain_entry(table: Table, parts: list[bytes], at: int, after: int) -> Entry:
-    """The command of ``parts[at:after]`` if these are one plain request, else ``NO_ENTRY``."""
+    """Return the command if ``parts[at:after]`` is one plain request, otherwise ``NO_ENTRY``."""
     if LINES.get(parts[at]) != after - at:
         return NO_ENTRY
     entry = table.by_token.get(parts[at + 2], NO_ENTRY)
@@ -101,7 +100,7 @@ def plain_entry(table: Table, parts: list[bytes], at: int, after: int) -> Entry:
 
 
 def put_reply(engine: Engine, session: Session, reply: Any) -> None:
-    """Append a reply to the output; the client is closed if that is over its limit then."""
+    """Append a reply to the output, and close the client if that exceeds its output limit."""
     if reply is None:
         session.out.append(NULL_RESP3 if session.resp3 else NULL_RESP2)
     elif type(reply) is list and not reply:
@@ -113,9 +112,9 @@ def put_reply(engine: Engine, session: Session, reply: Any) -> None:
 
 
 def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes], at: int) -> int:
-    """Run the plain requests from ``at`` on; returns where they end.
+    """Run the plain requests from line ``at`` on; return the index of the first unconsumed line.
 
-    This is one long function, since each call in it would add a tenth to the cost of a GET.
+    This is one long function because each extra call would add 10 % to the cost of a GET.
     """
     ks, ctx, table = engine.ks, engine.ctx, engine.table
     of_two, of_three, of_four = table.of_two, table.of_three, table.of_four
@@ -125,7 +124,7 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
     feeds, unit = ks.has_feeds, ks.unit
     dirty = unit.mark = ks.dirty
     end, screen = len(parts) - 1, session.screen
-    timed: Entry | None = None  # the command of the running run
+    timed: Entry | None = None  # the command whose consecutive calls are being timed
     calls = 0
     single = alone
     stop = end if screen is None else screen.reach(parts, at, end)
@@ -246,7 +245,7 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
                 break
             ctx.session = engine.running = session
             ctx.db = session.db
-            feeds = ks.has_feeds  # what it did may have brought one
+            feeds = ks.has_feeds  # the command may have added a feed
             dirty = unit.mark = ks.dirty
             start_ns = clock_ns()
             if start_ns - begun_ns > TURN_NS:
@@ -262,9 +261,9 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
 
 
 def _run_alike(engine: Engine, session: Session, data: bytes, parts: list[bytes], end: int) -> int:
-    """Run the requests if all are alike; returns how many parts were consumed, 0 if not.
+    """Run a uniform pipeline and return the number of lines consumed, or 0 if it does not qualify.
 
-    It stops early when a command has raised ``ks.work_pending``, with that taken care of.
+    If a command sets ``ks.work_pending``, that work is done and the function returns early.
     """
     ks = engine.ks
     entry = engine.table.by_token.get(parts[2], NO_ENTRY)
@@ -289,7 +288,7 @@ def _run_alike(engine: Engine, session: Session, data: bytes, parts: list[bytes]
         engine.record_slow(session, entry, parts[after - stride + 2 : after : 2], spent_ns)
     session.last_command = entry
     if ks.has_feeds and entry.write:
-        # What the last one causes beside its own change is propagated by ``after_command``.
+        # If the last command has pending effects, ``after_command`` propagates it with them.
         passed_on = done - 1 if ks.work_pending else done
         whole = passed_on * stride == end and not idle and not parts[end]
         wire = data if whole else _without(parts, idle, stride, passed_on)
@@ -305,7 +304,10 @@ def _run_alike(engine: Engine, session: Session, data: bytes, parts: list[bytes]
 
 
 def _columns(entry: Entry, parts: list[bytes], end: int) -> list[list[bytes]]:
-    """All first arguments, all second ones ... of requests that are plain and alike; else none."""
+    """Return the arguments of a uniform pipeline by position: all first ones, all second ones, etc.
+
+    Returns an empty list if the requests are too few, not plain or not uniform.
+    """
     stride = LINES.get(parts[0], 1)
     count = end // stride
     limit = count * stride
@@ -330,9 +332,9 @@ def _columns(entry: Entry, parts: list[bytes], end: int) -> list[list[bytes]]:
 def _call_all(
     engine: Engine, session: Session, entry: Entry, columns: list[list[bytes]], idle: list[int]
 ) -> int:
-    """Run and answer requests until work is pending; returns how many have run.
+    """Run and answer requests until ``ks.work_pending`` is set; return how many ran.
 
-    If there are feeds, the numbers of the writes that changed nothing are appended to ``idle``.
+    If commands are propagated, the indexes of writes that changed nothing are appended to ``idle``.
     """
     ks, ctx, handler, out = engine.ks, engine.ctx, entry.handler, session.out
     feeds, dirty = ks.has_feeds and entry.write, ks.dirty
@@ -375,7 +377,7 @@ def _call_all(
 
 
 def _put_replies(engine: Engine, session: Session, replies: list[Any]) -> None:
-    """``put_reply`` for each, until the client is closed."""
+    """Append the replies to the output, stopping if the client gets closed."""
     out = session.out
     first = replies[0]
     if type(first) is Simple and replies.count(first) == len(replies):
@@ -391,7 +393,7 @@ def _put_replies(engine: Engine, session: Session, replies: list[Any]) -> None:
 
 
 def _without(parts: list[bytes], idle: list[int], stride: int, count: int) -> bytes:
-    """The first ``count`` requests as they came, but for some."""
+    """Return the raw bytes of the first ``count`` requests, omitting those indexed by ``idle``."""
     if not idle:
         return CRLF.join(parts[: count * stride]) + CRLF if count else b""
     left_out = set(idle)
@@ -400,7 +402,7 @@ def _without(parts: list[bytes], idle: list[int], stride: int, count: int) -> by
 
 
 def _credit(engine: Engine, entry: Entry, calls: int, start_ns: int) -> int:
-    """Count a run of ``calls`` that began at ``start_ns``; returns the time now."""
+    """Add ``calls`` calls that began at ``start_ns`` to the statistics; return the current time."""
     now_ns = engine.clock_ns()
     spent_ns = now_ns - start_ns
     entry.duration_ns += spent_ns
@@ -409,7 +411,7 @@ def _credit(engine: Engine, entry: Entry, calls: int, start_ns: int) -> int:
 
 
 def _last_request(parts: list[bytes], end: int) -> list[Any]:
-    """The arguments of the request that ends before ``end``."""
+    """Return the arguments of the request that ends just before line ``end``."""
     at = end - 1
     while at > 0 and parts[at] not in LINES:
         at -= 1

@@ -1,15 +1,15 @@
-"""The latency monitor: when did something take too long, and how long?
+"""The latency monitor behind the LATENCY command.
 
-What takes at least ``latency-monitor-threshold`` milliseconds is an *event* of a kind:
-``command``, ``fast-command`` (of those that promise to be fast), ``expire-cycle`` and so on.
-Each kind keeps its last 160 samples, at most one a second: the worst.
+An operation that takes at least ``latency-monitor-threshold`` milliseconds is recorded under an
+event name: ``command``, ``fast-command`` (for commands flagged as fast), ``expire-cycle`` and so
+on. Each event keeps its last 160 samples, with only the worst sample of each second.
 
-A threshold of 0 switches it off at no cost. Commands are measured anyway, for their
-statistics; the engine compares the time with one number, the lower of this threshold and
-the slow log's, and comes here only beyond it.
+A threshold of 0 disables the monitor at no cost. Commands are timed anyway for their statistics.
+The engine compares that time with one number, the lower of this threshold and the slow log's, and
+calls the monitor only above it.
 
-Source: Redis' documentation, "Redis latency monitoring". The graph is drawn from three
-heights of character, the report says what the samples show and what can be done.
+Source: Redis' documentation, "Redis latency monitoring". The graph is drawn with characters of
+three heights; the report summarizes the samples and gives advice.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Sample(NamedTuple):
 
 
 class Series:
-    """What is known of one event."""
+    """The recent samples and the all-time maximum of one latency event."""
 
     __slots__ = ("max_ms", "samples")
 
@@ -42,7 +42,7 @@ class Series:
         self.max_ms = 0
 
     def add(self, time_s: int, latency_ms: int) -> None:
-        """Take in a latency; a second keeps only its worst."""
+        """Add a sample, keeping only the worst of each second."""
         self.max_ms = max(self.max_ms, latency_ms)
         samples = self.samples
         if samples and samples[-1].time_s == time_s:
@@ -53,7 +53,7 @@ class Series:
 
 
 class LatencyMonitor:
-    """All events of one server."""
+    """The latency samples of one server, by event name."""
 
     __slots__ = ("events", "threshold_ms")
 
@@ -62,7 +62,7 @@ class LatencyMonitor:
         self.threshold_ms = 0
 
     def add(self, event: str, duration_ns: int, now_ms: int) -> None:
-        """Note what an event took, if that is enough to be of interest."""
+        """Record an event's duration if the monitor is enabled and it reaches the threshold."""
         if not self.threshold_ms:
             return
         latency_ms = duration_ns // 1_000_000
@@ -70,7 +70,7 @@ class LatencyMonitor:
             self.events.setdefault(event, Series()).add(now_ms // 1000, latency_ms)
 
     def reset(self, events: Sequence[str] = ()) -> int:
-        """Forget some events, all if none are named; returns how many there were."""
+        """Delete the named events, or all if none are named; return how many were deleted."""
         if not events:
             count = len(self.events)
             self.events.clear()
@@ -79,7 +79,7 @@ class LatencyMonitor:
 
 
 def graph(event: str, series: Series, now_s: int) -> str:
-    """The samples as columns of characters, each with its age below, read downwards."""
+    """Return the text of LATENCY GRAPH: one column per sample, labeled with its age."""
     samples = list(series.samples)[-_COLUMNS_MAX:]
     low = min(sample.latency_ms for sample in samples)
     high = max(sample.latency_ms for sample in samples)
@@ -99,7 +99,7 @@ def graph(event: str, series: Series, now_s: int) -> str:
 
 
 def _column(above: int, span: int) -> str:
-    """One column, top character first."""
+    """Return one column of the graph, top character first."""
     steps = _ROWS * len(_TIPS) - 1
     step = above * steps // span if span else steps // 2
     row, tip = divmod(step, len(_TIPS))
@@ -133,7 +133,7 @@ _ADVICE: Final = {
 
 
 def report(monitor: LatencyMonitor) -> str:
-    """What LATENCY DOCTOR says."""
+    """Return the text of LATENCY DOCTOR."""
     if not monitor.threshold_ms and not monitor.events:
         return (
             "Latency monitoring is disabled. Switch it on with "

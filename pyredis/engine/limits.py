@@ -1,4 +1,4 @@
-"""What a client may take or send before it is cut off: output, input, and plain nonsense."""
+"""Disconnecting clients that exceed a buffer limit or violate the protocol."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
 
 TURN_NS: Final = 10_000_000
-"""For so long a client's requests run, then the others have their turn. None is cut short."""
+"""A client's time slice, after which other clients are served. A command is never interrupted."""
 ATTACK_LOG_MS: Final = 60_000
 _STRANGER_MAX_BYTES: Final = 17 << 10
-"""What may wait to be sent to a client that has not given its password."""
+"""The output buffer limit of an unauthenticated client."""
 _ELEMENT_BYTES_MIN: Final = 6  # an empty string in a reply
 
 
@@ -24,14 +24,14 @@ def check_output(engine: Engine, session: Session) -> None:
     limits = engine.config.client_output_buffer_limit
     kind = session.kind
     if session.trusted:
-        return  # its replies are thrown away, and its commands must all run
+        return  # the primary or the AOF: replies are discarded, and every command must run
     hard, soft, soft_s = getattr(limits, kind)
     if engine.needs_password and not session.authenticated:
         hard = min(hard or _STRANGER_MAX_BYTES, _STRANGER_MAX_BYTES)
     if not hard and not soft:
         return
     if kind == "replica" and hard:
-        # A replica that comes back gets so much at once.
+        # A partial resynchronization can send the whole backlog at once.
         hard = max(hard, engine.config.repl_backlog_size)
     steady_ms = engine.steady_ms
     left = session.unsent_bytes  # of earlier batches
@@ -42,7 +42,7 @@ def check_output(engine: Engine, session: Session) -> None:
     if not over_soft:
         session.obuf_soft_since_ms = None
     elif session.obuf_soft_since_ms is None or not left:
-        session.obuf_soft_since_ms = steady_ms  # anew for who has read all that came before
+        session.obuf_soft_since_ms = steady_ms  # restarts if all earlier output has been read
     since_ms = session.obuf_soft_since_ms
     too_long = since_ms is not None and steady_ms - since_ms > soft_s * 1000
     if (hard and held > hard) or too_long:
@@ -57,12 +57,12 @@ def check_output(engine: Engine, session: Session) -> None:
 
 
 def elements_wanted(engine: Engine, session: Session, count: int) -> int:
-    """How many of so many elements to reply with: more than closes the client would be in vain.
+    """Cap the element count of a reply at what certainly exceeds the hard output buffer limit.
 
-    The reply to a huge count is cut off behind the client's limit, for which it is closed.
+    The client is disconnected at that point anyway, so generating more would only waste resources.
     """
     if session.in_script or session.from_primary:
-        return count  # the script may do with them what it likes
+        return count  # the reply does not go to an output buffer
     hard: int = getattr(engine.config.client_output_buffer_limit, session.kind)[0]
     return min(count, hard // _ELEMENT_BYTES_MIN + 1) if hard else count
 
@@ -70,7 +70,7 @@ def elements_wanted(engine: Engine, session: Session, count: int) -> int:
 def check_input(engine: Engine, session: Session) -> None:
     """Close a client whose unfinished request exceeds client-query-buffer-limit."""
     if session.trusted or session.closing:
-        return  # what another node has taken has to be taken here
+        return  # requests from the primary or the AOF must never be refused
     held = session.reader.held_bytes
     session.query_peak_bytes = max(session.query_peak_bytes, held)
     if held >= NOTABLE_BYTES and engine.client_memory.on:
@@ -86,7 +86,7 @@ def check_input(engine: Engine, session: Session) -> None:
 
 
 def refuse(engine: Engine, session: Session, error: ProtocolError) -> None:
-    """Answer input that is no request with its error, and close."""
+    """Reply with a protocol error, then close the connection."""
     engine.log(
         "warning" if session.from_primary else "verbose",
         f"Protocol error ({error.text}) from client: id={session.id} addr={session.address.peer}",
@@ -98,7 +98,7 @@ def refuse(engine: Engine, session: Session, error: ProtocolError) -> None:
 
 
 def abort_replica(engine: Engine, session: Session, reply: object) -> None:
-    """A replica has sent a command that is answered: answers and the stream do not mix."""
+    """Disconnect a replica whose command produced a reply, which would corrupt the stream."""
     assert session.replica is not None
     command = session.last_command.name if session.last_command else "?"
     engine.log(
@@ -117,7 +117,7 @@ def abort_replica(engine: Engine, session: Session, reply: object) -> None:
 
 
 def abort_attack(engine: Engine, session: Session) -> None:
-    """A web page has a browser talk HTTP to us: drop the client before worse follows."""
+    """Disconnect a client that sent HTTP (cross-protocol scripting); log at most once a minute."""
     if engine.steady_ms - engine.attack_logged_ms >= ATTACK_LOG_MS:
         engine.attack_logged_ms = engine.steady_ms
         engine.log(

@@ -1,8 +1,8 @@
-"""A part of a server that talks to other nodes: the links of its machine, and the time.
+"""The base class of components that communicate with other nodes.
 
-Replication, Sentinel and the cluster each hold a machine (``ports/machine.py``). What is the same
-for all three is here: what the machine wants done with its links is kept until the batch has ended,
-and when its deadline has come it gets a ``Tick``.
+Replication, Sentinel and the cluster each contain a state machine (``ports/machine.py``). This
+module has what they share: link actions are buffered until the end of the batch, and the state
+machine receives a ``Tick`` when its deadline arrives.
 """
 
 from __future__ import annotations
@@ -18,35 +18,37 @@ if TYPE_CHECKING:
 
 
 class MachinePart:
-    """A ``LinkUser``. Each kind says what ``deliver`` and ``deadline`` do."""
+    """A ``LinkUser`` attached to an engine. Subclasses implement ``deliver`` and ``deadline``."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.link_actions: list[Action] = []
-        self._due_ms: int | None = None  # what ``deadline`` has said last
+        self._due_ms: int | None = None  # the latest result of ``deadline``
 
     def deliver(self, event: Event) -> None:
-        """Something has happened to a link, or time has passed. Called inside a batch."""
+        """Handle a link event or a ``Tick``. Called inside a batch."""
         raise NotImplementedError
 
     def deadline(self) -> int | None:
-        """When the machine wants the next ``Tick``, by the steady clock; None if never."""
+        """Return the monotonic time at which the state machine needs its next ``Tick``, or None."""
         raise NotImplementedError
 
     def schedule(self, wanted: bool = True) -> None:
-        """Call ``catch_up`` at the end of each batch, and in time for each deadline; or no more."""
+        """Register or remove the hooks that call ``catch_up`` after each batch and at each
+        deadline.
+        """
         self._due_ms = self.deadline() if wanted else None
         self.engine.due.set(Due.LINKS, self.catch_up, wanted)
         self.engine.deadlines.set(0, self._next_deadline, wanted)
 
     def catch_up(self) -> None:
-        """Let the machine act if its time has come."""
+        """Deliver a ``Tick`` if the state machine's deadline has arrived."""
         if self._due_ms is not None and self._due_ms <= self.engine.ks.steady_ms:
             self.deliver(Tick())
             self._next_deadline()
 
     def take_actions(self) -> list[Action]:
-        """What is to be done with the links, in that order. Asked after each batch."""
+        """Return and clear the buffered link actions, in order. Called after each batch."""
         actions, self.link_actions = self.link_actions, []
         return actions
 

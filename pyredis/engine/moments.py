@@ -1,21 +1,19 @@
-"""What the parts of a server do beside commands: when, and in which order.
+"""The hooks through which components attach to the engine, and the order in which they run.
 
-A *part* (eviction, the append-only file, replication, Sentinel) is an object that somebody builds
-around an engine. The engine names none of them. A part puts a job into a list as long as it has
-something to do there, and takes it out again, so a server pays for no part that is idle:
+A component (eviction, the append-only file, replication, Sentinel) is an object built around an
+engine; the engine does not refer to any by name. A component registers a callback only while it has
+work to do, so idle components cost nothing. The main hooks are:
 
-    Engine.first       at the beginning of a batch, if time has gone on: what has to be known before
-                       anybody is served
-    Engine.due         at the end of a batch, first: what time or other nodes have brought
-    Engine.last        at the end of a batch, after all clients: what is left to do before replies
-                       leave, in the order of ``Last``
-    Engine.deadlines   when the next batch has to end though nothing comes
-    Engine.partings    a client is gone
-    Engine.cron_jobs   ``hz`` times a second
+    Engine.first       at the start of a batch, if time has advanced, before any client is served
+    Engine.due         at the end of a batch, first: timers and events from other nodes
+    Engine.last        at the end of a batch, after all clients and before replies are sent,
+                       in the order of ``Last``
+    Engine.deadlines   returns the time by which a batch must run even without input
+    Engine.partings    when a client has disconnected
+    Engine.cron_jobs   ``hz`` times per second
 
-``Moments`` has all of them; the engine goes through them.
-
-What may keep commands from running are *gates* (``gates.py``); parts set them in the same way.
+``Moments`` declares all hooks, and the engine calls them. Components register admission checks
+(``gates.py``) in the same way.
 """
 
 from __future__ import annotations
@@ -37,26 +35,26 @@ _place = itemgetter(0)
 
 
 class Due(IntEnum):
-    """The order of what is due."""
+    """The order of the callbacks in ``Engine.due``."""
 
-    LINKS = 0  # to other nodes
-    SHUTDOWN = 1  # go, if nothing is left to wait for
+    LINKS = 0  # state machines with links to other nodes
+    SHUTDOWN = 1  # finish a shutdown that has nothing left to wait for
 
 
 class Last(IntEnum):
-    """The order of what comes last. It is a contract: each may cause work for those behind it."""
+    """The order of the callbacks in ``Engine.last``. Each may create work for the later ones."""
 
-    ACKS = 0  # ask replicas how far they are
-    MEMORY = 1  # make room: keys are evicted
-    TRACKING = 2  # send clients the keys that have changed
-    LOG = 3  # write what the replies confirm; nothing may change data after that
+    ACKS = 0  # ask replicas for their offsets
+    MEMORY = 1  # evict keys
+    TRACKING = 2  # send invalidation messages
+    LOG = 3  # write the AOF before the replies are sent; no data may change after this
     CONFIG = 4  # write the configuration file, once for the batch
 
 
 class InOrder(Generic[T]):
-    """Things that are wanted at present, in the order of their places: ``now``.
+    """A collection of callbacks sorted by position, exposed as the tuple ``now``.
 
-    Whoever goes through ``now`` is not disturbed by a change; it counts from the next time on.
+    A change replaces the tuple, so it does not affect an iteration in progress.
     """
 
     __slots__ = ("_placed", "now")
@@ -66,7 +64,9 @@ class InOrder(Generic[T]):
         self.now: tuple[T, ...] = ()
 
     def set(self, place: int, thing: T, wanted: bool) -> bool:
-        """Have the thing at that place, or no more; returns whether that is a change. O(things)."""
+        """Add ``thing`` at position ``place``, or remove it; return whether that changed anything.
+        O(n).
+        """
         entry = place, thing
         if wanted == (entry in self._placed):
             return False
@@ -79,12 +79,12 @@ class InOrder(Generic[T]):
         return True
 
     def __contains__(self, place: int) -> bool:
-        """Whether something is at that place."""
+        """Return whether any callback is registered at position ``place``."""
         return any(each == place for each, _ in self._placed)
 
 
 class Moments:
-    """What the parts and the shell have put in, to be called by the engine at its time."""
+    """The hooks of an engine: callbacks that the components and the shell register."""
 
     def __init__(self) -> None:
         self.gates: InOrder[Gate] = InOrder()
@@ -96,20 +96,20 @@ class Moments:
         self.cron_jobs: list[Job] = []
         self.greetings: list[Callable[[Session], None]] = []
         self.partings: list[Callable[[Session], None]] = []
-        # Called to report: that a pause is over, that all data are others', for how many ms a
-        # command has kept us from listening.
+        # Called, respectively, when a pause ends, when the dataset is replaced, and with the
+        # number of milliseconds for which a long command stalled the server.
         self.pause_ends: list[Job] = []
         self.replaced: list[Job] = []
         self.stalls: list[Callable[[int], None]] = []
-        self.feeds: list[Feed] = []  # who takes the commands that are to be executed elsewhere
+        self.feeds: list[Feed] = []  # consumers of propagated commands: the AOF and the replicas
         self.flags_of: Callable[[Entry, list[bytes]], frozenset[str]] = _flags_of
-        self.make_room: Job = lambda: None  # a unit has brought more than there is room for
-        self.poll_clients: Callable[[], None] = lambda: None  # the shell's, for busy scripts
-        self.bundle_output: Callable[[Session], None] = lambda session: None  # the shell's, too
-        # Raises OSError. ``everything``: even what has its default.
+        self.make_room: Job = lambda: None  # called when a command exceeds the hard memory limit
+        self.poll_clients: Callable[[], None] = lambda: None  # set by the shell, for busy scripts
+        self.bundle_output: Callable[[Session], None] = lambda session: None  # set by the shell
+        # Raises OSError. With ``everything``, settings that have their default are written too.
         self.rewrite_config: Callable[..., None] | None = None
 
 
 def _flags_of(entry: Entry, argv: list[bytes]) -> frozenset[str]:
-    """Those of the command, whatever its arguments say."""
+    """Return the command's static flags, ignoring its arguments."""
     return entry.spec.flags

@@ -1,4 +1,4 @@
-"""The screen of a read-only replica: what cannot write takes the hot path (see ``gates.py``)."""
+"""The fast-path filter of a read-only replica: reads take the hot path (see ``gates.py``)."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ if TYPE_CHECKING:
 
 
 class Reads:
-    """A ``Screen`` for the gate ``read_only``."""
+    """The fast-path filter (``Screen``) for the ``read_only`` gate."""
 
     def __init__(self, table: Table) -> None:
         self.gates: tuple[Gate, ...] = (read_only,)
         self._entries = table.by_token
 
     def passes(self, name: bytes, arguments: Sequence[bytes] = ()) -> bool:
-        """Whether a command never writes. A script may, and so may a subcommand."""
+        """Return whether a command never writes. Scripts and subcommands are assumed to write."""
         entry = self._entries.get(name)
         if entry is None or entry.children:
             return False
         return not entry.write and "scripting" not in entry.spec.categories
 
     def passes_all(self, name: bytes, columns: Sequence[Sequence[bytes]], data: bytes) -> bool:
-        """The same for many requests of one command."""
+        """Return whether a pipeline of requests for the command ``name`` never writes."""
         return self.passes(name)
 
     def reach(self, parts: list[bytes], at: int, end: int) -> int:
-        """How far the requests pass that begin at ``at``, in input split at line ends."""
+        """Return the index of the line in ``parts`` where the reads starting at ``at`` end."""
         while at + 2 < end and parts[at] in LINES and self.passes(parts[at + 2]):
             at += LINES[parts[at]]
         return min(at, end)

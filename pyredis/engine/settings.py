@@ -1,4 +1,4 @@
-"""Settings that the engine keeps in a form of its own, applied at start and when they change."""
+"""Engine state that is derived from settings, computed at startup and after CONFIG SET."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def apply_settings(engine: Engine) -> None:
         engine.observe()
 
     def touch() -> None:
-        """Keys carry an idle clock or a use counter; a switch between them starts afresh."""
+        """Select LRU or LFU tracking. Switching between them resets the access data of all keys."""
         ks = engine.ks
         ks.lfu_log_factor = config.lfu_log_factor
         ks.lfu_decay_time = config.lfu_decay_time

@@ -1,4 +1,4 @@
-"""What the server counts about itself: for INFO, SLOWLOG, LATENCY and MONITOR."""
+"""Server statistics for INFO, the slow log, and the output of MONITOR."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Stats:
         self.reset()
 
     def reset(self) -> None:
-        """CONFIG RESETSTAT: everything but the slow log."""
+        """Reset all counters, but not the slow log (CONFIG RESETSTAT)."""
         self.connections = 0
         self.rejected_connections = 0
         self.input_bytes = 0
@@ -57,16 +57,17 @@ class Stats:
         self.output_limit_disconnections = 0
         self.query_limit_disconnections = 0
         self.evicted_clients = 0
-        self.cycles = 0  # turns of the loop with clients or chores to look after
+        self.cycles = 0  # event loop iterations that served clients or periodic tasks
         self.cycles_ns = 0
         self.cycle_max_ns = 0
         self.cron_ns = 0
         self.denied = dict.fromkeys(("auth", "command", "key", "channel"), 0)  # by ACL
 
     def count_error(self, error: Error) -> None:
-        """An error reply was sent. Kinds are bounded, since scripts can invent them.
+        """Count an error reply by its error code, for INFO errorstats.
 
-        When there are too many, no more are counted apart until CONFIG RESETSTAT.
+        The number of distinct codes is limited, since scripts can invent them. Beyond the limit,
+        counting by code stops until CONFIG RESETSTAT.
         """
         self.total_errors += 1
         code, errors = error.code, self.errors
@@ -85,7 +86,7 @@ class Stats:
     def record_slow(
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes], spent_ns: int
     ) -> None:
-        """Put a call on the slow log, long arguments shortened as Redis shortens them."""
+        """Add a call to the slow log, truncating long arguments as Redis does."""
         if "skip_slowlog" in entry.spec.flags:
             return
         limit = engine.config.slowlog_max_len

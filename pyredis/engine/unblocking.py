@@ -1,8 +1,8 @@
-"""Serving clients that wait: for keys, for a time, for replicas, for the end of a pause.
+"""Serving blocked clients, which wait for keys, a timeout, replicas or the end of a pause.
 
-Who waits for what is kept in ``clients/blocked.py``; here their commands run again. That happens in
-the turn of whoever made the key, or at the end of a batch; what a client had sent behind a command
-that had to wait is taken up at the end of the batch, too.
+``clients/blocked.py`` records what each client waits for; this module runs the commands again. That
+happens right after the command that made a key ready, or at the end of a batch. Requests that a
+client pipelined after its blocking command also run at the end of the batch.
 """
 
 from __future__ import annotations
@@ -20,33 +20,33 @@ if TYPE_CHECKING:
 
 
 class Serving:
-    """The waiting clients of one engine."""
+    """The scheduler that blocks, retries and unblocks the clients of one engine."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.busy = False  # clients that wait for keys are being served
-        self.resumed: list[Session] = []  # whose wait is over, with input to take up
-        self.turn_over: list[Session] = []  # who had more to run than time in this batch
+        self.resumed: list[Session] = []  # unblocked clients that may have buffered input
+        self.turn_over: list[Session] = []  # clients that used up their time slice in this batch
         self.pause_lifted = False
-        self.confirmed = False  # a replica has confirmed something, or nobody will any more
+        self.confirmed = False  # a replica has acknowledged an offset, or none ever will
 
-    # Turns. A client can send in one go what takes seconds, each request for itself being quick.
-    # After some milliseconds the others come first; until it goes on nothing is read from it.
+    # Time slices. A pipeline of fast commands can take seconds in total. After a few milliseconds
+    # the other clients are served first, and nothing is read from this one until it resumes.
 
     def end_turn(self, session: Session) -> None:
-        """Have the rest of a client's input wait for the next batch."""
+        """Defer the rest of a client's input to the next batch."""
         session.waits_turn = True
         self.turn_over.append(session)
 
     def next_turns(self) -> None:
-        """Let those go on whose turn ended in the last batch."""
+        """Resume the clients whose time slice ended in the previous batch."""
         waiting, self.turn_over = self.turn_over, []
         for session in waiting:
             session.waits_turn = False
             self._go_on(session)
 
     def _go_on(self, session: Session) -> None:
-        """Run what a client has sent already."""
+        """Run a client's buffered requests, unless it is blocked or closing."""
         if not session.closing and session.blocked is None:
             self._engine.attend(session, self._engine.drain, session)
             self._engine.queue_output(session)
@@ -54,7 +54,7 @@ class Serving:
     # At the end of a batch
 
     def serve_times(self) -> None:
-        """Those whose time has come: their deadline, one at which to try again, work to be done."""
+        """Serve blocked clients whose timeout or retry time has come, or whose flush is done."""
         engine = self._engine
         waiters, steady_ms = engine.waiters, engine.steady_ms
         if engine.lazyfree.awaited:
@@ -66,7 +66,7 @@ class Serving:
             engine.attend(session, self.unblock, session)
 
     def _free_on(self) -> None:
-        """Those who wait until flushed databases have been freed; some of that is done here."""
+        """Run one slice of lazy freeing, and unblock the clients whose flush is complete."""
         engine = self._engine
         lazyfree = engine.lazyfree
         lazyfree.run()
@@ -79,7 +79,7 @@ class Serving:
                 engine.attend(session, self.unblock, session)
 
     def serve_paused(self) -> None:
-        """Those whom a pause held up, if it is over."""
+        """Expire pauses, and retry the postponed commands if a pause has ended."""
         pause = self._engine.pause
         if pause.active:
             strength = pause.strength
@@ -89,20 +89,21 @@ class Serving:
             try:
                 self._resume_paused()
             except Exception:
-                self.pause_lifted = True  # they wait for nothing else
+                self.pause_lifted = True  # retry in the next batch: nothing else would wake them
                 raise
 
     def resume(self) -> None:
-        """Take up what clients have sent while they waited."""
+        """Run the requests that unblocked clients sent while they were blocked."""
         while self.resumed:
             resumed, self.resumed = self.resumed, []
             for session in resumed:
                 self._go_on(session)
 
     def park(self, session: Session, block: Block, entry: Entry, argv: list[bytes]) -> None:
-        """Let a client wait; its input is kept until the wait ends.
+        """Block a client. Its further input is buffered until it is unblocked.
 
-        Our primary's session and the log's never wait, as nobody could do anything about it.
+        The sessions of the primary and of the AOF loader never block, because nothing could unblock
+        them. They get the timeout reply at once.
         """
         engine = self._engine
         if session.trusted:
@@ -114,18 +115,19 @@ class Serving:
         engine.ks.unit.begin_command(engine.ks.dirty)
 
     def serve_ready(self) -> None:
-        """Let clients that wait for keys try again, key by key, first come, first served.
+        """Retry the clients blocked on ready keys, key by key, in the order in which they blocked.
 
-        Keys that become ready meanwhile (BLMOVE's destination) have their turn afterwards.
-        The time is read anew: a long unit may have outlived what it made.
+        Keys that become ready meanwhile (the destination of BLMOVE) are served afterwards. The
+        clocks are read again, because a key may have expired during the long transaction or script
+        that created it. This corresponds to Redis' ``handleClientsBlockedOnKeys``.
         """
         engine = self._engine
         ks = engine.ks
         engine.read_clocks()
-        # A gate that makes room gets here before the command of its own client runs.
+        # Save the context: eviction in a gate gets here before the current command has run.
         ctx, running = engine.ctx, engine.running
         outer = ctx.session, ctx.db, ctx.argv
-        engine.flush_deferred()  # what the running client is owed so far comes first
+        engine.flush_deferred()  # the current client's pending messages come first
         failed: dict[tuple[Database, bytes], None] = {}
         self.busy = True
         try:
@@ -137,14 +139,14 @@ class Serving:
                         failed[db, key] = None
         finally:
             self.busy = False
-            ks.ready.update(failed)  # again when the next unit closes
+            ks.ready.update(failed)  # retried when the next unit closes
             engine.running = running
             ctx.session, ctx.db, ctx.argv = outer
 
     def _serve_key(self, db: Database, key: bytes) -> None:
         engine, waiters = self._engine, self._engine.waiters
         for session in waiters.queue(db, key):
-            # Looked at without deleting: a key born expired stays for now.
+            # A key that was created already expired counts as missing but is not deleted here.
             value = None if db.is_expired(key) else db.data.get(key)
             if waiters.may_serve(session, value):
                 engine.attend(session, self.retry, session)
@@ -152,10 +154,10 @@ class Serving:
                 break
 
     def retry(self, session: Session) -> None:
-        """Run a blocked client's command again; it stays in its place if it still must wait.
+        """Run a blocked client's command again. If it blocks again, it keeps its queue position.
 
-        It is admitted anew: memory, rights and roles may have changed since. The run is a
-        unit of its own, inside the turn of the client that made the key.
+        The admission checks run again, since memory use, permissions or the role may have changed.
+        The retry is a separate execution unit.
         """
         engine = self._engine
         state = session.blocked
@@ -168,8 +170,8 @@ class Serving:
             dirty = engine.ks.dirty
             reply = engine.call(session, state.entry, state.argv, again=True)
             if engine.role == "replica" and engine.ks.dirty != dirty:
-                engine.own_writes.found = True  # though the stream has woken it
-        if reply is POSTPONED:  # a pause has begun: it will start afresh when that ends
+                engine.own_writes.found = True  # a local write, even if the primary triggered it
+        if reply is POSTPONED:  # a pause has begun: the command restarts when it ends
             engine.waiters.release(session)
             self.park(session, reply, state.entry, state.argv)
         elif type(reply) is Block:
@@ -189,9 +191,9 @@ class Serving:
             engine.tracking.command_over(session, state.entry)
 
     def unblock(self, session: Session, error: str = "") -> bool:
-        """End a wait from outside: with the timeout reply or an error. False if none was.
+        """Unblock a client with its timeout reply or with ``error``; the command counts as run.
 
-        A client that is only postponed by a pause is left alone. The command counts as run.
+        Returns False, and does nothing, if the client is not blocked or only postponed by a pause.
         """
         engine = self._engine
         state = session.blocked
@@ -213,22 +215,22 @@ class Serving:
         return True
 
     def set_pause(self, reason: str, until_ms: int, all_commands: bool) -> None:
-        """Hold up commands (or only writes) of all clients until then."""
+        """Pause all clients' writes, or all commands, until the monotonic time ``until_ms``."""
         engine = self._engine
         engine.pause.set(reason, until_ms, all_commands)
         engine.refresh_all()
 
     def lift_pause(self, reason: str) -> None:
-        """End the pause for a reason; commands held up run at the end of the batch."""
+        """End the pause set for ``reason``. Postponed commands run at the end of the batch."""
         engine = self._engine
         strength = engine.pause.strength
         engine.pause.clear(reason)
-        if engine.pause.strength < strength:  # else all that waits has another reason, too
+        if engine.pause.strength < strength:  # otherwise another pause still applies
             self.pause_lifted = True
         engine.refresh_all()
 
     def _resume_paused(self) -> None:
-        """Let the commands that were held up try again, in the order of their coming."""
+        """Retry the postponed commands in order of arrival."""
         engine = self._engine
         self.pause_lifted = False
         engine.refresh_all()
@@ -243,12 +245,12 @@ class Serving:
             job()
 
     def retry_confirmed(self) -> None:
-        """Something was confirmed: whoever waits for that looks again."""
+        """Retry the clients blocked in WAIT or WAITAOF after an acknowledgment has arrived."""
         self.confirmed = False
         self.retry_waiting()
 
     def retry_waiting(self, for_disk_only: bool = False) -> None:
-        """Clients that wait for confirmations of replicas and of our disk look again."""
+        """Retry the clients that wait for an fsync and, unless ``for_disk_only``, for replicas."""
         engine, waiters = self._engine, self._engine.waiters
         for session in [*waiters.for_disk, *(() if for_disk_only else waiters.for_replicas)]:
             if session.blocked is not None:

@@ -1,19 +1,18 @@
-"""Work, piece by piece: what fails costs one client or one turn, and after the end nothing is done.
+"""Fault isolation for the server's jobs, and stopping the server.
 
-Two kinds of work are done in a server:
+A job is run in one of two ways:
 
-    attend(session, job)    for one client: if it fails, that client's connection is closed
-    run(job)                for nobody in particular (chores, deadlines, links to other servers):
-                            if it fails, it has lost its turn
+    attend(session, job)    on behalf of a client: if the job fails, the client is disconnected
+    run(job)                on behalf of the server (periodic tasks, timers, links to other
+                            servers): if the job fails, only this run of it is lost
 
-Neither raises, so those behind in the same loop have their turn whatever happens; the failure is
-logged.
+Both log the exception instead of raising it, so the caller's loop continues with the next job.
 
-The server *ends* by ``end`` alone, whatever the reason: SHUTDOWN, a signal, data that cannot be
-loaded, a log that cannot be written. The process goes on for a moment, until the event loop has
-stopped, and in that moment nothing may be served, applied, acknowledged or confirmed, for it would
-be lost. So the end takes away whatever work could be done for: no job runs any more, nobody waits
-any more, and every session is closed, the primary's and those that come later, too.
+``end`` is the only way to stop the server, whatever the reason: SHUTDOWN, a signal, a dataset that
+cannot be loaded, an AOF that cannot be written. The process lives on briefly, until the event loop
+stops. During that time nothing may be served, applied or acknowledged, because it would be lost.
+After ``end``, therefore, ``run`` does nothing, no client is blocked, and every session is closed,
+including the primary's and those that connect later.
 """
 
 from __future__ import annotations
@@ -29,12 +28,12 @@ if TYPE_CHECKING:
 
 
 class Work:
-    """Does the work of one engine until that ends."""
+    """The job runner of one engine, which also holds its exit status."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self.exit_status: int | None = None  # not None: the process is to end
-        self.endings: list[Callable[[], None]] = []  # called at the end
+        self.exit_status: int | None = None  # set once the server is stopping
+        self.endings: list[Callable[[], None]] = []  # callbacks that ``end`` runs
         self.defects = Defects(
             lambda text: engine.log("warning", text),
             lambda: engine.config.hide_user_data_from_log,
@@ -42,9 +41,9 @@ class Work:
         )
 
     def run(self, job: Callable[..., object], *args: Any) -> bool:
-        """Do a piece of work that is for no client; returns whether it is done. Raises nothing.
+        """Run a server job, logging any exception, and return whether it succeeded.
 
-        After the end nothing is done.
+        After ``end`` the job is not run and the result is False.
         """
         if self.exit_status is not None:
             return False
@@ -56,23 +55,24 @@ class Work:
         return True
 
     def attend(self, session: Session, job: Callable[..., object], *args: Any) -> None:
-        """Do a piece of work for a client. Raises nothing; if it fails the client is closed."""
+        """Run a job for a client. If it raises, log the exception and disconnect the client."""
         try:
             job(*args)
         except Exception:
             self.failed(session, name_of(job))
 
     def failed(self, session: Session, what: str) -> None:
-        """Work for a client has failed with the exception being handled: close the client."""
+        """Log the exception being handled, and disconnect the client whose job raised it."""
         self.defects.report(what, f" for addr={session.address.peer}")
         self._engine.running = None
-        session.out.clear()  # it may lack its beginning
+        session.out.clear()  # it may hold an incomplete reply
         self._engine.close(session, "now")
 
     def end(self, status: int, truthful: bool = True) -> None:
-        """End the server with this exit status; once it has ended nothing changes that.
+        """Stop the server with this exit status. Later calls do nothing.
 
-        Replies that are owed still leave, unless they are not ``truthful`` any more.
+        Pending replies are still sent, unless ``truthful`` is False, which means that they may
+        acknowledge writes that are lost.
         """
         if self.exit_status is not None:
             return
@@ -87,5 +87,5 @@ class Work:
             engine.waiters.release(session)
             if not truthful:
                 session.out.clear()
-            # What the running command returns would come behind that.
+            # The current client is closed at once, or its command would still append a reply.
             engine.close(session, "now" if session is engine.running and not truthful else "reply")

@@ -1,29 +1,29 @@
-"""The data: numbered databases of keys, each with a value and perhaps a time to live.
+"""A numbered database: keys with their values, expiry times and access data.
 
-Representation. A database is a dict from key to value and a second, sparse one from key
-to expiry time. Values are what CPython handles fastest for each type:
+A database is a dict from key to value, plus a sparse dict from key to expiry time. Each type uses
+the representation that is fastest in CPython:
 
-* strings are ``bytes``; a string that APPEND, SETRANGE or SETBIT changed is a
-  ``bytearray`` (those then cost what they touch, and the encoding is ``raw``); a number
-  that INCR made is an ``int``; a whole number that INCRBYFLOAT made is a ``Printed``;
-* other types are small objects from ``pyredis.types``.
+* A string is ``bytes``. After APPEND, SETRANGE or SETBIT it is a ``bytearray``, which those
+  commands modify in place (encoding ``raw``). The result of INCR is an ``int``, and an integral
+  result of INCRBYFLOAT is a ``Printed``.
+* The other types are small objects from ``pyredis.types``.
 
-Idle times and LFU counters would cost a Redis object header a key. Python has no room
-for that beside a ``bytes``, so they live in an array of 32-bit words indexed by the
-key's hash, at least one word for every key. Two keys that share a word look as fresh as the
-fresher of them; never staler. Growing the array is ``words + words``: every key finds
-its own word in the upper half too.
+Redis stores the last access time or the LFU counter in each object's header. A ``bytes`` object has
+no such field, so these are kept in an array of 32-bit words indexed by the key's hash, with at
+least one word per key. Two keys that share a word both appear as recently used as the more recent
+one, never less. The array grows by repetition (``words + words``), so every key finds its word
+under the larger mask too.
 
-LFU counters are wanted more exact: a key that came by one from a much used neighbour would
-stay for long. So they are in two such arrays, at places that differ, and the lower one
-counts: a count-min sketch (Cormode and Muthukrishnan) with two rows. A new key starts
-with what it finds, if that is more than a new key's counter, lest a neighbour lose its own.
+LFU counters must be more accurate, because a key that inherited the counter of a hot key would
+escape eviction for a long time. They are stored in two such arrays at different positions, and the
+lower value counts: a count-min sketch (Cormode and Muthukrishnan) with two rows. A new key keeps
+any counter above the initial value that it finds, so that it does not reset another key's.
 
-A key lives through the millisecond of its deadline: it is expired when ``now > deadline``, as in
-Redis, so PTTL can reply 0. Expiry is lazy: a look-up that meets an expired key deletes it first,
-as a unit of its own inside the running one. The active cycle is ``expiry.py``'s.
+As in Redis, a key is expired when ``now > deadline``, so PTTL can return 0. Expiry here is lazy: a
+lookup deletes an expired key first, and records that as a separate effect within the current
+execution unit. Active expiry is in ``expiry.py``.
 
-RANDOMKEY, SCAN and sampling go through a ``KeyIndex``, built at first use.
+RANDOMKEY, SCAN and sampling use a ``KeyIndex``, which is built on first use.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ WRONGTYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of 
 
 @mypyc_attr(native_class=False)
 class Printed(bytes):
-    """A string that looks like an integer, and whose encoding is that of other texts."""
+    """A string that looks like an integer but does not have the ``int`` encoding."""
 
     __slots__ = ()
 
@@ -65,7 +65,7 @@ TOUCH_LRU, TOUCH_LFU, TOUCH_NOT = 0, 1, 2
 
 LFU_INIT: Final = 5
 _WORDS_MIN: Final = 65536
-_LFU_WORDS: Final = 4  # a key in each array; with one, 1.7 of 100 requests more miss the cache
+_LFU_WORDS: Final = 4  # words per key in each array; 1 would raise the miss rate by 1.7 points
 _CONTENTS: Final = (
     *("data", "expires", "key_index", "expires_index", "expires_cursor", "ttl_mean_ms"),
     *("field_deadlines", "_words", "_more_words", "_mask", "_words_limit", "ledger"),
@@ -74,7 +74,7 @@ LFU_MINUTES: Final = 0xFFFF  # the LFU clock has 16 bits
 
 
 def type_name(value: Value) -> bytes:
-    """What TYPE says of a value."""
+    """Return the name that TYPE reports for a value."""
     if type(value) in STRING_TYPES:
         return b"string"
     name: bytes = value.type_name
@@ -82,24 +82,24 @@ def type_name(value: Value) -> bytes:
 
 
 class Hidden(Protocol):
-    """Some keys of a database."""
+    """A set of keys that are stored in a database but invisible to clients."""
 
     def __contains__(self, key: object) -> bool:
-        """Whether a key is one of them."""
+        """Return whether a key is hidden."""
 
     def __len__(self) -> int:
-        """How many there are."""
+        """Return the number of hidden keys."""
 
     def count_expiring(self) -> int:
-        """How many of them have a TTL."""
+        """Return the number of hidden keys that have a TTL."""
 
 
 class Database:
-    """One numbered database. All methods are O(1) unless they say otherwise.
+    """One numbered database. All methods are O(1) unless stated otherwise.
 
-    ``data`` and ``expires`` may be read directly; writing goes through the methods,
-    which keep index, expiries, waiters and watchers in step. Only the value of a key that
-    ``write`` has just found may be replaced in ``data`` itself.
+    ``data`` and ``expires`` may be read directly. Writes must use the methods, which keep indexes,
+    expiry times, blocked clients and watchers consistent. The one exception: the value of a key
+    that ``write`` has just returned may be replaced in ``data`` directly.
     """
 
     __slots__ = (
@@ -131,22 +131,25 @@ class Database:
         self.expires_index: KeyIndex | None = None
         self.watched: dict[bytes, set[Any]] = {}
         self.waiting: dict[bytes, dict[Any, None]] = {}
-        self.expires_cursor = 0  # where the active expire cycle goes on
+        self.expires_cursor = 0  # where the active expire cycle resumes
         self.ttl_mean_ms = 0.0  # its running estimate, 0 while no key has a TTL
-        # Hashes with fields that have a TTL, and no later than when to look at them. What was
-        # written over may still be listed, until its time comes.
+        # Hashes with expiring fields, each with a lower bound of its next field expiry. An
+        # overwritten key may stay listed until that time.
         self.field_deadlines = Deadlines()
-        # Keys that do not count yet, or no more: no look-up by name gets to them, and whatever goes
-        # through all keys leaves them out.
+        # Keys that are not yet or no longer visible. Commands that name them never reach the
+        # database, and iteration skips them.
         self.hidden: Hidden | None = None
-        # What the data weigh, while somebody keeps the account of ``memory/ledger.py``.
+        # The memory accounting of ``memory/ledger.py``, or None while it is off.
         self.ledger: Any = None
         self._reset_words()
 
     # Look-up
 
     def read(self, key: bytes) -> Value | None:
-        """The value for a command that reads; counts a hit or a miss, marks the key used."""
+        """Look up a key for reading, like Redis' ``lookupKeyRead``; None if missing or expired.
+
+        Counts a keyspace hit or miss, and updates the key's LRU or LFU data.
+        """
         ks = self.ks
         value = self.data.get(key)
         if value is None or (key in self.expires and self._gone(key)):
@@ -163,9 +166,9 @@ class Database:
         return value
 
     def write(self, key: bytes) -> Value | None:
-        """The value for a command that writes: as ``read``, without the counting.
+        """Look up a key for writing: like ``read``, but without counting a hit or miss.
 
-        On a writable replica the writer finds expired keys deleted, not only hidden.
+        On a writable replica an expired key is deleted, not only hidden.
         """
         value = self.data.get(key)
         if value is None:
@@ -181,7 +184,7 @@ class Database:
         return value
 
     def look(self, key: bytes) -> Value | None:
-        """The value for a command that asks about the key: ``read``, but it is not marked used."""
+        """Look up a key like ``read``, but without updating its LRU or LFU data."""
         ks = self.ks
         value = self.peek(key)
         if value is None:
@@ -194,30 +197,31 @@ class Database:
         return value
 
     def peek(self, key: bytes) -> Value | None:
-        """The value, leaving no trace but the deletion of an expired key."""
+        """Return a key's value, or None. The only side effect is the deletion of an expired key."""
         value = self.data.get(key)
         if value is None or (key in self.expires and self._gone(key)):
             return None
         return value
 
     def read_as(self, key: bytes, kind: type[T]) -> T | None:
-        """``read``, raising WRONGTYPE for a value of another type."""
+        """Look up a key like ``read``, raising WRONGTYPE if its value is not a ``kind``."""
         value = self.read(key)
         if value is None or type(value) is kind:
             return value
         raise Error(WRONGTYPE)
 
     def write_as(self, key: bytes, kind: type[T]) -> T | None:
-        """``write``, raising WRONGTYPE for a value of another type."""
+        """Look up a key like ``write``, raising WRONGTYPE if its value is not a ``kind``."""
         value = self.write(key)
         if value is None or type(value) is kind:
             return value
         raise Error(WRONGTYPE)
 
     def obtain(self, key: bytes, kind: type[T]) -> T:
-        """The value of that type, put in place empty when the key is missing.
+        """Look up a key like ``write_as``, creating an empty value if the key is missing.
 
-        The caller fills it before anything can fail: no empty value may stay behind.
+        The caller must add an element before anything can fail, so that no empty value is left
+        behind.
         """
         value = self.write_as(key, kind)
         if value is None:
@@ -226,17 +230,17 @@ class Database:
         return value
 
     def read_string(self, key: bytes) -> bytes | bytearray | None:
-        """``read`` for strings, with numbers in their decimal form."""
+        """Look up a string like ``read_as``, returning an integer in its decimal form."""
         return _as_bytes(self.read(key))
 
     def write_string(self, key: bytes) -> bytes | bytearray | None:
-        """``write`` for strings, with numbers in their decimal form."""
+        """Look up a string like ``write_as``, returning an integer in its decimal form."""
         return _as_bytes(self.write(key))
 
     def read_at_once(self, keys: list[bytes]) -> list[bytes | None] | None:
-        """``read`` for each key, O(n), if nothing follows from it and all values are ``bytes``.
+        """Read many keys in bulk and return their values, with None for a missing key. O(n).
 
-        Else nothing is done, and None returned.
+        Returns None and changes nothing if a value is not ``bytes`` or ``_are_plain`` is false.
         """
         if not self._are_plain(keys):
             return None
@@ -253,7 +257,7 @@ class Database:
         return values
 
     def _are_plain(self, keys: Sequence[bytes]) -> bool:
-        """Whether none of the keys has a TTL, and using them changes only their idle times."""
+        """Return whether no key has a TTL and accessing the keys changes only their LRU times."""
         if self.ks.observed or self.ks.touch_mode:
             return False
         return not self.expires or self.expires.keys().isdisjoint(keys)
@@ -261,13 +265,13 @@ class Database:
     # Change
 
     def put(self, key: bytes, value: Value) -> None:
-        """Set the value; a TTL stays. The caller says ``changed`` with its event.
+        """Set a key's value, keeping its TTL. The caller must then call ``changed``.
 
-        An LFU counter stays too: the look-up before has counted this use.
+        The LFU counter is kept too, since the preceding lookup has already counted this access.
         """
         data = self.data
         if key in self.expires and self._gone(key) and key in data:
-            self.delete_expired(key)  # hidden on a replica, but a new value needs the place
+            self.delete_expired(key)  # a replica only hides it; the new value must not get its TTL
         if self.ledger is not None:
             self.ledger.replaced(key, data.get(key), value)
         if key not in data:
@@ -279,16 +283,16 @@ class Database:
                 self._words[hash(key) & self._mask] = self.ks.lru_clock
 
     def replace(self, key: bytes, value: Value) -> None:
-        """Set the value and drop the TTL, as SET does. For an old key this counts as its use."""
+        """Set a key's value and remove its TTL, as SET does. This counts as an access."""
         if self.ks.touch_mode and key in self.data:
             self._touch(key)
         self.put(key, value)
         if key in self.expires:
             self._drop_expiry(key)
-        self.signal(key)  # some wait for a value of this type, some for the end of the old one
+        self.signal(key)  # clients may be blocked on the new value's type or on the old value
 
     def store(self, key: bytes, value: Value, event: str) -> None:
-        """``replace`` and ``changed`` in one, for SET: the hot path does one look-up."""
+        """Do ``replace`` and ``changed`` in one call, optimized for SET."""
         ks = self.ks
         if ks.observed or ks.touch_mode or key in self.expires:
             self.replace(key, value)
@@ -307,13 +311,17 @@ class Database:
         ks.dirty += 1
 
     def store_all(self, keys: Sequence[bytes], values: Sequence[bytes], event: str) -> None:
-        """``store`` for each key and its value in turn, O(n)."""
+        """Call ``store`` for each key and its value, in order. O(n)."""
         if not self.store_at_once(keys, values):
             for key, value in zip(keys, values, strict=True):
                 self.store(key, value, event)
 
     def store_at_once(self, keys: Sequence[bytes], values: Sequence[bytes]) -> bool:
-        """``store_all`` if nothing follows from it; else nothing is done, and False returned."""
+        """Store many keys in bulk and return True, or do nothing and return False.
+
+        The bulk path is refused if a key needs individual handling (TTL, notifications, blocked
+        clients, LFU or memory accounting).
+        """
         if (
             not self._are_plain(keys)
             or (self.waiting and not self.waiting.keys().isdisjoint(keys))
@@ -330,16 +338,16 @@ class Database:
             data[key] = value
             words[hash(key) & mask] = clock
         if self.key_index is not None and len(data) != before:
-            # New keys are at the end of the dict, in the order of their coming.
+            # New keys are at the end of the dict, in insertion order.
             for key in reversed(list(islice(reversed(data), len(data) - before))):
                 self.key_index.add(key)
         ks.dirty += len(keys)
         return True
 
     def remove(self, key: bytes) -> Value | None:
-        """Take the key out and return its value, None if it was missing. TTL goes too.
+        """Delete a key with its TTL, and return its value, or None if it was missing.
 
-        No expiry check: callers look the key up first.
+        Expiry is not checked: callers look the key up first.
         """
         value = self.data.pop(key, None)
         if value is None:
@@ -357,10 +365,10 @@ class Database:
         return value
 
     def changed(self, key: bytes, event: str, count: int = 1) -> None:
-        """Record that ``key`` was modified, ``count`` elements of it, under ``event``.
+        """Record that ``count`` elements of ``key`` were modified, with the notification ``event``.
 
-        With ``count`` 0 only the event is new (the "del" behind an "lpop"), and by itself
-        nothing to propagate (an LTRIM that cut nothing off).
+        A ``count`` of 0 emits the event without causing propagation, as for the "del" after an
+        "lpop" or for an LTRIM that removed nothing.
         """
         ks = self.ks
         ks.dirty += count
@@ -371,16 +379,16 @@ class Database:
             self.ledger.changed(key, self.data)
 
     def changed_unseen(self, key: bytes, count: int = 1) -> None:
-        """Record a modification that has no event and is none to watchers.
+        """Record a modification that emits no notification and does not affect WATCH.
 
-        Redis treats what happens inside a consumer group so.
+        Redis treats changes inside a consumer group this way.
         """
         self.ks.dirty += count
         if self.ledger is not None:
             self.ledger.changed(key, self.data)
 
     def signal(self, key: bytes) -> None:
-        """Let clients blocked on ``key`` look again once the running command is over."""
+        """Mark ``key`` as ready, so that clients blocked on it are retried after this command."""
         if key in self.waiting:
             self.ks.ready[(self, key)] = None
             self.ks.work_pending = True
@@ -388,7 +396,7 @@ class Database:
     # Time to live
 
     def expiry(self, key: bytes) -> int | None:
-        """Absolute expiry time in ms, None without a TTL."""
+        """Return a key's absolute expiry time in Unix ms, or None if it has no TTL."""
         return self.expires.get(key)
 
     def set_expiry(self, key: bytes, when_ms: int) -> None:
@@ -401,16 +409,16 @@ class Database:
             ks.on_expiry(self, key, when_ms)
 
     def persist(self, key: bytes) -> bool:
-        """Take the TTL away; False if there was none."""
+        """Remove a key's TTL, and return whether it had one."""
         if key not in self.expires:
             return False
         self._drop_expiry(key)
         return True
 
     def schedule(self, key: bytes, value: Value) -> None:
-        """Have the active expire cycle see to the fields of a hash, if some have a TTL.
+        """Register a hash with the active expire cycle if any of its fields has a TTL.
 
-        For whoever gives a field an earlier time than it had, or a key a ready-made value.
+        Call this after giving a field an earlier expiry time, or after storing a prebuilt value.
         """
         if type(value) is Hash and value.deadlines is not None:
             next_ms = value.deadlines.next_ms()
@@ -419,9 +427,9 @@ class Database:
                 self.field_deadlines.set(key, next_ms)
 
     def delete_expired(self, key: bytes) -> None:
-        """Delete an expired key: event, counter, and a DEL (UNLINK) to propagate.
+        """Delete an expired key, count it, emit "expired" and propagate a DEL or UNLINK.
 
-        No change in the sense of ``ks.dirty``: time did it, no command.
+        ``ks.dirty`` is not incremented, because the running command did not make this change.
         """
         ks = self.ks
         value = self.remove(key)
@@ -435,7 +443,7 @@ class Database:
             ks.propagate(self.index, ks.expire_argv(key), implied=True)
 
     def _gone(self, key: bytes) -> bool:
-        """Whether a key that has a TTL is past it; deletes it if this server may."""
+        """Return whether a key with a TTL has expired, deleting it if this server may do so."""
         ks = self.ks
         if self.expires[key] >= ks.now_ms or ks.ignore_expiry:
             return False
@@ -444,7 +452,7 @@ class Database:
         return True
 
     def is_expired(self, key: bytes) -> bool:
-        """Whether the key is expired, without deleting it."""
+        """Return whether a key has expired, without deleting it."""
         when_ms = self.expires.get(key)
         return when_ms is not None and when_ms < self.ks.now_ms
 
@@ -456,12 +464,15 @@ class Database:
     # Iteration
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
-        """The next keys for SCAN and the cursor to go on with. First use costs O(n)."""
+        """Return the next cursor and a page of keys for SCAN. The first use costs O(n)."""
         cursor, page = self.indexed().scan(cursor, count)
         return cursor, page if self.hidden is None else self._shown(page)
 
     def random_key(self, rng: Rng) -> bytes | None:
-        """A live key, each equally likely. First use costs O(n)."""
+        """Return a uniformly random unexpired key, or None if empty. The first use costs O(n).
+
+        If expired keys may not be deleted and 100 samples were all expired, returns an expired key.
+        """
         keys, hidden = self.indexed(), self.hidden
         for _ in range(100):
             key = keys.sample(rng)
@@ -473,19 +484,19 @@ class Database:
         return key if hidden is None else next(iter(self.live_keys()), None)
 
     def indexed(self) -> KeyIndex:
-        """The index over all keys. First use costs O(n)."""
+        """Return the index of all keys, building it in O(n) on first use."""
         if self.key_index is None:
             self.key_index = KeyIndex(self.data)
         return self.key_index
 
     def expiring(self) -> KeyIndex:
-        """The index over keys with a TTL. First use costs O(n)."""
+        """Return the index of the keys with a TTL, building it in O(n) on first use."""
         if self.expires_index is None:
             self.expires_index = KeyIndex(self.expires)
         return self.expires_index
 
     def live_keys(self) -> list[bytes]:
-        """All keys that have not expired; a copy, O(n)."""
+        """Return a new list of all keys that are neither expired nor hidden. O(n)."""
         keys = list(self.data) if self.hidden is None else self._shown(self.data)
         if not self.expires or self.ks.ignore_expiry:
             return keys
@@ -493,11 +504,11 @@ class Database:
         return [key for key in keys if key not in expires or expires[key] >= now_ms]
 
     def hides(self, key: bytes) -> bool:
-        """Whether a key is among the hidden ones."""
+        """Return whether a key is hidden from clients."""
         return self.hidden is not None and key in self.hidden
 
     def count_expiring(self) -> int:
-        """How many keys have a TTL, without the hidden ones."""
+        """Return the number of keys with a TTL, excluding hidden keys."""
         return len(self.expires) - (0 if self.hidden is None else self.hidden.count_expiring())
 
     def _shown(self, keys: Iterable[bytes]) -> list[bytes]:
@@ -505,11 +516,11 @@ class Database:
         return [key for key in keys if hidden is None or key not in hidden]
 
     def count(self) -> int:
-        """How many keys there are, with those that are expired but not yet deleted."""
+        """Return the number of keys, including expired keys not yet deleted but not hidden keys."""
         return len(self.data) - (0 if self.hidden is None else len(self.hidden))
 
     def clear(self) -> tuple[dict[bytes, Value], dict[bytes, int]]:
-        """Empty the database; returns the old dicts so that they can be freed slowly."""
+        """Empty the database, and return the old ``(data, expires)`` dicts for lazy freeing."""
         old = self.data, self.expires
         self.data, self.expires = {}, {}
         if self.ledger is not None:
@@ -527,9 +538,9 @@ class Database:
     def adopt(
         self, data: dict[bytes, Value], expires: dict[bytes, int]
     ) -> tuple[dict[bytes, Value], dict[bytes, int]]:
-        """Hold these keys in place of what is here; returns the old dicts, as ``clear`` does.
+        """Replace the contents with these dicts, and return the old ones as ``clear`` does. O(n).
 
-        The dicts become the database's own. All keys count as just used.
+        The database takes ownership of the dicts. All keys count as just accessed.
         """
         old = self.clear()
         self.data, self.expires = data, expires
@@ -545,7 +556,7 @@ class Database:
         return old
 
     def exchange(self, other: Database) -> None:
-        """SWAPDB: the contents change places; watchers and waiters stay with the number."""
+        """Swap contents with ``other`` (SWAPDB). Watchers and blocked clients are not swapped."""
         for name in _CONTENTS:
             mine, theirs = getattr(self, name), getattr(other, name)
             setattr(self, name, theirs)
@@ -554,32 +565,32 @@ class Database:
             for key in db.waiting:
                 db.signal(key)
 
-    # Use marks
+    # Access data (LRU and LFU)
 
     def idle_seconds(self, key: bytes) -> int:
-        """Seconds since the key was last used."""
+        """Return the number of seconds since the key was last accessed."""
         return max(0, self.ks.lru_clock - self._words[hash(key) & self._mask])
 
     def set_idle_seconds(self, key: bytes, idle_s: int) -> None:
-        """RESTORE's IDLETIME."""
+        """Set a key's idle time, for RESTORE ... IDLETIME."""
         self._words[hash(key) & self._mask] = max(0, self.ks.lru_clock - idle_s)
 
     def frequency(self, key: bytes) -> int:
-        """The LFU counter, 0 to 255, after the decay that is due."""
+        """Return a key's LFU counter (0 to 255) with decay applied."""
         return self.use_ranks((hash(key),))[0]
 
     def set_frequency(self, key: bytes, counter: int) -> None:
-        """RESTORE's FREQ."""
+        """Set a key's LFU counter, for RESTORE ... FREQ."""
         number, mask = hash(key), self._mask
         word = self.ks.minutes << 8 | counter
         self._words[number & mask] = self._more_words[number >> 32 & mask] = word
 
     def use_mark(self, key: bytes) -> int:
-        """The key's idle clock or use counter, to be handed on when it gets another name."""
+        """Return a key's LRU time or LFU counter, so that it can be carried over in a rename."""
         return self.use_ranks((hash(key),))[0]
 
     def set_use_mark(self, key: bytes, mark: int) -> None:
-        """Give a key the mark it had elsewhere."""
+        """Set a key's LRU time or LFU counter to a value from ``use_mark``."""
         if self.ks.lfu:
             self.set_frequency(key, mark)
         else:
@@ -592,9 +603,10 @@ class Database:
         return max(0, (word & 0xFF) - periods)
 
     def use_ranks(self, numbers: Iterable[int]) -> list[int]:
-        """What grows with how recently, or under an LFU policy how often, keys were used.
+        """Return the LRU time, or under an LFU policy the counter, for each key hash in
+        ``numbers``.
 
-        The keys are given by their hashes.
+        A higher value means that the key was used more recently or more often.
         """
         words, mask = self._words, self._mask
         if not self.ks.lfu:
@@ -623,7 +635,7 @@ class Database:
             words[at], more_words[also_at] = one, two
         lower = one if one < two else two
         counter = lower & 0xFF
-        # Morris counter: the larger it is, the rarer it grows.
+        # Morris counter: the probability of an increment falls as the counter grows.
         base = counter - LFU_INIT if counter > LFU_INIT else 0
         if counter < 255 and ks.rng.random() < 1.0 / (base * ks.lfu_log_factor + 1):
             if one == lower:
@@ -632,7 +644,7 @@ class Database:
                 more_words[also_at] = lower + 1
 
     def _begin_counter(self, key: bytes) -> None:
-        """Give a key the counter of a new one, where its words do not have more."""
+        """Initialize a new key's LFU counter, without lowering the words it shares with others."""
         number, mask, time = hash(key), self._mask, self.ks.minutes << 8
         words = self._words
         for at in (number & mask, number >> 32 & mask):
@@ -662,7 +674,7 @@ class Database:
         self._words_limit = 0
 
     def _grow_words(self, keys: int) -> None:
-        """Have enough words for so many keys; each keeps its mark."""
+        """Grow the access data arrays to fit ``keys`` keys, preserving every key's value."""
         words_a_key = _LFU_WORDS if self.ks.lfu else 1
         size = max(_WORDS_MIN, 1 << (keys * words_a_key - 1).bit_length())
         self._words *= size // len(self._words)
@@ -672,7 +684,7 @@ class Database:
         self._words_limit = size // words_a_key
 
     def forget_use(self) -> None:
-        """Every key counts as used now: the meaning of the words has changed with the policy."""
+        """Reset all keys to "just accessed", as is needed after a switch between LRU and LFU."""
         self._reset_words()
         if self.data:
             word = self.ks.minutes << 8 | LFU_INIT if self.ks.lfu else self.ks.lru_clock

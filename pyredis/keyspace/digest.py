@@ -1,18 +1,18 @@
-"""A digest of the data: equal for equal data, whatever the order of keys and elements.
+"""The dataset digest of DEBUG DIGEST, which does not depend on the internal order of the data.
 
-Two servers that hold the same data have the same digest, on whatever they run; tests of
-replication and persistence compare them. It is Redis' own (DEBUG DIGEST), bit for bit, and
-made of two operations on a digest of 20 bytes:
+Two servers with the same data have the same digest on any platform; replication and persistence
+tests compare them. The result is bit for bit that of Redis. It is built from two operations on a
+20-byte digest:
 
-    blend(digest, data)     digest xor SHA1(data): the order of several blends is lost
-    chain(digest, data)     SHA1 of what blend gives: the order is kept
+    blend(digest, data)     digest XOR SHA1(data): independent of the order of the calls
+    chain(digest, data)     SHA1 of the result of blend: depends on the order
 
-An element with parts (field and value, member and score) chains the parts on a fresh digest,
-then blends that one in, and with it a mark if the field has a TTL. A key chains its name and
-type, adds its value, and blends in a mark if it has a TTL (when it ends does not matter). A
-database chains its number, then blends in every key.
+A pair (field and value, member and score) is chained onto a zero digest, marked if the field has a
+TTL, and then blended in. For a key, the name and type are chained, the value is added, and a marker
+is blended in if it has a TTL (the expiry time itself is ignored). For a database, its number is
+chained and then every key is blended in.
 
-Cost: O(bytes of data), a SHA1 for each element or two.
+Cost: O(bytes of data), with one or two SHA1 computations per element.
 """
 
 from __future__ import annotations
@@ -45,18 +45,18 @@ _FIELD_EXPIRES_MARK: Final = b"!!hexpire!!"
 
 
 def blend(digest: bytes, data: bytes) -> bytes:
-    """Adds data whose order does not matter."""
+    """Return ``digest`` combined with ``data`` in an order-independent way."""
     mixed = int.from_bytes(digest, "big") ^ int.from_bytes(sha1(data).digest(), "big")
     return mixed.to_bytes(_SIZE, "big")
 
 
 def chain(digest: bytes, data: bytes) -> bytes:
-    """Adds data whose order matters."""
+    """Return ``digest`` combined with ``data`` in an order-dependent way."""
     return sha1(blend(digest, data)).digest()
 
 
 def value_digest(digest: bytes, db: Database, key: bytes, value: Value) -> bytes:
-    """Adds a value, its type and whether the key has a TTL."""
+    """Return ``digest`` combined with a value, its type and whether its key has a TTL."""
     digest = chain(digest, _TYPE_NUMBERS[type_name(value)].to_bytes(4, "big"))
     if isinstance(value, (bytes, bytearray)):
         digest = chain(digest, bytes(value))
@@ -75,7 +75,7 @@ def value_digest(digest: bytes, db: Database, key: bytes, value: Value) -> bytes
         when = value.deadlines.when if value.deadlines is not None else {}
         digest = _blend_pairs(digest, value.fields.items(), when)
     else:
-        for part in value.digest_parts():  # other types say for themselves what they chain
+        for part in value.digest_parts():  # other types supply their own digest input
             digest = chain(digest, part)
     if key in db.expires:
         digest = blend(digest, _EXPIRES_MARK)
@@ -94,7 +94,7 @@ def _blend_pairs(
 
 
 def data_digest(dbs: Iterable[Database]) -> bytes:
-    """The digest of all data, zero where there is none."""
+    """Return the digest of all databases; all zeros if they are empty."""
     digest = ZERO
     for db in dbs:
         if not db.data:

@@ -1,35 +1,33 @@
-"""The active expire cycle: deleting expired keys that nobody asks for.
+"""The active expire cycle, which deletes expired keys that are never accessed.
 
-Lazy expiry alone would keep such keys for ever. Looking at every key with a TTL would take
-too long, so the cycle looks at a few at a time and lets what it finds decide how long it
-goes on:
+Lazy expiry alone would keep such keys forever. Checking every key with a TTL would take too long,
+so the cycle checks a few at a time and adapts to what it finds:
 
-    take a page of keys with a TTL, delete the expired ones;
-    repeat with the same database while more than a tolerated share of the page was dead.
+    take a page of keys with a TTL and delete the expired ones;
+    repeat in the same database while the expired fraction of the page exceeds a tolerance.
 
-So the share of dead keys that stay in memory settles near that tolerance (10 % at effort 1),
-and little is spent where little expires. The *slow* cycle runs `hz` times a second and may
-take a quarter of the CPU; where it runs out of time it stops and goes on later, in the next
-database. Then, or while the estimate of dead keys is above the tolerance, *fast* cycles of
-1 ms run between batches of commands, with twice that time between their starts.
-Each step of `active-expire-effort` makes the pages larger, the cycles longer and the
-tolerance smaller.
+The fraction of expired keys left in memory therefore settles near the tolerance (10 % at effort 1),
+and the cycle is cheap when few keys expire. The *slow* cycle runs `hz` times per second and may use
+25 % of the CPU. If it runs out of time, it resumes later with the next database. In that case, or
+while the estimated expired fraction is above the tolerance, *fast* cycles of 1 ms run between
+batches of commands, starting at least 2 ms apart. Each step of `active-expire-effort` increases the
+page size and the time budgets and lowers the tolerance.
 
-Pages come from the cursor of a `KeyIndex` over the keys with a TTL, so keys are not drawn by
-lot: every key is looked at once a round. Each deletion is a unit of its own: it is announced
-and propagated before the next.
+Pages come from a cursor over the `KeyIndex` of keys with a TTL rather than from random sampling, so
+every key is checked once per pass. Each deletion is a separate execution unit: it is notified and
+propagated before the next.
 
-Fields of hashes are simpler: ``Database.field_deadlines`` says which hash is next to lose one, so
-nothing is looked at in vain. A quarter of a cycle's time is theirs at least; a large hash is
-put back into the queue after each page of fields. Where fields are left over, fast cycles
-follow. The HDEL of each field is propagated by itself, and one event announces the page.
+Hash fields need no sampling, because ``Database.field_deadlines`` orders hashes by their next field
+expiry. Fields get at least a quarter of a cycle's time budget. A large hash is requeued after each
+page of fields, and fast cycles follow if expired fields remain. Each field is propagated as its own
+HDEL, and one notification is sent per page.
 
-Source: Redis' design, as its documentation of EXPIRE and redis.conf describe it; the numbers
-are Redis'. Departures: Redis walks the slots of its hash table, which may be empty; an index
-has none, so no page is skipped for being too thinly filled. And the clock is read after each
-page, since a page takes longer here, and reading the clock does not.
+Source: the design and the constants are Redis' (``activeExpireCycle``), as described in its
+documentation of EXPIRE and in redis.conf. Differs from Redis: Redis walks hash table buckets, which
+may be empty, and skips sparse tables; the index has no buckets, so nothing is skipped. Also, the
+clock is read after every page, since a page is slower here but reading the clock is not.
 
-Cost: O(keys per page) a page, about 2 us a deletion, bounded by the budget of the cycle.
+Cost: O(keys per page) per page and about 2 us per deletion, bounded by the cycle's time budget.
 """
 
 from __future__ import annotations
@@ -53,12 +51,12 @@ SLOW_CPU_PERCENT: Final = 25
 STALE_PERCENT: Final = 10
 DBS_PER_CYCLE: Final = 16
 PAGE_FIELDS: Final = 64
-HIDDEN_MS: Final = 1000  # until a hash that does not count yet is looked at again
-FIELDS_SHARE: Final = 4  # the part of a cycle's time that fields have for sure
+HIDDEN_MS: Final = 1000  # the delay before a hidden hash is checked again
+FIELDS_SHARE: Final = 4  # hash fields get at least 1/4 of a cycle's time budget
 
 
 class ActiveExpire:
-    """The cycle's state and statistics. One a server."""
+    """The state and statistics of a server's active expire cycle."""
 
     def __init__(self, ks: Keyspace, clock: Clock, close_unit: Callable[[], None]) -> None:
         """``close_unit`` is called after each deletion."""
@@ -66,7 +64,7 @@ class ActiveExpire:
         self.clock = clock
         self.close_unit = close_unit
         self.enabled = True  # DEBUG SET-ACTIVE-EXPIRE
-        self.stale_share = 0.0  # running estimate of the dead among keys with a TTL, 0 to 1
+        self.stale_share = 0.0  # estimated expired fraction of the keys with a TTL, 0 to 1
         self.time_cap_reached = 0  # cycles that ran out of time
         self.spent_ns = 0
         self.pressed = False  # whether fast cycles are called for
@@ -76,18 +74,19 @@ class ActiveExpire:
 
     @property
     def stale_percent(self) -> float:
-        """expired_stale_perc in INFO."""
+        """The estimated percentage of expired keys among those with a TTL, as shown by INFO."""
         return self.stale_share * 100
 
     def reset_stats(self) -> None:
-        """CONFIG RESETSTAT."""
+        """Reset the statistics (CONFIG RESETSTAT)."""
         self.stale_share = 0.0
         self.time_cap_reached = 0
 
     def run(self, kind: Kind, hz: int, effort: int) -> int:
-        """Run one cycle if it is due; returns how many keys it deleted.
+        """Run one cycle if it is due, and return the number of keys deleted.
 
-        ``hz`` is how often the slow cycle runs, ``effort`` 1 to 10.
+        ``hz`` is the frequency of the slow cycle, and ``effort`` is ``active-expire-effort`` (1 to
+        10).
         """
         if not self.enabled or not self.ks.may_expire:
             return 0
@@ -114,10 +113,10 @@ class ActiveExpire:
         return dead
 
     def _walk(self, page_keys: int, tolerated: float, end_ns: int) -> tuple[int, int]:
-        """Go through the databases until the time is over; how many keys were dead, of how many."""
+        """Expire keys in each database until ``end_ns``; return (keys deleted, keys checked)."""
         dbs = self.ks.dbs
         size = len(dbs)
-        # After a cycle without enough time no database waits longer than one round.
+        # After a cycle that ran out of time, visit all databases so that none is starved.
         count = size if self._cut_short else min(DBS_PER_CYCLE, size)
         self._cut_short = False
         dead_all = seen_all = 0
@@ -139,7 +138,7 @@ class ActiveExpire:
         return dead_all, seen_all
 
     def _walk_fields(self, start_ns: int, budget_ns: int) -> None:
-        """Remove expired fields, until the time for that is over."""
+        """Delete expired hash fields until their time budget is used up."""
         end_ns = max(start_ns + budget_ns, self.clock.steady_ns() + budget_ns // FIELDS_SHARE)
         now_ms = self.ks.now_ms
         for db in self.ks.dbs:
@@ -154,7 +153,7 @@ class ActiveExpire:
                     self._page_of_fields(db, key)
 
     def _page_of_fields(self, db: Database, key: bytes) -> None:
-        """Remove the next fields of a hash, if it still is one and they have expired."""
+        """Delete one page of expired fields from the hash at ``key``, if it is still a hash."""
         ks = self.ks
         value = db.data.get(key)
         if type(value) is not Hash or value.deadlines is None:
@@ -176,7 +175,7 @@ class ActiveExpire:
                 self.close_unit()
 
     def _page(self, db: Database, count: int) -> tuple[int, int]:
-        """Look at the next keys of a database; how many were dead, of how many."""
+        """Expire the next page of a database's keys; return (keys deleted, keys checked)."""
         ks = self.ks
         now_ms, hidden = ks.now_ms, db.hidden
         dead = alive = kept = left_ms = 0
@@ -184,7 +183,7 @@ class ActiveExpire:
         for key in page:
             when_ms = db.expires.get(key)
             if when_ms is None:
-                continue  # gone through what the deletion of another set off
+                continue  # removed as a side effect of an earlier deletion
             if when_ms >= now_ms:
                 alive += 1
                 left_ms += when_ms - now_ms

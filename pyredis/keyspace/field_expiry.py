@@ -1,17 +1,16 @@
-"""Expired fields of hashes: nobody sees them, and whoever meets one removes it.
+"""Lazy expiry of hash fields: an expired field is invisible, and is deleted when accessed.
 
-A field is *past* when its deadline is over: ``now > deadline``. As with keys, what happens then
-depends on who we are: a primary removes the field, with the event `hexpired` and an HDEL for each
-field, and where that was the last one deletes the hash (event `del`, propagated by the same HDEL).
-A replica only hides the field and waits for its primary's HDEL. What a primary sends is applied as
-if time stood still.
+A field is expired ("past") when ``now > deadline``. As with keys, the handling depends on the role.
+A primary deletes the field, emits `hexpired` and propagates an HDEL per field. If that empties the
+hash, it deletes the key too (event `del`, propagated by the same HDEL). A replica only hides the
+field and waits for the primary's HDEL. Commands from the primary ignore expiry.
 
-Met are the fields that a command names. Commands that list a hash leave past fields out and
-where they are; the active cycle takes them away a page at a time. So HLEN, which counts without
-looking, includes them, and a hash may exist though all its fields are past: both as in Redis.
+Only fields that a command names are deleted this way. Commands that list a hash skip expired fields
+but leave them for the active expire cycle. As in Redis, HLEN therefore includes expired fields, and
+a hash can exist although all of its fields have expired.
 
-Everything here is only called for hashes that have `deadlines`. Cost: O(1) a field, removing it
-O(log n).
+These functions are called only for hashes that have `deadlines`. Cost: O(1) to check a field and
+O(log n) to delete it.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ NO_FIELDS: frozenset[bytes] = frozenset()
 
 
 def visible(db: Database, key: bytes, value: Hash, field: bytes) -> bytes | None:
-    """The value of a field, None without one. An expired field is removed."""
+    """Return a field's value, or None if missing or expired. A primary deletes an expired one."""
     past = remove_expired(db, key, value, (field,))
     return None if past else value.fields.get(field)
 
@@ -36,10 +35,9 @@ def visible(db: Database, key: bytes, value: Hash, field: bytes) -> bytes | None
 def remove_expired(
     db: Database, key: bytes, value: Hash, fields: Iterable[bytes]
 ) -> frozenset[bytes]:
-    """Removes those of the fields that have expired, if that is up to us.
+    """Return those of ``fields`` that have expired, deleting them if this server may expire data.
 
-    Returns them: on a replica they are still in the hash. Without fields left the hash is not
-    in the database any more.
+    On a replica they stay in the hash. If the last field is deleted, so is the key.
     """
     ks = db.ks
     if value.deadlines is None or ks.ignore_expiry:
@@ -55,7 +53,7 @@ def remove_expired(
 
 
 def living(db: Database, value: Hash) -> Mapping[bytes, bytes]:
-    """The fields that have not expired; nothing changes. O(n) if some are, else O(1)."""
+    """Return the unexpired fields, leaving the hash as is. O(n) if any has expired, else O(1)."""
     deadlines = value.deadlines
     if deadlines is None or db.ks.ignore_expiry:
         return value.fields
@@ -71,7 +69,10 @@ def living(db: Database, value: Hash) -> Mapping[bytes, bytes]:
 
 
 def sampled(db: Database, key: bytes, value: Hash) -> Hash | None:
-    """The hash to draw fields from, without the expired ones; None if nothing is left."""
+    """Return a hash without expired fields for random sampling, or None if no field is left.
+
+    A primary deletes the expired fields; a server that may not expire data returns a filtered copy.
+    """
     alive = living(db, value)
     if alive is value.fields:
         return value
@@ -86,7 +87,7 @@ def sampled(db: Database, key: bytes, value: Hash) -> Hash | None:
 
 
 def remove_past(db: Database, key: bytes, value: Hash, fields: Sequence[bytes]) -> None:
-    """Removes expired fields, with one event; the hash too if it is empty."""
+    """Delete expired fields and propagate an HDEL for each; delete the key if the hash is empty."""
     ks = db.ks
     for field in fields:
         value.remove(field)
@@ -96,7 +97,7 @@ def remove_past(db: Database, key: bytes, value: Hash, fields: Sequence[bytes]) 
 
 
 def announce_past(db: Database, key: bytes, value: Hash) -> None:
-    """Reports that fields have expired; deletes the hash if it is empty."""
+    """Emit the "hexpired" notification, and delete the key if the hash is now empty."""
     db.changed(key, "hexpired", 0)
     if not value.fields:
         db.remove(key)
@@ -104,7 +105,7 @@ def announce_past(db: Database, key: bytes, value: Hash) -> None:
 
 
 def count_volatile(db: Database) -> int:
-    """How many hashes have fields with a TTL. O(those hashes)."""
+    """Return the number of hashes that have fields with a TTL. O(such hashes)."""
     data = db.data
     return sum(
         1

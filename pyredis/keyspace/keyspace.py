@@ -1,7 +1,7 @@
-"""What the databases of a server share: the time, the counters, and the open unit.
+"""State shared by all databases of a server: the cached time, counters and the execution unit.
 
-The time is fixed once for a batch of commands, so a look-up asks no clock. Databases read the
-fields here directly; whoever sets one changes how all of them behave.
+The time is cached once per batch of commands, so a lookup never reads a clock. Databases read these
+fields directly, so setting one affects all of them.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from pyredis.ports.system import Rng
 
 _LRU_START_S: Final = 1 << 31
-"""What the LRU clock shows at the start, so that keys can have been idle for longer."""
+"""The offset of the LRU clock, which lets a restored key have an idle time above the uptime."""
 
 
 class Keyspace:
-    """All databases of a server and what they share: the time, counters, the open unit."""
+    """All databases of a server and their shared state."""
 
     __slots__ = (
         "dbs",
@@ -53,7 +53,7 @@ class Keyspace:
 
     def __init__(self, count: int, rng: Rng) -> None:
         self.rng = rng
-        self.now_ms = 0  # the calendar
+        self.now_ms = 0  # the wall clock
         self.steady_ms = 0
         self.lru_clock = _LRU_START_S
         self.minutes = 0  # the LFU clock, 16 bits
@@ -64,13 +64,13 @@ class Keyspace:
         self.may_expire = True  # False on a replica, while loading and while writes are paused
         self.ignore_expiry = False  # while the primary's stream or the AOF is run
         self.lazy_expire_unlink = False
-        # Called for each TTL that is not the primary's doing, on a replica that clients write to.
+        # On a writable replica, called for each TTL that a client rather than the primary sets.
         self.on_expiry: Callable[[Database, bytes, int], None] | None = None
-        self.free: Callable[[Value], None] = _drop  # what frees large values slowly
+        self.free: Callable[[Value], None] = _drop  # the lazy freeing hook
         self.hits = self.misses = self.expired = self.expired_fields = 0
         self.dirty = 0  # changes so far; never falls
-        self.observed = False  # somebody derives something from changes
-        self.has_feeds = False  # somebody consumes commands
+        self.observed = False  # WATCH, tracking or notifications need the key changes
+        self.has_feeds = False  # the AOF or the replicas need the commands
         self.work_pending = False  # there is work to do once the running command is over
         self.ready: dict[tuple[Database, bytes], None] = {}
         self.unit = Unit()
@@ -78,11 +78,11 @@ class Keyspace:
 
     @property
     def touch_mode_usual(self) -> int:
-        """What the policy makes of a use of a key."""
+        """The access tracking mode that the eviction policy implies: LFU or LRU."""
         return TOUCH_LFU if self.lfu else TOUCH_LRU
 
     def set_time(self, now_ms: int, steady_ms: int) -> None:
-        """Fix the time by both clocks for what follows. Once a batch, not once a call."""
+        """Cache the wall clock and monotonic times, and derive the LRU and LFU clocks."""
         self.now_ms = now_ms
         if steady_ms != self.steady_ms:
             self.steady_ms = steady_ms
@@ -90,10 +90,10 @@ class Keyspace:
             self.minutes = steady_ms // 60_000 & LFU_MINUTES
 
     def propagate(self, db_index: int, argv: Argv, implied: bool = False, only: str = "") -> None:
-        """Say what is to be executed elsewhere, in place of the running request.
+        """Record a command to propagate instead of the current request.
 
-        ``implied`` commands come in addition to it (the DEL of an expired key). ``only`` names
-        the one kind of feed that is to get it.
+        An ``implied`` command (the DEL of an expired key) is propagated in addition to the request.
+        ``only`` ("aof" or "replicas") restricts the command to one destination.
         """
         if self.has_feeds:
             unit = self.unit
@@ -107,7 +107,7 @@ class Keyspace:
         self.work_pending = True
 
     def tidy(self, steps: int) -> None:
-        """Close gaps in the indexes of keys, looking at so many places of each."""
+        """Compact the key indexes incrementally, examining ``steps`` positions of each."""
         for db in self.dbs:
             if db.key_index is not None:
                 db.key_index.tidy(steps)
@@ -115,12 +115,12 @@ class Keyspace:
                 db.expires_index.tidy(steps)
 
     def expire_argv(self, key: bytes) -> Argv:
-        """How the deletion of an expired key is propagated."""
+        """Return the DEL or UNLINK command that propagates the expiry of a key."""
         return (b"UNLINK" if self.lazy_expire_unlink else b"DEL", key)
 
     @contextlib.contextmanager
     def without_marks(self) -> Any:
-        """Look-ups inside neither mark keys as used nor count (debugging commands)."""
+        """Suspend LRU/LFU updates and hit/miss counting in the block, for debugging commands."""
         saved = self.touch_mode, self.hits, self.misses
         self.touch_mode = TOUCH_NOT
         try:
@@ -134,4 +134,4 @@ class Keyspace:
 
 
 def _drop(value: Value) -> None:
-    """Free a value at once: by forgetting it."""
+    """Free a value immediately, by keeping no reference to it."""

@@ -1,22 +1,22 @@
-"""Freeing large values a little at a time.
+"""Lazy freeing: releasing large values incrementally.
 
-When the last reference to a list of a million elements goes, CPython frees them all at
-once and every client waits. UNLINK, FLUSHALL ASYNC and the lazyfree-lazy-... directives
-hand such values here instead: out of the keyspace at once, taken apart piece by piece in the
-background. Redis has a thread for that; under the GIL a thread would win nothing, so the
-cron gives it a slice of time. While a client waits for it (a FLUSHALL that is not ASYNC keeps its
-own client waiting, not the server), there is a slice in every turn of the loop.
+When the last reference to a list of a million elements is dropped, CPython frees them all at once
+while every client waits. UNLINK, FLUSHALL ASYNC and the lazyfree-lazy-... directives pass such
+values here instead: they leave the keyspace immediately and are freed in small steps. Redis uses a
+thread for this. Under the GIL a thread would gain nothing, so the cron gives it a time slice. A
+synchronous FLUSHALL blocks only its own client; while that client waits, a slice runs in every
+event loop iteration.
 
-A value is taken apart blindly: whatever dicts, lists, sets and deques it is made of are
-emptied from their cheap end, and containers found in them are emptied in turn. Two promises
-make that safe: a value that comes here is reachable from nowhere else, and values share
-no containers with one another.
+Freeing is independent of the data type: the dicts, lists, sets and deques inside a value are
+emptied from their cheap end, and nested containers are emptied in turn. Two invariants make this
+safe: a value passed here has no other references, and values never share containers.
 
-Vocabulary: an *object* is a value of a key; ``pending`` and ``freed`` count objects. Small
-values are freed on the spot and not counted.
+``pending`` and ``freed`` count values (Redis' "objects"). Small values passed to ``add`` are freed
+immediately and not counted.
 
-Cost: about 0.1 us an element, 0.4 us a key, and a slice ends within a chunk of its budget. Whole
-dicts go ten times faster, so what is left of a database of strings goes at once when it is little.
+Cost: about 0.1 us per element and 0.4 us per key; a slice overruns its budget by at most one chunk.
+Clearing a whole dict is ten times faster, so a database that holds only strings is cleared in one
+step once it is small enough.
 """
 
 from __future__ import annotations
@@ -32,22 +32,22 @@ if TYPE_CHECKING:
     from pyredis.keyspace.database import Value
     from pyredis.ports.system import Clock
 
-SMALL_MAX: Final = 64  # elements; up to here it is not worth the trouble
+SMALL_MAX: Final = 64  # values with at most this many elements are freed immediately
 SLICE_NS: Final = 1_000_000
-_CHUNK: Final = 256  # elements freed between two looks at the clock
-_AT_ONCE: Final = 50_000  # strings: a dict with no more of them goes in about two milliseconds
+_CHUNK: Final = 256  # elements freed between two clock readings
+_AT_ONCE: Final = 50_000  # a dict of this many strings is cleared in about two milliseconds
 _PARTS_DEPTH: Final = 3  # a value, its list of blocks, ...
 
 _CONTAINERS: Final = frozenset((dict, list, set, deque))
 _PLAIN: Final = STRING_TYPES | {float, str, bool, tuple, type(None)}
-_OURS: Final = "pyredis.types."  # whose parts belong to the value alone
+_OURS: Final = "pyredis.types."  # objects from this package own their containers exclusively
 
 
 _PUBLIC: Final = ("awaited", "done", "freed", "pending", "taken")
 
 
 class LazyFree:
-    """Values on their way out. One a server."""
+    """A server's queue of values that are waiting to be freed."""
 
     __slots__ = ("_clock", "_databases", "_mixed", "_parts", "_values", *_PUBLIC)
 
@@ -55,9 +55,9 @@ class LazyFree:
         self._clock = clock
         self.pending = 0
         self.freed = 0
-        self.taken = 0  # databases that came here so far ...
-        self.done = 0  # ... and that have been freed
-        self.awaited = False  # somebody waits for that
+        self.taken = 0  # databases queued so far
+        self.done = 0  # databases completely freed so far
+        self.awaited = False  # a client is blocked until a database is freed
         self._values: deque[Value] = deque()
         self._databases: deque[dict[bytes, Value]] = deque()
         self._mixed = False  # the next database holds more than strings
@@ -71,18 +71,18 @@ class LazyFree:
         self.pending += 1
 
     def add_database(self, data: dict[bytes, Value]) -> None:
-        """Free all values of a database that was emptied. Takes the dict over."""
+        """Queue all values of a flushed database for freeing. Takes ownership of the dict."""
         if data:
             self._databases.append(data)
             self.taken += 1
             self.pending += len(data)
 
     def reset_stats(self) -> None:
-        """CONFIG RESETSTAT."""
+        """Reset the count of freed values (CONFIG RESETSTAT)."""
         self.freed = 0
 
     def run(self, budget_ns: int = SLICE_NS) -> bool:
-        """Free for about that long; returns whether something is left."""
+        """Free values for about ``budget_ns``, and return whether any remain."""
         if not self.pending:
             return False
         steady_ns = self._clock.steady_ns
@@ -94,7 +94,7 @@ class LazyFree:
         return self.pending > 0
 
     def _step(self) -> None:
-        """Free one chunk of what comes next."""
+        """Free the next chunk."""
         parts = self._parts
         if parts:
             part = parts.pop()
@@ -137,7 +137,7 @@ class LazyFree:
 
 
 def _take_apart(part: Any) -> list[Any]:
-    """Remove a chunk of a container's elements; returns the containers among them."""
+    """Remove a chunk of a container's elements, and return the containers nested in them."""
     kind = type(part)
     removed: list[Any] = []
     if kind is list:
@@ -155,7 +155,7 @@ def _take_apart(part: Any) -> list[Any]:
 
 
 def _containers(value: Any, depth: int = _PARTS_DEPTH) -> Iterator[Any]:
-    """The non-empty builtin containers that an object of ours consists of."""
+    """Yield the non-empty built-in containers that a value consists of."""
     kind = type(value)
     if kind in _CONTAINERS:
         if value:

@@ -1,21 +1,23 @@
-"""Writes of a replica's own, of which its history knows nothing.
+"""Detection of a replica's local writes, which are not part of its replication history.
 
-Whoever holds (replid, offset) passes for one that holds what the first ``offset`` bytes of the
-stream make, and nothing else (``history.py``). A replica can hold more: what clients wrote to it
-(``replica-read-only no``), what a transaction wrote while it changed the part of the server, what
-was evicted or loaded here. No other server gets that. It does no harm as long as the primary is
-another one. But who goes on from this one's offset, once it is the primary, would differ from it
-for good. So it is remembered, and then:
+A (replication ID, offset) pair claims that a server holds exactly the result of the first
+``offset`` bytes of the replication stream (``history.py``). A replica can deviate from that through
+client writes (``replica-read-only no``), a transaction that changed the server's role, or local
+eviction or loading. No other server receives those changes. That is harmless while it stays a
+replica. After its promotion, however, a replica that partially resynchronized from it would differ
+permanently. Local writes are therefore remembered, with these effects:
 
-* a replica that is promoted begins a history instead of forking the old one, so all others get a
-  copy;
-* its RDB files name no history, and who loads one knows by that what it has;
-* a replica that is read-only, and so should be like its primary, asks for a copy at the next link.
+* on promotion, the server starts a new history instead of continuing the old one, so all other
+  servers need a full synchronization;
+* its RDB files contain no replication ID, so a server that loads one cannot resume from it;
+* a read-only replica, which should equal its primary, requests a full synchronization when it
+  next connects.
 
-No command pays for this: all changes are counted anyway (``ks.dirty``), so what was not counted
-while the stream was run is our own.
+This adds no cost per command. All changes are counted anyway (``ks.dirty``), and any change counted
+outside the replication stream is local.
 
-Departure from Redis, where such servers differ until the next full sync, if there is one.
+Differs from Redis, where such servers stay inconsistent until the next full synchronization, if
+any.
 """
 
 from __future__ import annotations
@@ -27,34 +29,34 @@ if TYPE_CHECKING:
 
 
 class OwnWrites:
-    """Whether a replica has any. On a primary there are none: all that it writes is the stream."""
+    """A detector of local writes on a replica. A primary has none: it propagates all its writes."""
 
     __slots__ = ("_known", "_ks", "_streams", "found")
 
     def __init__(self, ks: Keyspace) -> None:
         self._ks = ks
-        self._known = ks.dirty  # changes that have been looked at
+        self._known = ks.dirty  # the change counter at the last check
         self._streams = False
         self.found = False
 
     def forget(self) -> None:
-        """From here on the data are what the history says."""
+        """Clear the record of local writes: the dataset now matches the replication history."""
         self.found = False
         self._known = self._ks.dirty
 
     def look(self) -> bool:
-        """Whether there are any by now."""
+        """Return whether there has been a local write since the last ``forget``."""
         if self._ks.dirty != self._known and not self._streams:
             self._known = self._ks.dirty
             self.found = True
         return self.found
 
     def begin_stream(self) -> None:
-        """What changes now comes from the primary, until ``end_stream``."""
+        """Attribute changes to the primary's replication stream, until ``end_stream``."""
         self.look()
         self._streams = True
 
     def end_stream(self) -> None:
-        """What changes from now on is our own."""
+        """Treat changes as local writes again."""
         self._streams = False
         self._known = self._ks.dirty

@@ -1,22 +1,21 @@
-"""The effects of one unit of execution, gathered once and handed to everybody.
+"""The effects of one execution unit, recorded once and delivered to all consumers.
 
-A unit is one command, one EXEC, one script, one expired or evicted key, together with
-all that it causes. While it runs, the keyspace records two kinds of things in it:
+An execution unit is one command, one EXEC, one script, or one expired or evicted key, together with
+everything it causes. While it runs, the keyspace records two lists:
 
-* *changes* ``(db, key, event)``: what WATCH, key notifications and client tracking
-  derive from;
-* *commands* ``(db index, argv)``: what the AOF and the replicas are to execute so as
-  to arrive at the same data. By default that is the request itself if it changed
-  anything. A handler whose result depends on time, chance or who waited says what to
-  write instead (EXPIRE becomes PEXPIREAT, SPOP becomes SREM).
+* *changes* ``(db, key, event)``, which drive WATCH, keyspace notifications and client tracking;
+* *commands* ``(db index, argv)``, which are propagated to the *feeds* (the AOF and the replicas).
+  By default this is the request itself, if it changed anything. A handler whose result depends on
+  time, randomness or blocking supplies a deterministic replacement (EXPIRE becomes PEXPIREAT,
+  SPOP becomes SREM).
 
-When nobody listens nothing is recorded: the keyspace then only counts its changes. That
-a command changed something shows in this count, so the commonest case, requests that are
-propagated as they came, needs no recording at all: the hot path hands the client's own
-bytes on. Closing the unit wraps several commands in MULTI and EXEC, so they take effect
-together elsewhere too, encodes them once, and gives the same bytes to every feed.
+Without consumers nothing is recorded, and the keyspace only counts changes (``ks.dirty``). That
+counter shows whether a command changed anything, so the most common case, a request propagated
+verbatim, needs no recording either: the hot path forwards the client's own bytes. Closing a unit
+wraps multiple commands in MULTI and EXEC to keep them atomic, encodes them once, and gives the same
+bytes to every feed.
 
-Model: Redis 7's ``propagatePendingCommands``.
+Modeled on Redis 7's ``propagatePendingCommands``.
 """
 
 from __future__ import annotations
@@ -35,15 +34,15 @@ _EXEC: Final = encode_command((b"EXEC",))
 
 
 class Feed(Protocol):
-    """A consumer of closed units. Each keeps its own idea of the database that is selected."""
+    """A consumer of propagated commands (AOF or replicas) that tracks its selected database."""
 
     kind: str
     """"aof" or "replicas": some commands are for one of them only."""
 
     def take(self, db_index: int, wire: bytes, head: bytes = b"") -> None:
-        """One or more whole commands for a database, in RESP.
+        """Append one or more complete RESP-encoded commands for the database ``db_index``.
 
-        ``head``, the MULTI of a transaction, goes before the database is selected.
+        ``head``, the MULTI of a transaction, is written before any SELECT.
         """
         ...
 
@@ -72,11 +71,11 @@ UNWATCHED: Final = frozenset(
         "xgroup-delconsumer"
     ).split()
 )
-"""Events that are no changes to WATCH and to client-side caching."""
+"""Events that WATCH and client-side caching do not treat as modifications."""
 
 
 class Unit:
-    """What has happened since the last close. One a server, reused."""
+    """The effects recorded since the last unit was closed. Each server reuses one instance."""
 
     __slots__ = (
         "apart", "changes", "commands", "depth", "explicit", "implied", "limits", "mark", "time_us",
@@ -86,40 +85,43 @@ class Unit:
         self.changes: list[tuple[Database, bytes, str]] = []
         self.commands: list[tuple[int, Argv]] = []
         self.mark = 0  # the keyspace's count of changes when the running command began
-        self.explicit = False  # the running command said what to propagate
+        self.explicit = False  # the running command has specified what to propagate
         self.depth = 0  # EXEC and scripts hold the unit open
-        self.time_us = 0  # what TIME has said in there, 0 if it was not asked
-        self.limits: dict[int, str] = {}  # commands (by place) that only one kind of feed gets
-        self.implied: set[int] = set()  # commands (by place) that time caused: all feeds get them
-        self.apart = False  # the commands need not take effect together
+        self.time_us = 0  # the result of TIME within this unit; 0 until it is called
+        self.limits: dict[int, str] = {}  # command index -> the only kind of feed that gets it
+        self.implied: set[int] = set()  # indexes of commands caused by expiry; all feeds get them
+        self.apart = False  # the commands are propagated without MULTI and EXEC
 
     def begin_command(self, dirty: int) -> None:
-        """A new command starts inside the unit. ``dirty`` is the count of changes so far."""
+        """Start a new command within the unit. ``dirty`` is the current change counter."""
         self.mark = dirty
         self.explicit = False
 
     def end_command(self, dirty: int, db_index: int, argv: Argv) -> None:
-        """The command is over: by default, a change propagates the request as it came."""
+        """Finish a command: record it for propagation if it changed data and set no replacement."""
         if dirty != self.mark and not self.explicit:
             self.commands.append((db_index, argv))
         self.mark = dirty
         self.explicit = False
 
     def limit(self, since: int, kind: str) -> None:
-        """The commands from that place on are for one kind of feed only, "none" for nobody."""
+        """Restrict the commands from index ``since`` on to one kind of feed ("none" for no feed).
+
+        Commands caused by expiry still go to all feeds.
+        """
         places = range(since, len(self.commands))
         self.limits.update(dict.fromkeys((at for at in places if at not in self.implied), kind))
 
     def part(self) -> None:
-        """The running command has only met what was expired, anywhere among the keys.
+        """Propagate the recorded commands individually, unless inside a transaction or script.
 
-        Outside transactions and scripts the feeds get the commands one by one, since keys that
-        are in no relation to each other should not make a transaction.
+        This is for a command that only deleted the expired keys it came across: deletions of
+        unrelated keys should not form a transaction.
         """
         self.apart = bool(self.commands) and not self.depth
 
     def hand_out(self, feeds: list[Feed]) -> None:
-        """Give the commands to the feeds, as one transaction when there are several."""
+        """Send the recorded commands to the feeds, as one transaction if there are several."""
         commands, self.commands = self.commands, []
         apart, self.apart = self.apart, False
         limits, self.limits = self.limits, {}
@@ -138,7 +140,10 @@ class Unit:
 
 
 def _pieces(commands: list[tuple[int, Argv]], apart: bool) -> list[tuple[int, bytes, bytes]]:
-    """The unit in RESP, cut where the database changes, or into its commands."""
+    """Encode commands as ``(db index, RESP, head)`` tuples for ``Feed.take``.
+
+    A transaction is split wherever the database changes. With ``apart``, each command is one tuple.
+    """
     if apart or len(commands) <= 1:
         return [(db_index, encode_command(argv), b"") for db_index, argv in commands]
     pieces: list[tuple[int, bytes, bytes]] = []

@@ -1,8 +1,8 @@
-"""What handlers see of the node that they work in: the parts that every server of its kind has.
+"""Handler contexts that give access to the components of a node.
 
-Commands that need no part take a plain ``Context``. Those of ``commands/connection`` take a
-``NodeContext`` and so serve every kind of server; those that need data take a ``DataContext``.
-Another kind of server has a context of its own in the same way.
+A handler that needs no component takes a plain ``Context``. The handlers in ``commands/connection``
+take a ``NodeContext``, and so work on every kind of server. Those that need the components of a
+data node take a ``DataContext``. Other kinds of server define their own context in the same way.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class NodeContext(Context):
-    """In any server."""
+    """A handler context that also gives access to the ``Node``, on any kind of server."""
 
     __slots__ = ("node",)
 
@@ -27,7 +27,7 @@ class NodeContext(Context):
 
 
 class DataContext(NodeContext):
-    """In a data node."""
+    """A handler context whose ``node`` is a ``DataNode``."""
 
     __slots__ = ()
 

@@ -1,29 +1,28 @@
-"""INFO: what the server knows about itself, in sections of ``field:value`` lines.
+"""The INFO command: server information in sections of ``field:value`` lines.
 
-Fields, their names and their order are Redis 7.4's, so that monitoring tools find what they
-look for. A node holds the sections that it has; a part may bring one of its own. A field
-of a feature that is not there has the value of a server that does not use it.
+Field names and their order are those of Redis 7.4, so that monitoring tools work. Each node holds
+its own set of sections, and a component may add one. A field for an unsupported feature has the
+value that it has in a server that does not use the feature.
 
-What exists in a C program only is given the nearest meaning:
+Fields specific to a C implementation get the closest meaning:
 
-    gcc_version            the compiler of the Python interpreter
-    atomicvar_api          "gil": nothing runs beside the interpreter's one thread
-    used_memory            what the server has taken since its start, see memory.py
-    allocator_*            CPython reports no more than that: allocated and active are
-                           used_memory, resident is what the process has grown by
+    gcc_version            the compiler that built the Python interpreter
+    atomicvar_api          "gil": only the interpreter's one thread runs
+    used_memory            memory allocated since startup, see memory/meter.py
+    allocator_*            allocated and active equal used_memory, since CPython reports nothing
+                           more; resident is the growth of the process since startup
     rss_overhead_*         the rest of used_memory_rss: the interpreter and the program
-    mem_allocator          "pymalloc", the interpreter's
-    active_defrag_*        always 0, objects cannot be moved
-    io_threaded_*          always 0, there are no such threads
-    allocator_muzzy        always 0, the allocator reports no pages it lent back
-    mem_overhead_db_hashtable_rehashing   always 0, a dict moves to its new table at once
-    reply_buffer_*         always 0, replies are lists and never resized
-    eventloop_cycles       turns of the loop in which a client could be read or written, and of
-                           the cron
-    eventloop_cmd_per_cycle_max   the highest mean of a tenth of a second, rounded up
+    mem_allocator          "pymalloc", the interpreter's allocator
+    active_defrag_*        always 0: objects cannot be moved
+    io_threaded_*          always 0: there are no I/O threads
+    allocator_muzzy        always 0: the allocator does not report released pages
+    mem_overhead_db_hashtable_rehashing   always 0: a dict is resized in one step
+    reply_buffer_*         always 0: output is a list of chunks and is never resized
+    eventloop_cycles       event loop iterations that had client I/O or ran the cron
+    eventloop_cmd_per_cycle_max   the highest mean over 100 ms, rounded up
 
-Percentiles (latencystats) come from counts of calls by the bit length of their nanoseconds:
-within such a bucket calls are taken to be spread geometrically.
+Percentiles (latencystats) come from a histogram with power-of-two buckets, and are interpolated
+geometrically within a bucket.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ _UNSAFE: Final = str.maketrans("#:\n\r", "____")
 
 
 def human(size: int) -> str:
-    """Bytes with a unit, as ``used_memory_human`` has them."""
+    """Format a number of bytes with a unit, as in ``used_memory_human``."""
     if size < 1024:
         return f"{size}B"
     for exponent, unit in enumerate("KMGTP", 1):
@@ -278,7 +277,7 @@ def _persistence(node: DataNode) -> Pairs:
 def _stats(node: Node) -> Pairs:
     engine = node.engine
     stats, pubsub = engine.stats, engine.pubsub
-    of_parts = defaultdict(int, node.figures())  # 0 where there is no such part
+    of_parts = defaultdict(int, node.figures())  # 0 if the node lacks the component
     yield from _traffic(node, of_parts)
     yield "sync_full", of_parts["sync_full"]
     yield "sync_partial_ok", of_parts["sync_partial_ok"]
@@ -337,7 +336,7 @@ def _traffic(node: Node, of_parts: Mapping[str, int]) -> Pairs:
 
 
 def _removals(engine: Engine, of_parts: Mapping[str, int]) -> Pairs:
-    """What expiry and eviction have taken away, and how long that took."""
+    """Yield the INFO stats fields about expiry and eviction."""
     stats = engine.stats
     yield "expired_subkeys", engine.ks.expired_fields
     yield "expired_keys", engine.ks.expired
@@ -468,9 +467,10 @@ def _latencystats(node: Node) -> Pairs:
 
 
 def percentile_us(entry: Entry, wanted: float) -> float:
-    """The duration that so many per cent of a command's calls did not exceed; it has been called.
+    """Return the ``wanted`` percentile (0 to 100) of a command's latency, in microseconds.
 
-    Exact to within a bucket, that is a factor of two; exact for a single call.
+    The command must have been called. The result is accurate to within a factor of two (one
+    bucket), and exact for a single call.
     """
     if sum(map(bool, entry.latency)) == 1:
         return entry.duration_ns / 1000 / entry.calls  # the mean is in that bucket, too
@@ -513,7 +513,7 @@ def _debug(node: DataNode) -> Pairs:
 
 
 class Section(NamedTuple):
-    """One section: its title, and what gives the fields when somebody asks."""
+    """An INFO section: its title, and a function that produces its fields on demand."""
 
     title: str
     fields: Callable[[], Pairs]
@@ -527,7 +527,7 @@ _UNUSUAL: Final = frozenset(("commandstats", "latencystats"))  # are printed onl
 
 
 def common_sections(node: Node) -> dict[str, Section]:
-    """Those that every kind of server has, by name."""
+    """Return the INFO sections that every kind of server has, by name."""
     return {
         "server": Section("Server", lambda: _server(node)),
         "clients": Section("Clients", lambda: _clients(node)),
@@ -540,7 +540,7 @@ def common_sections(node: Node) -> dict[str, Section]:
 
 
 def data_sections(node: DataNode) -> dict[str, Section]:
-    """Those that a data node has beside them."""
+    """Return the additional INFO sections of a data node, by name."""
     return {
         "memory": Section("Memory", lambda: _memory(node)),
         "persistence": Section("Persistence", lambda: _persistence(node)),
@@ -553,9 +553,9 @@ def data_sections(node: DataNode) -> dict[str, Section]:
 
 
 def info(node: Node, sections: Sequence[str] = ()) -> str:
-    """The text of the sections named, in INFO's own order; of the usual ones if none is.
+    """Return the INFO text for the named sections, or the default sections if none is named.
 
-    Case does not matter; names that mean nothing are passed over.
+    Sections appear in the standard order. Names are case-insensitive, and unknown ones are ignored.
     """
     every = frozenset(node.sections) - {"debug"}
     groups = {
@@ -571,7 +571,7 @@ def info(node: Node, sections: Sequence[str] = ()) -> str:
 
 
 def _in_order(node: Node) -> list[str]:
-    """The names of all sections: Redis' own first, then what others have brought."""
+    """Return all section names: those of Redis in their order, then any that components added."""
     known = [name for name in _ORDER if name in node.sections]
     return known + [name for name in node.sections if name not in _ORDER]
 

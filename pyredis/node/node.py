@@ -1,13 +1,13 @@
-"""What a server consists of: an engine, and the parts around it.
+"""The assembly of a server from an engine and its components.
 
-An engine runs commands and names no part (``engine/moments.py`` explains how parts take part). Here
-they are built, each with what it needs of the others. There are two kinds:
+The engine only runs commands; components attach to it through hooks (``engine/moments.py``). This
+module constructs the components and passes each its dependencies. There are two classes:
 
-    Node       what every server has: an engine, users, and machines that talk to other nodes
-    DataNode   the data server: eviction, files, scripts, replication
+    Node       what every server has: an engine, ACL users, and links to other nodes
+    DataNode   a data server, which adds eviction, persistence, scripting and replication
 
-Others are made of a ``Node`` in the same way. Commands find the parts by their context
-(``context.py``).
+Other kinds of server extend ``Node`` in the same way. Command handlers reach the components through
+their context (``context.py``).
 """
 
 from __future__ import annotations
@@ -36,40 +36,40 @@ if TYPE_CHECKING:
 
 
 class Node:
-    """A server with clients and users."""
+    """The base of every kind of server: an engine with ACL users, INFO and graceful shutdown."""
 
     def __init__(self, engine: Engine) -> None:
-        """``engine`` serves this node alone."""
+        """Build the common components around ``engine``, which no other node may share."""
         self.engine = engine
         self.acl = Acl(engine.table, engine.config)
         self.guard = Guard(engine, self.acl)
         self.shutdown = Shutdown(self)
         self.metrics = Metrics(self)
         self.sections = common_sections(self)  # of INFO
-        self.link_users: list[LinkUser] = []  # the parts that talk to other nodes
+        self.link_users: list[LinkUser] = []  # the components with links to other nodes
         engine.ctx = NodeContext(engine, self)
 
     def figures(self) -> dict[str, int]:
-        """What parts have counted, by the names in INFO's section "stats"."""
+        """Return the components' counters, keyed by their field names in INFO stats."""
         return {}
 
     def bus_buffers(self) -> list[int]:
-        """The bytes that wait to be sent, for each link of a cluster's bus."""
+        """Return the number of unsent bytes on each cluster bus link."""
         return []
 
     def drop_bus_packets(self, packet_type: int) -> None:
-        """DEBUG DROP-CLUSTER-PACKET-FILTER. As in Redis, a server without a bus accepts it."""
+        """Handle DEBUG DROP-CLUSTER-PACKET-FILTER; as in Redis, a no-op without a cluster."""
 
     def kill_bus_links(self, direction: bytes, node_id: bytes) -> None:
-        """DEBUG CLUSTERLINK KILL. Raises Error on a server without a bus."""
+        """Handle DEBUG CLUSTERLINK KILL. Raises Error unless cluster mode is enabled."""
         raise Error("ERR Debug option only available for cluster mode enabled setup!")
 
     def streamed_bytes(self) -> tuple[int, int]:
-        """How much of a replication stream has come, and how much was sent."""
+        """Return the number of replication bytes received and sent."""
         return 0, 0
 
     def reset_stats(self) -> None:
-        """CONFIG RESETSTAT: the counters of INFO begin at zero."""
+        """Reset the counters that INFO reports (CONFIG RESETSTAT)."""
         engine, ks = self.engine, self.engine.ks
         engine.stats.reset()
         engine.expire.reset_stats()
@@ -80,34 +80,34 @@ class Node:
             entry.reset()
 
     def flush(self) -> None:
-        """Replies are about to leave in the middle of a batch: write what they confirm."""
+        """Persist pending writes before their replies are sent in the middle of a batch."""
 
     def is_awaited(self) -> bool:
-        """Whether others still lack what they can get from this node only."""
+        """Return whether a shutdown should wait because other nodes still need this one's data."""
         return False
 
     def hurry(self) -> None:
-        """Ask the replicas at once how far they are: the node is about to end."""
+        """Called when a shutdown starts waiting, to request the replicas' offsets at once."""
 
     def go_on_ending(self) -> None:
-        """Called after each batch in which the shutdown still waits."""
+        """Called after each batch while a shutdown is waiting."""
 
     def stay(self) -> None:
-        """The node does not end after all."""
+        """Called when a waiting shutdown is aborted or fails."""
 
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
-        """Do what has to be done before the end; returns the exit status.
+        """Do the final work before exiting, and return the exit status.
 
-        Raises Error if the node cannot end.
+        Raises Error if the node must keep running.
         """
         return 0
 
 
 class DataNode(Node):
-    """A server with data, which may have replicas or be one."""
+    """A server that stores data, as a primary or a replica."""
 
     def __init__(self, engine: Engine) -> None:
-        """The order in which parts are built is that of their jobs in the cron."""
+        """Build the components. Their cron jobs run in the order of construction."""
         super().__init__(engine)
         self.account = Account(engine.ks, engine.clock)
         self.memory = MemoryMeter(engine, self.account)
@@ -135,7 +135,7 @@ class DataNode(Node):
         engine.ctx = DataContext(engine, self)
 
     def figures(self) -> dict[str, int]:
-        """What parts have counted."""
+        """Return the counters of replication, eviction, scripting and forks for INFO stats."""
         evictor, replication, primary = self.evictor, self.replication, self.replication.primary
         return {
             "total_net_repl_input_bytes": replication.received_bytes,
@@ -153,22 +153,22 @@ class DataNode(Node):
         }
 
     def streamed_bytes(self) -> tuple[int, int]:
-        """From our primary, and to our replicas."""
+        """Return the number of bytes received from the primary and sent to replicas."""
         return self.replication.received_bytes, self.replication.primary.sent_bytes
 
     def reset_stats(self) -> None:
-        """The counters of all parts begin at zero."""
+        """Reset the counters of the engine and of all components."""
         super().reset_stats()
         for part in (self.evictor, self.child, self.saver, self.aof, self.replication):
             part.reset_stats()
         self.scripting.evicted_scripts = 0
 
     def flush(self) -> None:
-        """Write the append-only file."""
+        """Write the AOF buffer to the append-only file."""
         self.aof.flush()
 
     def is_awaited(self) -> bool:
-        """Whether replicas lag behind, or one of them is to take over and has not yet."""
+        """Return whether a replica is lagging, or a failover on shutdown is still pending."""
         if self.successor.is_pending():
             return True
         offset = self.replication.history.offset
@@ -178,22 +178,22 @@ class DataNode(Node):
         )
 
     def hurry(self) -> None:
-        """Ask replicas how far they are; have one take over, where that is wanted."""
+        """Request the replicas' offsets at once, and begin the failover on shutdown if enabled."""
         self.successor.begin()
         self.replication.want_acks(urgent=True)
 
     def go_on_ending(self) -> None:
-        """Take the next step of the handover."""
+        """Advance the failover on shutdown."""
         self.successor.advance()
 
     def stay(self) -> None:
-        """Call the handover off."""
+        """Cancel the failover on shutdown."""
         self.successor.stop()
 
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
-        """Save what is to be saved. Raises Error if that fails, unless the end is forced."""
+        """Persist the data and return the exit status. Raises Error on failure, unless forced."""
         self.replication.primary.tell_who_lags()
         self.successor.log_failure()
         self.saver.prepare_exit(wanted.save, wanted.nosave, wanted.force)
-        # A log that could not be written as promised has ended the server already.
+        # An AOF write failure that broke the fsync guarantee has already stopped the server.
         return int(self.aof.lacks_changes)

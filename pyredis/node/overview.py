@@ -1,4 +1,4 @@
-"""Where the memory of a data node is: for INFO, and for MEMORY STATS and DOCTOR."""
+"""The memory breakdown of a data node, for INFO, MEMORY STATS and MEMORY DOCTOR."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class Overview(NamedTuple):
-    """Where the memory is, in bytes: for INFO and for MEMORY STATS and DOCTOR."""
+    """A breakdown of memory use in bytes, and the number of keys."""
 
     used: int
     held: int
@@ -28,43 +28,43 @@ class Overview(NamedTuple):
 
     @property
     def overhead(self) -> int:
-        """All that is no data: clients, replicas, scripts, tables, what there is at the start."""
+        """Memory other than the dataset: startup memory, clients, buffers, scripts, hash tables."""
         others = self.clients + self.replicas + self.backlog + self.aof_buffer + self.scripts
         return self.startup + others + self.tables_bytes
 
     @property
     def tables_bytes(self) -> int:
-        """The tables of all databases."""
+        """The size of the hash tables of all databases."""
         return sum(each.bytes for each in self.tables)
 
     @property
     def dataset(self) -> int:
-        """The rest: names and values of keys."""
+        """The memory used by key names and values: used memory minus overhead."""
         return max(0, self.used - self.overhead)
 
     @property
     def dataset_percent(self) -> float:
-        """How much of what came since the start is data."""
+        """The dataset as a percentage of the memory allocated since startup."""
         return percent(self.dataset, self.used - self.startup)
 
     @property
     def fragmentation(self) -> float:
-        """Resident to used."""
+        """The ratio of resident memory to used memory."""
         return ratio(self.resident, self.used)
 
 
 def ratio(part: int, whole: int) -> float:
-    """0.0 for a part of nothing."""
+    """Return ``part / whole``, or 0.0 if ``whole`` is not positive."""
     return part / whole if whole > 0 else 0.0
 
 
 def percent(part: int, whole: int) -> float:
-    """0.0 for a part of nothing."""
+    """Return ``part`` as a percentage of ``whole``, or 0.0 if ``whole`` is not positive."""
     return 100 * part / whole if whole > 0 else 0.0
 
 
 def overview(node: DataNode) -> Overview:
-    """Measure everything. O(clients + databases)."""
+    """Measure a node's memory use and return the breakdown. O(clients + databases)."""
     engine, memory = node.engine, node.memory
     reading = memory.read()
     replicas, clients = 0, reading.clients

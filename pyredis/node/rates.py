@@ -1,8 +1,7 @@
-"""Rates: how much of something happens a second at present.
+"""The instantaneous per-second rates in INFO, such as ``instantaneous_ops_per_sec``.
 
-Every 100 ms the growth of a counter is turned into a rate; the last 16 of these are averaged,
-so the figure covers the last 1.6 seconds. Sampled by the cron, never where the counting
-is done.
+Every 100 ms the increase of a counter is converted to a rate. The last 16 samples are averaged, so
+a figure covers the last 1.6 seconds. The cron does the sampling, so the counting code pays nothing.
 
 Source: the instantaneous metrics of Redis' INFO.
 """
@@ -21,7 +20,7 @@ PERIOD_MS: Final = 100
 
 
 class Rate:
-    """The growth of one counter a second."""
+    """The moving average of one counter's increase per second."""
 
     __slots__ = ("_last", "_rates")
 
@@ -30,7 +29,7 @@ class Rate:
         self._last = 0
 
     def sample(self, counter: int, elapsed_ms: float) -> None:
-        """Take the counter's present value, so long after the last. O(1)."""
+        """Record the counter's current value, ``elapsed_ms`` after the previous sample. O(1)."""
         self._rates.append(_grown(self._last, counter) * 1000 / elapsed_ms)
         self._last = counter
 
@@ -41,7 +40,7 @@ class Rate:
 
 
 class Metrics:
-    """The rates that INFO shows, and the busiest tenth of a second so far."""
+    """The rates that INFO reports, and the peak number of commands per event loop iteration."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -53,7 +52,7 @@ class Metrics:
         engine.cron_jobs.append(self.cron)
 
     def reset(self) -> None:
-        """CONFIG RESETSTAT."""
+        """Reset all rates (CONFIG RESETSTAT)."""
         self.commands = Rate()
         self.input_bytes = Rate()
         self.output_bytes = Rate()
@@ -64,7 +63,7 @@ class Metrics:
         self.commands_per_cycle_max = 0
 
     def cron(self) -> None:
-        """Take samples if it is time."""
+        """Sample all counters if ``PERIOD_MS`` has passed since the last sample."""
         engine = self._engine
         now_ns = engine.clock.steady_ns()
         elapsed_ms = (now_ns - self._last_ns) / 1_000_000
@@ -89,10 +88,10 @@ class Metrics:
 
 
 def _grown(before: int, now: int) -> int:
-    """By how much a counter has grown; one that was reset in between starts again from 0."""
+    """Return the increase of a counter. A decrease means that it was reset and restarted at 0."""
     return now - before if now >= before else now
 
 
 def commands_processed(engine: Engine) -> int:
-    """How many commands have run since the start or the last reset. O(commands in use)."""
+    """Return the number of commands run since startup or the last reset. O(commands in use)."""
     return sum([entry.calls for entry in engine.table.in_use])

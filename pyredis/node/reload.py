@@ -1,4 +1,4 @@
-"""DEBUG RELOAD and LOADAOF: the data of a running node are loaded anew from its files."""
+"""DEBUG RELOAD and DEBUG LOADAOF: reloading the dataset of a running node from its files."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ _NO_DISK: Final = "ERR this server has no disk"
 def reload_snapshot(
     node: DataNode, save: bool = True, flush: bool = True, merge: bool = False
 ) -> None:
-    """Write the RDB file, then load it. Raises Error.
+    """Write the RDB file (if ``save``) and load it. Raises Error on failure.
 
-    Without ``flush`` the keys of the file come to those that are there; it is an error when
-    a key is there already, unless ``merge`` lets it be replaced.
+    Without ``flush``, the file's keys are added to the existing ones. A duplicate key is then an
+    error, unless ``merge`` allows replacing it.
     """
     engine, saver, replication = node.engine, node.saver, node.replication
     file = saver.place()
@@ -47,9 +47,9 @@ def reload_snapshot(
 
 
 def reload_log(node: DataNode) -> None:
-    """Write out what is to be logged, and load it all anew.
+    """Flush the AOF buffer to disk, then reload the whole dataset from the AOF.
 
-    Raises Error; then the data are as they were.
+    On failure, restores the previous dataset and raises Error.
     """
     engine, saver, aof, dbs = node.engine, node.saver, node.aof, node.engine.ks.dbs
     folder = aof.files.folder
@@ -58,7 +58,7 @@ def reload_log(node: DataNode) -> None:
     if engine.ks.unit.depth:
         raise Error("ERR DEBUG LOADAOF cannot be part of a transaction")
     bring_back_functions = saver.functions.undo()
-    engine.own_writes.begin_stream()  # the log has what the stream has
+    engine.own_writes.begin_stream()  # replaying the AOF is not a local write
     contents = [db.clear() for db in dbs]
     try:
         aof.feed.flush_and_sync()
@@ -66,7 +66,7 @@ def reload_log(node: DataNode) -> None:
         saver.functions.put_all([], Policy.FLUSH)
         if not aof.files.manifest.empty:
             loading = AofLoading(saver, folder, aof.files.manifest)
-            saver.loading_is(loading)  # a slow script in it lets others ask
+            saver.loading_is(loading)  # clients may be served during a slow script in the AOF
             while loading.step() is not None:
                 pass
     except BaseException as error:

@@ -1,11 +1,11 @@
-"""The orderly end: let other nodes catch up, save, go.
+"""Graceful shutdown: wait for replicas to catch up, save, and exit.
 
-A server whose replicas lag behind holds up writes and waits for them, for ``shutdown-timeout``
-seconds at most, so that a failover afterwards loses nothing. Then the node does what it needs to
-have done. If that fails the server stays, unless it is forced to go; a wait can be called off
-(SHUTDOWN ABORT).
+A server with lagging replicas pauses writes and waits for at most ``shutdown-timeout`` seconds, so
+that a subsequent failover loses no writes. SHUTDOWN ABORT cancels the wait. The node then does its
+final work, such as saving (``Node.prepare_exit``). If that fails, the server keeps running unless
+the shutdown is forced.
 
-Model: Redis' ``prepareForShutdown`` and ``finishShutdown``; log lines are Redis' own.
+Modeled on Redis' ``prepareForShutdown`` and ``finishShutdown``, with Redis' log messages.
 """
 
 from __future__ import annotations
@@ -25,32 +25,32 @@ _FOREVER_MS: Final = 1 << 62
 
 
 class ShutdownOptions(NamedTuple):
-    """How the server is to end."""
+    """The options of the SHUTDOWN command."""
 
     save: bool = False
     nosave: bool = False
     now: bool = False  # do not wait for replicas
-    force: bool = False  # whatever fails
+    force: bool = False  # exit even if saving fails
 
 
 class Shutdown:
-    """The orderly way to ``engine.end``."""
+    """The graceful shutdown procedure of a node, which finishes by calling ``engine.end``."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self._engine = node.engine
         self.wanted = ShutdownOptions()
         self.end_ms: int | None = None  # until when replicas are waited for
-        self._asked: ShutdownOptions | None = None  # put off to the next turn of the cron
+        self._asked: ShutdownOptions | None = None  # deferred to the next cron run
         self._engine.cron_jobs.append(self._cron)
 
     @property
     def waiting(self) -> bool:
-        """Whether the server ends as soon as its replicas have caught up."""
+        """Whether a shutdown is waiting for replicas to catch up."""
         return self.end_ms is not None
 
     def ask_by_signal(self, wanted: ShutdownOptions) -> None:
-        """As ``ask``, but the log says why if the server cannot end. A paused cron puts it off."""
+        """Start a shutdown like ``ask``, but only log a failure. A paused cron defers it."""
         if self._engine.switches.cron_paused:
             self._asked = wanted
             return
@@ -58,15 +58,15 @@ class Shutdown:
             self.ask(wanted)
 
     def _cron(self) -> None:
-        """Do what was put off."""
+        """Start a shutdown that was deferred."""
         if self._asked is not None:
             wanted, self._asked = self._asked, None
             self.ask_by_signal(wanted)
 
     def ask(self, wanted: ShutdownOptions) -> bool:
-        """End the server; False if that has to wait. Raises Error if it cannot end.
+        """Shut the server down and return True, or return False if it must wait for replicas.
 
-        While it waits, another request changes nothing.
+        Raises Error if the shutdown fails. A further request during the wait has no effect.
         """
         engine = self._engine
         if self.waiting:
@@ -85,7 +85,7 @@ class Shutdown:
         return False
 
     def _wait_until(self, end_ms: int | None) -> None:
-        """Look after each batch whether the wait is over; with None, no more."""
+        """Check the replicas after every batch until ``end_ms``; None stops the checks."""
         self.end_ms = end_ms
         self._engine.due.set(Due.SHUTDOWN, self._check, end_ms is not None)
         self._engine.deadlines.set(0, self._deadline, end_ms is not None)
@@ -94,7 +94,7 @@ class Shutdown:
         return self.end_ms
 
     def abort(self) -> None:
-        """Stay. Raises Error if nobody wanted the server to end."""
+        """Cancel a pending shutdown (SHUTDOWN ABORT). Raises Error if there is none."""
         if not self.waiting and self._asked is None:
             raise Error("ERR No shutdown in progress.")
         self._asked = None
@@ -102,7 +102,7 @@ class Shutdown:
         self._stay()
 
     def _check(self) -> None:
-        """Go, if the replicas have caught up or have had their time."""
+        """Finish the shutdown if the replicas have caught up or the timeout has expired."""
         if self.end_ms is None:
             return
         if self._engine.steady_ms < self.end_ms and self._node.is_awaited():

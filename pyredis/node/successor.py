@@ -1,15 +1,15 @@
-"""``auto-failover-on-shutdown``: a primary lets a replica take over before it exits.
+"""``auto-failover-on-shutdown``: a primary fails over to a replica before it exits.
 
-    SHUTDOWN, SIGTERM --> writes wait --> a replica has the whole stream --> it is asked
-        --it is the primary now--> this node exits
-        --it refuses, or takes too long--> the next replica
-        --none is left--> this node exits as the primary, as in Redis
+1. On SHUTDOWN or SIGTERM, writes are paused.
+2. A replica that has the whole replication stream is asked to take over.
+3. If it becomes the primary, this node exits. If it refuses or times out, the next one is asked.
+4. If no replica is left, this node exits as the primary, as in Redis.
 
-Differs from Redis, which has no such option (Valkey has). It is off by default, because it changes
-whose files count: after the next start this node is a replica, and a full sync replaces what it
-has saved. So a primary that keeps its data on disk asks only a replica that has fsynced the whole
-stream to its AOF (``REPLCONF ACK ... FACK``). A replica's save points are not enough: it can be
-killed before it saves. Everything is limited by ``shutdown-timeout``.
+Differs from Redis, which has no such option (Valkey has). It is off by default because it changes
+whose files are authoritative: this node restarts as a replica, and a full synchronization replaces
+what it saved. A primary with persistence therefore asks only a replica that has fsynced the whole
+stream to its AOF (``REPLCONF ACK ... FACK``). A replica's save points are not enough, since it can
+be killed before it saves. ``shutdown-timeout`` limits the whole procedure.
 """
 
 from __future__ import annotations
@@ -26,7 +26,10 @@ FAILOVER_MS: Final = 5000
 
 
 class Successor:
-    """Chooses the replica and asks it, by FAILOVER. A cluster node asks in its own way."""
+    """The failover on shutdown: it selects a replica and promotes it with FAILOVER.
+
+    A cluster node overrides how the replica is promoted.
+    """
 
     def __init__(self, node: DataNode) -> None:
         self._node = node
@@ -36,28 +39,28 @@ class Successor:
         self._end_ms: int | None = None  # until when replicas may catch up; None before ``begin``
 
     def is_enabled(self) -> bool:
-        """Whether a handover is wanted at all."""
+        """Return whether ``auto-failover-on-shutdown`` is on."""
         return self._engine.config.auto_failover_on_shutdown
 
     def needs_disk(self) -> bool:
-        """Whether this node keeps its data over a restart, so that its successor must."""
+        """Return whether this node persists its data, in which case its successor must too."""
         config = self._engine.config
         return bool(config.appendonly or config.save or self._node.shutdown.wanted.save)
 
     def is_pending(self) -> bool:
-        """Whether a replica is taking over, or may still be asked to."""
+        """Return whether a failover is in progress or may still be started."""
         if self._is_asking():
             return True
         is_late = self._end_ms is not None and self._engine.steady_ms >= self._end_ms
         return any(not is_late or self._is_ready(each) for each in self._candidates())
 
     def begin(self) -> None:
-        """Start the handover; writes have been paused."""
+        """Record the final offset and start the catch-up timer. Writes must already be paused."""
         self._final_offset = self._node.replication.history.offset
         self._end_ms = self._engine.steady_ms + CATCH_UP_MS
 
     def advance(self) -> None:
-        """Ask the next replica that is ready, unless one is being asked."""
+        """Start a failover to the next caught-up replica, unless one is in progress."""
         if self._is_asking():
             return
         replica = next(filter(self._is_ready, self._candidates()), None)
@@ -67,12 +70,12 @@ class Successor:
             self._ask(replica)
 
     def stop(self) -> None:
-        """The shutdown is called off. A replica that was asked may still take over."""
+        """Reset after an aborted shutdown. A failover that has started may still complete."""
         self._tried.clear()
         self._end_ms = None
 
     def log_failure(self) -> None:
-        """Say why this node exits as a primary although a handover was wanted."""
+        """Log a warning if failover on shutdown is enabled but no replica has taken over."""
         if self.is_enabled() and self._node.replication.primary.replicas and self._may_ask():
             needed = "has fsynced all data to an AOF" if self.needs_disk() else "has all data"
             self._engine.log("warning", f"No replica has taken over: it takes one that {needed}.")
@@ -93,7 +96,7 @@ class Successor:
         offset = replica.fsynced_offset if self.needs_disk() else replica.acked_offset
         return replica.heard and offset >= self._final_offset
 
-    # What differs in a cluster
+    # Methods that a cluster node overrides
 
     def _may_ask(self) -> bool:
         return self._node.replication.address is None

@@ -1,9 +1,8 @@
-"""What the core asks of the process it runs in: memory, CPU time, and ways to stop.
+"""The interface to the operating system process: memory use, CPU time, crashing and restarting.
 
-The core may not look at ``/proc`` or end the process by itself, so the composition root
-passes a host. `Host`, the base, stands for no process at all: a server inside a test or a
-simulation. It knows nothing, and refuses what only a process can do. ``process/host.py`` has the
-real one.
+Core code may not read ``/proc`` or exit by itself, so a host object is passed in at startup. The
+base class `Host` is for a server without a process of its own, in a test or a simulation: it
+reports zeros and refuses operations that need a process. ``process/host.py`` has the real one.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ _NO_PROCESS = "ERR this server is not a process of its own"
 
 @dataclass(frozen=True, slots=True)
 class MemoryUse:
-    """Bytes of the process: all that is resident, and what of it is its own."""
+    """The resident and the private (not shared) memory of the process, in bytes."""
 
     resident_bytes: int = 0
     private_bytes: int = 0
@@ -26,7 +25,7 @@ class MemoryUse:
 
 @dataclass(frozen=True, slots=True)
 class CpuUse:
-    """Seconds of CPU time: of the process, of children that ended, of the main thread."""
+    """CPU time in seconds: of the process, of its terminated children, and of its main thread."""
 
     system_s: float = 0.0
     user_s: float = 0.0
@@ -37,21 +36,21 @@ class CpuUse:
 
 
 class Line(Protocol):
-    """A connection to another server, used while everything else waits. All raise OSError."""
+    """A blocking connection to another server. Every method may raise OSError."""
 
     def send(self, data: bytes) -> None:
-        """Send all of it."""
+        """Send all of ``data``."""
 
     def read_line(self) -> bytes:
-        """What comes next, up to CRLF and without it."""
+        """Read the next line and return it without its CRLF."""
         raise NotImplementedError
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
 
 
 class Host:
-    """No process: facts are zero or empty, actions are errors."""
+    """The host of a server without a process: values are zero or empty, and most actions fail."""
 
     os = "none"
     arch_bits = 64
@@ -64,46 +63,48 @@ class Host:
     memory_total_bytes = 0
 
     def memory(self) -> MemoryUse:
-        """What the process takes now. Costs a system call or two."""
+        """Return the current memory use of the process. Costs one or two system calls."""
         return MemoryUse()
 
     def lua_bytes(self, measured: int) -> int:
-        """What a Lua state takes, given what was measured. A simulation hides that: it varies."""
+        """Return the size to report for a Lua state. The simulator hides ``measured``, which
+        varies.
+        """
         return measured
 
     def cpu(self) -> CpuUse:
-        """What the process has used so far."""
+        """Return the CPU time that the process has used so far."""
         return CpuUse()
 
     def release_memory(self) -> None:
         """Give freed memory back to the operating system, as far as that can be done."""
 
     def tell_supervisor(self, state: str) -> None:
-        """Tell systemd, if it has started the process, what the server is about to do."""
+        """Send a status notification to systemd, if it supervises the process."""
 
     def show(self, text: str) -> None:
-        """Print text where the process prints its log when it has no file for it."""
+        """Print text to where the log goes when no log file is configured."""
         raise Error(_NO_PROCESS)
 
     def sleep(self, duration_s: float) -> None:
-        """Stop everything for a while."""
+        """Block the whole server for ``duration_s`` seconds."""
         raise Error(_NO_PROCESS)
 
     def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> Line:
-        """Connect to another server; no step may take longer than the time given.
+        """Open a blocking connection to another server; ``timeout_ms`` applies to each operation.
 
-        Raises LookupError for a host that is not known, OSError when it does not answer.
+        Raises LookupError if the host name is unknown, and OSError if the connection fails.
         """
         raise Error(_NO_PROCESS)
 
     def crash(self, how: str) -> None:
-        """End without order: ``segfault``, ``panic``, ``assert`` or ``oom``. Does not return."""
+        """Crash the process; ``how`` is ``segfault``, ``panic``, ``assert`` or ``oom``."""
         raise Error(_NO_PROCESS)
 
     def restart(self, delay_ms: int, orderly: bool) -> None:
-        """Begin anew with the same arguments after a delay.
+        """Restart the process with the same arguments after ``delay_ms``.
 
-        ``orderly`` only notes the wish: the caller ends the server, and the shell starts it
-        again when everything is closed. Otherwise it happens here and now.
+        With ``orderly``, the request is only recorded: the caller shuts the server down, and it is
+        restarted once everything is closed. Otherwise the restart happens inside this call.
         """
         raise Error(_NO_PROCESS)

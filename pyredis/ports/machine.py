@@ -1,28 +1,29 @@
-"""The one shape of everything that talks to other nodes: events in, actions out.
+"""The common interface of the state machines that talk to other nodes: events in, actions out.
 
-A *machine* knows no socket and no clock. It gets what has happened, and returns what to do:
+A state machine uses no sockets and reads no clock. It receives an event and returns actions:
 
     for action in machine.step(now_ms, event):
         perform(action)
 
-The part of the server around it (``LinkUser``) carries out what concerns the server itself: lines
-for the log, files, messages to clients. The actions below are for its driver (``net/driver.py`` on
-real sockets, ``sim/links.py`` in virtual time), which performs them when the batch has ended.
+The component around it (a ``LinkUser``) performs the actions that concern the server itself:
+logging, writing files, messages to clients. The actions defined here go to its driver
+(``net/driver.py`` for real sockets, ``sim/links.py`` in simulation), which performs them at the end
+of the batch (one event loop iteration).
 
-*Persist, then go on*: a file that a machine wants to have written is safe on disk before the next
-action is carried out. Since links are used at the end of the batch only, and replies leave then,
-too, nobody hears of a vote that a restart could forget.
+A file that a state machine asks to persist is durable before its next action is performed. Since
+link actions and replies are sent only at the end of the batch, no other node can learn of a vote
+that a restart could lose.
 
-A *link* is a connection that the machine has asked for, known by a number of the machine's
-own choosing. Each part has a driver of its own, so two machines may choose the same numbers. A link
-that was closed or lost says nothing any more; its number is not used again. ``deadline`` is when
-the machine wants the next ``Tick`` at the latest; it has to be asked again after every step.
+A *link* is an outbound connection, identified by a number that the state machine chooses. Each
+component has its own driver, so different state machines may use the same numbers. A closed or lost
+link produces no more events, and its number is not reused. ``deadline`` returns the latest time for
+the next ``Tick``, and must be called again after every step.
 
-``now_ms`` is the time of a steady clock (``ports.Clock``), which never jumps: so no machine has to
-think of a calendar that was set. One that wants to know of that (a Sentinel in TILT) compares the
-calendar with it: it gets the ``Clock`` as it gets its settings.
+``now_ms`` is monotonic time (``ports.Clock``), so a state machine is unaffected by changes of the
+wall clock. One that must detect such changes (Sentinel's TILT mode) is given the ``Clock`` along
+with its settings, and compares the two clocks.
 
-Links that others open belong to sessions: what comes in by them are commands.
+Inbound connections to the client port are not links but sessions: they carry commands.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from typing import NamedTuple, Protocol
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """Both ends of a connection: where the other side is, and where it meets us."""
+    """The remote and local addresses of a connection, and its transport."""
 
     peer: str
     local: str
@@ -45,36 +46,36 @@ class Address:
 
 
 class Connected(NamedTuple):
-    """A link is open: what was asked for by ``Connect`` has succeeded."""
+    """Event: a ``Connect`` has succeeded and the link is open."""
 
     link: int
     address: Address | None = None  # of both ends, as far as the driver knows
 
 
 class Received(NamedTuple):
-    """Bytes have come, at least one."""
+    """Event: at least one byte has arrived on a link."""
 
     link: int
     data: bytes
 
 
 class Lost(NamedTuple):
-    """A link could not be opened, or the other side or the network has ended it."""
+    """Event: a link could not be opened, or was closed by the peer or by a network failure."""
 
     link: int
     reason: str = ""
-    is_refused: bool = False  # the machine has answered that nobody listens at that port
+    is_refused: bool = False  # connection refused: the host is up, but the port is closed
 
 
 class Tick(NamedTuple):
-    """Time has passed."""
+    """Event: time has passed, so timers may be due."""
 
 
 Event = Connected | Received | Lost | Tick
 
 
 class Connect(NamedTuple):
-    """Open a link. Answered by ``Connected`` or ``Lost``. Names are resolved by the driver."""
+    """Action: open a link, resulting in ``Connected`` or ``Lost``. The driver resolves names."""
 
     link: int
     host: str
@@ -83,26 +84,26 @@ class Connect(NamedTuple):
 
 
 class Send(NamedTuple):
-    """Send bytes; they arrive in order, or the link is lost."""
+    """Action: send bytes on a link. They arrive in order, or the link is lost."""
 
     link: int
     data: bytes
 
 
 class Close(NamedTuple):
-    """End a link; what was sent before may still arrive. Not answered."""
+    """Action: close a link. Data sent earlier may still arrive. No event follows."""
 
     link: int
 
 
 class Hold(NamedTuple):
-    """Read no more from a link: what comes waits, in the end with the sender. Not answered."""
+    """Action: stop reading from a link, applying backpressure to the sender. No event follows."""
 
     link: int
 
 
 class Resume(NamedTuple):
-    """Read again from a link that was held. Not answered."""
+    """Action: resume reading from a link after ``Hold``. No event confirms it."""
 
     link: int
 
@@ -111,12 +112,12 @@ Action = Connect | Send | Close | Hold | Resume
 
 
 class LinkUser(Protocol):
-    """A part of a server that has links to other nodes: a machine with what belongs to it."""
+    """A server component that wraps a state machine and has links to other nodes."""
 
     def deliver(self, event: Event) -> None:
-        """Something has happened to one of its links. Called inside a batch."""
+        """Handle an event on one of the component's links. Called inside a batch."""
         ...
 
     def take_actions(self) -> Sequence[Action]:
-        """What is to be done with its links, in that order. Asked after each batch."""
+        """Return and clear the pending link actions, in order. Called after each batch."""
         ...

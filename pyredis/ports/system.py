@@ -1,6 +1,6 @@
-"""What the core may not reach for itself: time, chance, files and processes, passed in.
+"""Interfaces to what core code may not access directly: time, randomness, files and processes.
 
-The composition root passes the machine's; tests and the simulator pass their own.
+A real server is given the operating system's implementations; tests and the simulator pass fakes.
 """
 
 from __future__ import annotations
@@ -12,45 +12,46 @@ from typing import NamedTuple, Protocol
 
 
 class Clock(Protocol):
-    """Two clocks. Nothing says how they relate, as the calendar may be set at any time.
+    """A wall clock and a monotonic clock, with no fixed relation between them.
 
-    The *calendar* is for what outlives the process or is shown to people: when keys expire, when
-    data were saved. The *steady* clock is for all else: timeouts, periods, ages.
+    The wall clock can be set at any time. It is for times that outlive the process or are shown to
+    users, such as key expiry and the time of the last save. The monotonic ("steady") clock is for
+    everything else: timeouts, intervals and ages.
     """
 
     def now_ms(self) -> int:
-        """The calendar: Unix time in milliseconds; may jump."""
+        """Return the wall clock time in Unix milliseconds. It may jump in either direction."""
         ...
 
     def now_us(self) -> int:
-        """The same in microseconds: for TIME and MONITOR, which print that many digits."""
+        """Return the wall clock time in Unix microseconds, for TIME and MONITOR."""
         ...
 
     def steady_ns(self) -> int:
-        """The steady clock: nanoseconds since some fixed point. Never goes back, never jumps."""
+        """Return the monotonic time in nanoseconds since an arbitrary point. It never jumps."""
         ...
 
 
 class SystemClock:
-    """The machine's clocks."""
+    """The operating system's clocks."""
 
     __slots__ = ()
 
     def now_ms(self) -> int:
-        """Unix time in milliseconds."""
+        """Return the Unix time in milliseconds."""
         return time.time_ns() // 1_000_000
 
     def now_us(self) -> int:
-        """Unix time in microseconds."""
+        """Return the Unix time in microseconds."""
         return time.time_ns() // 1000
 
     steady_ns = staticmethod(time.perf_counter_ns)
 
 
 class ManualClock:
-    """Clocks that move by order only, for tests and simulations.
+    """A manually advanced clock for tests and simulations.
 
-    Both go on by ``advance``. To set ``time_ms`` is to set the calendar alone.
+    ``advance`` moves both clocks. Assigning to ``time_ms`` changes only the wall clock.
     """
 
     __slots__ = ("steady_ms", "time_ms")
@@ -60,43 +61,43 @@ class ManualClock:
         self.steady_ms = 0
 
     def now_ms(self) -> int:
-        """The calendar, in milliseconds."""
+        """Return the wall clock time in milliseconds."""
         return self.time_ms
 
     def now_us(self) -> int:
-        """The same time, in microseconds."""
+        """Return the wall clock time in microseconds."""
         return self.time_ms * 1000
 
     def steady_ns(self) -> int:
-        """The steady clock, in nanoseconds."""
+        """Return the monotonic time in nanoseconds."""
         return self.steady_ms * 1_000_000
 
     def advance(self, duration_ms: int) -> None:
-        """Let ``duration_ms`` pass."""
+        """Advance both clocks by ``duration_ms``."""
         self.time_ms += duration_ms
         self.steady_ms += duration_ms
 
 
 Rng = random.Random
-"""Source of chance: ``random.Random``, seeded in tests, from the system otherwise."""
+"""The random number generator: seeded explicitly in tests, and by the system otherwise."""
 
 
 class Output(Protocol):
-    """A file being written, at its end. Every method may raise OSError."""
+    """A file open for appending. Every method may raise OSError."""
 
     @property
     def size(self) -> int:
-        """How many bytes it has: after a failed ``write`` it shows how much of it is there."""
+        """The file size in bytes, including whatever a failed ``write`` managed to append."""
         ...
 
     @property
     def syncing(self) -> bool:
-        """Whether a sync begun by ``sync_later`` is going on."""
+        """Whether a background fsync started by ``sync_later`` is in progress."""
         ...
 
     @property
     def sync_error(self) -> OSError | None:
-        """What the last sync that was begun by ``sync_later`` failed with."""
+        """The error of the last background fsync, or None if it succeeded."""
         ...
 
     def write(self, data: bytes) -> None:
@@ -104,101 +105,101 @@ class Output(Protocol):
         ...
 
     def sync(self) -> None:
-        """Return when everything written is on the medium."""
+        """Block until all written data is durable (fsync)."""
         ...
 
     def sync_later(self) -> None:
-        """Begin to put everything written so far on the medium, without waiting for it.
+        """Start a background fsync of the data written so far.
 
-        Only when no such sync is going on. It raises nothing: see ``sync_error``.
+        Must not be called while one is in progress. Never raises: see ``sync_error``.
         """
         ...
 
     def truncate(self, size: int) -> None:
-        """Cut the file to so many bytes."""
+        """Truncate the file to ``size`` bytes."""
         ...
 
     def close(self) -> None:
-        """No more is written. What was not synced may still be lost."""
+        """Close the file. Data that was not synced may still be lost in a crash."""
         ...
 
 
 class Input(Protocol):
-    """A file being read, from its beginning."""
+    """A file open for sequential reading."""
 
     size: int
 
     def read(self, size: int) -> bytes:
-        """The next bytes, at most so many; none at the end. Raises OSError."""
+        """Read up to ``size`` bytes; return b"" at the end of the file. May raise OSError."""
         ...
 
     def close(self) -> None:
-        """No more is read. Cannot fail: nothing that was written depends on it."""
+        """Close the file. Never raises, since no written data depends on it."""
         ...
 
 
 class Disk(Protocol):
-    """The folder that a server keeps its files in. Every method may raise OSError.
+    """The directory in which a server keeps its files. Every method may raise OSError.
 
-    A name may also be that of a file in a folder inside, with one slash in it.
+    A name may contain one slash, to refer to a file in a subdirectory.
     """
 
     @property
     def folder(self) -> str:
-        """Where it is, to be shown to people."""
+        """The path of the directory, for display."""
         ...
 
     def sub(self, name: str) -> Disk:
-        """A folder inside. It need not be there: see ``make``."""
+        """Return a subdirectory, which need not exist yet (see ``make``)."""
         ...
 
     def fixed(self) -> Disk:
-        """The folder that this is now, whatever ``dir`` is changed to afterwards. Cannot fail."""
+        """Return a handle to this directory that ignores later changes of ``dir``. Never raises."""
         ...
 
     def make(self) -> None:
-        """Have the folder itself be there, if it is not."""
+        """Create the directory if it does not exist."""
         ...
 
     def names(self) -> list[str]:
-        """The names of all files and folders in it, sorted; none if it is not there itself."""
+        """Return the sorted names of the directory's entries; empty if it does not exist."""
         ...
 
     def exists(self, name: str) -> bool:
-        """Whether there is a file or a folder of that name."""
+        """Return whether a file or directory of that name exists."""
         ...
 
     def size(self, name: str) -> int:
-        """How many bytes a file has; FileNotFoundError if there is none."""
+        """Return a file's size in bytes. Raises FileNotFoundError if it does not exist."""
         ...
 
     def create(self, name: str) -> Output:
-        """A new file, or an old one emptied."""
+        """Open a file for writing, creating it or truncating it to zero length."""
         ...
 
     def append(self, name: str) -> Output:
-        """A file to be written at its end; a new one if there is none."""
+        """Open a file for appending, creating it if necessary."""
         ...
 
     def open(self, name: str) -> Input:
-        """A file to be read; FileNotFoundError if there is none."""
+        """Open a file for reading. Raises FileNotFoundError if it does not exist."""
         ...
 
     def rename(self, old: str, new: str) -> None:
-        """Give a file another name, at one instant in place of what had it."""
+        """Rename a file atomically, replacing any file named ``new``."""
         ...
 
     def remove(self, name: str) -> None:
-        """Take a file away."""
+        """Delete a file."""
         ...
 
     def sync_folder(self) -> None:
-        """Return when names given and taken so far are on the medium."""
+        """Fsync the directory, making earlier creations, renames and deletions durable."""
         ...
 
 
 class ChildReport(NamedTuple):
-    """How far a child has come: keys done, and what copying on write costs so far."""
+    """The progress of a child process: keys processed, and copy-on-write memory."""
 
     keys: int = 0
     cow_bytes: int = 0
@@ -206,9 +207,9 @@ class ChildReport(NamedTuple):
 
 
 class ChildEnd(NamedTuple):
-    """How a child has ended: by a signal, or else with an exit status.
+    """How a child process terminated: by a signal, or else with an exit status.
 
-    ``excused``: it was ordered to end (by SIGUSR1), so that it has ended is no failure.
+    ``excused`` means that it was killed on purpose (by SIGUSR1), which does not count as a failure.
     """
 
     status: int
@@ -217,59 +218,63 @@ class ChildEnd(NamedTuple):
 
     @property
     def succeeded(self) -> bool:
-        """Whether it has done what it was for."""
+        """Whether the child exited normally with status 0."""
         return not self.status and not self.signal
 
 
 Report = Callable[[int], None]
-"""Called by a child's job now and then, with the number of keys done so far."""
+"""A progress callback, which a child's job calls periodically with the number of keys done."""
 
 Job = Callable[[int, Report], bool]
-"""What a child does: gets its process id; returns whether all went well."""
+"""The function that a child runs. It takes the child's process ID and returns True on success."""
 
 Write = Callable[[bytes], None]
-"""Hands bytes to the server. Waits while the server has not read enough of the earlier ones."""
+"""Sends bytes from the child to the server, blocking while too much earlier data is unread."""
 
 StreamJob = Callable[[int, Report, Write], bool]
-"""A job with something to send to the server. It ends early if the server stops reading."""
+"""A job that streams data to the server. It ends early if the server closes the stream."""
 
 
 class Children(Protocol):
-    """Runs a job beside the server, on the data as they are at that instant; one at a time."""
+    """A runner of background jobs, one at a time, each on a snapshot of the data (as by fork)."""
 
     def start(self, title: str, job: Job) -> int:
-        """Begin; returns the child's process id. Raises OSError if that cannot be done."""
+        """Start a job and return the child's process ID. Raises OSError on failure."""
         ...
 
     def start_stream(self, title: str, job: StreamJob) -> int:
-        """As ``start``, for a job whose bytes ``read_stream`` gives; the last stream is closed."""
+        """Start a job whose output ``read_stream`` returns, closing any previous stream."""
         ...
 
     def read_stream(self, size: int) -> bytes | None:
-        """The next bytes of the child, at most so many; b"" at the end, None if none are there.
+        """Read up to ``size`` bytes from the child: b"" at the end, None if none are available yet.
 
-        The end comes also when the child dies: only ``poll`` says whether all went well, and
-        either of the two may be seen first.
+        The stream also ends if the child dies, so only ``poll`` tells whether the job succeeded.
+        The end of the stream and the child's exit may be observed in either order.
         """
         ...
 
     def watch_stream(self, on_readable: Callable[[], None] | None) -> None:
-        """Call that, as a batch of its own, whenever ``read_stream`` has something; or stop it."""
+        """Set the callback that runs, in its own batch, when the stream is readable; None clears
+        it.
+        """
         ...
 
     def close_stream(self) -> None:
-        """No more is read: a child that still writes comes to its end. Does nothing if closed."""
+        """Close the stream if it is open. A child that is still writing then terminates."""
         ...
 
     def poll(self) -> ChildEnd | None:
-        """The end of the child once it has come, then never again. Does not wait."""
+        """Return the child's exit result once, when it has terminated; otherwise None. Never
+        blocks.
+        """
         ...
 
     @property
     def report(self) -> ChildReport:
-        """What the child has reported last; complete once its end has come."""
+        """The child's latest progress report, which is final once the child has terminated."""
         ...
 
     def kill(self) -> None:
-        """Order the child to end at once. ``poll`` returns its end later, as excused."""
+        """Kill the child. ``poll`` later reports its termination as ``excused``."""
         ...

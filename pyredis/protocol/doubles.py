@@ -1,25 +1,24 @@
-"""Numbers that are not integers: how Redis reads, adds and prints them.
+"""Floating-point numbers, parsed, added and formatted exactly as Redis does.
 
-Scores are IEEE doubles, and Python's float is the same thing, so only the text differs:
+Scores are IEEE doubles, like Python's float, so only the text conversions differ:
 
-    reading   C's strtod with conditions: no blanks, nothing behind the number, no NaN, no
-              overflow and no underflow to zero. Hexadecimal (0x1.8p1) and inf are numbers.
-              Python's float() reads the decimal forms alike, but also takes blanks and 1_000.
-    printing  the form of Redis 7.2: integers up to 2**62 in full, everything else by its
-              shortest digits that read back to the same double. The layout of these digits is
-              that of the fpconv library, see `format_double`. (Redis 7.0 printed %.17g, hence
-              its 0.10000000000000001.) fpconv's Grisu2 misses the shortest digits about once
-              in a thousand doubles and then prints one digit more; repr() never does. Both
-              texts read back to the same double.
+    parsing     C's strtod with restrictions: no whitespace, no trailing characters, no NaN, no
+                overflow and no underflow to zero. Hexadecimal (0x1.8p1) and inf are accepted.
+                Python's float() agrees on decimals, but also accepts whitespace and 1_000.
+    formatting  as in Redis 7.2: integers up to 2**62 in full, everything else with the shortest
+                digits that round-trip, laid out as by the fpconv library (see `format_double`).
+                Redis 7.0 used %.17g, hence its 0.10000000000000001. For about one double in a
+                thousand, fpconv's Grisu2 prints one digit more than necessary; repr() never does.
+                Both texts parse to the same double.
 
-INCRBYFLOAT and HINCRBYFLOAT compute in x86's 80-bit long double and print %.17Lf without the
-trailing zeros. Seventeen places show where a double's bits would end, so plain floats would give
-10.59999999999999964 instead of 10.6. Decimal would round elsewhere too. What is exact is simple
-enough in integers: a long double is `mantissa * 2**exponent` with a mantissa of 64 bits, and
-sum and quotient are computed exactly, then rounded once, half to even.
+INCRBYFLOAT and HINCRBYFLOAT compute in x86's 80-bit long double and print %.17Lf without trailing
+zeros. Seventeen decimals expose a double's rounding error, so plain floats would give
+10.59999999999999964 instead of 10.6. Decimal would round differently too. Long doubles are
+therefore emulated with integers, as `mantissa * 2**exponent` with a 64-bit mantissa. Sums and
+quotients are computed exactly and then rounded once, half to even.
 
-Range scores (ZRANGEBYSCORE's min and max) pass through strtod without those conditions: leading
-blanks, overflow (to inf) and even the empty text (0) are accepted there.
+Range bounds (ZRANGEBYSCORE's min and max) use strtod without the restrictions: leading whitespace,
+overflow (to inf) and even the empty string (0) are accepted.
 """
 
 from __future__ import annotations
@@ -30,8 +29,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 _INTEGER_MAX: Final = float(2**62)  # integers up to here are printed as such
-_PLACES_MAX: Final = 6  # with so many places the point is used whatever the magnitude
-_ZEROS_MAX: Final = 6  # so many zeros are appended to print a large integer in full
+_PLACES_MAX: Final = 6  # up to this many decimal places, fixed notation is always used
+_ZEROS_MAX: Final = 6  # limits the zeros appended to print a large integer in full
 _UNDERSCORE: Final = 95  # a byte is found ten times faster as a number than as a string
 
 _PLAIN = re.compile(rb"[-0-9.,]*")  # what float() either reads as Redis does, or refuses
@@ -52,7 +51,7 @@ _NUMBER = re.compile(
 
 
 def format_double(x: float) -> bytes:
-    """Returns the text of a score as Redis 7.2 replies it; also inf, -inf, nan and -0.
+    """Return the text of a score as Redis 7.2 replies it; also inf, -inf, nan and -0.
 
     Let the shortest digits be d1…dn, so that |x| = d1…dn * 10**k = d1.d2…dn * 10**e. Then:
       1. an integer up to 2**62 in magnitude is printed exactly;
@@ -73,7 +72,7 @@ def format_double(x: float) -> bytes:
 
 
 def format_scan_score(x: float) -> bytes:
-    """Returns a score as ZSCAN of Redis 7.2 prints it for a large set: still 17 digits (%.17g).
+    """Return a score as ZSCAN of Redis 7.2 prints it for a large set: still 17 digits (%.17g).
 
     ZSCAN of a small (listpack) set replies the stored text, which is `format_double`.
     """
@@ -81,7 +80,7 @@ def format_scan_score(x: float) -> bytes:
 
 
 def _lay_out(text: str) -> str:
-    """Returns the repr of a finite double re-arranged by the cases 2 to 4."""
+    """Return the repr of a finite double re-arranged by the cases 2 to 4."""
     sign = "-" if text[0] == "-" else ""
     significand, _, scale = text.removeprefix("-").partition("e")
     whole, _, places = significand.partition(".")
@@ -99,7 +98,7 @@ def _lay_out(text: str) -> str:
 
 
 def parse_double(text: bytes) -> float:
-    """Returns the double that `text` spells; raises ValueError where Redis refuses it."""
+    """Parse a double. Raises ValueError for any text that Redis rejects."""
     if len(text) < 20 and text.isdigit():
         return float(text)  # whole numbers are the most common, and none is refused
     try:
@@ -112,7 +111,7 @@ def parse_double(text: bytes) -> float:
 
 
 def parse_doubles(texts: Sequence[bytes]) -> list[float]:
-    """Returns the doubles that texts spell, as ``parse_double`` does, quickly if all are plain."""
+    """Parse each text like ``parse_double``, with a fast path for plain decimal numbers."""
     found: list[float] = []
     for start in range(0, len(texts), _AT_ONCE):
         found += _parse_some(texts[start : start + _AT_ONCE])
@@ -127,7 +126,7 @@ def _parse_some(texts: Sequence[bytes]) -> list[float]:
 
 
 def _parse_unusual(text: bytes) -> float:
-    """Returns what is literally zero, infinite or hexadecimal; raises ValueError for the rest."""
+    """Parse a literal zero, an infinity or a hexadecimal number; raise ValueError if invalid."""
     number = _NUMBER.fullmatch(text)
     if number is None:
         raise ValueError("not a number")
@@ -146,10 +145,10 @@ def _parse_unusual(text: bytes) -> float:
 
 
 def parse_range_double(text: bytes) -> float:
-    """Returns the score that bounds a range, read by bare strtod; raises ValueError.
+    """Parse a score range bound as plain strtod does. Raises ValueError if invalid or NaN.
 
-    What follows a NUL is not seen, the empty text is 0, and leading blanks are skipped.
-    Too large becomes infinite, too small becomes zero. NaN is refused.
+    Anything after a NUL is ignored, the empty string is 0, and leading whitespace is skipped.
+    Overflow gives infinity, and underflow gives zero.
     """
     text = text.partition(b"\0")[0]
     if not text:
@@ -172,7 +171,7 @@ _EXPONENT_MIN: Final = -16445  # of the smallest denormal, 2**-16445
 _EXPONENT_MAX: Final = 16384 - _MANTISSA_BITS  # of a mantissa of full length
 _INFINITE: Final = 1 << 20  # the exponent that marks an infinity
 _DIGITS_MAX: Final = 5 * 1024 - 1  # longer texts are refused
-_CLAMP: Final = 50_000  # no text short enough makes up for such an exponent, of 2 or of 10
+_CLAMP: Final = 50_000  # with a larger exponent, any accepted text overflows or underflows
 _DECIMALS: Final = 17
 _CHUNK: Final = 4000  # decimal digits that int() and str() convert with their limit at 4300
 _CHUNK_UNIT: Final[int] = 10**_CHUNK
@@ -186,14 +185,14 @@ class LongDouble(NamedTuple):
 
     @property
     def finite(self) -> bool:
-        """Returns whether this is a number proper and not an infinity."""
+        """Whether the value is finite."""
         return self.exponent != _INFINITE
 
 
 def parse_long_double(text: bytes) -> LongDouble:
-    """Returns the long double that `text` spells; raises ValueError where Redis refuses it.
+    """Parse a long double. Raises ValueError for any text that Redis rejects.
 
-    Infinities are numbers here; it is the sum that may not be one.
+    Infinities are accepted here; ``add_long_doubles`` rejects an infinite result.
     """
     number = _NUMBER.fullmatch(text) if len(text) <= _DIGITS_MAX else None
     if number is None:
@@ -218,7 +217,7 @@ def parse_long_double(text: bytes) -> LongDouble:
 
 
 def add_long_doubles(a: LongDouble, b: LongDouble) -> LongDouble:
-    """Returns the rounded sum; raises OverflowError when it is NaN or infinite."""
+    """Return the rounded sum. Raises OverflowError when it is NaN or infinite."""
     if a.finite and b.finite:
         low = min(a.exponent, b.exponent)
         exact = (a.mantissa << (a.exponent - low)) + (b.mantissa << (b.exponent - low))
@@ -229,7 +228,7 @@ def add_long_doubles(a: LongDouble, b: LongDouble) -> LongDouble:
 
 
 def format_long_double(x: LongDouble) -> bytes:
-    """Returns a finite number with up to 17 decimals and no trailing zeros; zero has no sign.
+    """Return a finite number with up to 17 decimals and no trailing zeros; zero has no sign.
 
     The value is rounded half to even, as printf does. Raises ValueError for infinities.
     """
@@ -247,7 +246,7 @@ def format_long_double(x: LongDouble) -> bytes:
 
 
 def _clamped(exponent: bytes | None) -> int:
-    """Returns a written exponent, cut to where the result is settled anyway."""
+    """Parse an exponent, clamped to a magnitude beyond which the result no longer changes."""
     if exponent is None:
         return 0
     sign = -1 if exponent[:1] == b"-" else 1
@@ -256,18 +255,18 @@ def _clamped(exponent: bytes | None) -> int:
 
 
 def _scaled(mantissa: int, k: int) -> LongDouble:
-    """Returns mantissa * 10**k, rounded."""
+    """Return mantissa * 10**k, rounded."""
     if k >= 0:
         return _rounded(mantissa * 10**k if mantissa else 0, 0)
     divisor = 10**-k
     shift = max(0, _MANTISSA_BITS + 2 + divisor.bit_length() - mantissa.bit_length())
     quotient, rest = divmod(abs(mantissa) << shift, divisor)
-    quotient = quotient << 1 | (rest > 0)  # the last bit says: there is more below
+    quotient = quotient << 1 | (rest > 0)  # a sticky bit, for correct rounding
     return _rounded(quotient if mantissa >= 0 else -quotient, -shift - 1)
 
 
 def _rounded(mantissa: int, exponent: int) -> LongDouble:
-    """Returns the long double nearest to mantissa * 2**exponent, ties to the even mantissa."""
+    """Return the long double nearest to mantissa * 2**exponent, ties to the even mantissa."""
     magnitude = abs(mantissa)
     excess = max(magnitude.bit_length() - _MANTISSA_BITS, _EXPONENT_MIN - exponent)
     if excess > 0:
@@ -281,7 +280,7 @@ def _rounded(mantissa: int, exponent: int) -> LongDouble:
 
 
 def _shifted(magnitude: int, bits: int) -> int:
-    """Returns magnitude / 2**bits for bits > 0, rounded half to even."""
+    """Return magnitude / 2**bits for bits > 0, rounded half to even."""
     kept = magnitude >> bits
     dropped = magnitude - (kept << bits)
     half = 1 << (bits - 1)
@@ -289,14 +288,14 @@ def _shifted(magnitude: int, bits: int) -> int:
 
 
 def _int_of(digits: bytes) -> int:
-    """Returns int(digits), also beyond the length that int() takes."""
+    """Return int(digits), even beyond Python's limit on the number of digits."""
     if len(digits) <= _CHUNK:
         return int(digits)
     return int(digits[:-_CHUNK]) * _CHUNK_UNIT + int(digits[-_CHUNK:])
 
 
 def _digits_of(n: int) -> str:
-    """Returns str(n), also beyond the length that str() gives."""
+    """Return str(n), even beyond Python's limit on the number of digits."""
     if n < _CHUNK_UNIT:
         return str(n)
     head, tail = divmod(n, _CHUNK_UNIT)

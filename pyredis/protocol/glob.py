@@ -1,35 +1,35 @@
-"""Glob patterns as Redis understands them: KEYS, SCAN, PSUBSCRIBE, ACL, CONFIG GET.
+"""Redis' glob-style pattern matching, for KEYS, SCAN, PSUBSCRIBE, ACL and CONFIG GET.
 
-A pattern is a row of elements: `*` stands for any run of bytes, every other element (`?`, a
-bracket, an escape, a plain byte) stands for exactly one. So between two stars lies a *segment*
-of fixed length. The first segment has to be at the beginning of the text and the last one at
-its end. For those between, taking the leftmost place where a segment fits is never wrong:
-whatever a later place would leave for the rest, the leftmost leaves more. That makes going back
-needless, also for `a*a*a*a*b`.
+A pattern is a sequence of *elements*. `*` matches any run of bytes; every other element (`?`, a
+bracket class, an escape, a literal byte) matches exactly one. The stars thus divide a pattern into
+*segments* of fixed length. The first segment must match at the start of the text and the last at
+its end. For each inner segment the leftmost match is always safe, because it leaves the most text
+for the rest. No backtracking is needed, even for `a*a*a*a*b`.
 
-A segment that leaves no choice is found by ``bytes.find``, and so is the first place where any
-other can be, by the longest part of it that leaves none. From there it is sought by *Shift-And*
-(Baeza-Yates and Gonnet, "A new approach to text searching", 1992): a number whose bit i says
-that the first i + 1 elements fit the bytes just read. The next byte shifts all bits on, and a
-mask clears those of elements that it does not fit.
+A literal segment is found with ``bytes.find``. For any other segment, ``bytes.find`` on its longest
+literal run gives the first possible position, and the search continues with the Shift-And algorithm
+(Baeza-Yates and Gonnet, "A new approach to text searching", 1992). Bit i of its state means that
+the first i + 1 elements match the bytes just read. Each byte shifts the state, and a mask clears
+the bits of the elements that reject that byte.
 
-Cost. Patterns come from clients, in any length, so nothing may cost more than it does in Redis. A
-text cannot fit a pattern with more elements than it has bytes: a pattern is read only as far as
-the longest text makes necessary. Matching is O(text) for most patterns; a bad one costs
-O(text * segment / 30), where Redis needs O(text * pattern). Where a short pattern meets many
-texts (KEYS), a regular expression takes a fifth of the time, with each inner segment atomic; to
-make it costs as much as a hundred texts. What is larger than the pattern by far, masks and
-expressions, is remembered for few patterns.
+Cost: patterns come from clients and can have any length, so no case may cost more than in Redis. A
+text cannot match a pattern that has more elements than the text has bytes, so a pattern is parsed
+only as far as the longest text requires. Matching is O(text) for most patterns and O(text * segment
+/ 30) at worst, where Redis needs O(text * pattern). When a short pattern is matched against many
+texts (KEYS), a regular expression with atomic inner segments is five times faster, but compiling it
+costs as much as a hundred matches. Masks and regular expressions are much larger than their
+pattern, so only a few are cached.
 
-Oddities kept, because keys and channels are found by them:
+These quirks of Redis are preserved, because they determine which keys and channels match:
+
 - the empty string is matched only by the empty pattern, not by `*`;
-- an unclosed bracket ends with the pattern; `[]` matches nothing, `[^]` any byte;
-- a range may run backwards, and may end in `]`: `[a-]` is the range `]`..`a`, left unclosed;
-- a backslash at the end of the pattern is a plain backslash;
-- with more than a thousand stars before its last element a pattern matches nothing, since
-  Redis, which nests a call for each of them, goes no deeper;
-- ignoring case does not reach escapes in brackets, and folds a range's ends after ordering
-  them, which leaves `[Z-a]` empty.
+- an unclosed bracket extends to the end of the pattern; `[]` matches nothing, `[^]` any byte;
+- a range may be reversed, and may end in `]`: `[a-]` is the range `]`..`a`, left unclosed;
+- a backslash at the end of the pattern is a literal backslash;
+- a pattern with more than 1000 stars before its last element matches nothing, because of Redis'
+  recursion limit;
+- case-insensitive matching does not apply to escapes in brackets, and folds the ends of a range
+  after ordering them, so `[Z-a]` is empty.
 """
 
 from __future__ import annotations
@@ -42,13 +42,13 @@ from itertools import groupby
 from typing import Final
 
 Kind = int
-"""The bytes that an element accepts: bit b is set if b is one of them."""
+"""The set of bytes that a pattern element accepts, as a 256-bit mask."""
 
 _ANY: Final[Kind] = (1 << 256) - 1
 _STAR, _QUESTION, _OPEN, _CLOSE, _ESCAPE, _CARET, _DASH = b"*?[]\\^-"
 _STARS_MAX: Final = 1000
-_SHORT: Final = 100  # bytes of a pattern that is worth remembering
-_MANY: Final = 500  # texts for which a regular expression pays
+_SHORT: Final = 100  # patterns up to this many bytes are cached
+_MANY: Final = 500  # with this many texts, compiling a regular expression pays off
 _CHOICE: Final = re.compile(rb"[*?\[\\]")
 
 _EXACT: Final[tuple[Kind, ...]] = tuple(1 << byte for byte in range(256))
@@ -76,7 +76,7 @@ def _range(low: int, high: int, nocase: bool) -> Kind:
 
 
 def _bracket(pattern: bytes, at: int, nocase: bool) -> tuple[Kind, int]:
-    """What the bracket opened just before `at` accepts, and where it ends."""
+    """Parse the bracket class whose content starts at `at`; return its byte set and its end."""
     end = len(pattern)
     plain = _FOLDED if nocase else _EXACT
     negated = at < end and pattern[at] == _CARET
@@ -101,7 +101,7 @@ def _bracket(pattern: bytes, at: int, nocase: bool) -> tuple[Kind, int]:
 
 
 def _elements(pattern: bytes, nocase: bool) -> Iterator[Kind | None]:
-    """The elements in order. None is a star; several in a row are one."""
+    """Yield the byte set of each element of a pattern, or None for a run of stars."""
     plain = _FOLDED if nocase else _EXACT
     at, end = 0, len(pattern)
     while at < end:
@@ -126,17 +126,17 @@ def _elements(pattern: bytes, nocase: bool) -> Iterator[Kind | None]:
 
 
 def _is_exact(kind: Kind) -> bool:
-    """Whether just one byte is accepted."""
+    """Return whether an element accepts exactly one byte."""
     return kind & (kind - 1) == 0 != kind
 
 
 def _text(kinds: list[Kind]) -> bytes:
-    """The one text that exact elements accept."""
+    """Return the literal string that a sequence of single-byte elements matches."""
     return bytes(kind.bit_length() - 1 for kind in kinds)
 
 
 class _Literal:
-    """A segment that leaves no choice."""
+    """A pattern segment that consists only of literal bytes."""
 
     __slots__ = ("_text", "size")
 
@@ -145,24 +145,24 @@ class _Literal:
         self._text = _text(kinds)
 
     def fits(self, text: bytes, at: int) -> bool:
-        """Whether the segment fits at that place, which must be long enough. O(segment)."""
+        """Return whether the segment matches at index ``at``; enough text must remain."""
         return text.startswith(self._text, at)
 
     def find(self, text: bytes, at: int, end: int) -> int:
-        """Where the leftmost place between these at which it fits ends; -1 if there is none."""
+        """Return the end index of the leftmost match within ``text[at:end]``, or -1."""
         place = text.find(self._text, at, end)
         return place + self.size if place >= 0 else -1
 
 
 class _Choice:
-    """A segment with elements that accept several bytes, or none."""
+    """A pattern segment with at least one element that is not a single literal byte."""
 
     __slots__ = ("_sure", "_sure_at", "kinds", "size")
 
     def __init__(self, kinds: list[Kind]) -> None:
         self.size = len(kinds)
         self.kinds = kinds
-        self._sure, self._sure_at = b"", 0  # the longest part that leaves no choice, and its place
+        self._sure, self._sure_at = b"", 0  # the longest literal run, and its offset
         at = 0
         for exact, group in groupby(kinds, _is_exact):
             part = list(group)
@@ -171,12 +171,12 @@ class _Choice:
             at += len(part)
 
     def fits(self, text: bytes, at: int) -> bool:
-        """Whether the segment fits at that place, which must be long enough. O(segment)."""
+        """Return whether the segment matches at index ``at``; enough text must remain."""
         there = text[at : at + self.size]
         return all(kind >> byte & 1 for kind, byte in zip(self.kinds, there, strict=True))
 
     def find(self, text: bytes, at: int, end: int) -> int:
-        """Where the leftmost place between these at which it fits ends; -1 if there is none."""
+        """Return the end index of the leftmost match within ``text[at:end]``, or -1."""
         sure_at = text.find(self._sure, at + self._sure_at, end)
         if sure_at < 0:
             return -1
@@ -193,7 +193,7 @@ class _Choice:
 
 
 class _Masks(dict[int, int]):
-    """For each byte the elements of a segment that accept it, made when first asked for."""
+    """A segment's Shift-And masks, computed lazily: for each byte, the elements accepting it."""
 
     __slots__ = ("_rows",)
 
@@ -215,14 +215,14 @@ def _segment(kinds: list[Kind]) -> _Literal | _Choice:
 
 
 class _Glob:
-    """A pattern of any form. Called with a text, it returns whether that matches."""
+    """The general pattern matcher. Calling it with a text returns whether the text matches."""
 
     __slots__ = ("_head", "_inner", "_kinds", "_size", "_tail", "_unread")
 
     def __init__(self, pattern: bytes, nocase: bool) -> None:
         self._unread: Iterator[Kind | None] | None = _elements(pattern, nocase)
         self._kinds: list[list[Kind]] = [[]]  # of each segment, as far as the pattern was read
-        self._size = 0  # how many these are; no shorter text fits
+        self._size = 0  # elements parsed so far; no shorter text can match
         self._head: _Literal | _Choice
         self._inner: list[_Literal | _Choice]
         self._tail: _Literal | _Choice | None  # None if there is no star
@@ -245,7 +245,7 @@ class _Glob:
         return True
 
     def _read(self, length: int) -> bool:
-        """Read on, to the end or until a text of this length is too short; False if it is."""
+        """Parse more of the pattern; return False once it needs more than ``length`` bytes."""
         assert self._unread is not None
         for kind in self._unread:
             if kind is None:
@@ -268,7 +268,7 @@ class _Glob:
 
 
 def _expression(kind: Kind) -> bytes:
-    """The kind as a regular expression."""
+    """Return a regular expression that matches one byte of the set ``kind``."""
     ranges = b""
     rest = kind
     while rest:
@@ -281,7 +281,7 @@ def _expression(kind: Kind) -> bytes:
 
 
 def _compiled(pattern: bytes, nocase: bool) -> Callable[[bytes], bool]:
-    """The pattern as a regular expression: slow to make, and several times as quick."""
+    """Return a matcher based on a regular expression: slow to build, but faster per text."""
     segments = [b""]
     for kind in _elements(pattern, nocase):
         if kind is None:
@@ -298,11 +298,11 @@ def _compiled(pattern: bytes, nocase: bool) -> Callable[[bytes], bool]:
     return lambda text: fullmatch(text) is not None and text != b""
 
 
-# All
+# Choosing a matcher
 
 
 def _simple(pattern: bytes) -> Callable[[bytes], bool] | None:
-    """The test for a plain string, `*`, `prefix*`, `*suffix` or `*part*`; None for others."""
+    """Return a matcher for a literal, `*`, `prefix*`, `*suffix` or `*part*`; otherwise None."""
     part = pattern.strip(b"*")
     if _CHOICE.search(part) is not None:
         return None
@@ -318,9 +318,10 @@ def _simple(pattern: bytes) -> Callable[[bytes], bool] | None:
 
 
 def compile_glob(pattern: bytes, nocase: bool = False, texts: int = 1) -> Callable[[bytes], bool]:
-    """Returns a function that says whether a byte string matches the pattern.
+    """Return a function that tests whether a byte string matches the pattern.
 
-    Every pattern is valid. With many ``texts`` to come more time is spent on making the function.
+    Every pattern is valid. ``texts`` is the expected number of calls; a large number selects a
+    matcher that is slower to build but faster to run.
     """
     simple = None if nocase else _simple(pattern)
     if simple is not None:

@@ -1,10 +1,10 @@
-"""Integers as C's functions read them, of any length and in linear time.
+"""Integer parsing that matches C's library functions, in linear time for any input length.
 
-Redis reads most integers strictly: as it would print them, and nothing else. In some places it
-hands the text to strtoull, strtoll or atoi, and clients can see that: blanks, a sign and zeros may
-come first. Python's int() is of no use for such texts. It takes underscores, refuses more than
-4300 digits, and needs a time that grows with the square of their number. So zeros in front are
-skipped here, and a number is converted only where it is short enough to fit.
+Redis parses most integers strictly, accepting only their canonical form. In some places it uses
+strtoull, strtoll or atoi instead, which also accept leading whitespace, a sign and leading zeros.
+Python's int() is unsuitable for that: it accepts underscores, rejects more than 4300 digits, and
+takes quadratic time. These functions skip leading zeros and convert only a bounded number of
+digits.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ _UINT64_MAX: Final = (1 << 64) - 1
 
 
 def parse_unsigned(text: bytes) -> int | None:
-    """Returns the 64-bit number that a text spells by strtoull, None if it is none.
+    """Parse an unsigned 64-bit integer as strtoull does; return None if the text is invalid.
 
-    A negative number wraps around, unless it is written plainly and fits into a signed one: that
-    is refused. So "-05" is 2**64 - 5, and "-5" is nothing.
+    A negative number wraps around, except that a canonical one within the signed 64-bit range is
+    rejected. So "-05" gives 2**64 - 5, and "-5" gives None.
     """
     if text.isdigit() and len(text) <= _DIGITS_MAX:
         number = int(text)
@@ -42,16 +42,16 @@ def parse_unsigned(text: bytes) -> int | None:
 
 
 def parse_saturating(text: bytes) -> int | None:
-    """Returns the signed 64-bit number that a text spells by strtoll, None if it is none.
+    """Parse a signed 64-bit integer as strtoll does; return None if the text is invalid.
 
-    What is too large becomes the largest there is, and what is too small the smallest.
+    A value out of range is clamped to the minimum or maximum.
     """
     found = _NUMBER.fullmatch(text)
     return None if found is None else _saturated(found)
 
 
 def leading_integer(text: bytes) -> int:
-    """Returns the number that a text begins with, as atoi does; 0 if it begins with none."""
+    """Return the integer at the start of a text, as atoi does, or 0 if there is none."""
     found = _NUMBER.match(text)
     return 0 if found is None else _saturated(found)
 

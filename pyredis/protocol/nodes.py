@@ -1,8 +1,8 @@
-"""A line of CLUSTER NODES, as a client reads it.
+"""A client-side parser for the lines of CLUSTER NODES.
 
     id host:port@bus,name flags primary ping pong epoch link 0-5 7 [6->-id] [9-<-id]
 
-Behind the link are the slots that the node has, and in brackets those that leave or come.
+The link state is followed by the node's slots, and in brackets its migrating and importing slots.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ SLOTS: Final = 16384
 
 @dataclass
 class Line:
-    """One node, as another one or itself describes it."""
+    """One node, as described by a line of CLUSTER NODES."""
 
     id: str
     host: str
@@ -24,29 +24,29 @@ class Line:
     primary_id: str
     config_epoch: int
     is_linked: bool
-    slots: int = 0  # a bit for each
+    slots: int = 0  # a bitmap, one bit per slot
     migrating: dict[int, str] = field(default_factory=dict)  # open slots: the node at the other end
     importing: dict[int, str] = field(default_factory=dict)
     ranges: tuple[str, ...] = ()  # the slots as they were written
 
     @property
     def address(self) -> str:
-        """Where clients reach it."""
+        """The ``host:port`` address for clients."""
         return f"{self.host}:{self.port}"
 
     @property
     def is_primary(self) -> bool:
-        """Whether it has, or could have, slots."""
+        """Whether the node has the ``master`` flag."""
         return "master" in self.flags
 
     @property
     def is_member(self) -> bool:
-        """Whether it can be asked: it has been met, and has an address."""
+        """Whether the node has completed its handshake and has an address to connect to."""
         return not self.flags & {"handshake", "noaddr"} and self.port > 0
 
 
 def read_range(text: str) -> int:
-    """The slots of ``7`` or ``0-5``, a bit for each. Raises ValueError."""
+    """Parse ``7`` or ``0-5`` into a slot bitmap. Raises ValueError if it is invalid."""
     first, _, last = text.partition("-")
     if not 0 <= int(first) <= int(last or first) < SLOTS:
         raise ValueError(text)
@@ -54,7 +54,7 @@ def read_range(text: str) -> int:
 
 
 def read_line(text: str) -> Line:
-    """A line of CLUSTER NODES. Raises ValueError."""
+    """Parse one line of CLUSTER NODES. Raises ValueError if it is malformed."""
     node_id, address, flags, primary_id, _, _, epoch, link, *places = text.split()
     host, _, port = address.split(",")[0].partition("@")[0].rpartition(":")
     line = Line(

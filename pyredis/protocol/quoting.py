@@ -1,4 +1,4 @@
-"""Splitting lines into arguments, quoting bytes for people, reading memory sizes.
+"""Splitting lines into arguments, quoting bytes for display, and parsing memory sizes.
 
 Two places accept arguments as a line of text: the configuration file and the inline form of
 the protocol. Both share one small grammar:
@@ -13,7 +13,7 @@ followed by a blank or by the end. The grammar has no ambiguity, hence one regul
 with possessive quantifiers walks the line once, O(length). Lines without any quote, which is
 nearly all of them, take `bytes.split` alone.
 
-Departure from Redis: a NUL byte is an ordinary byte here. Redis' splitter works on C strings
+Differs from Redis: a NUL byte is an ordinary byte here. Redis' splitter works on C strings
 and silently drops what follows a NUL.
 """
 
@@ -39,9 +39,9 @@ def _unescape(found: re.Match[bytes]) -> bytes:
 
 
 def split_args(line: bytes) -> list[bytes]:
-    """The arguments of a line, unquoted; an empty list for a blank line.
+    """Split a line into unquoted arguments; a blank line gives an empty list.
 
-    Raises ValueError when a quote is left open or is followed by a non-blank byte.
+    Raises ValueError if a quote is unclosed, or a closing quote is followed by a non-blank byte.
     """
     if _NEEDS_GRAMMAR.search(line) is None:
         return line.split()
@@ -78,7 +78,7 @@ _NEEDS_QUOTING = re.compile(rb"[^ !#-\[\]-~]")
 
 
 def quote(value: bytes) -> bytes:
-    """The value between double quotes, printable ASCII only; `split_args` reads it back."""
+    """Return the value double-quoted and escaped to printable ASCII; `split_args` reverses this."""
     if _NEEDS_QUOTING.search(value) is None:
         return b'"' + value + b'"'
     return b'"' + b"".join([_QUOTED[byte] for byte in value]) + b'"'
@@ -97,10 +97,10 @@ _UNITS = {
 
 
 def parse_memory(text: str) -> int:
-    """The bytes that `100mb`, `1g`, `512` ... stand for: `k` is 1000, `kb` is 1024.
+    """Parse a memory size such as `100mb`, `1g` or `512` into bytes (`k` is 1000, `kb` is 1024).
 
-    As in Redis a missing number is zero, and the result is an unsigned 64-bit one: too many
-    digits saturate, a unit that overflows wraps around. Raises ValueError for anything else.
+    As in Redis, a missing number is zero and the result is an unsigned 64-bit integer: too many
+    digits saturate, and overflow from the unit wraps around. Raises ValueError for invalid text.
     """
     found = _MEMORY.fullmatch(text)
     if found is None or len(found[1]) > 127:

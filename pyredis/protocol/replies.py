@@ -1,11 +1,12 @@
-"""Reading replies: what a client of a simulated server sees, in RESP2 or RESP3.
+"""A client-side parser for RESP2 and RESP3 replies.
 
     simple string   Status("OK")       integer   int            null      None
     error           Failure("ERR ..")  bulk      bytes          array     list
-    map             dict, set          list      double         float     push      Push([...])
+    map             dict               set       list           double    float
+    push            Push([...])
 
-Bytes may come in any pieces. ``show`` prints a reply on one line, ``text`` gives the plain text
-that expectations compare with.
+Input may be split at any byte. ``show`` formats a reply on one line for display, and ``text``
+converts it to plain text for comparisons.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ class Failure(str):
 
 
 NO_ANSWER = Failure("NOANSWER the server does not answer")
-"""In place of the reply of a server that is down, or busy with something else."""
+"""The stand-in reply for a server that is down or too busy to answer."""
 
 
 class Push(list[Any]):
@@ -47,11 +48,11 @@ _FREQUENT_MAX_BYTES: Final = max(map(len, _FREQUENT))
 
 
 class _Short(Exception):
-    """More bytes are needed."""
+    """Raised when a reply is incomplete and more bytes are needed."""
 
 
 class ReplyReader:
-    """Takes bytes, gives replies. O(bytes) but for a reply that comes in many pieces."""
+    """An incremental reply parser. O(bytes), but an incomplete reply is reparsed each time."""
 
     __slots__ = ("_buffer",)
 
@@ -59,11 +60,11 @@ class ReplyReader:
         self._buffer = b""
 
     def receive(self, data: bytes) -> None:
-        """Bytes have come."""
+        """Add bytes from the connection."""
         self._buffer = self._buffer + data if self._buffer else data
 
     def replies(self) -> Iterator[Reply]:
-        """All replies that are complete. Raises ValueError for bytes that are none."""
+        """Yield and consume all complete replies. Raises ValueError for malformed input."""
         while data := self._buffer:
             end = len(data)
             reply = _FREQUENT.get(data) if end <= _FREQUENT_MAX_BYTES else None
@@ -122,7 +123,7 @@ def _parse(data: bytes, at: int) -> tuple[Reply, int]:
 
 
 def text(reply: Reply) -> str:
-    """The reply as plain text: ``redis-cli``'s raw form, elements separated by blanks."""
+    """Return a reply as plain text, like ``redis-cli --raw`` but with elements joined by spaces."""
     if reply is None:
         return "(nil)"
     if isinstance(reply, bytes):
@@ -135,7 +136,7 @@ def text(reply: Reply) -> str:
 
 
 def show(reply: Reply, size_max: int = 120) -> str:
-    """The reply on one line, errors marked, cut where it gets too long."""
+    """Format a reply on one line, marking errors and truncating after ``size_max`` characters."""
     shown = text(reply).replace("\r\n", " ").replace("\n", " ")
     if isinstance(reply, Failure):
         shown = f"(error) {shown}"

@@ -1,7 +1,7 @@
-"""The Redis serialization protocol, versions 2 and 3: replies out, requests in.
+"""The Redis serialization protocol (RESP2 and RESP3): encoding replies and parsing requests.
 
-Theory. Handlers return plain Python values; this file alone knows what they look
-like on the wire, in the version a client asked for with HELLO:
+Handlers return plain Python values. This module encodes them in the protocol version that the
+client selected with HELLO:
 
     value                RESP2                       RESP3
     None                 $-1                         _
@@ -13,7 +13,7 @@ like on the wire, in the version a client asked for with HELLO:
     dict                 *2n, flattened              %n
     Simple               +OK                         +OK
     Error                -ERR ...                    -ERR ...
-    NullArray            *-1                         _
+    NULL_ARRAY           *-1                         _
     SetReply             *n                          ~n
     PushReply            *n                          >n
     Verbatim             bulk string                 =n txt:...
@@ -21,13 +21,13 @@ like on the wire, in the version a client asked for with HELLO:
     Double               bulk string                 ,1.5000
     Attributed           the reply alone             |n, then the reply
 
-The type of a value decides, never its content: a stored ``b"OK"`` is a bulk string.
-Two values stand for how many replies there are rather than for one: ``NO_REPLY``
-and ``Replies`` (several top-level replies, as SUBSCRIBE sends).
+The encoding depends on the type of a value, never on its content: a stored ``b"OK"`` is a bulk
+string. ``NO_REPLY`` sends nothing, and ``Replies`` sends several top-level replies, as SUBSCRIBE
+does.
 
-Requests are read by :class:`RequestReader`, an exact, resumable parser. The engine
-has a faster way for the common case (see ``hotpath.py``) and falls back to this one,
-which therefore is the only place that knows the protocol errors.
+:class:`RequestReader` is the complete, incremental request parser. The engine has a faster parser
+for the common case (see ``hotpath.py``) and falls back to this one, so only this one detects
+protocol errors.
 
 Source: redis.io, "Redis serialization protocol specification".
 """
@@ -78,10 +78,10 @@ class Error(Exception):
         super().__init__(self.text)
 
     def caught(self) -> Error:
-        """Itself, to be kept as a reply, without the frames that it came through.
+        """Clear the traceback and the chained exceptions, and return the error for use as a reply.
 
-        Those refer to all that was at hand there, arguments first of all, and in the end to the
-        error itself: a cycle, which only the garbage collector would free.
+        The traceback's frames reference the command's arguments and the error itself. Only the
+        garbage collector would free that reference cycle.
         """
         self.__traceback__ = self.__context__ = self.__cause__ = None
         return self
@@ -115,13 +115,13 @@ class Replies(list[Any]):
 
 @mypyc_attr(native_class=False)
 class Wire(list[bytes]):
-    """A reply that is encoded already, in pieces (EXEC encodes as it goes)."""
+    """An already encoded reply, as a list of chunks. EXEC encodes each result as it goes."""
 
     __slots__ = ()
 
 
 class Verbatim:
-    """Text for people, with a three-letter format."""
+    """A RESP3 verbatim string: human-readable text with a three-letter format such as ``txt``."""
 
     __slots__ = ("format", "text")
 
@@ -150,7 +150,7 @@ class BigNumber:
 
 
 class Double:
-    """A double in the digits that the command gives it, where a float has those of a score."""
+    """A preformatted double reply. A plain ``float`` is formatted like a sorted set score."""
 
     __slots__ = ("text",)
 
@@ -181,7 +181,7 @@ NULL_RESP2: Final = b"$-1\r\n"
 NULL_RESP3: Final = b"_\r\n"
 EMPTY_ARRAY: Final = b"*0\r\n"
 
-# Headers of the lengths seen most; one table look-up instead of a formatting.
+# Precomputed encodings of small integers and lengths: a lookup is faster than formatting.
 SMALL: Final = 1024
 INTEGERS: Final = tuple(b":%d\r\n" % n for n in range(SMALL))
 BULK_HEADS: Final = tuple(b"$%d\r\n" % n for n in range(SMALL))
@@ -190,16 +190,16 @@ _PORTION: Final = 1024  # items of an aggregate that are encoded at once
 
 
 def encode(value: Reply, resp3: bool = False) -> bytes:
-    """The wire form of one reply. Raises TypeError for a value that is no reply."""
+    """Return the RESP encoding of a reply. Raises TypeError for an unsupported value."""
     out: list[bytes] = []
     encode_into(out, value, resp3)
     return b"".join(out)
 
 
 def encode_into(out: list[bytes], value: Reply, resp3: bool) -> None:
-    """Append the wire form of ``value`` to ``out``, in pieces.
+    """Append the RESP encoding of ``value`` to ``out``, as one or more chunks.
 
-    This is long since it has one case for each row of the table above, the common ones first.
+    There is one branch for each row of the table in the module docstring, the common ones first.
     """
     kind = type(value)
     if kind is bytes or kind is bytearray:
@@ -266,11 +266,11 @@ def encode_into(out: list[bytes], value: Reply, resp3: bool) -> None:
 def _encode_items(
     out: list[bytes], head: bytes, items: list[Any] | tuple[Any, ...], resp3: bool
 ) -> None:
-    """The head of an aggregate (without its line end) and its items.
+    """Append an aggregate: its header ``head`` (given without CRLF) and its items.
 
-    When all items are strings, which the ends suggest and joining them proves, no Python
-    code runs for each: with equal lengths one join does it, else headers and items are
-    interleaved. Many items go in portions, which stay in the processor's cache meanwhile.
+    If the first and last items are strings, a fast path assumes that all are, and falls back if the
+    join fails. Strings of equal length need a single join; otherwise headers and items are
+    interleaved. Large aggregates are encoded in chunks that fit the CPU cache.
     """
     if len(items) > _PORTION:
         _encode_portions(out, head, items, resp3)
@@ -309,11 +309,11 @@ def _encode_portions(
     for start in range(0, len(items), _PORTION):
         first = len(out)
         _encode_items(out, b"", items[start : start + _PORTION], resp3)
-        out[first] = out[first][2:]  # a portion has no head, so no line end behind it
+        out[first] = out[first][2:]  # a chunk has no header, so drop the header's CRLF
 
 
 def encode_command(argv: list[bytes] | tuple[bytes, ...]) -> bytes:
-    """A request as clients, the AOF and the replication stream write it."""
+    """Encode a command as a RESP array, the format of requests, the AOF and replication."""
     out: list[bytes] = [b"*%d\r\n" % len(argv)]
     for arg in argv:
         out.append(b"$%d\r\n%b\r\n" % (len(arg), arg))
@@ -321,7 +321,7 @@ def encode_command(argv: list[bytes] | tuple[bytes, ...]) -> bytes:
 
 
 class ProtocolError(Exception):
-    """Input that is no request; the client gets ``text`` as an error and is closed."""
+    """Malformed input. The client receives ``text`` as an error and is disconnected."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
@@ -333,29 +333,29 @@ INLINE_MAX_BYTES: Final = 64 * 1024
 MULTIBULK_MAX: Final = 2**31 - 1
 AUTH_MULTIBULK_MAX: Final = 10
 AUTH_BULK_MAX_BYTES: Final = 16384
-"""Before AUTH a client may not make the server hold more than this."""
+"""The maximum size of an argument from an unauthenticated client."""
 _KEEP_BYTES: Final = 65536
-_MANY: Final = 16  # arguments still to come that make it worth while to split the input
+_MANY: Final = 16  # with this many arguments remaining, splitting the input is faster
 _SHORT_HEADS: Final = tuple(b"$%d" % n for n in range(SMALL))
 
 _INTEGER: Final = re.compile(rb"(?:0|-?[1-9][0-9]{0,18})\Z")
 
 
 def _parse_length(text: bytes) -> int | None:
-    """A length as Redis reads it: canonical decimal only, no sign, space or zero in front."""
+    """Parse a canonical decimal (no "+", spaces or leading zeros) as Redis does; else None."""
     return int(text) if _INTEGER.match(text) else None
 
 
 class RequestReader:
-    """Bytes in, requests out, whatever the cuts between reads.
+    """An incremental request parser, which accepts input split at any byte.
 
-    ``receive`` adds bytes; ``next`` returns one argument list or None when more bytes
-    are needed, and raises :class:`ProtocolError` at the first byte that cannot belong
-    to a request. An empty request (an empty line, ``*0``) is skipped.
+    ``receive`` adds bytes. ``next`` returns one argument list, or None if more bytes are needed,
+    and raises :class:`ProtocolError` on malformed input. An empty request (an empty line, ``*0``)
+    is skipped.
 
-    The reader keeps its place between calls, so a request of a million arguments in
-    small pieces costs one pass, and a 512 MB value is copied once. Many short arguments are
-    taken apart by one split, as in the hot path.
+    The parser keeps its position between calls, so a request of a million arguments that arrives in
+    small pieces is scanned once, and a 512 MB value is copied once. A run of short arguments is
+    parsed with a single split, as in the hot path.
     """
 
     __slots__ = (
@@ -371,11 +371,11 @@ class RequestReader:
     )
 
     def __init__(self) -> None:
-        self.takes_inline = True  # requests may be lines of words
+        self.takes_inline = True  # whether inline commands are accepted
         self._buffer = bytearray()
         self._pos = 0
         self._start = 0  # where the request being read begins, -1 once that was dropped
-        self._dropped = 0  # how many bytes of it were
+        self._dropped = 0  # how many of its bytes were dropped
         self._left = 0  # arguments still to come, 0 between requests
         self._bulk = -1  # length of the argument being read, -1 before its header
         self._argv: list[bytes] = []
@@ -383,7 +383,7 @@ class RequestReader:
 
     @property
     def busy(self) -> bool:
-        """Whether bytes are held that did not make a request yet."""
+        """Whether there is buffered input that has not been returned as a request yet."""
         return self._pos < len(self._buffer) or self._left > 0
 
     @property
@@ -393,24 +393,24 @@ class RequestReader:
 
     @property
     def unfinished_bytes(self) -> int:
-        """How many of the bytes received came behind the last whole request."""
+        """The number of bytes received after the last request that ``next`` returned."""
         return len(self._buffer) - max(self._start, 0) + self._dropped
 
     @property
     def free_bytes(self) -> int:
-        """Room in the query buffer that was allocated for more."""
+        """The allocated but unused space in the query buffer, in bytes."""
         buffer = self._buffer
         room = buffer.__sizeof__() - bytearray().__sizeof__()
-        return max(0, room - 1 - len(buffer) + self._pos)  # one byte ends it
+        return max(0, room - 1 - len(buffer) + self._pos)  # one byte is the terminating NUL
 
     @property
     def held_arguments(self) -> int:
-        """How many arguments of an unfinished request have been read."""
+        """The number of arguments parsed so far of an incomplete request."""
         return len(self._argv)
 
     @property
     def wanted_bytes(self) -> int:
-        """How many more bytes the argument being read needs, 0 when unknown."""
+        """The number of bytes still missing from the current argument, or 0 if unknown."""
         if self._bulk < 0:
             return 0
         return max(0, self._bulk + 2 - (len(self._buffer) - self._pos))
@@ -429,7 +429,10 @@ class RequestReader:
         self._buffer += data
 
     def take_back(self, limit_bytes: int) -> bytes | None:
-        """All bytes since the last request, leaving the reader empty; None when too many."""
+        """Remove and return all bytes received after the last request, leaving the parser empty.
+
+        Returns None and changes nothing if they exceed ``limit_bytes`` or were partly discarded.
+        """
         if self._start < 0 or len(self._buffer) - self._start > limit_bytes:
             return None
         raw = bytes(self._buffer[self._start :])
@@ -444,7 +447,7 @@ class RequestReader:
         bulk_max_bytes: int = 512 * 1024 * 1024,
         authenticated: bool = True,
     ) -> list[bytes] | None:
-        """The next request, or None. Raises ProtocolError."""
+        """Return the next request, or None if it is incomplete. Raises ProtocolError."""
         while True:
             if self._left == 0:
                 if self._pos >= len(self._buffer):
@@ -483,10 +486,11 @@ class RequestReader:
         self._dropped = 0
 
     def _line_end(self, mark: bytes, what: str) -> int:
-        """Where the line ends, -1 when it does not yet. Raises ProtocolError if it is too long.
+        """Return the index of the line's end, or -1 if incomplete. Raises ProtocolError if too
+        long.
 
-        Redis looks for the end with C's string functions, so a NUL hides all behind it and
-        the line never ends; such a client waits until it has sent too much.
+        Redis searches with C string functions, so a NUL byte hides the line's end. Such a client
+        waits until it exceeds the length limit.
         """
         end = self._buffer.find(mark, self._pos)
         if end >= 0 and self._buffer.find(0, self._pos, end) >= 0:
@@ -524,7 +528,7 @@ class RequestReader:
         return count
 
     def _arguments(self, bulk_max_bytes: int, authenticated: bool) -> bool:
-        """Read arguments until the request is whole; False when bytes run out."""
+        """Read arguments until the request is complete; return False if more input is needed."""
         buffer = self._buffer
         may_split = authenticated and bulk_max_bytes >= SMALL  # once, so that it stays one pass
         while self._left:
@@ -559,14 +563,14 @@ class RequestReader:
         return True
 
     def _short_arguments(self) -> None:
-        """Take the arguments that come next, up to the first one that is long, odd or cut.
+        """Parse the next arguments in bulk, up to the first long, unusual or incomplete one.
 
-        Between line ends headers and arguments alternate. Where a header says the length that
-        its argument has, nothing else can have been meant; everything else is left.
+        After a split at CRLF, headers and arguments alternate. An argument is unambiguous if its
+        header matches its actual length; the rest is left to the general loop.
         """
         with memoryview(self._buffer) as view:
             parts = bytes(view[self._pos :]).split(b"\r\n", 2 * self._left)
-        end = len(parts) - 1  # behind the last line end
+        end = len(parts) - 1  # the index of the data after the last CRLF
         args = parts[1:end:2]
         sizes = [len(arg) for arg in args]
         taken = len(args)

@@ -1,26 +1,26 @@
-"""Which arguments of a request are keys.
+"""Finding the key arguments of a request.
 
-The one answer for COMMAND GETKEYS, ACL rules, client tracking and cluster redirects. Every
-command says in its *key specs* where keys stand: where to begin (a position, or behind a
-keyword) and how to go on (a range with a step, or a count read from the request). Each spec
-carries flags that say what happens to its keys.
+COMMAND GETKEYS, ACL checks, client tracking and cluster redirection all use this module. A
+command's *key specs* say where its keys begin (at an index, or after a keyword) and how to find the
+rest (a range with a step, or a count in the request). The flags of a spec describe how its keys are
+accessed.
 
-Some specs do not suffice. They say so of themselves where places are ``unknown`` (the STORE of
-SORT can be anywhere), ranges ``incomplete`` (MIGRATE KEYS) or ``variable_flags`` matter (SET
-reads only if it says GET). And a keyword may be found where it is none: the first "streams" in
-XREADGROUP GROUP streams joe STREAMS s > is the name of a group. If the keys found were not those
-used, rules for keys could be evaded. So those few commands have a *finder* here, a function of the
-request that reads options as the command does: the values of an option are no options, and of
-several STORE the last one counts. How many values there are, the synopsis shows. Redis searches for
-the first such word from some place on, so its answer differs for requests made to mislead.
+Some specs are insufficient. They declare this with an ``unknown`` position (SORT's STORE can be
+anywhere), or the flags ``incomplete`` (MIGRATE KEYS) or ``variable_flags`` (SET reads only with
+GET). A keyword search can also match the wrong word: in XREADGROUP GROUP streams joe STREAMS s >,
+the first "streams" is a group name. Finding the wrong keys would let a client bypass ACL key rules.
+These few commands therefore have a *finder* function that parses options as the command does:
+option values are skipped (the synopsis gives their number), and the last of several STORE options
+wins. Differs from Redis, which takes the first match of the keyword and so gives a different answer
+for deliberately misleading requests.
 
-A command whose count of keys is 0 or too large has no keys. That is an error unless it has the flag
-``no_mandatory_keys``.
+A request whose key count is 0 or too large has no keys. That is an error unless the command has the
+flag ``no_mandatory_keys``.
 
-``legacy_range`` is the triple (first, last, step) that clients used before there were key
-specs, and ``movable`` says when it does not cover all.
+``legacy_range`` is the (first, last, step) triple that clients used before key specs existed, and
+``movable`` tells whether there are keys outside it.
 
-Source: redis.io, "Command key specifications". All is linear in the number of arguments.
+Source: redis.io, "Command key specifications". Everything is linear in the number of arguments.
 """
 
 from __future__ import annotations
@@ -39,26 +39,26 @@ NOT_KEY: Final = "not_key"
 
 
 class KeyArg(NamedTuple):
-    """A key of a request: its place in the arguments (0 is the name) and what is done to it."""
+    """A key argument: its index in the request (0 is the command name) and its access flags."""
 
     at: int
     flags: tuple[str, ...]
 
 
 class _Insufficient(Exception):
-    """The specs cannot find the keys of this request: it is an error."""
+    """Raised when a request is malformed, so that the key specs cannot locate its keys."""
 
 
 def has_keys(spec: Spec) -> bool:
-    """Whether requests of this command can have keys at all."""
+    """Return whether a command can have key arguments."""
     return any(NOT_KEY not in key.flags for key in spec.keys)
 
 
 def find_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
-    """The keys of a request, in the order of the specs.
+    """Return the key arguments of a request, in key spec order.
 
-    Empty if there are none, which includes requests too short or too odd for that. Channels of
-    sharded pub/sub, which are in specs so that a cluster can route them, are no keys.
+    The list is empty if there are none or the request is malformed. Shard channels have key specs
+    so that a cluster can route them, but are not returned.
     """
     finder = FINDERS.get(spec.name)
     if finder is not None:
@@ -74,7 +74,7 @@ def find_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
 
 
 def _places(key: KeySpec, argv: Sequence[bytes]) -> range:
-    """Where the keys of a spec stand. Raises _Insufficient where that is outside the request."""
+    """Return the argument indexes of a key spec. Raises _Insufficient if they are out of range."""
     begin = key.begin[1]
     if key.find[0] == "range":
         _, last, step, limit = key.find
@@ -97,7 +97,7 @@ def _places(key: KeySpec, argv: Sequence[bytes]) -> range:
 
 
 def _count(argv: Sequence[bytes], at: int) -> int:
-    """The number there, read as far as it is one: "2.5" names two keys, as in Redis."""
+    """Parse the leading integer of ``argv[at]``: as in Redis, "2.5" means two keys."""
     found = _NUMBER.match(argv[at]) if at < len(argv) else None
     if found is None:
         raise _Insufficient
@@ -115,9 +115,9 @@ _CHANGE: Final = ("RW", "access", "update")
 
 
 def _options(spec: Spec, argv: Sequence[bytes], start: int) -> Iterator[tuple[int, bytes]]:
-    """The places of the options from ``start`` on, and each in capitals; not their values.
+    """Yield the index and upper-case name of each option from ``start`` on, skipping its values.
 
-    One whose values are missing, which is an error, comes as an empty word.
+    An option whose values are missing, which is an error, is yielded with an empty name.
     """
     sizes = token_sizes(spec.usage)
     at = start
@@ -139,7 +139,10 @@ def _bitfield_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
 
 
 def _storing(start: int, *words: bytes) -> Finder:
-    """For a key that is read, and options from ``start`` on, of which some name one to store at."""
+    """Return a finder for a command that reads its first key and may store to another.
+
+    Options begin at index ``start``; ``words`` are the options that name the destination key.
+    """
 
     def find(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
         found = [KeyArg(1, _READ)]
@@ -158,7 +161,7 @@ def _sort_ro_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
 def _migrate_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
     for at, word in _options(spec, argv, 6):
         if word == b"KEYS":
-            # They are in place of the first key, which must then be empty.
+            # KEYS replaces the single key argument, which must then be empty.
             return [KeyArg(place, _TAKE) for place in range(at + 1, len(argv)) if not argv[3]]
     return [KeyArg(3, _TAKE)]
 
@@ -184,21 +187,21 @@ FINDERS: Final[Mapping[str, Finder]] = {
 }
 
 
-# The older description
+# The legacy key range
 
 
 def legacy_range(spec: Spec) -> tuple[int, int, int]:
-    """First, last and step of the keys that are at fixed places; zeros if there are none."""
+    """Return (first, last, step) for the keys at fixed positions, or zeros if there are none."""
     return _legacy(spec)[0]
 
 
 def movable(spec: Spec) -> bool:
-    """Whether there are keys outside of ``legacy_range`` (COMMAND's flag ``movablekeys``)."""
+    """Return whether there are keys outside ``legacy_range`` (the flag ``movablekeys``)."""
     return _legacy(spec)[1]
 
 
 def _legacy(spec: Spec) -> tuple[tuple[int, int, int], bool]:
-    """Ranges that follow each other without a gap count as one; others are movable."""
+    """Return the legacy range and the movable flag. Adjacent ranges merge; others are movable."""
     fixed = [key for key in spec.keys if key.begin[0] == "index" and key.find[0] == "range"]
     moved = any("incomplete" in key.flags for key in fixed) or len(fixed) < len(spec.keys)
     if len(spec.keys) == 1 and fixed:

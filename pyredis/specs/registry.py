@@ -1,18 +1,18 @@
-"""Command specs beside their handlers, and the immutable table made of them.
+"""Command specifications, declared next to their handlers, and the command table built from them.
 
-A handler is a function of a context and the arguments after the command's name::
+A handler is a function that takes a context and the arguments after the command name::
 
     @command("LPOP", arity=-2, flags="write fast", keys=first("RW access delete"), ...)
     def lpop(ctx: Context, key: bytes, count: bytes | None = None) -> Reply: ...
 
-The decorator only keeps a :class:`Spec`. ``Table.of(module, ...)`` collects the
-handlers of several modules into a table of :class:`Entry` objects, one set of them a
-server, so that two servers in one process count their own calls. The same key specs
-serve COMMAND GETKEYS, ACL, client tracking and cluster redirects.
+The decorator only records a :class:`Spec`. ``Table.of(module, ...)`` collects the handlers of
+several modules into a table of :class:`Entry` objects. Each server has its own table, so two
+servers in one process keep separate statistics. The same key specs serve COMMAND GETKEYS, ACL,
+client tracking and cluster redirection.
 
-Vocabulary, as the COMMAND documentation uses it: *arity* counts the name and is
-negative for a minimum; a *container* (CONFIG, CLIENT) has subcommands, written here
-with a space (``"CONFIG GET"``) and named ``config|get`` on the wire.
+Terms follow the documentation of COMMAND. *Arity* includes the command name, and a negative arity
+is a minimum. A *container* (CONFIG, CLIENT) has subcommands, which are written here with a space
+(``"CONFIG GET"``) and named ``config|get`` in replies.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ from pyredis.specs.secrets import Secrets
 
 Handler = Callable[..., Any]
 AtOnce = Callable[[Any, list[list[bytes]]], list[Any] | None]
-"""Runs many requests of one command, given a context and all first arguments, all second ones ...
+"""A bulk handler for a pipeline of one command. It takes a context and the arguments by position.
 
-Returns their replies; or None, with nothing done, unless all succeed, none leaves work pending, and
-each of a command that writes is a change.
+It returns all replies, provided that every request succeeds, none sets ``work_pending``, and every
+write changes data. Otherwise it does nothing and returns None.
 """
 
 _ARITY_MAX: Final = 1 << 40
@@ -38,11 +38,11 @@ _ARITY_MAX: Final = 1 << 40
 
 @dataclass(frozen=True, slots=True)
 class KeySpec:
-    """Where keys are in the arguments: first find the beginning, then the keys.
+    """A Redis key specification: where the keys of a request begin, and how to find the rest.
 
-    ``begin``: ("index", position) | ("keyword", word, start) | ("unknown",).
-    ``find``: ("range", last, step, limit) | ("keynum", numkeys_at, first_at, step) |
-    ("unknown",). ``last`` is relative to the beginning, or to the end when negative.
+    ``begin``: ("index", position) | ("keyword", word, start) | ("unknown",). ``find``: ("range",
+    last, step, limit) | ("keynum", numkeys_at, first_at, step) | ("unknown",). ``last`` is relative
+    to the first key, or to the end of the request if negative.
     """
 
     flags: tuple[str, ...]
@@ -52,32 +52,32 @@ class KeySpec:
 
 
 def first(flags: str, at: int = 1) -> tuple[KeySpec, ...]:
-    """One key, by default the first argument."""
+    """Return the key spec of a single key at index ``at``, by default the first argument."""
     return (KeySpec(tuple(flags.split()), ("index", at), ("range", 0, 1, 0)),)
 
 
 def span(
     flags: str, at: int = 1, last: int = -1, step: int = 1, limit: int = 0
 ) -> tuple[KeySpec, ...]:
-    """Keys from ``at`` to ``last`` (counted from the beginning, or back from the end)."""
+    """Return the key spec of the keys from index ``at`` to ``last`` (see ``KeySpec``)."""
     return (KeySpec(tuple(flags.split()), ("index", at), ("range", last, step, limit)),)
 
 
 def counted(flags: str, at: int) -> tuple[KeySpec, ...]:
-    """A number of keys at ``at``, then that many keys."""
+    """Return the key spec of a key count at index ``at``, followed by that many keys."""
     return (KeySpec(tuple(flags.split()), ("index", at), ("keynum", 0, 1, 1)),)
 
 
 def after(flags: str, word: str, start: int) -> tuple[KeySpec, ...]:
-    """One key behind the keyword ``word``, searched from ``start`` on."""
+    """Return the key spec of one key after the keyword ``word``, searched from index ``start``."""
     return (KeySpec(tuple(flags.split()), ("keyword", word, start), ("range", 0, 1, 0)),)
 
 
 @dataclass(frozen=True, slots=True)
 class Spec:
-    """All that is known of one command.
+    """The static description of one command: its handler, arity, flags, keys and documentation.
 
-    ``name`` is in capitals, with a space before a subcommand.
+    ``name`` is upper case, with a space before a subcommand.
     """
 
     name: str
@@ -129,7 +129,7 @@ def _categories(flags: frozenset[str], given: str) -> frozenset[str]:
 
 
 class CommandGroup:
-    """The decorator of one module: what all its commands have in common."""
+    """The ``@command`` decorator of one module, with its default group and ACL categories."""
 
     def __init__(self, name: str, acl: str = "") -> None:
         self.name = name
@@ -156,10 +156,11 @@ class CommandGroup:
         secrets: Secrets | None = None,
         at_once: AtOnce | None = None,
     ) -> Callable[[Handler], Handler]:
-        """Keep a spec. ``deprecated`` names the replacement; ``acl`` replaces the module's.
+        """Return a decorator that records a ``Spec`` for a handler.
 
-        ``internal`` commands are for servers and tests (``syscmd`` in COMMAND DOCS). ``secrets``
-        finds arguments that nobody else may see.
+        ``deprecated`` names the replacement command. ``acl`` overrides the module's ACL categories.
+        ``internal`` marks commands meant for servers and tests (``syscmd`` in COMMAND DOCS).
+        ``secrets`` locates the arguments to redact.
         """
 
         def attach(handler: Handler) -> Handler:
@@ -191,13 +192,13 @@ class CommandGroup:
 
 @dataclass(slots=True)
 class Entry:
-    """One command in one server's table: its spec, its handler and its counters.
+    """One command in one server's table: its spec, its handler and its statistics.
 
-    ``latency`` counts calls by the bit length of their duration in nanoseconds, so the
-    number of calls is its sum and a percentile is known to within a factor of two.
-    ``constant_time`` commands never wait and cost about the same whatever the data: Redis' flag
-    *fast*, but for a few, and SET and MSET, which lack it only because they may free large old
-    values.
+    ``latency`` is a histogram of calls by the bit length of their duration in nanoseconds. Its sum
+    is the number of calls, and it gives percentiles to within a factor of two. ``constant_time``
+    commands never block and cost about the same for any data. These are the commands with Redis'
+    *fast* flag, with a few exceptions, plus SET and MSET, which lack the flag only because they may
+    free large old values.
     """
 
     spec: Spec
@@ -215,22 +216,22 @@ class Entry:
 
     @property
     def name(self) -> str:
-        """Wire name: ``get``, ``config|get``."""
+        """The name used in replies and statistics: ``get``, ``config|get``."""
         return self.spec.wire_name
 
     @property
     def calls(self) -> int:
-        """How often the command ran."""
+        """The number of times the command has run."""
         return sum(self.latency)
 
     def reset(self) -> None:
-        """Forget the counters (CONFIG RESETSTAT)."""
+        """Reset the statistics (CONFIG RESETSTAT)."""
         self.latency[:] = [0] * len(self.latency)
         self.duration_ns = self.rejected = self.failed = 0
 
 
 LATENCY_BUCKETS: Final = 65
-_SLOW_AT_TIMES: Final = ("LOLWUT", "PUBLISH", "SPUBLISH")  # all patterns are tried, with PUBLISH
+_SLOW_AT_TIMES: Final = ("LOLWUT", "PUBLISH", "SPUBLISH")  # PUBLISH tries every pattern
 
 
 def _is_constant_time(spec: Spec) -> bool:
@@ -263,16 +264,16 @@ NO_ENTRY: Final = Entry(
     constant_time=False,
     latency=[],
 )
-"""Stands for a name that is no command: no part of a request can equal its header."""
+"""The placeholder for an unknown command. Its header matches no line of any request."""
 
 
 class Table:
-    """The commands of one server, by name.
+    """The command table of one server.
 
-    ``find`` takes a whole request. When a command is first asked for, it becomes one of those
-    ``in_use``: only these have counters worth a look. And the hot path learns how it is spelled on
-    the wire (all capitals, all small): from ``by_token``, and from ``of_two``, ``of_three`` and
-    ``of_four``, the parts of it for requests of that many parts.
+    The first time ``find`` looks a command up, it adds the command to ``in_use``, so that
+    statistics need to visit only those. It also adds the upper-case and lower-case spellings to the
+    hot path's lookup tables: ``by_token``, and ``of_two``, ``of_three`` and ``of_four``, which hold
+    only the commands that accept a request of that many words.
     """
 
     def __init__(self, entries: Iterable[Entry]) -> None:
@@ -289,7 +290,7 @@ class Table:
                 if name in self.entries:
                     raise ValueError(f"{name} is defined twice")
                 self.entries[name] = self._by_name[name.encode()] = entry
-        self.memo: dict[str, Any] = {}  # what was derived from the entries, by purpose
+        self.memo: dict[str, Any] = {}  # a cache of data derived from the entries
         self.in_use: list[Entry] = []
         self.by_token: dict[bytes, Entry] = {}
         self.of_two: dict[bytes, Entry] = {}
@@ -297,18 +298,18 @@ class Table:
         self.of_four: dict[bytes, Entry] = {}
 
     def renew(self) -> None:
-        """Be as if no command had ever run, for another server."""
+        """Reset the statistics and lookup caches, so that another server can reuse the table."""
         for entry in self.in_use:
             entry.reset()
         for part in (self.in_use, self.by_token, self.of_two, self.of_three, self.of_four):
             part.clear()
 
     def rename(self, old: bytes, new: bytes) -> None:
-        """Have a command answer to another name only, or to none where ``new`` is empty.
+        """Rename a command, or disable it if ``new`` is empty (``rename-command``).
 
-        To be done before the first request. The entry stays among ``entries``, under its own name:
-        rights and statistics go by that. Raises ValueError, with Redis' words, when there is no
-        such command or the new name is taken; nothing has changed then.
+        Must be called before the first request. The entry stays in ``entries`` under its original
+        name, which ACL rules and statistics use. Raises ValueError with Redis' message, and changes
+        nothing, if the command does not exist or the new name is taken.
         """
         if old.upper() not in self._by_name:
             raise ValueError("No such command in rename-command")
@@ -319,17 +320,17 @@ class Table:
             self._by_name[new.upper()] = entry
 
     def names(self) -> Iterator[tuple[bytes, Entry]]:
-        """What clients can call, in capitals, and the entries for that."""
+        """Iterate over (upper-case name, entry) for each command name that clients can call."""
         return iter(self._by_name.items())
 
     def served(self) -> Iterator[Entry]:
-        """The entries, without subcommands, that clients can reach by a name."""
+        """Iterate over the top-level entries that ``rename-command`` has not disabled."""
         reachable = {id(entry) for entry in self._by_name.values()}
         return (entry for entry in self.entries.values() if id(entry) in reachable)
 
     @classmethod
     def of(cls, *modules: ModuleType) -> Table:
-        """The table of all handlers that these modules define."""
+        """Build a table from all command handlers that these modules define."""
         found = [
             spec
             for module in modules
@@ -341,10 +342,10 @@ class Table:
         return cls(map(_entry, found))
 
     def find(self, argv: Sequence[bytes]) -> Entry | None:
-        """The entry for a request, the subcommand's where there is one.
+        """Return the entry for a request's command or subcommand, or None if it is unknown.
 
-        A container is returned for itself when the subcommand is missing or unknown;
-        tell by its ``children``.
+        If the subcommand is missing or unknown, the container's entry is returned, which can be
+        recognized by its ``children``.
         """
         entry = self.by_token.get(argv[0])
         if entry is None:
@@ -359,7 +360,7 @@ class Table:
         return entry
 
     def _introduce(self, name: bytes, entry: Entry) -> None:
-        """Clients begin to use a command."""
+        """Add a command to ``in_use`` and to the hot path's lookup tables on its first use."""
         self.in_use += (entry, *entry.children.values())
         parts = {2: self.of_two, 3: self.of_three, 4: self.of_four}
         for token in (name, name.lower()):
@@ -369,7 +370,7 @@ class Table:
                     taking[token] = entry
 
     def all(self) -> Iterator[Entry]:
-        """Every entry, containers before their subcommands."""
+        """Yield every entry, each container before its subcommands."""
         for entry in self.entries.values():
             yield entry
             yield from entry.children.values()

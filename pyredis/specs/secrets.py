@@ -1,9 +1,9 @@
-"""Which arguments of a request nobody else may see: passwords, and who has them.
+"""Redaction of secret arguments, such as credentials, in MONITOR output and the slow log.
 
-MONITOR and the slow log print requests of other clients. A command with secrets says in its
-specification where they stand, as a function of the request; whoever prints one asks ``redacted``.
-So secrets do not depend on what the command did with them: they stay hidden if it failed before it
-came to them, or took them for something else. Where a request is odd, too much is hidden.
+A command's specification has a function that returns the positions of the secrets in a request, and
+code that displays a request calls ``redacted``. Redaction is thus independent of execution: secrets
+stay hidden even if the command failed early or parsed them as something else. For a malformed
+request, redaction errs on the side of hiding too much.
 """
 
 from __future__ import annotations
@@ -15,16 +15,16 @@ if TYPE_CHECKING:
     from pyredis.specs.registry import Table
 
 Secrets = Callable[["Table", Sequence[bytes]], Iterable[int]]
-"""Returns the positions of secret arguments; that of the command's name is 0."""
+"""A function that returns the indexes of a request's secret arguments (0 is the command name)."""
 
 
 def all_from(start: int) -> Secrets:
-    """All arguments from that one on."""
+    """Return a ``Secrets`` function that hides all arguments from index ``start`` on."""
     return lambda table, argv: range(start, len(argv))
 
 
 def after_words(**counts: int) -> Secrets:
-    """So many arguments after each of these words, wherever the word stands."""
+    """Return a ``Secrets`` function that hides the given number of arguments after each keyword."""
     wanted = {word.replace("_", "-").upper().encode(): count for word, count in counts.items()}
 
     def find(table: Table, argv: Sequence[bytes]) -> Iterable[int]:
@@ -35,7 +35,7 @@ def after_words(**counts: int) -> Secrets:
 
 
 def of_request(start: int) -> Secrets:
-    """Those of another request, which begins with that argument."""
+    """Return a ``Secrets`` function for a nested request that begins at index ``start``."""
 
     def find(table: Table, argv: Sequence[bytes]) -> Iterable[int]:
         return (start + at for at in secret_positions(table, argv[start:]))
@@ -44,7 +44,7 @@ def of_request(start: int) -> Secrets:
 
 
 def secret_positions(table: Table, argv: Sequence[bytes]) -> frozenset[int]:
-    """Where a request has secrets."""
+    """Return the indexes of a request's secret arguments."""
     entry = table.find(argv) if argv else None
     if entry is None or entry.spec.secrets is None:
         return frozenset()
@@ -52,7 +52,7 @@ def secret_positions(table: Table, argv: Sequence[bytes]) -> frozenset[int]:
 
 
 def redacted(table: Table, argv: Sequence[bytes]) -> Sequence[bytes]:
-    """The request as others may see it."""
+    """Return the request with each secret argument replaced by "(redacted)"."""
     secrets = secret_positions(table, argv)
     if not secrets:
         return argv

@@ -1,22 +1,22 @@
-"""What COMMAND DOCS says about arguments, read from the synopsis beside each handler.
+"""The argument trees of COMMAND DOCS, derived from the synopsis next to each handler.
 
-A synopsis such as ``key [NX | XX] [EX seconds | KEEPTTL] member [member ...]`` is what people
-read; clients want the same as a tree of named and typed arguments. The first determines most
-of the second, so only the synopsis is written down and the tree is derived:
+People read a synopsis such as ``key [NX | XX] [EX seconds | KEEPTTL] member [member ...]``; clients
+need the same information as a tree of named, typed arguments. Only the synopsis is written by hand,
+and the tree is derived by these rules:
 
-1. Words in capitals, and signs such as ``~``, are *tokens*: sent literally. Small ones are
-   values. ``[a]`` is optional, ``[a | b]`` and ``<a | b>`` choose, ``...`` repeats.
-2. A token takes the one value behind it (``MATCH pattern``), or makes a *block* with several
-   (``LIMIT offset count``), or takes a choice (``AGGREGATE <SUM | MIN>``), or stands alone.
-3. ``a b [a b ...]`` is ``a b``, repeated. A repetition that begins with a token repeats it.
-4. The type of a value follows from its name, or is written behind it: ``min:double``.
-5. Choices and blocks have names in the tree but not in the synopsis. They come from a table
-   by their shape, or are written in front: ``wherefrom=<LEFT | RIGHT>``. So can values that
-   are shown under another name than they have: ``by-pattern=pattern``.
-6. The n-th key belongs to the n-th key spec; those left over, to the last one.
-7. An optional part is as old as the first entry of the history that quotes it in backticks.
+1. Upper-case words and symbols such as ``~`` are *tokens*, sent literally. Lower-case words are
+   values. ``[a]`` is optional, ``[a | b]`` and ``<a | b>`` are choices, and ``...`` repeats.
+2. A token is followed by one value (``MATCH pattern``), by several that form a *block*
+   (``LIMIT offset count``), by a choice (``AGGREGATE <SUM | MIN>``), or by nothing.
+3. ``a b [a b ...]`` means ``a b``, repeated. If it begins with a token, the token repeats too.
+4. The type of a value is inferred from its name, or given as a suffix: ``min:double``.
+5. Choices and blocks are named in the tree but not in the synopsis. Their names are looked up by
+   shape, or given as a prefix: ``wherefrom=<LEFT | RIGHT>``. A prefix also names a value whose
+   display text differs from its name: ``by-pattern=pattern``.
+6. The n-th key belongs to the n-th key spec; any further keys belong to the last one.
+7. An optional argument dates from the first history entry that quotes it in backticks.
 
-``plain`` takes the marks of 4 and 5 off again. Names are those of Redis 7.2.
+``plain`` strips the annotations of rules 4 and 5. Argument names are those of Redis 7.2.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _NAMES_BY_TYPE: Final = {
     "pattern": "pattern",
 }
 TYPES: Final = {name: kind for kind, names in _NAMES_BY_TYPE.items() for name in names.split()}
-"""The type that a value of this name has; ``string`` for all others."""
+"""The type of a value, by its name. Any other value is a ``string``."""
 
 _TOKENS: Final = {
     "*": "auto-id",
@@ -55,7 +55,7 @@ _TOKENS: Final = {
     "ALPHA": "sorting",
     "INCR": "increment",
 }
-"""Tokens that stand alone under another name than their own."""
+"""The argument names of standalone tokens, where the name is not just the token in lower case."""
 
 _BEHIND_TOKENS: Final = {
     "CONFIG": "configs",
@@ -67,10 +67,10 @@ _BEHIND_TOKENS: Final = {
     "TO": "target",
     "TYPE": "client-type",
 }
-"""Names of the blocks and choices behind tokens, where it is not the token's."""
+"""The names of blocks and choices that follow a token, where they differ from the token."""
 
 _OWN_VALUE_ONLY: Final = frozenset(["BYBOX"])
-"""Tokens that belong to the first of the values behind them, not to all together."""
+"""Tokens that attach only to the first of the following values instead of forming a block."""
 
 _CHOICES: Final = {
     "NX|XX": "condition",
@@ -158,7 +158,7 @@ class Argument:
 
 
 def arguments(spec: Spec) -> tuple[Argument, ...]:
-    """The tree for one command. Raises ValueError for a synopsis that cannot be read."""
+    """Return the argument tree of a command. Raises ValueError for a malformed synopsis."""
     tree = _build(parse(spec.usage), top=True)
     tree = _point_at_keys(tree, spec.keys)
     return _date(tree, _additions(spec.history))
@@ -170,11 +170,11 @@ _NAME_MARK: Final = re.compile(r"(?<![^\s\[<|])([a-z0-9-]+)=(?=[<\[a-z])")
 
 
 def plain(usage: str) -> str:
-    """The synopsis as people read it, without the marks that only ``arguments`` needs."""
+    """Return a synopsis for display, without its name and type annotations."""
     return _NAME_MARK.sub("", _TYPE_MARK.sub("", usage))
 
 
-# First step: brackets and repetitions. Nodes are compared without the marks they bear.
+# First step: brackets and repetitions. Nodes are compared without their annotations.
 
 
 class _Mark(NamedTuple):
@@ -191,13 +191,13 @@ class Word:
 
     @property
     def is_token(self) -> bool:
-        """Whether it is sent as it stands."""
+        """Whether the word is a literal token rather than the name of a value."""
         return not re.search("[a-z]", self.text)
 
 
 @dataclass(frozen=True, slots=True)
 class Bracket:
-    """``[ ]`` or ``< >`` with one or several choices."""
+    """A group in ``[ ]`` (optional) or ``< >`` (required), with one or more alternatives."""
 
     choices: tuple[tuple[Node, ...], ...]
     optional: bool
@@ -206,7 +206,7 @@ class Bracket:
 
 @dataclass(frozen=True, slots=True)
 class Repeat:
-    """What is in it, one or more times."""
+    """A sequence of nodes that occurs one or more times."""
 
     nodes: tuple[Node, ...]
 
@@ -219,7 +219,7 @@ _ELLIPSIS: Final = Word("...")
 
 
 def parse(usage: str) -> tuple[Node, ...]:
-    """The synopsis as nested nodes. Raises ValueError where brackets do not match."""
+    """Parse a synopsis into nested nodes. Raises ValueError for unbalanced brackets."""
     lexemes = [found[0] for found in _LEXEME.finditer(usage)]
     choices, end = _parse_choices(lexemes, 0, "")
     if end != len(lexemes) or len(choices) != 1:
@@ -230,7 +230,7 @@ def parse(usage: str) -> tuple[Node, ...]:
 def _parse_choices(
     lexemes: Sequence[str], at: int, closing: str
 ) -> tuple[tuple[tuple[Node, ...], ...], int]:
-    """What comes before ``closing``, and where it goes on behind that."""
+    """Parse alternatives up to the ``closing`` bracket; return them and the index after it."""
     choices: list[tuple[Node, ...]] = []
     nodes: list[Node] = []
     mark = _Mark()
@@ -262,7 +262,7 @@ def _parse_choices(
 
 
 def _fold(nodes: Sequence[Node]) -> tuple[Node, ...]:
-    """Make ``Repeat`` of ``a ...`` and of ``a b [a b ...]``."""
+    """Turn ``a ...`` and ``a b [a b ...]`` into ``Repeat`` nodes."""
     folded: list[Node] = []
     for node in nodes:
         if node == _ELLIPSIS:
@@ -277,21 +277,21 @@ def _fold(nodes: Sequence[Node]) -> tuple[Node, ...]:
 
 
 def _repetition(node: Node) -> tuple[Node, ...]:
-    """``a b`` for ``[a b ...]``, nothing for another node."""
+    """Return ``a b`` if the node is ``[a b ...]``, otherwise an empty tuple."""
     if isinstance(node, Bracket) and node.optional and len(node.choices) == 1:
         return _unrepeated(node.choices[0])
     return ()
 
 
 def _unrepeated(nodes: tuple[Node, ...]) -> tuple[Node, ...]:
-    """``a b`` for ``a b ...``, nothing for others."""
+    """Return ``a b`` if the nodes are ``a b ...``, otherwise an empty tuple."""
     if not nodes or not isinstance(nodes[-1], Repeat):
         return ()
     return (*nodes[:-1], *nodes[-1].nodes)
 
 
 def _bracket(choices: tuple[tuple[Node, ...], ...], optional: bool, mark: _Mark) -> Bracket:
-    """A bracket; ``[a | b [a | b ...]]`` becomes a repeated choice."""
+    """Build a ``Bracket``, turning ``[a | b [a | b ...]]`` into a repeated choice."""
     *others, last = choices
     if others and last and isinstance(last[-1], Bracket) and last[-1].optional:
         again = last[-1].choices
@@ -303,7 +303,7 @@ def _bracket(choices: tuple[tuple[Node, ...], ...], optional: bool, mark: _Mark)
 
 @cache
 def token_sizes(usage: str) -> Mapping[bytes, int]:
-    """How many values are behind each token of a synopsis: LIMIT has two in SORT."""
+    """Return the number of values that follow each token of a synopsis (2 for SORT's LIMIT)."""
     sizes: dict[bytes, int] = {}
 
     def visit(nodes: Sequence[Node]) -> None:
@@ -325,7 +325,7 @@ def token_sizes(usage: str) -> Mapping[bytes, int]:
 
 
 def _is_single(node: Node) -> bool:
-    """Whether it stands for one argument out of a few: ``<WRAP | SAT | FAIL>``."""
+    """Return whether a node is a required choice of single words: ``<WRAP | SAT | FAIL>``."""
     return isinstance(node, Bracket) and not node.optional and max(map(len, node.choices)) == 1
 
 
@@ -333,7 +333,7 @@ def _is_single(node: Node) -> bool:
 
 
 def _build(nodes: Sequence[Node], top: bool = False) -> tuple[Argument, ...]:
-    """The arguments for a sequence; ``top`` for one that is not in brackets."""
+    """Return the arguments for a sequence of nodes; ``top`` means it is not inside brackets."""
     found: list[Argument] = []
     at = 0
     while at < len(nodes):
@@ -358,7 +358,7 @@ def _value(word: Word) -> Argument:
 
 
 def _token(word: Word, behind: Sequence[Node], top: bool) -> tuple[Argument, int]:
-    """The argument that a token begins, and how many of the nodes behind it are part of it."""
+    """Return the argument that a token begins, and how many following nodes it consumes."""
     token = word.text
     values = 0
     while values < len(behind) and _is_value(behind[values]):
@@ -401,7 +401,7 @@ def _bracketed(node: Bracket) -> Argument:
 
 
 def _one(parts: tuple[Argument, ...]) -> Argument:
-    """Several arguments as one block."""
+    """Return a single argument as it is, or combine several into one block."""
     if len(parts) == 1:
         return parts[0]
     shape = " ".join(map(_head, parts))
@@ -410,15 +410,15 @@ def _one(parts: tuple[Argument, ...]) -> Argument:
 
 
 def _head(argument: Argument) -> str:
-    """By what an argument is recognised in the shape of a group."""
+    """Return the word that represents an argument in the keys of ``_CHOICES`` and ``_BLOCKS``."""
     return argument.token or argument.name
 
 
-# Third step: what the rest of the spec knows
+# Third step: add key specs and versions
 
 
 def _point_at_keys(tree: tuple[Argument, ...], keys: tuple[KeySpec, ...]) -> tuple[Argument, ...]:
-    """Give every key its key spec. Patterns share one that names no place (SORT BY and GET)."""
+    """Link each key argument to its key spec. SORT's BY and GET patterns share an "unknown" one."""
     next_spec = 0
     patterns_spec = -1
 
@@ -445,7 +445,7 @@ def _point_at_keys(tree: tuple[Argument, ...], keys: tuple[KeySpec, ...]) -> tup
 
 
 def _additions(history: Sequence[tuple[str, str]]) -> Mapping[str, str]:
-    """The first version in whose entry a token or name is quoted."""
+    """Map each token or name quoted in a command's history to the first version that quotes it."""
     since: dict[str, str] = {}
     for version, text in history:
         for quoted in re.findall("`([^`]+)`", text):
