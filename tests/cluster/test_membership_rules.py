@@ -7,12 +7,13 @@ from typing import Any
 import pytest
 
 from cluster import changes, claims, gossip, health, heartbeats, members, messages, roles
-from cluster.actions import DropData, DropKeys, Follow, Lead, RoutesChanged, Switched
+from cluster.actions import Deliver, DropData, DropKeys, Follow, Lead, RoutesChanged, Switched
 from cluster.messages import FAIL, MEET, PING, PONG, UPDATE, Failure, Gossip, Heartbeat, Update
 from cluster.nodes import Health, Node
+from cluster.packets import decode
 from cluster.slots import span
 from pyredis.pace import NEVER
-from pyredis.ports.machine import Close, Connect
+from pyredis.ports.machine import Address, Close, Connect, Connected, Received, Send
 from pyredis.protocol.resp import Error
 from tests.cluster.rig import A, B, Rig
 
@@ -528,3 +529,108 @@ def test_debug_closes_the_links_of_one_direction(direction: bytes, closed: int) 
     rig = Rig("a")
     changes.kill_links(rig.cluster, direction, rig.b.raw_id)
     assert (len(rig.did(Close)), rig.is_due(rig.b)) == (closed, closed)
+
+
+# Handshakes, addresses and extensions
+
+
+def test_a_handshake_repeats_its_meet_until_it_expires() -> None:
+    rig = Rig("a")
+    members.shake_hands(rig.cluster, "10.0.0.8", 1, 2, is_invited=True)
+    [handshake] = rig.cluster.handshakes.values()
+    heartbeats.tend(rig.cluster, handshake)
+    heartbeats.ping(rig.cluster, handshake)
+    heartbeats.announce(rig.cluster, [handshake])  # type: ignore[list-item]
+    assert not rig.did(Send), "its link is not open yet"
+    assert handshake.link is not None
+    rig.machine.step(rig.now, Connected(handshake.link.number, Address("", "")))
+    for duration_ms, count in ((249, 0), (1, 1), (1750, 0)):
+        rig.clear()
+        rig.wait(duration_ms)
+        heartbeats.tend(rig.cluster, handshake)
+        assert len(rig.did(Send)) == count
+    assert (rig.cluster.handshakes, len(rig.did(Close))) == ({}, 1)
+
+
+@pytest.mark.parametrize(
+    ("kind", "announced", "is_in_use", "host"),
+    [
+        (PING, "", False, "new"),
+        (PING, "", True, "old"),
+        (MEET, "", True, "new"),
+        (MEET, "announced", True, "announced"),
+    ],
+)
+def test_a_node_learns_its_own_address_from_inbound_links(
+    kind: int, announced: str, is_in_use: bool, host: str
+) -> None:
+    rig = Rig("a", cluster_announce_ip=announced)
+    rig.a.host = "old"
+    for number, local in enumerate(["new", "", "old"][: 2 + is_in_use], 100):
+        rig.cluster.bus.accept(rig.now, number, "10.0.0.8", local)
+    for number in (100, 101):
+        sender = Node("f" * 40)
+        sender.link = rig.cluster.bus.links[number]
+        rig.receive(sender, kind)
+        assert rig.a.host == host
+
+
+def test_announced_ports_replace_the_real_ones() -> None:
+    assert Rig("a", tls_port=1, cluster_port=2).cluster.ports() == (7000, 1, 2)
+    ports = {f"cluster_announce_{name}port": n for n, name in enumerate(("", "tls_", "bus_"), 3)}
+    assert Rig("a", cluster_port=2, **ports).cluster.ports() == (3, 4, 5)
+
+
+def test_names_and_current_bans_reach_other_nodes() -> None:
+    sender = Rig("a", cluster_announce_hostname="host", cluster_announce_human_nodename="name")
+    sender.cluster.forgotten = {sender.e.id: sender.now + 1000, sender.t.id: sender.now}
+    sender.b.knows_extensions = True
+    heartbeats.ping(sender.cluster, sender.b)
+    body = decode(sender.did(Send)[0].data).body
+    rig = Rig("b")
+    rig.receive(rig.a, PONG, Heartbeat((), (messages.extension(messages.FORGOTTEN, b"x"),)))
+    assert not rig.cluster.forgotten
+    for each in (body, None):  # a restarted node sends no extensions at first
+        rig.receive(rig.a, PONG, each)
+        assert (rig.a.hostname, rig.a.human_name) == ("host", "name")
+    assert list(rig.cluster.forgotten) == [rig.e.id]
+
+
+@pytest.mark.parametrize("kind", [messages.PUBLISH, messages.PUBLISHSHARD])
+def test_a_publication_is_delivered(kind: int) -> None:
+    rig = Rig("a")
+    rig.receive(rig.b, kind, messages.Publication(b"channel", b"text"))
+    assert rig.cluster.actions == [Deliver(b"channel", b"text", kind == messages.PUBLISHSHARD)]
+
+
+def test_a_corrupt_stream_closes_its_link() -> None:
+    rig = Rig("a")
+    assert rig.b.link is not None
+    number = rig.b.link.number
+    rig.b.lost_ms = rig.b.tried_ms = rig.now
+    assert Close(number) in rig.machine.step(rig.now, Received(number, b"garbage" * 9))
+    assert rig.b.owes_since_ms == rig.now
+    assert Close(number) not in rig.machine.step(rig.now, Received(number, b"garbage" * 9))
+
+
+def test_no_replica_is_made_of_a_primary_with_unconfirmed_losses() -> None:
+    rig = Rig("a")
+    rig.receive(rig.b, UPDATE, Update(rig.c.id, 4, rig.c.slots | 1))
+    rig.receive(rig.b, PONG, slots=B | A & ~1)
+    assert (rig.a.slots, rig.a.is_replica) == (0, False)
+
+
+def test_a_config_epoch_is_set_only_once() -> None:
+    rig = Rig("a")
+    members.reset(rig.cluster, is_hard=True)
+    rig.clear()
+    changes.set_config_epoch(rig.cluster, b"5")
+    assert (rig.cluster.epoch, rig.cluster.must_sync) == (5, True)
+    with pytest.raises(Error, match="already non-zero"):
+        changes.set_config_epoch(rig.cluster, b"6")
+
+
+def test_a_primary_that_becomes_a_replica_gives_up_its_slots() -> None:
+    rig = Rig("a")
+    roles.follow(rig.cluster, rig.b)
+    assert (rig.a.slots, rig.a.is_voter, rig.cluster.table.owners[0]) == (0, False, None)

@@ -1,7 +1,8 @@
-"""Each condition of the two state machines of a slot migration, tested alone."""
+"""Each condition of exporting, importing, copying and trimming slots, tested alone."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any
@@ -9,12 +10,17 @@ from typing import Any
 import pytest
 
 from cluster.migration import exporting, wire
+from cluster.migration.copying import Copy
 from cluster.migration.exporting import End, HoldWrites, Promise, ResumeWrites, TakeBack, Tell
 from cluster.migration.importing import Abandon, Claim, Expect, Importer
 from cluster.migration.tasks import IMPORT, MIGRATE, State, Task
+from cluster.migration.trimming import MARK, Trimmer
+from cluster.slots import ALL, slot_of, tag_of
 from pyredis.config.config import Config
 from pyredis.ports.machine import Address, Close, Connected, Lost, Received, Send, Tick
+from pyredis.protocol.resp import encode_command
 from pyredis.replication.outcomes import Log
+from tests.support import new_client
 
 SLOTS = 0b11
 PAUSE_MS = Config().cluster_slot_migration_write_pause_timeout
@@ -181,3 +187,49 @@ def test_progress_is_acknowledged_after_data_and_once_a_second() -> None:
     assert (target.advance(1004), target.deadline()) == ([], 1005)
     facts["is_replicated"] = False
     assert target.advance(1005) == [Send(1, wire.request("ACK", 3, 5, 0))]
+
+
+def test_a_failed_import_names_the_reason_of_its_lost_connection() -> None:
+    target, _, _ = importer(0)
+    assert "Connection lost: reset" in str(target.step(0, Lost(1, "reset"))[-1])
+
+
+# Copying and trimming
+
+
+@pytest.mark.parametrize("value", [b"plain", b"a\r\nb", b"\r\n" * 9, bytes(70_000)], ids=len)
+def test_a_forwarded_command_arrives_unchanged(value: bytes) -> None:
+    sent: list[bytes] = []
+    copy = Copy(new_client().engine, ALL, sent.append)
+    command = encode_command((b"SET", b"key", value))
+    copy.take(0, encode_command((b"UNKNOWN", b"key")) + command * 2)
+    assert (sent, copy.is_flushed) == ([wire.chunk(command * 2)], False)
+    copy.take(0, encode_command((b"FLUSHALL",)) + encode_command((b"MSET", b"key", b"1")))
+    assert copy.is_flushed
+
+
+def test_a_replica_hides_the_slots_of_its_primarys_mark_and_deletes_nothing() -> None:
+    client = new_client()
+    client("SET", "b", "1")
+    trimmer, db, slot = Trimmer(client.engine), client.engine.ks.dbs[0], slot_of(b"b")
+    mark, value = b"{%b}%b" % (tag_of(slot), MARK), b"%d" % slot
+    assert not any((trimmer.mirror(b"b", value), trimmer.mirror(mark, None)))
+    assert trimmer.mirror(mark, value)
+    assert not trimmer.mirror(mark, b"no slots")
+    assert (client("KEYS", "*"), db.data[mark]) == ([], value)
+    assert trimmer.mirror(mark, None)
+    assert (client("KEYS", "*"), list(db.data)) == ([b"b"], [b"b"])
+    assert not trimmer.mirror(mark, None)
+
+
+def test_each_trimmed_key_reaches_replicas_between_the_mark_and_its_removal() -> None:
+    client, stream = new_client(), []
+    client("SET", "b", "1")
+    feed: Any = SimpleNamespace(kind="replicas", take=lambda _, data, head=b"": stream.append(data))
+    client.engine.feeds.append(feed)
+    client.engine.observe()
+    trimmer = Trimmer(client.engine)
+    trimmer.drop(1 << slot_of(b"b"))
+    trimmer.step()
+    client("PING")
+    assert re.findall(rb"\n([A-Z]+)\r", b"".join(stream)) == [b"GETSET", b"UNLINK", b"GETDEL"]

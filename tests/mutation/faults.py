@@ -105,17 +105,18 @@ def plant(source: str, fault: Fault) -> ast.Module:
     class Planter(ast.NodeTransformer):
         def visit(self, node: ast.AST) -> Any:
             if isinstance(node, ast.expr) and _span(node) == fault.span:
-                return _expression(fault.new, node)
+                # The old code stays as a dead branch, so that closures keep their variables.
+                return ast.IfExp(ast.Constant(True), _expression(fault.new, node), node)
             return self.generic_visit(node)
 
     return ast.fix_missing_locations(Planter().visit(ast.parse(source)))
 
 
 def instrument(source: str, faults: Iterable[tuple[int, Fault]]) -> ast.Module:
-    """Return the module with ``PROBE(number, harmless, value)`` around the site of each fault.
+    """Return the module with a call of ``PROBE(number, harmless, value=None)`` for each fault.
 
-    The probe must return ``value``. The fault makes no difference while the truth of ``value`` is
-    ``harmless``; that is None if the fault can matter whenever the expression is evaluated.
+    The probe must return ``value``. A dropped condition makes no difference while the truth of
+    ``value`` is ``harmless``. Any other fault always can; its probe gets None for both.
     """
     sites: dict[Span, list[tuple[int, bool | None]]] = {}
     for number, fault in faults:
@@ -128,8 +129,11 @@ def instrument(source: str, faults: Iterable[tuple[int, Fault]]) -> ast.Module:
             node = self.generic_visit(node)
             for number, harmless in probes:
                 call: Any = _expression(f"{PROBE}({number}, {harmless})", node)
-                call.args.append(node)
-                node = call
+                if harmless is None:  # probe first, because the expression may raise
+                    node = ast.copy_location(ast.BoolOp(ast.Or(), [call, node]), node)
+                else:
+                    call.args.append(node)
+                    node = call
             return node
 
     return ast.fix_missing_locations(Prober().visit(ast.parse(source)))

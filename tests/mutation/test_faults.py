@@ -43,7 +43,7 @@ def test_operators_spare_constants_assertions_and_logging() -> None:
 def test_a_fault_changes_the_result_only_where_its_probe_is_triggered() -> None:
     triggered: set[int] = set()
 
-    def probe(number: int, harmless: bool | None, value: object) -> object:
+    def probe(number: int, harmless: bool | None, value: object = None) -> object:
         if harmless is not bool(value):
             triggered.add(number)
         return value

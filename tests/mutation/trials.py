@@ -110,7 +110,7 @@ class Trials:
     def _measure(self, tests: list[str]) -> Iterator[Measurement]:
         triggered: set[int] = set()
 
-        def probe(number: int, harmless: bool | None, value: object) -> object:
+        def probe(number: int, harmless: bool | None, value: object = None) -> object:
             if harmless is None or (not value) is harmless:
                 triggered.add(number)
             return value
@@ -139,7 +139,7 @@ class Trials:
         filename = str(self._modules[path].__file__)
         codes = {_key(code): code for code in _codes(compile(tree, filename, "exec"))}
         for function in self._functions:
-            if function.__code__.co_filename == filename and "<" not in function.__qualname__:
+            if function.__code__.co_filename == filename and function.__name__ != "<lambda>":
                 function.__code__ = codes[_key(function.__code__)]
 
     def _run(self, test: str, seconds: float) -> str:

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from pyredis.pace import NEVER
-from pyredis.ports.machine import Close, Connect
+from pyredis.ports.machine import Close, Connect, Tick
 from pyredis.protocol.replies import Failure, Status
 from pyredis.protocol.resp import Error
-from sentinel import changes, election, identity, names, orders, upkeep
-from sentinel.actions import Resolve
+from sentinel import changes, election, hello, identity, names, orders, upkeep
+from sentinel.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
 from sentinel.instances import Node, Reconf
 from sentinel.links import ATTEMPT_MS, PENDING_MAX, REPLY_MAX_BYTES
 from tests.sentinel.rig import Rig, address
@@ -421,3 +421,60 @@ def test_ckquorum_names_only_what_is_missing(rig: Rig) -> None:
     rig.q.down_since_ms, rig.group.settings.quorum = rig.now, 1
     with pytest.raises(Error, match=r"1 usable Sentinels\. [^.]*majority[^.]*$"):
         changes.check_quorum(rig.machine, NAME)
+
+
+def test_options_and_periods_take_effect(rig: Rig) -> None:
+    rig.shared.settings.deny_scripts_reconfig = False
+    with pytest.raises(Error, match="non executable"):
+        changes.set_options(rig.machine, rig.now, NAME, ["notification-script", "/missing"])
+    words = "parallel-syncs 3 fast-fail yes auth-user u rename-command a b rename-command a A"
+    changes.set_options(rig.machine, rig.now, NAME, [*words.split(), "notification-script", ""])
+    settings = rig.group.settings
+    assert (settings.parallel_syncs, settings.fast_fail, settings.auth_user) == (3, True, "u")
+    assert not settings.renamed
+    rig.clear()
+    for words in ("ping-period", "ping-period 0", "unknown 1"):
+        with pytest.raises(Error):
+            changes.set_periods(rig.machine, words.split())
+    changes.set_periods(rig.machine, ["ping-period", "7"])
+    assert (rig.shared.periods.ping_ms, rig.group.is_awake) == (7, True)
+    assert changes.get_settings(rig.machine, ["*-PORT"]) == {b"announce-port": b"0"}
+
+
+def test_a_warning_runs_the_notification_script_and_a_failed_script_is_retried(rig: Rig) -> None:
+    rig.shared.periods.script_retry_ms = 1
+    changes.set_options(rig.machine, rig.now, NAME, ["quorum", "2"])
+    rig.group.settings.notification_script = "/bin/notify"
+    for level in ("debug", "notice", "warning"):
+        rig.group.tell(level, level, "text")
+    assert rig.events == ["+set", "notice", "warning"]
+    [run] = [each for each in rig.machine.step(rig.now, Tick()) if isinstance(each, RunScript)]
+    assert run.argv == ("/bin/notify", "warning", "text")
+    rig.machine.step(rig.now, ScriptStarted(run.job, 77))
+    rig.machine.step(rig.now, ScriptEnded(run.job, 1))
+    assert rig.machine.deadline() == rig.now + 1
+    assert RunScript in map(type, rig.machine.step(rig.now + 1, Tick()))
+
+
+def test_a_removed_group_is_left_alone(rig: Rig) -> None:
+    identity.probe(rig.group, rig.now, "10.0.0.2", 1)
+    identity.run_probes(rig.group, rig.now)
+    changes.remove(rig.machine, rig.now, NAME)
+    rig.machine.tend(rig.now)
+    assert (rig.shared.outbox.connections, rig.machine.deadline()) == ({}, None)
+    rig.shared.save_soon()
+    assert rig.machine.deadline() is not None
+
+
+@pytest.mark.parametrize(("password", "login"), [("", "AUTH required"), ("x", "AUTH user x")])
+def test_peers_are_asked_with_sentinel_pass_or_else_requirepass(
+    rig: Rig, password: str, login: str
+) -> None:
+    settings = rig.shared.settings
+    settings.requirepass, settings.sentinel_user = "required", "user"
+    settings.sentinel_pass, settings.announce_port = password, 77
+    rig.p.link.connected(rig.now, rig.p.link.commands, None)
+    assert rig.sent(rig.p)[0] == login
+    assert hello.greeting(rig.group, rig.p.link).split(b",")[1] == b"77"
+    rig.reply(rig.p, "INFO", Failure("NOPERM"))
+    assert not rig.p.link.is_ours
