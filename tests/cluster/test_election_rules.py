@@ -11,6 +11,8 @@ from cluster.actions import DeferWrites, DropKeys, PauseWrites, ResumeWrites, Sw
 from cluster.attempts import Stall, State
 from cluster.messages import AUTH_ACK, AUTH_REQUEST, FAIL, MFSTART, PAUSED, PING, UPDATE, Failure
 from cluster.nodes import Health, Node
+from cluster.redirects import Request, redirect, settled
+from cluster.slots import tag_of
 from pyredis.pace import NEVER
 from pyredis.replication.outcomes import Log
 from tests.cluster.rig import A, B, C, Rig
@@ -453,3 +455,16 @@ def test_replicas_of_a_primary_without_slots_are_no_spares() -> None:
     rig = Rig("r")
     rig.cluster.assign(B | C, rig.c)
     assert spares.living_replicas(rig.cluster) == {rig.a.id: [rig.r, rig.s], rig.c.id: []}
+
+
+# Redirects
+
+
+def test_a_replica_serves_only_reads_of_its_own_shard() -> None:
+    rig = Rig("r")
+    assert (settled(rig.cluster), settled(rig.cluster, for_reads=True)) == (0, A)
+    for slot, is_served in ((0, True), (100, False)):
+        request = Request([tag_of(slot)], is_readonly=True)
+        assert (redirect(rig.cluster, request, len) is None) == is_served
+    rig.cluster.is_ok = False
+    assert settled(rig.cluster, for_reads=True) == 0

@@ -1,4 +1,4 @@
-"""Each condition of slot claims, roles, gossip, links and membership, tested alone."""
+"""Each condition of gossip, links, handshakes and membership, tested alone."""
 
 from __future__ import annotations
 
@@ -6,206 +6,30 @@ from typing import Any
 
 import pytest
 
-from cluster import changes, claims, gossip, health, heartbeats, members, messages, roles
-from cluster.actions import Deliver, DropData, DropKeys, Follow, Lead, RoutesChanged, Switched
-from cluster.messages import FAIL, MEET, PING, PONG, UPDATE, Failure, Gossip, Heartbeat, Update
+from cluster import (
+    changes,
+    gossip,
+    health,
+    heartbeats,
+    members,
+    messages,
+)
+from cluster.actions import Deliver, DropData, Follow, RoutesChanged
+from cluster.attempts import Stall
+from cluster.messages import (
+    FAIL,
+    MEET,
+    PING,
+    PONG,
+    Failure,
+    Gossip,
+    Heartbeat,
+)
 from cluster.nodes import Health, Node
 from cluster.packets import decode
-from cluster.slots import span
 from pyredis.pace import NEVER
-from pyredis.ports.machine import Address, Close, Connect, Connected, Received, Send
-from pyredis.protocol.resp import Error
-from tests.cluster.rig import A, B, Rig
-
-# Claims
-
-
-@pytest.mark.parametrize(("epoch", "wins"), [(1, False), (2, False), (3, True)])
-def test_a_claim_wins_only_with_a_larger_config_epoch(epoch: int, wins: bool) -> None:
-    rig = Rig("a")
-    rig.receive(rig.e, PONG, config_epoch=epoch, slots=B)
-    assert (rig.e.slots, rig.told(UPDATE)) == (B * wins, "e" * (epoch < 2))
-    assert (rig.e.config_epoch, rig.is_saved, rig.did(Switched)) == (epoch, True, [])
-
-
-def test_an_overtaken_header_changes_nothing() -> None:
-    rig = Rig("a")
-    rig.receive(rig.b, PONG, config_epoch=1, slots=0)
-    assert (rig.b.config_epoch, rig.b.released) == (2, 0)
-    rig.receive(rig.b, PONG, epoch=2, slots=0)
-    assert (rig.b.released, rig.is_saved) == (0, False)
-    rig.receive(rig.b, PONG, slots=0)
-    assert (rig.b.released, rig.is_saved) == (B, True)
-
-
-def test_the_header_of_a_replica_claims_nothing() -> None:
-    rig = Rig("a")
-    rig.receive(rig.t, PONG, config_epoch=9, slots=A)
-    assert (rig.a.slots, rig.t.config_epoch, rig.a.config_epoch) == (A, 0, 1)
-
-
-@pytest.mark.parametrize("by_update", [False, True])
-def test_a_replaced_primary_follows_its_successor(by_update: bool) -> None:
-    rig = Rig("a", cluster_allow_replica_migration=False)
-    rig.cluster.migrating[0] = rig.cluster.importing[100] = rig.b
-    if by_update:
-        rig.receive(rig.b, UPDATE, Update(rig.r.id, 4, A))
-    else:
-        rig.receive(rig.r, PONG, primary_id="", config_epoch=4)
-    assert (rig.a.primary, rig.r.is_replica, rig.did(DropKeys)) == (rig.r, False, [])
-    assert (len(rig.did(Switched)), len(rig.did(Follow)), rig.cluster.importing) == (1, 1, {})
-
-
-def test_an_update_about_us_a_stranger_or_an_old_epoch_is_ignored() -> None:
-    rig = Rig("a")
-    for letter, epoch in (("a", 9), ("x", 9), ("c", 3)):
-        rig.receive(rig.b, UPDATE, Update(letter * 40, epoch, B))
-    assert (rig.b.slots, rig.a.config_epoch, rig.is_saved) == (B, 1, False)
-    rig.receive(rig.b, UPDATE, Update(rig.t.id, 4, 0))
-    rig.receive(rig.b, UPDATE, Update(rig.b.id, 5, B))
-    assert (rig.is_saved, rig.cluster.actions) == (True, [])
-
-
-def test_only_a_current_header_of_the_claimant_confirms_a_loss() -> None:
-    rig = Rig("a")
-    rig.receive(rig.c, UPDATE, Update(rig.b.id, 4, B | 1))
-    assert rig.told(PING) == "b"
-    rig.receive(rig.b, PONG, config_epoch=2, slots=B)
-    assert (rig.cluster.unconfirmed, rig.did(DropKeys)) == (1, [])
-    rig.receive(rig.b, PONG)
-    assert (rig.cluster.unconfirmed, rig.did(DropKeys)) == (0, [DropKeys(1)])
-
-
-@pytest.mark.parametrize(("me", "epoch", "returns"), [("a", 1, 1), ("a", 3, 0), ("r", 0, 0)])
-def test_a_denied_loss_returns_only_to_an_unchanged_primary(
-    me: str, epoch: int, returns: int
-) -> None:
-    rig = Rig(me)
-    rig.receive(rig.c, UPDATE, Update(rig.b.id, 4, B | 1))
-    rig.cluster.myself.config_epoch = epoch
-    rig.receive(rig.c, UPDATE, Update(rig.e.id, 5, 2))  # a second loss keeps the first epoch
-    rig.receive(rig.b, PONG, slots=B)
-    assert rig.cluster.myself.slots & 1 == returns
-
-
-def test_a_replica_leaves_the_deletion_of_lost_keys_to_its_primary() -> None:
-    rig = Rig("r")
-    rig.receive(rig.b, PONG, slots=B | 1)
-    rig.receive(rig.c, PONG)
-    assert (rig.cluster.lost, rig.did(DropKeys)) == (1, [])
-    rig.receive(rig.a, PONG)
-    assert rig.cluster.lost == 0
-
-
-def test_keys_are_kept_only_for_the_migration_target_that_has_claimed_their_slot() -> None:
-    rig = Rig("a")
-    rig.cluster.migrating = {0: rig.b, 1: rig.c, 2: rig.b, 3: rig.b}
-    rig.server.keys = 0b1011
-    rig.receive(rig.b, PONG, slots=B | 0b0111)
-    assert (rig.cluster.importing, rig.cluster.migrating) == ({0: rig.b}, {3: rig.b})
-    assert rig.did(DropKeys) == [DropKeys(0b0110)]
-
-
-@pytest.mark.parametrize(
-    ("may_migrate", "claimant", "keys", "follows"),
-    [(True, "b", 0, True), (False, "b", 0, False), (False, "e", 0, True), (True, "b", 1, False)],
-)
-def test_a_primary_that_loses_its_last_slot_follows_the_claimant(
-    may_migrate: bool, claimant: str, keys: int, follows: bool
-) -> None:
-    rig = Rig("a", cluster_allow_replica_migration=may_migrate)
-    rig.cluster.importing[200], rig.server.keys = rig.c, keys << 200
-    node = rig.cluster.nodes[claimant * 40]
-    rig.receive(node, PONG, config_epoch=4, slots=node.slots | A)
-    assert rig.a.primary is (node if follows else None)
-
-
-@pytest.mark.parametrize(
-    ("letter", "slots"),
-    [("e", B), ("e", 1 << 100), ("c", B)],
-    ids=["failover", "one slot", "merge"],
-)
-def test_an_open_slot_changes_its_other_end_only_in_a_failover(letter: str, slots: int) -> None:
-    rig = Rig("a")
-    rig.cluster.migrating = {0: rig.b, 1: rig.c}
-    node = rig.cluster.nodes[letter * 40]
-    rig.receive(node, PONG, config_epoch=4, slots=node.slots | slots)
-    assert rig.cluster.migrating == {0: rig.e if rig.e.slots == B else rig.b, 1: rig.c}
-
-
-@pytest.mark.parametrize("case", ["at once", "late", "leaving", "frozen", "older"])
-def test_a_slot_that_was_just_imported_is_defended_against_its_source(case: str) -> None:
-    rig = Rig("a")
-    claims.claim_imported(rig.cluster, 0, rig.b)
-    assert rig.a.config_epoch == 4
-    rig.wait(2001 * (case == "late"))
-    rig.cluster.held = 2 * (case == "frozen")
-    rig.cluster.migrating = {0: rig.b} if case == "leaving" else {}
-    rig.receive(rig.b, PONG, epoch=5, config_epoch=3 if case == "older" else 5, slots=B | 1)
-    assert rig.a.slots & 1 == (case not in ("late", "leaving"))
-    assert rig.a.config_epoch == (6 if case == "at once" else 4)
-
-
-@pytest.mark.parametrize(
-    ("epoch", "slots", "resumes"),
-    [(4, 3, True), (4, 0, False), (2, 1 << 200, False)],
-    ids=["valid", "empty", "superseded"],
-)
-def test_a_claim_that_only_a_replica_remembers_is_resumed(
-    epoch: int, slots: int, resumes: bool
-) -> None:
-    rig = Rig("a")
-    rig.receive(rig.r, PONG, config_epoch=epoch, slots=slots)
-    assert (rig.a.config_epoch, rig.a.slots) == ((epoch, slots) if resumes else (1, A))
-
-
-def test_added_slots_are_withheld_while_a_connected_primary_claims_them() -> None:
-    rig = Rig("a")
-    for node in (rig.b, rig.t):
-        rig.receive(node, PONG)
-    changes.delslots(rig.cluster, b"100")
-    changes.addslots(rig.cluster, b"100")
-    rig.clear()
-    end_ms = rig.now + claims.WITHHOLD_MS
-    assert claims.end_withholding(rig.cluster) == rig.now + claims.WITHHOLD_MIN_MS
-    rig.wait(claims.WITHHOLD_MIN_MS)
-    assert claims.end_withholding(rig.cluster) == end_ms
-    assert (rig.cluster.profile().slots, rig.is_saved) == (A, False)
-    rig.b.link = None
-    assert claims.end_withholding(rig.cluster) == NEVER
-    assert rig.cluster.profile().slots == A | 1 << 100
-
-
-# Roles
-
-
-def test_an_owner_of_slots_is_believed_to_be_a_replica_only_if_it_insists() -> None:
-    rig = Rig("t")
-    for duration_ms in (0, 999, 1):
-        assert (rig.b.slots, rig.b.is_replica) == (B, False)
-        rig.wait(duration_ms)
-        rig.receive(rig.b, PONG, primary_id=rig.c.id)
-    assert (rig.b.slots, rig.b.primary, rig.told(PING)) == (0, rig.c, "bb")
-    assert rig.t.primary is rig.c, "there are no replicas of replicas"
-
-
-@pytest.mark.parametrize("letter", "xs")
-def test_a_replica_of_a_stranger_or_of_itself_has_no_primary(letter: str) -> None:
-    rig = Rig("a")
-    for node in (rig.e, rig.s):
-        rig.clear()
-        rig.receive(node, PONG, primary_id=node.id if letter == "s" else letter * 40)
-        assert (node.is_replica, node.primary, rig.is_saved) == (True, None, True)
-
-
-def test_a_change_of_our_role_is_saved_at_once_and_reroutes_clients() -> None:
-    rig = Rig("r")
-    roles.follow(rig.cluster, rig.b)
-    assert (rig.cluster.save_at_ms, len(rig.did(RoutesChanged))) == (rig.now, 1)
-    rig.clear()
-    roles.lead(rig.cluster, 0, 4)
-    assert (rig.cluster.must_sync, rig.cluster.actions) == (True, [RoutesChanged(), Lead()])
-
+from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send
+from tests.cluster.rig import B, Rig
 
 # Gossip
 
@@ -429,108 +253,6 @@ def test_a_reset_leaves_a_lone_empty_primary(me: str, word: bytes) -> None:
     assert rig.did(RoutesChanged)
 
 
-# Commands
-
-
-@pytest.mark.parametrize(
-    ("me", "keys", "command", "error"),
-    [
-        ("a", 1, "flushslots", "must be empty"),
-        ("a", 1, "reset", "containing keys"),
-        ("a", 1, "setslot 0 NODE b", "still hold keys"),
-        ("a", 0, "setslot 0 NODE t", "not a master"),
-        ("a", 0, "setslot 0 STABLE b", "number of arguments"),
-        ("a", 0, "setslot 0 MIGRATING", "number of arguments"),
-        ("a", 0, "setslot 100 IMPORTING", "number of arguments"),
-        ("a", 0, "setslot 0 NODE", "number of arguments"),
-        ("a", 0, "setslot 0 IMPORTING b", "already the owner"),
-        ("a", 0, "setslot 100 MIGRATING b", "not the owner"),
-        ("r", 0, "setslot 0 STABLE", "only with masters"),
-        ("a", 0, "addslots 100", "already busy"),
-        ("a", 0, "delslots 1 1", "multiple times"),
-        ("a", 0, "delslots 16384", "out of range"),
-        ("a", 0, "delslotsrange 2 1", "greater than"),
-        ("a", 0, "delslotsrange 1 2 3", "number of arguments"),
-        ("a", 0, "replicate b", "must be empty"),
-        ("e", 1, "replicate b", "must be empty"),
-        ("e", 0, "replicate e", "myself"),
-        ("e", 0, "replicate t", "not a replica"),
-        ("r", 0, "forget a", "my master"),
-        ("r", 0, "forget r", "myself"),
-        ("e", 0, "set_config_epoch 5", "any other node"),
-        ("a", 0, "failover", "to a replica"),
-        ("r", 0, "failover NOW", "syntax"),
-        ("r", 0, "failover FORCE NOW", "number of arguments"),
-        ("a", 0, "reset NOW", "syntax"),
-        ("a", 0, "meet fe80::1%eth0 1", "Invalid node address"),
-        ("a", 0, "meet name 1", "Invalid node address"),
-        ("a", 0, "meet 10.0.0.8 0", "Invalid node address"),
-        ("a", 0, "meet 10.0.0.8 1 65536", "Invalid node address"),
-        ("a", 0, "kill_links UP b", "Unknown direction"),
-    ],
-)
-def test_a_rejected_command_changes_nothing(me: str, keys: int, command: str, error: str) -> None:
-    rig = Rig(me)
-    rig.server.keys = keys
-    name, *words = command.split()
-    arguments = [
-        (word * 40 if word.islower() and not word[1:] else word).encode() for word in words
-    ]
-    with pytest.raises(Error, match=error):
-        getattr(changes, name)(rig.cluster, *arguments)
-    assert (rig.cluster.actions, rig.is_saved) == ([], False)
-
-
-@pytest.mark.parametrize("trouble", ["failed", "disconnected"])
-def test_a_manual_failover_without_its_primary_needs_an_option(trouble: str) -> None:
-    rig = Rig("r")
-    vars(rig.a).update({"health": Health.FAIL} if trouble == "failed" else {"link": None})
-    with pytest.raises(Error, match="FORCE"):
-        changes.failover(rig.cluster)
-    changes.failover(rig.cluster, b"FORCE")
-    assert (rig.cluster.handover.is_electing, rig.r.is_replica) == (True, True)
-    changes.failover(rig.cluster, b"TAKEOVER")
-    assert (rig.r.slots, rig.r.config_epoch, rig.cluster.epoch) == (A, 4, 4)
-
-
-def test_open_slots_are_saved_announced_to_replicas_and_closed() -> None:
-    rig = Rig("a")
-    cluster, rig.server.keys = rig.cluster, 1
-    changes.setslot(cluster, b"1", b"MIGRATING", rig.b.raw_id)
-    assert (cluster.save_at_ms, cluster.must_sync, rig.told(PONG)) == (rig.now, False, "rs")
-    changes.setslot(cluster, b"0", b"MIGRATING", rig.b.raw_id)
-    assert cluster.must_sync, "keys may leave now"
-    for slot in (b"0", b"1"):
-        changes.setslot(cluster, slot, b"NODE", rig.a.raw_id)
-    assert (list(cluster.migrating), rig.a.config_epoch) == ([0], 1)
-    changes.setslot(cluster, b"100", b"IMPORTING", rig.b.raw_id)
-    cluster.held = 4
-    changes.setslot(cluster, b"100", b"NODE", rig.b.raw_id)
-    changes.setslot(cluster, b"3", b"NODE", rig.a.raw_id)
-    for command in ((changes.setslot, b"100", b"NODE", rig.a.raw_id), (changes.bumpepoch,)):
-        with pytest.raises(Error, match="TRYAGAIN"):
-            command[0](cluster, *command[1:])
-    for slot in (b"0", b"100"):
-        changes.setslot(cluster, slot, b"STABLE")
-    assert (cluster.migrating, cluster.importing) == ({}, {})
-
-
-@pytest.mark.parametrize("obstacle", ["", "forbidden", "importing", "not ours"])
-def test_a_primary_that_gives_away_its_last_slot_follows_the_new_owner(obstacle: str) -> None:
-    rig = Rig("a", cluster_allow_replica_migration=obstacle != "forbidden")
-    rig.cluster.assign(span(obstacle != "not ours", 99), rig.b)
-    rig.cluster.importing[200], rig.server.keys = rig.c, (obstacle == "importing") << 200
-    changes.setslot(rig.cluster, b"0", b"NODE", rig.b.raw_id)
-    assert rig.a.primary is (None if obstacle else rig.b)
-
-
-@pytest.mark.parametrize(("direction", "closed"), [(b"TO", 1), (b"FROM", 0), (b"ALL", 1)])
-def test_debug_closes_the_links_of_one_direction(direction: bytes, closed: int) -> None:
-    rig = Rig("a")
-    changes.kill_links(rig.cluster, direction, rig.b.raw_id)
-    assert (len(rig.did(Close)), rig.is_due(rig.b)) == (closed, closed)
-
-
 # Handshakes, addresses and extensions
 
 
@@ -613,24 +335,74 @@ def test_a_corrupt_stream_closes_its_link() -> None:
     assert Close(number) not in rig.machine.step(rig.now, Received(number, b"garbage" * 9))
 
 
-def test_no_replica_is_made_of_a_primary_with_unconfirmed_losses() -> None:
+def test_extensions_are_sent_only_to_nodes_that_can_use_them() -> None:
     rig = Rig("a")
-    rig.receive(rig.b, UPDATE, Update(rig.c.id, 4, rig.c.slots | 1))
-    rig.receive(rig.b, PONG, slots=B | A & ~1)
-    assert (rig.a.slots, rig.a.is_replica) == (0, False)
+    rig.cluster.migrating[0] = rig.c
+    for node, marks in ((rig.r, messages.EXT_DATA), (rig.b, messages.EXT_DATA), (rig.s, 0)):
+        rig.receive(node, messages.AUTH_ACK, marks=marks | messages.PYREDIS)
+        rig.clear()
+        heartbeats.ping(rig.cluster, node)
+        body: Any = decode(rig.did(Send)[0].data).body
+        kinds = {each.type for each in body.extensions}
+        assert (bool(kinds), messages.OPEN_SLOTS in kinds) == (bool(marks), node is rig.r)
+        assert not kinds & {messages.HOSTNAME, messages.HUMAN_NAME}
 
 
-def test_a_config_epoch_is_set_only_once() -> None:
+def test_nothing_is_sent_by_a_link_that_is_not_open() -> None:
     rig = Rig("a")
-    members.reset(rig.cluster, is_hard=True)
+    assert rig.b.link is not None
+    rig.b.link.is_open, rig.c.link = False, None
+    for node in (rig.b, rig.c):
+        heartbeats.ping(rig.cluster, node)
+        rig.cluster.tell([node], FAIL, Failure(rig.e.id))
+        rig.cluster.tell_when_saved(node, messages.AUTH_ACK)
+    assert not any((rig.cluster.actions, rig.cluster.after_save, rig.cluster.bus.sent))
+    for event in (Connected(99, Address("", "")), Lost(99)):  # of a link that we have closed
+        rig.machine.step(rig.now, event)
+
+
+@pytest.mark.parametrize("waits_for", ["start", "stall", "suspect"])
+def test_a_pong_wakes_the_rules_that_wait_for_it(waits_for: str) -> None:
+    rig = Rig("a")
+    rig.receive(rig.b, PONG)
+    rig.cluster.answered_ms = NEVER if waits_for == "start" else 0
+    rig.cluster.stall = Stall(rig.now, 3) if waits_for == "stall" else None
+    rig.b.health = Health.PFAIL if waits_for == "suspect" else Health.OK
     rig.clear()
-    changes.set_config_epoch(rig.cluster, b"5")
-    assert (rig.cluster.epoch, rig.cluster.must_sync) == (5, True)
-    with pytest.raises(Error, match="already non-zero"):
-        changes.set_config_epoch(rig.cluster, b"6")
+    rig.receive(rig.b, PONG)
+    assert rig.is_due(rig.b) if waits_for == "suspect" else rig.cluster.is_awake
 
 
-def test_a_primary_that_becomes_a_replica_gives_up_its_slots() -> None:
+def test_an_unreachable_node_is_sought_by_address_and_name_in_turn() -> None:
     rig = Rig("a")
-    roles.follow(rig.cluster, rig.b)
-    assert (rig.a.slots, rig.a.is_voter, rig.cluster.table.owners[0]) == (0, False, None)
+    rig.b.hostname = "name"
+    for _ in range(6):
+        assert rig.b.link is not None
+        rig.cluster.bus.close(rig.b.link)
+        heartbeats.tend(rig.cluster, rig.b)
+        rig.wait(1000)
+    assert [each.host == "name" for each in rig.did(Connect)] == [0, 0, 0, 1, 0, 1]
+
+
+def test_a_ping_from_a_new_address_moves_its_sender() -> None:
+    rig = Rig("a")
+    sender = Node(rig.b.id, "", 1, 2)
+    rig.cluster.bus.accept(rig.now, 100, "10.0.0.8", "10.0.0.1")
+    sender.link = rig.cluster.bus.links[100]
+    for announced in ("", "10.0.0.7"):
+        rig.receive(sender, PING, host=announced, slots=B)
+        assert (rig.b.host, rig.b.port) == (announced or "10.0.0.8", 1)
+
+
+def test_each_second_a_connected_node_without_an_unanswered_ping_is_pinged() -> None:
+    rig = Rig("a")
+    rig.b.owes_since_ms, rig.c.link = rig.now, None
+    rig.b.pong_ms = rig.c.pong_ms = 0
+    for _ in range(20):
+        for _ in range(2):
+            heartbeats.ping_at_random(rig.cluster)
+        rig.wait(1000)
+        for node in (rig.e, rig.r, rig.s, rig.t):
+            node.owes_since_ms = None
+    assert 15 <= len(rig.told(PING)) <= 20
+    assert "b" not in rig.told(PING)

@@ -17,7 +17,7 @@ from cluster.migration.tasks import IMPORT, MIGRATE, State, Task
 from cluster.migration.trimming import MARK, Trimmer
 from cluster.slots import ALL, slot_of, tag_of
 from pyredis.config.config import Config
-from pyredis.ports.machine import Address, Close, Connected, Lost, Received, Send, Tick
+from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send, Tick
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.outcomes import Log
 from tests.support import new_client
@@ -233,3 +233,50 @@ def test_each_trimmed_key_reaches_replicas_between_the_mark_and_its_removal() ->
     trimmer.step()
     client("PING")
     assert re.findall(rb"\n([A-Z]+)\r", b"".join(stream)) == [b"GETSET", b"UNLINK", b"GETDEL"]
+
+
+def test_old_keys_of_an_arriving_slot_are_deleted_and_new_ones_hidden() -> None:
+    client = new_client()
+    client("MSET", "b", "1", "c", "1")
+    trimmer, db, slots = Trimmer(client.engine), client.engine.ks.dbs[0], 1 << slot_of(b"b")
+    trimmer.drop(slots)
+    trimmer.expect(slots)
+    assert (b"b" in db.data, trimmer.is_marked) == (False, True)
+    db.store(b"b", b"2", "set")
+    trimmer.step()
+    assert client("KEYS", "*") == [b"c"]
+    trimmer.keep(slots)
+    assert (sorted(client("KEYS", "*")), len(db.data)) == ([b"b", b"c"], 2)
+
+
+def test_a_promoted_replica_removes_the_marks_of_slots_that_it_owns() -> None:
+    client = new_client()
+    trimmer, db = Trimmer(client.engine), client.engine.ks.dbs[0]
+    trimmer.mirror(b"{%b}%b" % (tag_of(0), MARK), b"0")
+    trimmer.recall(owned=1)
+    assert (db.data, db.hidden, trimmer.void) == ({}, None, 0)
+
+
+def test_a_trimming_step_leaves_slots_that_have_come_back() -> None:
+    client = new_client()
+    client("MSET", "b", "1", "c", "1")
+    trimmer, db = Trimmer(client.engine), client.engine.ks.dbs[0]
+    trimmer.drop(1 << slot_of(b"b") | 1 << slot_of(b"c"))
+    trimmer.keep(1 << slot_of(b"b"))
+    db.store(b"b", b"2", "set")
+    while trimmer.dropped:
+        trimmer.step()
+    assert list(db.data) == [b"b"]
+
+
+@pytest.mark.parametrize("login", [(), (b"secret",)])
+def test_the_target_connects_logs_in_and_asks_for_the_copy(login: tuple[bytes, ...]) -> None:
+    target, task, _ = importer(0, login=login)
+    target.fail("again")
+    task.become(State.NONE, 0)
+    assert target.begin(0, task, "host", 1, False) == [Connect(2, "host", 1, False)]
+    requests = [encode_command((b"AUTH", *login))] * len(login)
+    requests.append(wire.request("COPY", "t", "d", "0-1"))
+    assert target.step(0, Connected(2, Address("", ""))) == [Send(2, each) for each in requests]
+    target.step(0, Received(2, b"-NOTREADY yet\r\n"))
+    assert target.is_postponed

@@ -353,3 +353,33 @@ def test_a_hello_with_a_bad_port_is_rejected(port: str) -> None:
     assert hello.parse(b"h,1,id,0,m,h,1,0") is not None
     assert hello.parse(f"h,{port},id,0,m,h,1,0".encode()) is None
     assert hello.parse(b"h,1,id,%s,m,h,1,0" % (b"1" * 20)) is None
+
+
+def test_a_hello_with_our_id_from_another_address_is_reported_once(rig: Rig) -> None:
+    own = hello.greeting(rig.group, rig.a.link)
+    rig.machine.hello(rig.now, own)
+    assert not rig.shared.twin
+    for port in (b"1", b"2"):
+        rig.machine.hello(rig.now, own.replace(b"5000", port, 1))
+    assert rig.shared.twin == "10.0.0.1:1"
+
+
+def test_a_question_is_no_request_for_a_vote(rig: Rig) -> None:
+    rig.a.link.silent_since_ms = rig.a.down_since_ms = rig.p.asked_ms = rig.now - 2000
+    rig.q.asked_ms = rig.now
+    assert rig.machine.is_master_down(rig.now, *address(rig.a), 5, "*") == (True, "", 0)
+    assert (len(rig.sent(rig.p, ASK)), rig.sent(rig.q, ASK)) == (1, [])
+    assert rig.machine.is_master_down(rig.now, *address(rig.a), 5, "x") == (True, "x", 5)
+    for _ in range(2):
+        election.vote(rig.group, rig.now, 5, "y")
+    assert [each.asked_by for each in rig.group.records] == ["x", "y"]
+
+
+def test_only_peers_that_say_down_count_for_odown(rig: Rig) -> None:
+    rig.a.down_since_ms = rig.p.answered_ms = rig.q.answered_ms = rig.now
+    health.agree(rig.group, rig.now)
+    assert not rig.events
+    rig.p.says_down = True
+    for _ in range(2):
+        health.agree(rig.group, rig.now)
+    assert rig.events == ["+odown"]

@@ -8,7 +8,9 @@ import pytest
 
 from pyredis.pace import NEVER
 from pyredis.protocol.replies import Failure
-from sentinel import choice, corrections, lineage
+from pyredis.protocol.resp import Error
+from sentinel import changes, choice, corrections, election, lineage
+from sentinel.actions import Exit
 from sentinel.failover import State, advance
 from sentinel.instances import Reconf
 from sentinel.lineage import Standing
@@ -464,3 +466,102 @@ def test_a_replica_is_outdated_if_it_returns_to_a_former_primary(rig: Rig) -> No
     assert corrections.is_outdated(rig.group, rig.b)
     rig.group.switched_ms = rig.now
     assert not corrections.is_outdated(rig.group, rig.b), "the leader is responsible for it"
+
+
+def test_a_connection_that_a_blocked_hello_holds_up_is_renewed_once(rig: Rig) -> None:
+    rig.group.switched_ms = rig.now - 1
+    rig.report(rig.a)
+    for node in (rig.b, rig.c):
+        rig.report(node, failover="waiting-for-sync")
+        node.link.silent_since_ms = rig.now
+    rig.c.link.commands.since_ms = rig.now
+    corrections.correct(rig.group, rig.now)
+    assert (rig.b.link.is_open, rig.c.link.is_open, rig.group.is_awake) == (False, True, True)
+
+
+@pytest.mark.parametrize("host", ["", "name"])
+def test_a_replica_is_not_corrected_while_its_primary_is_unknown(rig: Rig, host: str) -> None:
+    rig.report(rig.b, primary=(host, rig.a.port))
+    rig.shared.names.request(rig.now, host)
+    assert corrections.correct(rig.group, rig.now) == NEVER
+
+
+# What a failover reports, and rare turns
+
+
+def test_the_events_of_a_failover(rig: Rig) -> None:
+    rig.group.settings.client_reconfig_script = "/bin/reconfigure"
+    reach(rig, State.RECONF_SLAVES)
+    expected = """+new-epoch +try-failover +vote-for-leader +elected-leader
+        +failover-state-select-slave +selected-slave +failover-state-send-slaveof-noone
+        +failover-state-wait-promotion +promoted-slave +failover-state-reconf-slaves
+        +switch-master +slave +slave +convert-to-slave"""
+    assert rig.events == expected.split()
+    rig.shared.scripts.tend(rig.now)
+    assert "leader" in str(rig.shared.outbox.actions[-1])
+    rig.c.down_since_ms = rig.now
+    advance(rig.group, rig.now)
+    assert (rig.events[-1], rig.group.failover.is_active) == ("+failover-end", False)
+    assert rig.group.failover.outcome.endswith(f"promoted {rig.b.name}")
+
+
+@pytest.mark.parametrize("has_result", [False, True])
+def test_giving_up_keeps_the_outcome_of_a_promotion(rig: Rig, has_result: bool) -> None:
+    reach(rig, State.RECONF_SLAVES if has_result else State.WAIT_PROMOTION)
+    rig.group.failover.give_up(rig.now)
+    assert ("given up" in rig.group.failover.outcome) != has_result
+
+
+def test_without_a_replica_no_election_starts_until_one_is_eligible(rig: Rig) -> None:
+    reach(rig, State.SELECT_SLAVE)
+    rig.report(rig.b, priority=0)
+    rig.c.link.good_ms = rig.now - 5001
+    advance(rig.group, rig.now)
+    assert rig.events[-1] == "-failover-abort-no-good-slave"
+    reasons = [line.split(": ")[1] for line in rig.group.failover.ranking]
+    assert reasons == ["its priority is 0", "it has not answered PING lately"]
+    assert election.start_failover(rig.group, rig.now) == NEVER
+    rig.report(rig.b, priority=1)
+    for later_ms in (0, 100):
+        election.start_failover(rig.group, rig.now + later_ms)
+    assert rig.group.failover.epoch == 2
+
+
+@pytest.mark.parametrize(("error", "unpauses"), [("ERR no", True), ("already in progress", False)])
+def test_a_refused_hand_over_ends_only_its_own_pause(rig: Rig, error: str, unpauses: bool) -> None:
+    reach(rig, State.WAIT_PROMOTION, is_coordinated=True)
+    assert rig.sent(rig.a, "FAILOVER") == ["FAILOVER TO 10.0.0.1 7001 TIMEOUT 5000"]
+    rig.reply(rig.a, "EXEC", [b"OK", Failure(error)])
+    rig.clear()
+    advance(rig.group, rig.now)
+    assert (rig.group.failover.is_active, rig.sent(rig.a)) == (False, ["CLIENT UNPAUSE"] * unpauses)
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_an_ended_hand_over_is_tried_again_only_if_its_target_was_lost(
+    rig: Rig, is_lost: bool
+) -> None:
+    reach(rig, State.WAIT_PROMOTION, is_coordinated=True)
+    rig.reply(rig.a, "EXEC", [b"OK", b"OK"])
+    rig.report(rig.a, failover="waiting-for-sync")
+    assert advance(rig.group, rig.now) == rig.now + 6000
+    rig.report(rig.a, failover="no-failover")
+    rig.b.down_since_ms = rig.now if is_lost else None
+    advance(rig.group, rig.now)
+    assert rig.group.failover.state is (State.SELECT_SLAVE if is_lost else State.NONE)
+    assert not rig.sent(rig.a, "FAILOVER ABORT")
+
+
+@pytest.mark.parametrize(
+    ("word", "state"), [("election", State.SELECT_SLAVE), ("promotion", State.RECONF_SLAVES)]
+)
+def test_a_simulated_crash_happens_at_its_point(rig: Rig, word: str, state: State) -> None:
+    modes = changes.simulate_failure(rig.machine, ["HELP"])
+    with pytest.raises(Error, match="Unknown failure simulation"):
+        changes.simulate_failure(rig.machine, ["sometime"])
+    assert f"crash-after-{word}" in modes
+    changes.simulate_failure(rig.machine, [f"crash-after-{word}"])
+    reach(rig, list(State)[list(State).index(state) - 1])
+    assert Exit not in map(type, rig.shared.outbox.actions)
+    reach(rig, state)
+    assert Exit in map(type, rig.shared.outbox.actions)

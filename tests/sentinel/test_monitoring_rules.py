@@ -15,6 +15,7 @@ from sentinel.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
 from sentinel.instances import Node, Reconf
 from sentinel.links import ATTEMPT_MS, PENDING_MAX, REPLY_MAX_BYTES
 from tests.sentinel.rig import Rig, address
+from tests.sentinel.test_links import Story
 from tests.sentinel.world import NAME
 
 
@@ -478,3 +479,69 @@ def test_peers_are_asked_with_sentinel_pass_or_else_requirepass(
     assert hello.greeting(rig.group, rig.p.link).split(b",")[1] == b"77"
     rig.reply(rig.p, "INFO", Failure("NOPERM"))
     assert not rig.p.link.is_ours
+
+
+def test_monitor_waits_for_the_lookup_of_a_name(rig: Rig) -> None:
+    rig.shared.settings.resolve_hostnames = True
+    arguments = (rig.machine, rig.now, "m", "name", "1", "1")
+    assert not changes.monitor(*arguments)
+    rig.shared.names.resolved(rig.now, "name", ())
+    with pytest.raises(Error, match="hostname"):
+        changes.monitor(*arguments)
+    rig.shared.names.resolved(rig.now - names.RETRY_MS, "name", ["10.0.0.2"])
+    assert changes.monitor(*arguments), "a known address serves while it is looked up again"
+    rig.clear()
+    assert (changes.reset(rig.machine, rig.now, "x*"), rig.is_saved) == (0, False)
+
+
+def test_groups_share_the_link_to_a_peer(rig: Rig) -> None:
+    other = rig.machine.add_group(rig.now, "other", "10.0.0.2", 1, 1)
+    peer = other.add_peer(rig.now, rig.p.run_id, *address(rig.p))
+    assert peer.link is rig.p.link
+    other.drop(peer)
+    assert (rig.p.link.is_open, rig.p.link.users) == (True, [rig.group])
+
+
+def test_addresses_are_compared_in_canonical_form(rig: Rig) -> None:
+    assert rig.b.is_at("::ffff:10.0.0.1", rig.b.port)
+    node = rig.group.add_replica(rig.now, "Name", 1)
+    assert node is not None
+    assert (rig.group.find("NAME", 1), node.ip) == (node, "Name")
+
+
+def test_entries_are_not_merged_by_an_address_that_may_be_out_of_date(rig: Rig) -> None:
+    rig.group.add_replica(rig.now, "name", rig.b.port)
+    rig.shared.names.request(rig.now, "name")
+    for answer, merges in ((["10.0.0.1"], None), ([], 0), (["10.0.0.1"], 1)):
+        rig.shared.names.resolved(rig.now, "name", answer)
+        if merges is not None:
+            upkeep.keep_identities(rig.group, rig.now)
+            assert rig.events == ["-dup-slave"] * merges
+
+
+def test_a_replica_with_our_data_that_follows_an_outsider_starts_a_probe(rig: Rig) -> None:
+    inform(rig, rig.a, None, more="master_replid:ours")
+    for replid, count in (("other", 0), ("ours", 1)):
+        inform(rig, rig.c, rig.a, more=f"master_replid:{replid}")
+        assert not rig.group.probes
+        inform(rig, rig.b, rig.p, more=f"master_replid:{replid}")  # type: ignore[arg-type]
+        assert len(rig.group.probes) == count
+
+
+@pytest.mark.parametrize(
+    "push", [b":1", b"*1\r\n:1", b"*3\r\n+a\r\n+b\r\n$1\r\nc", b"*3\r\n$7\r\nmessage\r\n+b\r\n:1"]
+)
+def test_only_a_message_on_the_subscription_is_a_hello(push: bytes) -> None:
+    story = Story()
+    assert story.link.messages is not None
+    story.link.received(story.now_ms, story.link.messages, push + b"\r\n")
+    assert not story.heard
+
+
+@pytest.mark.parametrize("is_right", [False, True])
+def test_a_link_to_a_peer_checks_its_id_and_make(rig: Rig, is_right: bool) -> None:
+    link = rig.p.link
+    link.connected(rig.now, link.commands, None)
+    rig.reply(rig.p, "INFO", b"redis_version:7\r\n" + b"pyredis_version:1" * is_right)
+    rig.reply(rig.p, "SENTINEL MYID", (rig.p if is_right else rig.q).run_id.encode())
+    assert link.is_open == link.is_ours == is_right
