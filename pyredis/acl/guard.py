@@ -1,21 +1,22 @@
-"""Access control at work: which session is whom, and what it may do.
+"""ACL enforcement: authenticates sessions and checks their commands against their user's rules.
 
-Judging is `acl_rules`; here are the places where somebody is judged, and what follows.
+`pyredis.acl.rules` decides whether a request is allowed. This module applies that decision:
 
-* Before a command runs or is queued (``permitted``). A session whose user may do
-  everything has no such gate: `Session.restricted` shows that, and is set again for all sessions
-  whenever users change.
-* When EXEC runs what was queued: the rights may have changed since.
-* When a script calls a command: scripts have the rights of whoever runs them.
-* When a blocked client's command runs again; that passes through the gates, too.
+* Before a command runs or is queued (`Guard.permitted`). The check is a *gate*, a function
+  that the dispatcher calls before the handler. `Session.restricted` holds it, or None if the
+  user may do everything, and is recomputed for all sessions whenever users change.
+* When EXEC runs the queued commands, because permissions may have changed since.
+* When a script calls a command. A script has the permissions of the client that runs it.
+* When a blocked client's command is retried, which passes through the gates again.
 
-Whoever loses rights that are already in use loses the connection: clients of users that are
-gone, and subscribers to channels that their user may no longer hear. Commands need no such
-care, since each is judged when it comes.
+Clients are disconnected if their user is deleted or loses access to a channel that they are
+subscribed to. Losing a command permission needs no such step: every command is checked anyway.
 
-A session whose ``user`` is None (the link to a primary) may do all. Whoever has deleted himself
-keeps his name until his connection ends, and may do nothing more: what is left of a transaction
-must not run with the rights of somebody else. (In Redis it runs as ``default``.)
+A session whose ``user`` is None (the link to a primary) may do everything.
+
+Differs from Redis: a client that deletes its own user keeps the user name, with no permissions,
+until its connection closes. The rest of its transaction must not run with another user's
+permissions; in Redis it runs as ``default``.
 """
 
 from __future__ import annotations
@@ -52,21 +53,21 @@ _TWO_SOURCES: Final = (
 
 
 class Files(Protocol):
-    """The disk, as far as an ACL file needs it. Both may raise OSError."""
+    """The file operations needed for the ACL file. Both methods may raise OSError."""
 
     def read(self, path: str) -> bytes:
-        """The content of a file."""
+        """Return the content of a file."""
         ...
 
     def replace(self, path: str, content: bytes) -> None:
-        """Another content for a file, all or nothing."""
+        """Replace the content of a file atomically."""
         ...
 
 
 def denial_text(
     user: bytes, denial: Denial, entry: Entry, argv: Sequence[bytes], verbose: bool = False
 ) -> bytes:
-    """What is said about a denial; ``verbose`` names the key or channel."""
+    """Return the error message for a denial; with ``verbose`` it names the key or channel."""
     if denial.reason == "command":
         return b"User %b has no permissions to run the '%b' command" % (user, entry.name.encode())
     what = denial.reason.encode()
@@ -76,7 +77,7 @@ def denial_text(
 
 
 class Guard:
-    """Applies the users of a server to its sessions."""
+    """The component that authenticates a server's sessions and enforces their ACL permissions."""
 
     def __init__(self, engine: Engine, acl: Acl) -> None:
         self._engine = engine
@@ -89,18 +90,18 @@ class Guard:
         engine.config.subscribe(("requirepass",), self._apply_password)
         self._apply_password()
 
-    # Who a session is
+    # Authentication
 
     def greet(self, session: Session) -> None:
-        """Make a session what it is at first: the default user, authenticated if that is open."""
+        """Reset a session to the default user, authenticated if that user needs no password."""
         session.user = DEFAULT
         session.authenticated = self._acl.open
         session.restricted = self._restriction(session)
 
     def login(self, session: Session, command: str, name: bytes, password: bytes) -> bool:
-        """Make a session that user's; False, and an entry in the log, if the password is wrong.
+        """Authenticate a session as user ``name``. On failure, add to the ACL log and return False.
 
-        ``command`` is the one that was used for it.
+        ``command`` is the command to name in the log entry: AUTH or HELLO.
         """
         engine = self._engine
         if not self._acl.authenticate(name, password):
@@ -116,7 +117,7 @@ class Guard:
         return True
 
     def _restriction(self, session: Session) -> Gate | None:
-        """The gate for a session whose user may not do everything."""
+        """Return the permission check to run before the session's commands, or None if unneeded."""
         if session.user is None:
             return session.restricted  # not an ACL user: it keeps the gate that it was given
         return None if self._user(session.user).unrestricted else self.permitted
@@ -124,10 +125,10 @@ class Guard:
     def _user(self, name: bytes) -> User:
         return self._acl.users.get(name, self._nobody)
 
-    # What it may do
+    # Permission checks
 
     def denies(self, session: Session, entry: Entry, argv: Sequence[bytes]) -> Denial | None:
-        """Why a session may not run this request, None if it may. Nothing is logged."""
+        """Return why the session may not run this request, or None if it may. Nothing is logged."""
         if not session.restricted or session.user is None:
             return None
         return self._user(session.user).denies(entry, argv)
@@ -135,9 +136,10 @@ class Guard:
     def permitted(
         self, engine: Engine, session: Session, entry: Entry, argv: Sequence[bytes]
     ) -> Error | None:
-        """The gate: the user has to have the right to the command, its keys and channels.
+        """Check the user's permissions for a command, its keys and channels, before dispatch.
 
-        Returns the error for a request that may not run or be queued; it goes to the log.
+        Returns None if the request may run or be queued; otherwise adds to the ACL log and returns
+        the NOPERM error.
         """
         denial = self.denies(session, entry, argv)
         if denial is None:
@@ -149,7 +151,7 @@ class Guard:
     def refusal_at_exec(
         self, session: Session, entry: Entry, argv: Sequence[bytes]
     ) -> Error | None:
-        """The error for a queued request that may no longer run; it goes to the log."""
+        """Recheck a queued request at EXEC. If it is now denied, log that and return the error."""
         denial = self.denies(session, entry, argv)
         if denial is None:
             return None
@@ -159,7 +161,7 @@ class Guard:
     def refusal_in_script(
         self, session: Session, entry: Entry, argv: Sequence[bytes]
     ) -> Error | None:
-        """The error for a request that a script makes without right; it goes to the log."""
+        """Check a command called by a script. If it is denied, log that and return the error."""
         denial = self.denies(session, entry, argv)
         if denial is None:
             return None
@@ -167,13 +169,13 @@ class Guard:
         return Error(b"ERR ACL failure in script: " + text)
 
     def may_read_all_keys(self, session: Session, entry: Entry, argv: Sequence[bytes]) -> bool:
-        """Whether a request may read keys that are not among its arguments (SORT GET)."""
+        """Return whether a request may read keys that are not among its arguments (SORT GET)."""
         if not session.restricted or session.user is None:
             return True
         return self._user(session.user).allows_with_all_keys(entry, argv)
 
     def may_read(self, session: Session, key: bytes) -> bool:
-        """Whether a client has the right to read a key, by whatever command."""
+        """Return whether the session's user may read a key, ignoring command permissions."""
         if not session.restricted or session.user is None:
             return True
         return self._user(session.user).may_read(key)
@@ -186,7 +188,7 @@ class Guard:
         argv: Sequence[bytes],
         context: str,
     ) -> bytes:
-        """Note a denial; returns its text."""
+        """Record a denial in the ACL log and return its error message."""
         assert session.user is not None
         what = entry.name.encode() if denial.reason == "command" else argv[denial.at]
         self._record(session, denial.reason, context, what, session.user)
@@ -202,10 +204,10 @@ class Guard:
         now_ms, steady_ms = engine.now_ms, engine.steady_ms
         self.log.add(now_ms, steady_ms, reason, context, what, user, client, limit)
 
-    # Changes of users
+    # Adding, changing and deleting users
 
     def install(self, users: Iterable[User]) -> None:
-        """Let these users take the places of those of their names."""
+        """Add or replace users, and disconnect subscribers that lose access to their channels."""
         for user in users:
             old = self._acl.users.get(user.name)
             self._acl.users[user.name] = user
@@ -214,7 +216,7 @@ class Guard:
         self._refresh()
 
     def remove(self, names: Iterable[bytes]) -> int:
-        """Delete users and end their clients; returns how many users there were."""
+        """Delete users and disconnect their clients. Return the number of users deleted."""
         gone = [name for name in dict.fromkeys(names) if self._acl.users.pop(name, None)]
         self._kill_homeless()
         self._refresh()
@@ -227,12 +229,16 @@ class Guard:
         self._refresh()
 
     def _kill_homeless(self) -> None:
+        """Disconnect the clients whose user no longer exists."""
         for session in list(self._engine.sessions.values()):
             if session.user is not None and session.user not in self._acl.users:
                 self._kill(session)
 
     def _kill_unheard(self, old: dict[bytes, User]) -> None:
-        """End subscribers whose user has lost rights to channels, if theirs are among these."""
+        """Disconnect clients subscribed to a channel that their user may no longer access.
+
+        ``old`` has the changed users as they were before, by name.
+        """
         users = self._acl.users
         narrowed = {name for name in old if name in users and _narrowed(old[name], users[name])}
         for session in list(self._engine.sessions.values()) if narrowed else ():
@@ -250,14 +256,14 @@ class Guard:
         self._engine.refresh_all()
 
     def _apply_password(self) -> None:
-        """Give the default user the password of the directive ``requirepass``."""
+        """Set the default user's password from the ``requirepass`` directive."""
         password = encode(self._engine.config.requirepass)
         self.install([self._acl.default_with_password(password)])
 
     # Files
 
     def start(self, files: Files) -> None:
-        """Load the users that configuration file or ACL file define. Raises AclError."""
+        """Load the users from the configuration file or the ACL file. Raises AclError."""
         self._files = files
         config, log = self._engine.config, self._engine.log
         if config.aclfile and config.users:
@@ -277,7 +283,7 @@ class Guard:
                 raise AclError(f"Aborting Redis startup because of ACL errors: {error}") from error
 
     def load(self) -> None:
-        """ACL LOAD: the users of the ACL file instead of the present. Raises AclError."""
+        """Replace all users with those in the ACL file (ACL LOAD). Raises AclError."""
         files, path = self._disk()
         try:
             text = files.read(path)
@@ -287,7 +293,7 @@ class Guard:
         self._replace_all(self._acl.parsed(path, text))
 
     def save(self) -> None:
-        """ACL SAVE: the present users into the ACL file. Raises AclError."""
+        """Write all users to the ACL file (ACL SAVE). Raises AclError."""
         files, path = self._disk()
         try:
             files.replace(path, self._acl.file_text())
@@ -311,7 +317,7 @@ class Guard:
 
 
 def _narrowed(old: User, new: User) -> bool:
-    """Whether a user has lost the right to some channels. Patterns are compared as words."""
+    """Return whether ``new`` lacks a channel pattern of ``old``. Patterns are compared as text."""
     before, after = old.channel_rights(), new.channel_rights()
     if after is None:
         return False
@@ -319,7 +325,7 @@ def _narrowed(old: User, new: User) -> bool:
 
 
 def _may_hear(user: User, session: Session) -> bool:
-    """Whether the user still has the right to all that a session has subscribed to."""
+    """Return whether the user may access every channel and pattern the session subscribes to."""
     channels = (*session.channels, *session.shard_channels)
     return all(map(user.may_subscribe, channels)) and all(
         user.may_subscribe(pattern, is_pattern=True) for pattern in session.patterns

@@ -1,10 +1,10 @@
-"""ACL LOG: the last requests that were refused, for lack of rights or of the right password.
+"""The ACL log: recent permission denials and authentication failures, as shown by ACL LOG.
 
-Entries that say the same (who, why, what, in which context) become one with a count, if the
-earlier is among the last few and at most a minute old. A script that fails in a loop thus
-does not push everything else out.
+An event with the same user, reason, object and context as one of the 10 newest entries is merged
+into that entry, if the entry is at most a minute old. A script that fails in a loop therefore does
+not push out all other entries.
 
-Source: redis.io, "ACL LOG". Adding costs O(1).
+Source: redis.io, "ACL LOG". Adding an entry is O(1).
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ _GROUPED_MS: Final = 60_000
 
 @dataclass(slots=True)
 class Refusal:
-    """One entry. ``reason``: command, key, channel or auth; ``context``: toplevel, multi, lua."""
+    """An ACL log entry.
+
+    ``reason`` is command, key, channel or auth; ``context`` is toplevel, multi or lua.
+    """
 
     number: int
     reason: str
@@ -30,11 +33,11 @@ class Refusal:
     client: bytes  # as CLIENT LIST shows it
     created_ms: int
     updated_ms: int
-    steady_ms: int  # when it was updated, by the steady clock
+    steady_ms: int  # time of the last update, on the monotonic clock
     count: int = 1
 
     def repeats(self, other: Refusal) -> bool:
-        """Whether both say the same, within the time in which that counts."""
+        """Return whether this event duplicates ``other`` and is recent enough to merge into it."""
         return (self.reason, self.context, self.object, self.user) == (
             other.reason,
             other.context,
@@ -44,7 +47,7 @@ class Refusal:
 
 
 class AclLog:
-    """The entries, newest first."""
+    """The entries of the ACL log, newest first."""
 
     __slots__ = ("entries", "next")
 
@@ -63,7 +66,11 @@ class AclLog:
         client: bytes,
         entries_max: int,
     ) -> None:
-        """Note a refusal. Entries beyond ``entries_max`` are dropped, the oldest first."""
+        """Record a denial, then drop the oldest entries beyond ``entries_max``.
+
+        ``now_ms`` is wall-clock time, ``steady_ms`` monotonic time. ``what`` is the denied command,
+        key or channel.
+        """
         new = Refusal(self.next, reason, context, what, user, client, now_ms, now_ms, steady_ms)
         for old in islice(self.entries, _LOOKED_AT):
             if new.repeats(old):
@@ -79,5 +86,5 @@ class AclLog:
             self.entries.pop()
 
     def clear(self) -> None:
-        """ACL LOG RESET."""
+        """Remove all entries (ACL LOG RESET)."""
         self.entries.clear()

@@ -1,22 +1,21 @@
-"""ACL rules: what they mean, how they are printed, and how a request is judged by them.
+"""ACL rules: parsing them, printing them, and checking a request against them.
 
-*Rules* are words that take effect from left to right: ``+get``, ``-@dangerous``,
-``~cache:*``, ``%R~log:*``, ``&news.*`` ... A *selector* is the sum of some rules: it allows
-some commands on some keys and channels. Every rule leaves a state from which rules can be
-printed that lead to the same state. For keys and channels these are the patterns in order.
-For commands they are the rules themselves, since ``-@set +sadd`` differs from ``+sadd -@set``;
-a rule for a command takes the place of earlier ones for it and for its subcommands, ``+@all``
-and ``-@all`` the place of all.
+*Rules* are applied from left to right: ``+get``, ``-@dangerous``, ``~cache:*``, ``%R~log:*``,
+``&news.*`` and so on. A *selector* is the result of a list of rules: it allows some commands
+on some keys and channels. A selector can always be printed as rules that recreate it. For keys
+and channels it keeps the patterns in order. For commands it keeps the rules themselves, since
+``-@set +sadd`` differs from ``+sadd -@set``. A rule for a command replaces earlier rules for
+that command and its subcommands; ``+@all`` and ``-@all`` replace all earlier command rules.
 
-A selector keeps the *set* of the names it allows, so that asking is one look-up. Sets are made
-from the command table; as that does not change, ``+@all`` needs no mark of its own but for
-printing.
+A selector also keeps the set of allowed command names, so a command check is one lookup. The
+command table never changes, so ``+@all`` is simply the set of all names; its flag is needed only
+for printing.
 
-Who may use a key depends on what is done to it: read (a command's key spec says *access*),
-write (*insert*, *update* or *delete*), or neither, as in EXISTS, for which any pattern
-serves. A pattern as argument (PSUBSCRIBE) is not matched: the very same must be in the list.
+The permission needed for a key comes from the command's key spec: read for *access*, write for
+*insert*, *update* or *delete*. If it has none of these flags, as with EXISTS, any matching
+pattern is enough. A PSUBSCRIBE pattern is not glob-matched: it must equal an allowed pattern.
 
-Source: redis.io, "ACL" and "ACL SETUSER". Judging is linear in patterns times keys.
+Source: redis.io, "ACL" and "ACL SETUSER". A check costs O(patterns * keys).
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ CATEGORIES: Final = (
     *("pubsub", "admin", "fast", "slow", "blocking", "dangerous"),
     *("connection", "transaction", "scripting"),
 )
-"""All categories, in the order ACL CAT names them."""
+"""All ACL categories, in the order in which ACL CAT lists them."""
 
 READ: Final = 1
 WRITE: Final = 2
@@ -46,7 +45,7 @@ _BOTH: Final = READ | WRITE
 _NEEDS: Final = {"access": READ, "insert": WRITE, "update": WRITE, "delete": WRITE}
 _PREFIXES: Final = {READ: b"%R~", WRITE: b"%W~", _BOTH: b"~"}
 
-# Where channels stand: from the first argument to the last or only there; are they patterns?
+# For each Pub/Sub command: (all arguments are channels, not just the first; they are patterns).
 _CHANNELS: Final = {
     "SUBSCRIBE": (True, False),
     "SSUBSCRIBE": (True, False),
@@ -68,28 +67,28 @@ _AFTER_ALL_CHANNELS: Final = _AFTER_ALL.format("allchannels", "resetchannels", "
 
 
 class RuleError(ValueError):
-    """A rule makes no sense; the message is the reason that Redis gives."""
+    """An invalid ACL rule. The message is the one that Redis gives."""
 
 
 class Denial(NamedTuple):
-    """Why a request is refused, and which of its arguments (0 is the name) is the reason."""
+    """The reason a request is denied, and the index of the offending argument (0: the command)."""
 
-    reason: str  # "command", "key" or "channel"; in this order the later one says more
+    reason: str  # "command", "key" or "channel"; in order of increasing specificity
     at: int
 
 
 def has_space(text: bytes) -> bool:
-    """Whether a name or pattern holds what separates words: blanks, or a NUL byte."""
+    """Return whether a user name or pattern contains whitespace or a NUL byte."""
     return _SPACE.search(text) is not None
 
 
 def quoted_word(word: bytes) -> bytes:
-    """The word between quotes if a line that is split by the rules of quoting needs them."""
+    """Quote a word if it is empty or contains quotes, so that it can be parsed back."""
     return quote(word) if not word or b'"' in word or b"'" in word else word
 
 
 class Vocabulary:
-    """The commands that rules can name, derived from a command table."""
+    """The command names and categories that ACL rules can refer to, built from a command table."""
 
     def __init__(self, table: Table) -> None:
         self.by_name: dict[bytes, Entry] = {e.name.encode(): e for e in table.all()}
@@ -100,7 +99,7 @@ class Vocabulary:
 
     @staticmethod
     def _covered(table: Table, category: str) -> frozenset[str]:
-        """What a rule for a category changes: its commands, with all subcommands of each."""
+        """Return the names of the commands in a category, including all their subcommands."""
         return frozenset(
             name
             for entry in table.all()
@@ -110,7 +109,7 @@ class Vocabulary:
 
     @classmethod
     def of(cls, table: Table) -> Vocabulary:
-        """The vocabulary of a table, made once."""
+        """Return the vocabulary of a command table, cached in the table."""
         memo = table.memo
         if "acl" not in memo:
             memo["acl"] = cls(table)
@@ -120,26 +119,26 @@ class Vocabulary:
 
 
 def family(entry: Entry) -> list[str]:
-    """A command's name and those of its subcommands."""
+    """Return the name of a command and the names of its subcommands."""
     return [entry.spec.name, *(child.spec.name for child in entry.children.values())]
 
 
 class KeyPattern(NamedTuple):
-    """Keys that may be read, written, or both."""
+    """A compiled key pattern and the permission that it grants: READ, WRITE or both."""
 
     permission: int
     matches: Callable[[bytes], bool]
 
 
 class KeyNeed(NamedTuple):
-    """A key of a request and what the request does to it."""
+    """The index of a key in a request, and the permission that the request needs for it."""
 
     at: int
     permission: int
 
 
 def key_needs(entry: Entry, argv: Sequence[bytes]) -> list[KeyNeed]:
-    """The keys of a request, in order."""
+    """Return the index and required permission of each key in a request, in order."""
     return [KeyNeed(key.at, _permission(key)) for key in find_keys(entry.spec, argv)]
 
 
@@ -151,7 +150,10 @@ def _permission(key: KeyArg) -> int:
 
 
 class Selector:
-    """Commands, keys and channels that go together. Allows nothing at first."""
+    """An ACL selector: a set of commands, and the keys and channels that they may access.
+
+    A new selector allows nothing, except all channels if ``all_channels`` is set.
+    """
 
     __slots__ = (
         "_parts",
@@ -169,17 +171,17 @@ class Selector:
     def __init__(self, vocabulary: Vocabulary, all_channels: bool = False) -> None:
         self._vocabulary = vocabulary
         self.commands: set[str] = set()
-        self.first_args: dict[str, dict[bytes, None]] = {}  # allowed for commands that are not
-        self.future = False  # the base of the command rules: +@all
-        self.rules: dict[bytes, bytes] = {}  # what came after the base: each name with its sign
-        self._parts: dict[bytes, dict[bytes, None]] = {}  # by command: rules for parts of it
+        self.first_args: dict[str, dict[bytes, None]] = {}  # from rules like +select|0
+        self.future = False  # the command rules start from +@all, not -@all
+        self.rules: dict[bytes, bytes] = {}  # later command rules: name -> "+" or "-"
+        self._parts: dict[bytes, dict[bytes, None]] = {}  # command -> its "command|sub" rules
         self.all_keys = False
         self.keys: dict[bytes, KeyPattern] = {}
         self.all_channels = all_channels
         self.channels: dict[bytes, Callable[[bytes], bool]] = {}
 
     def copy(self) -> Selector:
-        """The same rights, to be changed independently."""
+        """Return an independent copy of the selector."""
         twin = Selector(self._vocabulary, self.all_channels)
         twin.commands = set(self.commands)
         twin.first_args = {name: dict(args) for name, args in self.first_args.items()}
@@ -194,7 +196,7 @@ class Selector:
     # Rules
 
     def apply(self, rule: bytes) -> None:
-        """Change the rights by one rule. Raises RuleError, then nothing has changed."""
+        """Apply one rule. If it is invalid, raise RuleError and leave the selector unchanged."""
         word = rule.lower()
         if word in (b"allkeys", b"~*", b"resetkeys"):
             self.all_keys = word != b"resetkeys"
@@ -265,7 +267,7 @@ class Selector:
             self.first_args.pop(name, None)
 
     def _allow_first_arg(self, rule: bytes) -> None:
-        """``+select|0``: an otherwise forbidden command with this very first argument."""
+        """Apply a rule like ``+select|0``: allow a command only with this first argument."""
         name, _, argument = rule.rpartition(b"|")
         entry = self._vocabulary.by_name.get(name)
         if entry is None:
@@ -279,7 +281,7 @@ class Selector:
         self.first_args.setdefault(entry.spec.name, {})[argument] = None
 
     def _note(self, sign: bytes, name: bytes) -> None:
-        """Keep the rule for printing, instead of those that it overrides entirely."""
+        """Record a command rule for printing, and drop earlier rules that it fully overrides."""
         for overridden in (name, *self._parts.pop(name, ())):
             self.rules.pop(overridden, None)
         self.rules[name] = sign
@@ -290,12 +292,12 @@ class Selector:
     # Printing
 
     def describe_commands(self) -> bytes:
-        """The rules for commands."""
+        """Return the command rules, starting with ``+@all`` or ``-@all``."""
         rules = (sign + name for name, sign in self.rules.items())
         return b" ".join([b"+@all" if self.future else b"-@all", *rules])
 
     def describe_keys(self) -> bytes:
-        """The rules for keys, none if no key is allowed."""
+        """Return the key rules; empty if no key is allowed."""
         if self.all_keys:
             return b"~*"
         return b" ".join(
@@ -303,22 +305,22 @@ class Selector:
         )
 
     def describe_channels(self) -> bytes:
-        """The rules for channels, none if no channel is allowed."""
+        """Return the channel rules; empty if no channel is allowed."""
         if self.all_channels:
             return b"&*"
         return b" ".join(b"&" + pattern for pattern in self.channels)
 
     def describe(self) -> bytes:
-        """Rules that make an empty selector into this one."""
+        """Return the space-separated rules that recreate this selector."""
         reset = b"" if self.all_channels else b"resetchannels"
         parts = (self.describe_keys(), reset, self.describe_channels(), self.describe_commands())
         return b" ".join(filter(None, parts))
 
-    # Judging
+    # Permission checks
 
     @property
     def unrestricted(self) -> bool:
-        """Whether it allows every request."""
+        """Whether the selector allows every request."""
         return (
             self.all_keys and self.all_channels and len(self.commands) == len(self._vocabulary.all)
         )
@@ -326,7 +328,7 @@ class Selector:
     def denies(
         self, entry: Entry, argv: Sequence[bytes], needs: Sequence[KeyNeed]
     ) -> Denial | None:
-        """What of a request is not allowed, None if all of it is. ``needs`` are its keys."""
+        """Return why a request is denied, or None if allowed. ``needs`` comes from `key_needs`."""
         name = entry.spec.name
         if name not in self.commands and "no_auth" not in entry.spec.flags:
             allowed = self.first_args.get(name, ())
@@ -344,14 +346,14 @@ class Selector:
         return None
 
     def allows_key(self, key: bytes, permission: int) -> bool:
-        """Whether a key may be used so."""
+        """Return whether a single pattern matches the key and grants all of ``permission``."""
         return self.all_keys or any(
             keys.permission & permission == permission and keys.matches(key)
             for keys in self.keys.values()
         )
 
     def allows_channel(self, channel: bytes, is_pattern: bool) -> bool:
-        """Whether a channel may be used. A pattern must be in the list as it is."""
+        """Return whether a channel is allowed. A pattern must equal an allowed pattern exactly."""
         if self.all_channels:
             return True
         if is_pattern:
@@ -359,7 +361,7 @@ class Selector:
         return any(matches(channel) for matches in self.channels.values())
 
     def allows_all_keys(self, permission: int) -> bool:
-        """Whether whatever key may be used so, also one that is not in the request."""
+        """Return whether ``permission`` is granted for every possible key."""
         if self.all_keys:
             return True
         star = self.keys.get(b"*")

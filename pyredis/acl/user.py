@@ -1,12 +1,12 @@
-"""One user: credentials, and the selectors that hold the rights.
+"""An ACL user: its credentials, and the selectors that hold its permissions.
 
-A user has any number of passwords, of which only hashes are kept, or the mark *nopass*: then
-every password is right. The first selector, the root, is what rules outside of parentheses
-change; each rule in parentheses adds another one. A request is allowed if one selector allows
-all of it: rights of several selectors never add up.
+A user has any number of passwords, stored as hashes, or the *nopass* flag, which accepts every
+password. Rules outside parentheses change the first selector, the root selector; each group of
+rules in parentheses adds another. A request is allowed if a single selector allows all of it: the
+permissions of different selectors are never combined.
 
-Inside of parentheses quotes have a meaning. Departure from Redis: a pattern with a quote in
-it is therefore printed quoted there, so that what is printed can be read back.
+Differs from Redis: quotes are significant inside parentheses, so a pattern that contains a quote is
+printed quoted there. This lets the printed rules be parsed back.
 
 Source: redis.io, "ACL" and "ACL SETUSER".
 """
@@ -42,18 +42,18 @@ _WEIGHTS: Final = {"command": 1, "key": 2, "channel": 3}
 
 
 class UnmatchedParenthesis(RuleError):
-    """A selector begins and does not end; the message is that of ACL SETUSER."""
+    """A selector without a closing parenthesis. The message is the one ACL SETUSER gives."""
 
 
 def hash_password(password: bytes) -> bytes:
-    """What is kept of a password: its SHA-256 in hexadecimal."""
-    import hashlib  # late, here and elsewhere: it takes half a megabyte
+    """Return the stored form of a password: its SHA-256 digest in hexadecimal."""
+    import hashlib  # imported lazily, here and elsewhere: it costs half a megabyte
 
     return hashlib.sha256(password).hexdigest().encode()
 
 
 class User:
-    """A user: credentials and selectors. At first disabled, without password and rights."""
+    """An ACL user. A new user is disabled and has no passwords and no command permissions."""
 
     __slots__ = (
         "_all_channels",
@@ -68,19 +68,22 @@ class User:
     )
 
     def __init__(self, name: bytes, vocabulary: Vocabulary, all_channels: bool = False) -> None:
-        """``all_channels``: what selectors allow before any rule (acl-pubsub-default)."""
+        """Create a user. With ``all_channels``, its new selectors allow every channel.
+
+        That flag reflects the ``acl-pubsub-default`` directive.
+        """
         self.name = name
         self._vocabulary = vocabulary
         self._all_channels = all_channels
         self.enabled = False
-        self.nopass = False  # any password will do
-        self.passwords: dict[bytes, None] = {}  # their hashes
-        self.sanitize_payload = True  # RESTORE has to look closely
+        self.nopass = False  # any password is accepted
+        self.passwords: dict[bytes, None] = {}  # an ordered set of password hashes
+        self.sanitize_payload = True  # RESTORE must validate payloads in depth
         self.selectors = [Selector(vocabulary, all_channels)]
-        self._unrestricted: bool | None = None  # not known since the last rule
+        self._unrestricted: bool | None = None  # cached; reset by every rule
 
     def copy(self, all_channels: bool) -> User:
-        """The same user, to be changed independently."""
+        """Return an independent copy; ``all_channels`` is the default for its new selectors."""
         twin = User(self.name, self._vocabulary, all_channels)
         twin.enabled, twin.nopass = self.enabled, self.nopass
         twin.passwords = dict(self.passwords)
@@ -91,7 +94,7 @@ class User:
     # Rules
 
     def apply(self, rule: bytes) -> None:
-        """Change the user by one rule. Raises RuleError, then nothing has changed."""
+        """Apply one rule. If it is invalid, raise RuleError and leave the user unchanged."""
         if not rule:
             return
         self._unrestricted = None
@@ -135,7 +138,7 @@ class User:
         try:
             rules = split_args(text)
         except ValueError:
-            rules = []  # as in Redis: quotes that do not match leave a selector of no use
+            rules = []  # as in Redis, unbalanced quotes give an empty selector
         for rule in rules:
             selector.apply(rule)
         return selector
@@ -143,7 +146,7 @@ class User:
     # Printing
 
     def flags(self) -> list[bytes]:
-        """The words for what is on or off."""
+        """Return the user's flags as ACL GETUSER lists them, such as ``on`` and ``nopass``."""
         flags = [b"on" if self.enabled else b"off"]
         if self.nopass:
             flags.append(b"nopass")
@@ -151,7 +154,7 @@ class User:
         return flags
 
     def rules(self) -> list[bytes]:
-        """Rules that make a new user into this one; each other selector is one of them."""
+        """Return the rules that recreate this user; each non-root selector is a single item."""
         root, *others = self.selectors
         return [
             *self.flags(),
@@ -164,20 +167,20 @@ class User:
         ]
 
     def describe(self) -> bytes:
-        """The line that ACL LIST prints and ACL files hold."""
+        """Return the user's line in ACL LIST and in the ACL file."""
         return b" ".join([b"user", self.name, *self.rules()])
 
-    # Judging
+    # Permission checks
 
     @property
     def unrestricted(self) -> bool:
-        """Whether nothing has to be checked for this user. O(selectors) after a change."""
+        """Whether the user may run every request. Cached; O(selectors) after a change."""
         if self._unrestricted is None:
             self._unrestricted = any(selector.unrestricted for selector in self.selectors)
         return self._unrestricted
 
     def accepts(self, password: bytes) -> bool:
-        """Whether somebody with this password is this user. Takes as long for any password."""
+        """Return whether the user is enabled and the password valid. Compares in constant time."""
         import hmac
 
         if not self.enabled:
@@ -187,13 +190,14 @@ class User:
         return self.nopass or any(found)
 
     def denies(self, entry: Entry, argv: Sequence[bytes]) -> Denial | None:
-        """Why a well-formed request is not allowed, None if it is.
+        """Return why a well-formed request is denied, or None if it is allowed.
 
-        Of the reasons that selectors have, the one that came furthest is returned.
+        If all selectors deny it, the most specific denial is returned: channel over key over
+        command, and then the one for the latest argument.
         """
         if self.unrestricted:
             return None
-        needs: Sequence[KeyNeed] | None = None  # found only for who asks
+        needs: Sequence[KeyNeed] | None = None  # computed only if a selector restricts keys
         furthest = Denial("command", 0)
         for selector in self.selectors:
             if needs is None and not selector.all_keys:
@@ -207,7 +211,7 @@ class User:
     def allows_with_all_keys(
         self, entry: Entry, argv: Sequence[bytes], permission: int = READ
     ) -> bool:
-        """Whether a selector allows the request and, beyond it, the use of any key at all."""
+        """Return whether one selector allows the request and grants ``permission`` on all keys."""
         if self.unrestricted:
             return True
         needs = key_needs(entry, argv)
@@ -217,24 +221,24 @@ class User:
         )
 
     def may_read(self, key: bytes) -> bool:
-        """Whether any selector allows to read a key."""
+        """Return whether any selector grants read access to a key."""
         return any(selector.allows_key(key, READ) for selector in self.selectors)
 
     def channel_rights(self) -> frozenset[bytes] | None:
-        """The patterns of channels that any selector allows, None if one allows all."""
+        """Return the channel patterns of all selectors, or None if one allows every channel."""
         if any(selector.all_channels for selector in self.selectors):
             return None
         return frozenset(pattern for selector in self.selectors for pattern in selector.channels)
 
     def may_subscribe(self, channel: bytes, is_pattern: bool = False) -> bool:
-        """Whether any selector allows a channel, or a pattern of channels."""
+        """Return whether any selector allows a channel or a channel pattern."""
         return any(selector.allows_channel(channel, is_pattern) for selector in self.selectors)
 
 
 def merge_selectors(rules: Sequence[bytes]) -> list[bytes]:
-    """The rules with those between parentheses joined to one, which may turn out to be wrong.
+    """Join the arguments of each parenthesized selector into one rule, without validating it.
 
-    Raises UnmatchedParenthesis for one that nobody closes.
+    Raises UnmatchedParenthesis if a selector is not closed.
     """
     merged: list[bytes] = []
     opened: list[bytes] = []

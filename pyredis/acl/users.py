@@ -1,16 +1,16 @@
-"""The users of one server: who they are, and the texts they are kept in.
+"""The ACL users of one server, and their representation in the configuration and ACL files.
 
-There is always a user named ``default``: connections begin as it, and ``requirepass`` is
-another way to give it its password. Users are replaced, never changed in place: rules work
-on a copy, which takes the place of the old user if all of them made sense. So a rejected
-ACL SETUSER has no effect, and whoever compares old and new rights has both.
+There is always a user named ``default``. New connections start as that user, and ``requirepass`` is
+another way to set its password. Users are never changed in place: rules are applied to a copy,
+which replaces the old user if all rules are valid. A rejected ACL SETUSER therefore has no effect,
+and the old and new permissions can be compared.
 
-Two texts hold users: lines of the configuration file, quoted like every line there, and the
-ACL file, whose words are separated by single spaces and quote nothing. One server uses only
-one of them. Files are read whole before anything of them counts.
+Users are stored either as ``user`` lines in the configuration file, with that file's quoting, or in
+the ACL file, where words are separated by single spaces and never quoted. A server uses only one of
+the two. A file is parsed completely before any of it takes effect.
 
-Source: redis.io, "ACL". All of this is pure; sessions are the business of `acl_guard`, the
-disk that of whoever hands the texts over.
+Source: redis.io, "ACL". This module does no I/O; `pyredis.acl.guard` deals with sessions and reads
+and writes the ACL file.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ _UNCHANGED: Final = (
 
 
 class AclError(Exception):
-    """Users cannot be made or loaded; the message says why, in Redis' words."""
+    """A failure to create, load or save users. The message is the one that Redis gives."""
 
 
 class Acl:
-    """The users of one server, by name. At first only ``default``, who may do all."""
+    """The users of one server, by name. Initially only ``default``, with all permissions."""
 
     def __init__(self, table: Table, config: Config) -> None:
         self.vocabulary = Vocabulary.of(table)
@@ -46,16 +46,16 @@ class Acl:
 
     @property
     def default(self) -> User:
-        """The user that connections begin as."""
+        """The ``default`` user, which new connections start as."""
         return self.users[DEFAULT]
 
     @property
     def open(self) -> bool:
-        """Whether connections may begin without a password."""
+        """Whether new connections are authenticated without a password."""
         return self.default.nopass and self.default.enabled
 
     def names(self) -> list[bytes]:
-        """All names, sorted."""
+        """Return all user names, sorted."""
         return sorted(self.users)
 
     @property
@@ -72,14 +72,14 @@ class Acl:
         return user
 
     def authenticate(self, name: bytes, password: bytes) -> bool:
-        """Whether this is the user's password, and the user enabled."""
+        """Return whether the user exists, is enabled and accepts this password."""
         user = self.users.get(name)
         return user is not None and user.accepts(password)
 
     # Changes
 
     def changed_user(self, name: bytes, rules: Sequence[bytes]) -> User:
-        """What the user, be it a new one, becomes by the rules. Raises AclError."""
+        """Return a copy of the user, or a new user, with the rules applied. Raises AclError."""
         if has_space(name):
             raise AclError("Usernames can't contain spaces or null characters")
         known = self.users.get(name)
@@ -97,7 +97,7 @@ class Acl:
         return user
 
     def default_with_password(self, password: bytes) -> User:
-        """The user ``default`` with no password but this one; with none if it is empty."""
+        """Return a copy of ``default`` with only this password, or with nopass if it is empty."""
         user = self.default.copy(self._all_channels)
         user.apply(b"resetpass")
         user.apply(b">" + password if password else b"nopass")
@@ -106,9 +106,9 @@ class Acl:
     # Users in the configuration file
 
     def configured(self, lines: Sequence[Sequence[str]]) -> tuple[list[User], list[str]]:
-        """The users that the lines define, and warnings. Raises AclError.
+        """Return (users, warnings) for the configuration's ``user`` lines. Raises AclError.
 
-        Unlike elsewhere they begin without any rights, the user ``default`` too.
+        Unlike with ACL SETUSER, every user starts with no permissions, even ``default``.
         """
         users: list[User] = []
         warnings: list[str] = []
@@ -134,9 +134,10 @@ class Acl:
         return users, warnings
 
     def config_lines(self, elsewhere: Sequence[Sequence[str]] = ()) -> list[str] | None:
-        """The lines for CONFIG REWRITE, but for users whom other files define.
+        """Return the ``user`` lines for CONFIG REWRITE, omitting users defined in other files.
 
-        None if one of these is no longer what he is there.
+        ``elsewhere`` has the ``user`` lines of those files. Returns None if they are invalid, or if
+        one of their users has since been changed or deleted.
         """
         try:
             defined = {user.name: user for user in self.configured(elsewhere)[0]}
@@ -154,11 +155,11 @@ class Acl:
     # The ACL file
 
     def file_text(self) -> bytes:
-        """The content of an ACL file with all users."""
+        """Return the content of an ACL file that defines all users."""
         return b"".join(self.users[name].describe() + b"\n" for name in self.names())
 
     def parsed(self, path: str, text: bytes) -> dict[bytes, User]:
-        """The users of an ACL file's content. Raises AclError with all that is wrong in it."""
+        """Parse an ACL file's content into users by name. Raises AclError listing the errors."""
         users: dict[bytes, User] = {}
         wrong: list[str] = []
         for number, line in enumerate(text.split(b"\n"), 1):
@@ -197,15 +198,15 @@ class Acl:
             except RuleError as error:
                 if str(error) == UNKNOWN_COMMAND:
                     wrong.append(f"{place}: Error in applying operation '{decode(rule)}': {error}.")
-                elif not is_logged:  # what follows may only follow from this
+                elif not is_logged:  # later errors may be mere consequences of the first
                     wrong.append(f"{place}: {error}.")
                     is_logged = True
 
 
 def check_config_user(table: Table, config: Config, words: Sequence[str]) -> None:
-    """Raise ConfigError if the words of a ``user`` line are no rules.
+    """Raise ConfigError if a ``user`` line in the configuration has an invalid rule.
 
-    Commands are not looked at: whether they exist shows when the server starts.
+    Unknown command names are accepted here; they are reported when the server starts.
     """
     user = User(b"", Vocabulary.of(table), config.acl_pubsub_default == "allchannels")
     rules = [encode(word) for word in words[1:]]

@@ -1,4 +1,4 @@
-"""Reading arguments: one function for each kind, each with Redis' own error."""
+"""Parsers for command arguments. Each raises the error that Redis gives for a bad value."""
 
 from __future__ import annotations
 
@@ -22,22 +22,22 @@ NO_SUCH_KEY: Final = "ERR no such key"
 
 _DIGITS_MAX: Final = 20
 _COMMON: Final = {b"%d" % number: number for number in range(-10, 1001)}
-# Decimal without sign, spaces or zeros in front: what Redis itself would have printed.
+# An integer as Redis prints it: no plus sign, spaces or leading zeros.
 _CANONICAL: Final = re.compile(rb"(?:0|-?[1-9][0-9]{0,18})\Z")
 
 
 def syntax_error() -> NoReturn:
-    """Raise the error for options that make no sense."""
+    """Raise ``ERR syntax error``, the error for unknown or conflicting options."""
     raise Error(SYNTAX)
 
 
 def c_string(arg: bytes) -> bytes:
-    """An argument as error texts show it: they are made by C's printf, up to a NUL."""
+    """Truncate an argument at its first NUL byte, as C's printf does in Redis' error messages."""
     return arg.split(b"\0", 1)[0]
 
 
 def subcommand_error(ctx: Context) -> NoReturn:
-    """Raise the error for a subcommand with arguments that its arity lets through."""
+    """Raise the error for a subcommand that passed the arity check but has invalid arguments."""
     container, word = (arg[:128].decode("utf-8", "surrogateescape") for arg in ctx.argv[:2])
     raise Error(
         f"ERR unknown subcommand or wrong number of arguments for '{word}'. "
@@ -46,7 +46,7 @@ def subcommand_error(ctx: Context) -> NoReturn:
 
 
 def integer(arg: bytes | bytearray, error: str = NOT_INTEGER) -> int:
-    """A signed 64-bit integer; raises ``error`` for anything else."""
+    """Parse a signed 64-bit integer; raise ``error`` for anything else."""
     if len(arg) <= _DIGITS_MAX:
         if type(arg) is bytes and arg in _COMMON:
             return _COMMON[arg]
@@ -54,14 +54,14 @@ def integer(arg: bytes | bytearray, error: str = NOT_INTEGER) -> int:
             value = int(arg)
         except ValueError:
             raise Error(error) from None
-        # int() is more generous (blanks, signs, zeros in front): printing it shows that.
+        # int() also accepts spaces, "+" and leading zeros; the round trip rejects them.
         if b"%d" % value == arg and INT64_MIN <= value <= INT64_MAX:
             return value
     raise Error(error)
 
 
 def integer_in(arg: bytes, low: int, high: int, error: str | None = None) -> int:
-    """An integer between bounds; outside them raises ``error`` or the usual range error."""
+    """Parse an integer from ``low`` to ``high`` inclusive; else raise ``error`` or a default."""
     value = integer(arg, error or NOT_INTEGER)
     if low <= value <= high:
         return value
@@ -69,12 +69,12 @@ def integer_in(arg: bytes, low: int, high: int, error: str | None = None) -> int
 
 
 def positive(arg: bytes) -> int:
-    """A count that may be 0 but not negative."""
+    """Parse a non-negative count. Like Redis, accept 0 although the error says "positive"."""
     return integer_in(arg, 0, INT64_MAX, "ERR value is out of range, must be positive")
 
 
 def double(arg: bytes, error: str = NOT_FLOAT) -> float:
-    """A double as Redis reads scores; raises ``error`` for anything else, NaN included."""
+    """Parse a double as Redis parses scores; raise ``error`` for anything else, including NaN."""
     try:
         return parse_double(arg)
     except ValueError:
@@ -82,7 +82,7 @@ def double(arg: bytes, error: str = NOT_FLOAT) -> float:
 
 
 def canonical_integer(value: bytes | bytearray) -> int | None:
-    """The number a string is stored as (OBJECT ENCODING int), None if it is no such string."""
+    """Return the integer if Redis would store this string with the ``int`` encoding, else None."""
     if len(value) <= _DIGITS_MAX and _CANONICAL.match(value):
         number = int(value)
         if INT64_MIN <= number <= INT64_MAX:
@@ -91,9 +91,9 @@ def canonical_integer(value: bytes | bytearray) -> int | None:
 
 
 def timeout_deadline_ms(ctx: Context, arg: bytes) -> int:
-    """When a blocking command given this timeout in seconds gives up; 0 for never.
+    """Convert a blocking command's timeout in seconds to a deadline on the monotonic clock.
 
-    By the steady clock.
+    A timeout of 0 returns 0, which means "block forever".
     """
     seconds = double(arg, "ERR timeout is not a float or out of range")
     if seconds <= -0.001:
@@ -107,7 +107,7 @@ def timeout_deadline_ms(ctx: Context, arg: bytes) -> int:
 
 
 def key_count(argv_left: int, arg: bytes) -> int:
-    """A numkeys argument: at least 1, and no more keys than arguments are left."""
+    """Parse a ``numkeys`` argument: at least 1, and at most the ``argv_left`` arguments left."""
     count = integer(arg, "ERR numkeys should be greater than 0")
     if count <= 0:
         raise Error("ERR numkeys should be greater than 0")

@@ -1,9 +1,9 @@
-"""What ``CONFIG HELP`` and its like print, made from the specs of a container's children.
+"""The replies to ``CONFIG HELP``, ``CLIENT HELP`` and the other HELP subcommands.
 
-A line for each subcommand shows its arguments, an indented one below what it does. Both
-come from what is beside the handlers, so help cannot lag behind the commands. Our
-usage strings follow the synopses of the documentation, ``timeout [WRITE | ALL]``; help
-texts mark what the user fills in: ``PAUSE <timeout> [WRITE|ALL]``.
+Each subcommand gets a line with its arguments, followed by its indented summary. Both come from the
+handler's ``@command`` decorator and docstring, so the help stays up to date. Usage strings are
+written as in the Redis documentation, ``timeout [WRITE | ALL]``; the help text puts placeholders in
+angle brackets: ``PAUSE <timeout> [WRITE|ALL]``.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ _PLACEHOLDER: Final = re.compile(r"(?<![A-Za-z0-9_-])[a-z][a-z0-9_:/-]*")
 
 
 def help_reply(ctx: Context, container: str) -> Reply:
-    """The lines for ``container HELP``, as an array of simple strings.
+    """Return the HELP text of a container command such as CONFIG, as simple strings.
 
-    Raises KeyError for a name that is no container.
+    Raises KeyError if there is no command named ``container``.
     """
     lines = [f"{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
     children = ctx.engine.table.entries[container].children

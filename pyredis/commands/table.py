@@ -1,4 +1,4 @@
-"""Which modules make up the server: the command table of a data node."""
+"""The command table of a data node, and the list of modules that define its commands."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _MODULES = {
 
 
 def module_names() -> list[str]:
-    """The modules with the commands of a data node, by their dotted names."""
+    """Return the dotted names of the modules that define a data node's commands."""
     return [
         f"pyredis.commands.{folder}.{name}"
         for folder, names in _MODULES.items()
@@ -28,9 +28,9 @@ def module_names() -> list[str]:
 
 
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-    """A fresh table: its counters belong to one server.
+    """Build a new command table. Each server needs its own, because it holds call statistics.
 
-    ``renamed`` gives old and new names, as ``rename-command`` does. Raises ValueError.
+    ``renamed`` has the (old, new) pairs of ``rename-command``; an invalid pair raises ValueError.
     """
     table = Table.of(*(importlib.import_module(name) for name in module_names()))
     for old, new in renamed:

@@ -1,8 +1,7 @@
-"""ACL: users and their rights, looked at and changed at run time.
+"""The ACL command: inspecting and changing users and their permissions at run time.
 
-The meaning of rules is in `pyredis.acl.rules`, who is affected by changes in
-`pyredis.acl.guard`. Arguments that could give away users or passwords are kept out of the
-slow log.
+`pyredis.acl.rules` interprets the rules, and `pyredis.acl.guard` applies changes to connected
+clients. Arguments that could reveal user names or passwords are redacted in the slow log.
 """
 
 from __future__ import annotations
@@ -59,7 +58,7 @@ def acl(ctx: Context) -> Reply:
     secrets=all_from(2),
 )
 def acl_setuser(ctx: NodeContext, name: bytes, *rules: bytes) -> Reply:
-    """Creates a user or changes one by rules: all of them, or none and an error."""
+    """Creates or modifies a user. If any rule is invalid, nothing is changed."""
     try:
         user = ctx.node.acl.changed_user(name, rules)
     except AclError as error:
@@ -79,7 +78,7 @@ def acl_setuser(ctx: NodeContext, name: bytes, *rules: bytes) -> Reply:
     secrets=all_from(2),
 )
 def acl_deluser(ctx: NodeContext, *names: bytes) -> Reply:
-    """Deletes users and closes their connections; returns how many users there were."""
+    """Deletes users and closes their connections; returns the number of users deleted."""
     if DEFAULT in names:
         raise Error("ERR The 'default' user cannot be removed")
     return ctx.node.guard.remove(names)
@@ -187,7 +186,7 @@ def acl_cat(ctx: NodeContext, *category: bytes) -> Reply:
     secrets=of_request(3),
 )
 def acl_dryrun(ctx: NodeContext, name: bytes, *argv: bytes) -> Reply:
-    """Checks whether a user may run a command, without running it: OK or the reason."""
+    """Checks whether a user may run a command, without running it. Returns OK or the reason."""
     user = _user(ctx, name)
     entry = _dry_entry(ctx, argv)
     denial = user.denies(entry, argv)
@@ -210,7 +209,7 @@ def _dry_entry(ctx: Context, argv: tuple[bytes, ...]) -> Entry:
     return entry
 
 
-# The log of refusals
+# The ACL log
 
 
 @command(
@@ -223,7 +222,7 @@ def _dry_entry(ctx: Context, argv: tuple[bytes, ...]) -> Entry:
     history=[("7.2.0", "Entries have an ID and the times of their first and last event.")],
 )
 def acl_log(ctx: NodeContext, *option: bytes) -> Reply:
-    """Returns the last refusals, newest first, or forgets all of them."""
+    """Returns recent denials and authentication failures, newest first, or clears the log."""
     if len(option) > 1:
         subcommand_error(ctx)
     log = ctx.node.guard.log
@@ -260,7 +259,7 @@ def _log_entry(ctx: Context, entry: Refusal) -> dict[bytes, Reply]:
     complexity="O(N). Where N is the number of configured users.",
 )
 def acl_load(ctx: NodeContext) -> Reply:
-    """Reads the users from the ACL file again: all of them, or none and an error."""
+    """Reloads the users from the ACL file. If the file has an error, nothing is changed."""
     try:
         ctx.node.guard.load()
     except AclError as error:
@@ -294,7 +293,7 @@ def acl_save(ctx: NodeContext) -> Reply:
     usage="[bits]",
 )
 def acl_genpass(ctx: Context, *bits: bytes) -> Reply:
-    """Makes up a password of that many random bits, as hexadecimal digits."""
+    """Generates a random hexadecimal password of the given number of bits (default 256)."""
     if len(bits) > 1:
         subcommand_error(ctx)
     count = integer(bits[0]) if bits else _PASSWORD_BITS

@@ -1,7 +1,7 @@
-"""CLIENT, the window on all connections, and MONITOR, the window on all commands.
+"""The CLIENT command, which inspects and controls connections, and MONITOR.
 
-A client that kills another one ends it on the spot: it leaves all queues and channels,
-and receives nothing more. One that kills itself still gets its reply.
+CLIENT KILL closes another client immediately: that client is removed from all queues and channels
+and receives nothing more. A client that kills itself still gets its reply.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from pyredis.specs.registry import CommandGroup
 
 command = CommandGroup("connection", acl="connection")
 
-# The classes of clients by the words for them; the values are those of Session.kind.
+# Maps the TYPE argument of CLIENT LIST and CLIENT KILL to Session.kind.
 _KINDS: Final = {
     b"normal": "normal",
     b"slave": "replica",
@@ -28,7 +28,7 @@ _KINDS: Final = {
     b"pubsub": "pubsub",
     b"master": "master",
 }
-_BY_COMMAND: Final = "client"  # the reason of a pause that CLIENT PAUSE asked for
+_BY_COMMAND: Final = "client"  # identifies pauses started by CLIENT PAUSE
 
 
 def _text(value: bytes) -> str:
@@ -68,7 +68,7 @@ def client(ctx: Context) -> Reply:
     ],
 )
 def client_list(ctx: Context, *options: bytes) -> Reply:
-    """Returns a line about each connection, or about some of them."""
+    """Returns one line of information per connection, optionally filtered by type or ID."""
     sessions = ctx.engine.sessions
     word = options[0].upper() if options else b""
     chosen: Iterable[Session]
@@ -94,7 +94,7 @@ def client_list(ctx: Context, *options: bytes) -> Reply:
     complexity="O(1)",
 )
 def client_info(ctx: Context) -> Reply:
-    """Returns the line of CLIENT LIST about this connection."""
+    """Returns information about this connection, in the format of CLIENT LIST."""
     return Verbatim(ctx.describe(ctx.session) + b"\n")
 
 
@@ -103,7 +103,7 @@ def client_info(ctx: Context) -> Reply:
 
 @command("CLIENT ID", arity=2, flags="noscript loading stale", since="5.0.0", complexity="O(1)")
 def client_id(ctx: Context) -> Reply:
-    """Returns the number of this connection, never used before or after."""
+    """Returns the unique ID of this connection."""
     return ctx.session.id
 
 
@@ -167,7 +167,7 @@ def _on(word: bytes) -> bool:
     usage="<ON | OFF>",
 )
 def client_no_evict(ctx: Context, enabled: bytes) -> Reply:
-    """Protects this connection when clients are closed to save memory."""
+    """Sets whether this connection is exempt from client eviction."""
     ctx.session.no_evict = _on(enabled)
     return OK
 
@@ -181,7 +181,7 @@ def client_no_evict(ctx: Context, enabled: bytes) -> Reply:
     usage="<ON | OFF>",
 )
 def client_no_touch(ctx: Context, enabled: bytes) -> Reply:
-    """Has the commands of this connection not count as uses of keys (LRU and LFU)."""
+    """Sets whether this connection's commands leave the LRU/LFU data of keys unchanged."""
     ctx.session.no_touch = _on(enabled)
     ctx.engine.refresh(ctx.session)
     return OK
@@ -211,7 +211,7 @@ def client_reply(ctx: Context, mode: bytes) -> Reply:
     return OK if word == b"ON" else NO_REPLY
 
 
-# What one client does to others
+# Controlling other clients
 
 Test = Callable[[Session], bool]
 
@@ -237,7 +237,7 @@ Test = Callable[[Session], bool]
     ],
 )
 def client_kill(ctx: NodeContext, *filters: bytes) -> Reply:
-    """Closes the connections that pass all filters."""
+    """Closes the connections that match all filters."""
     if len(filters) == 1:
         address = _text(filters[0])
         if not _kill(ctx, [lambda session: session.address.peer == address]):
@@ -259,11 +259,11 @@ def _kill(ctx: Context, tests: list[Test]) -> int:
 
 
 def _kill_tests(ctx: NodeContext, filters: tuple[bytes, ...]) -> tuple[list[Test], bool]:
-    """The filters as functions, and whether the caller is spared. The last of a kind holds."""
+    """Parse CLIENT KILL's filters into (predicates, SKIPME). If a filter repeats, the last wins."""
     tests: dict[bytes, Test] = {}
     skip_me = True
     if len(filters) % 2:
-        # Redis reads from the left: what comes before the odd word is judged first.
+        # Redis parses left to right, so an error in an earlier filter takes precedence.
         _kill_tests(ctx, filters[:-1])
         syntax_error()
     for word, value in zip(filters[::2], filters[1::2], strict=True):
@@ -336,7 +336,7 @@ def client_unblock(ctx: Context, number: bytes, *reason: bytes) -> Reply:
     history=[("6.2.0", "Takes a mode, `WRITE` or `ALL`.")],
 )
 def client_pause(ctx: Context, timeout: bytes, *mode: bytes) -> Reply:
-    """Holds up commands of all clients, or only writes, for a number of milliseconds."""
+    """Suspends all client commands, or only writes, for a number of milliseconds."""
     if len(mode) > 1:
         subcommand_error(ctx)
     word = mode[0].upper() if mode else b"ALL"
@@ -347,7 +347,7 @@ def client_pause(ctx: Context, timeout: bytes, *mode: bytes) -> Reply:
         raise Error("ERR timeout is negative")
     if duration_ms > INT64_MAX - ctx.now_ms:
         raise Error("ERR timeout is out of range")
-    if duration_ms:  # what ends at once holds up nothing, not even the rest of this input
+    if duration_ms:  # a pause of 0 ms must not delay even the rest of this pipeline
         ctx.engine.serving.set_pause(_BY_COMMAND, ctx.steady_ms + duration_ms, word == b"ALL")
     return OK
 
@@ -360,7 +360,7 @@ def client_pause(ctx: Context, timeout: bytes, *mode: bytes) -> Reply:
     complexity="O(N) Where N is the number of paused clients",
 )
 def client_unpause(ctx: Context) -> Reply:
-    """Ends a pause before its time."""
+    """Resumes the clients that were paused by CLIENT PAUSE."""
     ctx.engine.serving.lift_pause(_BY_COMMAND)
     return OK
 
@@ -381,7 +381,7 @@ def client_help(ctx: Context) -> Reply:
     complexity="",
 )
 def monitor(ctx: Context) -> Reply:
-    """Sends this client a line about every command that the server runs."""
+    """Streams every command that the server processes to this client."""
     session, engine = ctx.session, ctx.engine
     if ctx.ks.unit.depth:
         raise Error("ERR MONITOR isn't allowed for DENY BLOCKING client")

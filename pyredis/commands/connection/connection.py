@@ -1,6 +1,7 @@
-"""Connections: who the client is, which protocol it speaks, which database it sees.
+"""Connection commands: PING, ECHO, AUTH, HELLO, QUIT, RESET and SELECT.
 
-Who may be whom is asked of the node's guard. Passwords are kept out of MONITOR and the slow log.
+Authentication is delegated to `pyredis.acl.guard`. Passwords are redacted in MONITOR output and in
+the slow log.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ _HELLO_FIRST_AUTH: Final = (
     usage="[message]",
 )
 def ping(ctx: Context, *message: bytes) -> Reply:
-    """Answers, with the given message if there is one."""
+    """Returns PONG, or the given message."""
     if len(message) > 1:
         raise Error("ERR wrong number of arguments for 'ping' command")
     session = ctx.session
@@ -100,9 +101,9 @@ def auth(ctx: NodeContext, *credentials: bytes) -> Reply:
     secrets=after_words(auth=2),
 )
 def hello(ctx: NodeContext, protover: bytes | None = None, *options: bytes) -> Reply:
-    """Greets the server: chooses a protocol version, authenticates and names the client.
+    """Selects the protocol version, and optionally authenticates and names the client.
 
-    Options are all read before any takes effect, so a failing HELLO changes nothing.
+    All options are parsed before any takes effect, so a failing HELLO changes nothing.
     """
     session = ctx.session
     version = 0
@@ -149,7 +150,10 @@ def hello(ctx: NodeContext, protover: bytes | None = None, *options: bytes) -> R
 
 
 def check_name(name: bytes, what: str) -> bytes:
-    """The name of a client or of its library, which CLIENT LIST must be able to show."""
+    """Return a client or library name if it is printable ASCII without spaces, else raise Error.
+
+    Other characters would break the format of CLIENT LIST.
+    """
     if any(not 0x21 <= char <= 0x7E for char in name):
         raise Error(f"ERR {what} cannot contain spaces, newlines or special characters.")
     return name
@@ -190,7 +194,7 @@ def reset(ctx: NodeContext) -> Reply:
     session.resp3 = False
     session.name = b""
     ctx.node.guard.greet(session)
-    if session.reply_mode != REPLY_SKIP:  # the reply to be skipped is this one
+    if session.reply_mode != REPLY_SKIP:  # CLIENT REPLY SKIP still applies to RESET's reply
         session.reply_mode = REPLY_ON
     session.no_touch = session.no_evict = session.wants_notices = session.readonly = False
     session.asking = None

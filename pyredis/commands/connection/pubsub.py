@@ -1,8 +1,8 @@
-"""Messages: subscribing to channels, patterns and shard channels, and publishing.
+"""Pub/Sub commands: subscribing to channels, patterns and shard channels, and publishing.
 
-The confirmations are messages themselves: one push (under RESP2 an array) for every
-name, with the number of subscriptions left. PUBLISH and SPUBLISH propagate although they
-change no data, since subscribers may sit at a replica; the AOF has no use for them.
+A subscribe or unsubscribe command replies with one push message (an array in RESP2) per name, which
+includes the client's subscription count. PUBLISH and SPUBLISH change no data but are propagated to
+replicas, which may have subscribers too. They are not written to the AOF.
 
 Source: redis.io, "Redis Pub/Sub".
 """
@@ -25,13 +25,13 @@ Change = Callable[[Session, bytes], bool]
 
 
 def _change(ctx: Context, word: bytes, change: Change, names: Iterable[bytes]) -> Reply:
-    """Subscribe to, or drop, each name; returns the confirmations."""
+    """Subscribe to or unsubscribe from each name, and return the confirmation messages."""
     session = ctx.session
     replies = Replies()
     for name in names:
         change(session, name)
         replies.append(PushReply([word, name, _count(session, word)]))
-    if not replies:  # nothing was left to drop
+    if not replies:  # an unsubscribe command without names, and no subscriptions
         replies.append(PushReply([word, None, _count(session, word)]))
     ctx.engine.refresh(session)
     return replies

@@ -1,4 +1,8 @@
-"""CLIENT TRACKING and its like: server-assisted client-side caching. See ``tracking.py``."""
+"""Commands for client-side caching: CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO.
+
+This module parses and validates the options; ``engine.tracking`` records the tracked keys and sends
+the invalidation messages.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +31,9 @@ _MODES = {b"BCAST": Mode.BCAST, b"OPTIN": Mode.OPTIN, b"OPTOUT": Mode.OPTOUT}
     "[OPTOUT] [NOLOOP]",
 )
 def client_tracking(ctx: Context, status: bytes, *options: bytes) -> Reply:
-    """Turns on messages to this client about changes of keys that it may have cached.
+    """Enables or disables invalidation messages for keys that this client may have cached.
 
-    Options are all read, and their values judged, before ON or OFF is.
+    The options are parsed and validated before the ON or OFF argument.
     """
     redirect, noloop = 0, False
     modes: set[Mode] = set()
@@ -69,7 +73,10 @@ def client_tracking(ctx: Context, status: bytes, *options: bytes) -> Reply:
 
 
 def _compatible(tracker: Tracker | None, modes: set[Mode], prefixes: list[bytes]) -> Mode:
-    """The mode that the options ask for, or the error why it cannot be had."""
+    """Return the requested tracking mode.
+
+    Raises Error if the options conflict with each other or with the client's current tracking.
+    """
     bcast = Mode.BCAST in modes
     before = tracker.mode if tracker is not None else None
     if prefixes and not bcast:
@@ -95,14 +102,14 @@ def _no_switch(what: str) -> NoReturn:
 
 
 def _check_prefixes(prefixes: list[bytes], existing: Prefixes) -> None:
-    """No key may begin with two prefixes of one client: it would be reported twice. O(n log n)."""
+    """Raise Error if a client's prefixes overlap: a key would be reported twice. O(n log n)."""
     overlapping = _overlapping(prefixes)
     for at, prefix in enumerate(prefixes):
         kind, other = b"an existing", existing.overlap(prefix)
         if other is None and prefix in overlapping:
             kind = b"another provided"
             later = (each for each in prefixes[at + 1 :] if _overlap(prefix, each))
-            other = next(later)  # an earlier one would have been refused itself
+            other = next(later)  # an overlap with an earlier prefix would have raised already
         if other is not None:
             raise Error(
                 b"ERR Prefix '%b' overlaps with %b prefix '%b'. Prefixes for a single client must "
@@ -115,9 +122,12 @@ def _overlap(one: bytes, other: bytes) -> bool:
 
 
 def _overlapping(prefixes: list[bytes]) -> set[bytes]:
-    """Those that begin with another one, or another one with them. In order they are neighbours."""
+    """Return the prefixes that start with, or are the start of, another one in the list.
+
+    Sorting places such prefixes next to each other.
+    """
     found: set[bytes] = set()
-    first: bytes | None = None  # of those that begin alike
+    first: bytes | None = None  # the shortest prefix of the current run
     for prefix in sorted(prefixes):
         if first is not None and prefix.startswith(first):
             found |= {first, prefix}
@@ -135,7 +145,7 @@ def _overlapping(prefixes: list[bytes]) -> set[bytes]:
     usage="<YES | NO>",
 )
 def client_caching(ctx: Context, mode: bytes) -> Reply:
-    """Says whether the keys of the next command are to be tracked."""
+    """Sets whether the keys of the next command are tracked, in OPTIN or OPTOUT mode."""
     tracker = ctx.session.tracker
     if tracker is None:
         raise Error(
@@ -163,7 +173,7 @@ def client_caching(ctx: Context, mode: bytes) -> Reply:
     complexity="O(1)",
 )
 def client_getredir(ctx: Context) -> Reply:
-    """Returns the client that gets this one's invalidations: 0 if none, -1 without tracking."""
+    """Returns the client ID that invalidations are redirected to: 0 if none, -1 if not tracking."""
     return _redirect(ctx.session.tracker)
 
 
@@ -179,7 +189,7 @@ def _redirect(tracker: Tracker | None) -> int:
     complexity="O(1)",
 )
 def client_trackinginfo(ctx: Context) -> Reply:
-    """Returns how this client tracks."""
+    """Returns this client's tracking flags, redirection and prefixes."""
     tracker = ctx.session.tracker
     return {
         b"flags": SetReply(_flags(tracker)),

@@ -1,12 +1,12 @@
-"""Transactions: MULTI queues, EXEC runs the queue as one unit, WATCH makes it conditional.
+"""Transactions: MULTI starts a queue, EXEC runs it atomically, WATCH makes EXEC conditional.
 
-Queueing itself is a gate (``gates.queue_in_multi``), and so is refusing what may not be
-queued; EXEC asks once more whether the user has the right to it. EXEC holds the unit of
-effects open, so that all its commands reach the AOF and the replicas together, and blocked
-clients are served only after the last of them.
+Commands are queued, or rejected, by a check that runs before dispatch (``gates.queue_in_multi``).
+EXEC checks each command's ACL permissions again. It runs the whole queue as one execution unit
+(``ks.unit``), so the commands reach the AOF and the replicas together, and blocked clients are
+served only after the last one.
 
-Each reply is encoded as soon as its command has run: a later command may change a value
-that a reply refers to, or even (HELLO) the protocol.
+Each reply is encoded as soon as its command has run, because a later command may change a value
+that the reply refers to, or even the protocol version (HELLO).
 
 Source: redis.io, "Transactions".
 """
@@ -29,7 +29,7 @@ command = CommandGroup("transactions", acl="transaction")
     complexity="O(1)",
 )
 def multi(ctx: Context) -> Reply:
-    """Starts a transaction: what follows is queued until EXEC."""
+    """Starts a transaction: subsequent commands are queued until EXEC."""
     session = ctx.session
     if session.multi is not None:
         raise Error("ERR MULTI calls can not be nested")
@@ -63,7 +63,7 @@ def exec_(ctx: NodeContext) -> Reply:
     try:
         for entry, argv in queue:
             if engine.exit_status is not None:
-                return NO_REPLY  # one of them has ended the server
+                return NO_REPLY  # a queued command has shut down the server
             problem = None
             if session.restricted:
                 problem = ctx.node.guard.refusal_at_exec(session, entry, argv)
@@ -78,7 +78,7 @@ def exec_(ctx: NodeContext) -> Reply:
 
 
 def _watched_expired(ctx: Context) -> bool:
-    """Whether time has taken a watched key, though nobody has noticed by deleting it."""
+    """Return whether a watched key has expired since WATCH but has not been deleted yet."""
     return any(
         not expired_before and db.is_expired(key)
         for (db, key), expired_before in ctx.session.watching.items()
@@ -114,7 +114,7 @@ def watch(ctx: Context, *keys: bytes) -> Reply:
     session = ctx.session
     if session.multi is not None:
         raise Error("ERR WATCH inside MULTI is not allowed")
-    if not session.dirty_exec:  # else EXEC fails whatever else is watched
+    if not session.dirty_exec:  # otherwise EXEC is already certain to fail
         for key in keys:
             ctx.engine.watches.watch(session, key)
     return OK

@@ -1,22 +1,21 @@
-"""Bitmaps: strings addressed by bits.
+"""Bitmap commands: strings addressed bit by bit.
 
-Bit 0 is the most significant bit of the first byte, and behind its end a string goes on with
-zeros for ever. Nothing here loops over bits or bytes in Python:
+Bit 0 is the most significant bit of the first byte, and bits past the end of a string read as zero.
+For speed, nothing here loops over single bits or bytes in Python:
 
-* counting, combining and searching take pieces of ``_PIECE_BYTES`` as integers, whose
-  ``bit_count``, ``&``, ``|``, ``^`` and ``bit_length`` run in C. Pieces keep the integers in the
-  processor's cache and the transient memory small, whatever the size of the string. A piece
-  read little-endian grows at its end, so that the zeros behind a shorter string come by
-  themselves; read big-endian its leading bit is the first one of the string;
-* a bit field of up to 64 bits touches at most nine bytes: cut them out, shift, mask.
+* BITCOUNT, BITOP and BITPOS convert chunks of ``_PIECE_BYTES`` to integers, whose
+  ``bit_count``, ``&``, ``|``, ``^`` and ``bit_length`` run in C. Chunks fit the CPU cache and
+  bound the temporary memory, however long the string is. BITOP reads them little-endian, so a
+  shorter string is implicitly padded with zeros. BITPOS reads them big-endian, so the
+  integer's highest bit is the chunk's first bit.
+* A bit field of up to 64 bits spans at most nine bytes, which are sliced, shifted and masked.
 
-What SETBIT and BITFIELD change is a ``bytearray`` from then on (see ``strings.py``), so they cost
-what they touch. The same writes that change nothing in a string of sufficient length are no
-modification: no event, nothing propagated.
+SETBIT and BITFIELD convert the value to a ``bytearray`` (see ``strings.py``), so later writes cost
+only the bytes that they touch. A write that neither changes a bit nor grows the string is not a
+modification: it sends no keyspace event and is not propagated.
 
-Departures: OVERFLOW SAT brings a SET far below a signed field's range to the minimum, where the
-64-bit difference that Redis tests wraps around and it stores the maximum; and ``#n`` beyond 64
-bits is an error rather than some other place.
+Differs from Redis: a ``#n`` offset that overflows 64 bits is an error instead of wrapping around to
+another position.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ Bytes = bytes | bytearray
 
 _PIECE_BYTES: Final = 1 << 16
 _BLANK: Final = {1: bytes(_PIECE_BYTES), 0: b"\xff" * _PIECE_BYTES}
-"""For each bit to look for, a piece in which it is not found."""
+"""For each bit value that BITPOS can search for, a chunk that does not contain it."""
 _INVERTED: Final = bytes(range(255, -1, -1))
 
 _UINT64_MAX: Final = (1 << 64) - 1
@@ -55,7 +54,7 @@ _BAD_TYPE: Final = (
 
 
 def _bit_offset(ctx: Context, arg: bytes, width: int = 0) -> int:
-    """Where a bit or a field starts; ``#3`` counts fields of ``width`` bits, if that is given."""
+    """Parse a bit offset. If ``width`` is given, ``#n`` is accepted and means n * width."""
     counted = width > 0 and arg[:1] == b"#"
     offset = integer(arg[1:] if counted else arg, _BAD_OFFSET)
     if counted:
@@ -66,7 +65,7 @@ def _bit_offset(ctx: Context, arg: bytes, width: int = 0) -> int:
 
 
 def _editable_to(ctx: Context, key: bytes, bit_last: int) -> tuple[bytearray, bool]:
-    """The string at ``key``, made long enough to have that bit; and whether it had to grow."""
+    """Return (buffer, grown): the key's string as a bytearray, extended to include ``bit_last``."""
     old = ctx.db.write_string(key)
     buffer = editable(ctx.db, key, old)
     missing = (bit_last >> 3) + 1 - len(buffer)
@@ -77,23 +76,23 @@ def _editable_to(ctx: Context, key: bytes, bit_last: int) -> tuple[bytearray, bo
 
 
 class _BitRange(NamedTuple):
-    """Bits ``first`` to ``last``, both included; empty when ``first`` is larger."""
+    """An inclusive range of bit positions; empty if ``first`` is greater than ``last``."""
 
     first: int
     last: int
 
 
 class _Part(NamedTuple):
-    """START, END and BYTE or BIT as given. Without an END it reaches to the last byte."""
+    """The ``start end [BYTE|BIT]`` arguments of BITCOUNT or BITPOS. No ``end``: to the end."""
 
     start: int = 0
     end: int | None = None
     by_bits: bool = False
 
     def within(self, size: int) -> _BitRange:
-        """The bits selected in a string of ``size`` bytes.
+        """Return the range of bits selected in a string of ``size`` bytes.
 
-        Negative positions count from the end, and what lies outside is cut off.
+        Negative positions count from the end. The range is clamped to the string.
         """
         total = size * 8 if self.by_bits else size
         low, high = self.start, total - 1 if self.end is None else self.end
@@ -106,7 +105,7 @@ class _Part(NamedTuple):
 
 
 def _is_bit(unit: bytes | None) -> bool:
-    """Whether positions are to count bits; raises a syntax error for no such unit."""
+    """Return True for the unit BIT, False for BYTE or no unit; else raise a syntax error."""
     word = b"BYTE" if unit is None else unit.upper()
     if word not in (b"BYTE", b"BIT"):
         syntax_error()
@@ -114,7 +113,7 @@ def _is_bit(unit: bytes | None) -> bool:
 
 
 def _count(value: Bytes, bits: _BitRange) -> int:
-    """The number of ones among these bits, O(n): all in their bytes but those at the edges."""
+    """Count the set bits in a range: count whole bytes, then subtract the excess at both ends."""
     low, high = bits.first >> 3, bits.last >> 3
     total = 0
     with memoryview(value) as view:
@@ -127,7 +126,7 @@ def _count(value: Bytes, bits: _BitRange) -> int:
 
 
 def _find(value: Bytes, bit: int, bits: _BitRange) -> int:
-    """The first of these bits that is ``bit``, -1 if there is none, O(n)."""
+    """Return the position of the first bit in the range that equals ``bit``, or -1. O(n)."""
     low, high = bits.first >> 3, bits.last >> 3
     for at in range(low, high + 1, _PIECE_BYTES):
         piece = value[at : min(at + _PIECE_BYTES, high + 1)]
@@ -183,7 +182,7 @@ def setbit(ctx: Context, key: bytes, offset: bytes, value: bytes) -> Reply:
     usage="key offset",
 )
 def getbit(ctx: Context, key: bytes, offset: bytes) -> Reply:
-    """Returns one bit of a string, 0 behind its end."""
+    """Returns one bit of a string, or 0 if the offset is past its end."""
     position = _bit_offset(ctx, offset)
     value = ctx.db.read_string(key)
     at = position >> 3
@@ -213,7 +212,7 @@ def bitcount(
     unit: bytes | None = None,
     *rest: bytes,
 ) -> Reply:
-    """Counts the ones in a string or a part of it."""
+    """Counts the set bits in a string or in a range of it."""
     part = _Part()
     if start is not None:
         if end is None or rest:
@@ -246,9 +245,9 @@ def bitpos(
     unit: bytes | None = None,
     *rest: bytes,
 ) -> Reply:
-    """Finds the first bit that is 0 or 1; -1 if there is none.
+    """Returns the position of the first bit that is set (1) or clear (0), or -1.
 
-    Without an end the zeros behind the string count, so that a zero is always found.
+    If no end is given, the string counts as padded with zeros, so a clear bit is always found.
     """
     wanted = integer(bit)
     if wanted not in (0, 1):
@@ -256,7 +255,7 @@ def bitpos(
     if rest:
         syntax_error()
     low = 0 if start is None else integer(start)
-    by_bits = _is_bit(unit)  # before the end is looked at
+    by_bits = _is_bit(unit)  # the unit is validated before the end
     part = _Part(low, None if end is None else integer(end), by_bits)
     value = ctx.db.read_string(key)
     if value is None:
@@ -268,23 +267,23 @@ def bitpos(
     return 8 * len(value) if found < 0 and not wanted and end is None else found
 
 
-# Each takes the same piece of all strings, as numbers.
+# BITOP operations. Each takes the same chunk of every source string, as integers.
 
 
 def _difference(numbers: Iterator[int]) -> int:
-    """What the first has and no other."""
+    """Return the bits set in the first source and in no other (BITOP DIFF)."""
     first = next(numbers)
     return first & ~reduce(or_, numbers)
 
 
 def _other_difference(numbers: Iterator[int]) -> int:
-    """What others have and the first has not."""
+    """Return the bits set in any later source but not in the first (BITOP DIFF1)."""
     first = next(numbers)
     return reduce(or_, numbers) & ~first
 
 
 def _and_or(numbers: Iterator[int]) -> int:
-    """What the first has and some other, too."""
+    """Return the bits set in the first source and in at least one other (BITOP ANDOR)."""
     first = next(numbers)
     return first & reduce(or_, numbers)
 
@@ -320,9 +319,9 @@ _WITH_OTHERS: Final = frozenset((b"DIFF", b"DIFF1", b"ANDOR"))
     history=[("8.2.0", "Added the operations `DIFF`, `DIFF1`, `ANDOR` and `ONE`.")],
 )
 def bitop(ctx: Context, operation: bytes, destination: bytes, *keys: bytes) -> Reply:
-    """Combines strings bit by bit into a new one, as long as the longest; returns its length.
+    """Stores the result of a bitwise operation on strings, and returns its length.
 
-    An empty result deletes the destination.
+    The result is as long as the longest source. An empty result deletes the destination.
     """
     name = operation.upper()
     if name != b"NOT" and name not in _OPERATIONS:
@@ -335,7 +334,7 @@ def bitop(ctx: Context, operation: bytes, destination: bytes, *keys: bytes) -> R
     values = [db.read_string(key) or b"" for key in keys]
     size = max(map(len, values))
     if not size:
-        if db.remove(destination) is not None:  # even an expired one is deleted, not expired
+        if db.remove(destination) is not None:  # even if expired: the event is "del"
             db.changed(destination, "del")
         return 0
     if name == b"NOT":
@@ -361,7 +360,7 @@ def _combine(name: bytes, values: list[Bytes], size: int) -> bytearray:
 
 
 class _Field(NamedTuple):
-    """A place in a string that holds a number of ``width`` bits."""
+    """A bit field: an integer of ``width`` bits that starts at bit ``offset`` of a string."""
 
     signed: bool
     width: int
@@ -369,31 +368,31 @@ class _Field(NamedTuple):
 
     @property
     def last(self) -> int:
-        """Its last bit."""
+        """The position of the field's last bit."""
         return self.offset + self.width - 1
 
     def bounds(self) -> tuple[int, int]:
-        """The least and the largest number that fit."""
+        """Return the minimum and maximum values of the field."""
         if self.signed:
             return -(1 << (self.width - 1)), (1 << (self.width - 1)) - 1
         return 0, (1 << self.width) - 1
 
     def wrap(self, number: int) -> int:
-        """The number that its lowest bits make."""
+        """Truncate a number to the field's width, as two's complement if the field is signed."""
         number &= (1 << self.width) - 1
         if self.signed and number >> (self.width - 1):
             number -= 1 << self.width
         return number
 
     def load(self, value: Bytes) -> int:
-        """The number in the string, taking zeros for what lies behind its end."""
+        """Read the field from a string; bits past the end of the string are zero."""
         low, high = self.offset >> 3, self.last >> 3
         piece = value[low : high + 1]
         bits = int.from_bytes(piece, "big") << 8 * (high + 1 - low - len(piece))
         return self.wrap(bits >> (7 - (self.last & 7)))
 
     def store(self, buffer: bytearray, number: int) -> None:
-        """Put a number that fits into the buffer, which is long enough."""
+        """Write a number to the field. The number must fit, and the buffer must be long enough."""
         low, high = self.offset >> 3, self.last >> 3
         shift = 7 - (self.last & 7)
         ones = (1 << self.width) - 1
@@ -416,7 +415,7 @@ _OVERFLOWS: Final = frozenset((b"WRAP", b"SAT", b"FAIL"))
 
 
 def _field(ctx: Context, kind: bytes, offset: bytes) -> _Field:
-    """A field from a type such as i16 or u8 and its offset. Raises the errors for these."""
+    """Parse a field type, such as i16 or u8, and its offset. Raises Error if either is invalid."""
     width = canonical_integer(kind[1:])
     signed = kind[:1] == b"i"
     if not (signed or kind[:1] == b"u") or width is None or not 1 <= width <= 63 + signed:
@@ -425,7 +424,7 @@ def _field(ctx: Context, kind: bytes, offset: bytes) -> _Field:
 
 
 def _parse_steps(ctx: Context, words: tuple[bytes, ...]) -> list[_Step]:
-    """The operations, each with the last OVERFLOW before it. Raises the first error met."""
+    """Parse BITFIELD's operations, each with its OVERFLOW mode. Raises the first error found."""
     steps = []
     overflow = b"WRAP"
     at = 0
@@ -447,12 +446,12 @@ def _parse_steps(ctx: Context, words: tuple[bytes, ...]) -> list[_Step]:
 
 
 def _fitted(step: _Step, number: int) -> int | None:
-    """The number as its field can hold it, by the overflow mode; None when it fails."""
+    """Fit a number into the field by the OVERFLOW mode; return None if FAIL rejects it."""
     low, high = step.field.bounds()
     if low <= number <= high:
         return number
     if step.overflow == b"SAT":
-        # Redis' distance to the bound is a 64-bit number: what SET wants so far below is above.
+        # As in Redis, where max - value wraps at 64 bits: a SET that far below stores the maximum.
         beyond = step.operation == b"SET" and step.field.signed and high - number > INT64_MAX
         return low if number < low and not beyond else high
     return step.field.wrap(number) if step.overflow == b"WRAP" else None
@@ -473,8 +472,8 @@ def _fitted(step: _Step, number: int) -> int | None:
 def bitfield(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Reads, sets and increments integers of any width inside a string.
 
-    One reply an operation: the number read, the one replaced (SET), the sum (INCRBY), or null
-    where OVERFLOW FAIL prevented a write. A write makes the string long enough even then.
+    There is one reply per operation: the value (GET), the old value (SET), the new value (INCRBY),
+    or null if OVERFLOW FAIL prevented the write. Even a prevented write extends the string.
     """
     steps = _parse_steps(ctx, words)
     ends = [step.field.last for step in steps if step.operation != b"GET"]
@@ -491,7 +490,7 @@ def bitfield(ctx: Context, key: bytes, *words: bytes) -> Reply:
         if step.operation == b"INCRBY":
             new = _fitted(step, old + step.operand)
         else:
-            # SET takes a negative number for an unsigned field as its 64 bits: a large one.
+            # For an unsigned field, SET reinterprets a negative number as unsigned 64-bit.
             operand = step.operand if step.field.signed else step.operand & _UINT64_MAX
             new = _fitted(step, operand)
         if new is None:
@@ -521,7 +520,7 @@ def _load_all(ctx: Context, key: bytes, steps: list[_Step]) -> list[int]:
     usage="key [GET encoding offset [GET encoding offset ...]]",
 )
 def bitfield_ro(ctx: Context, key: bytes, *words: bytes) -> Reply:
-    """Reads integers of any width inside a string: BITFIELD for replicas."""
+    """Reads integers of any width inside a string: the read-only variant of BITFIELD."""
     steps = _parse_steps(ctx, words)
     if any(step.operation != b"GET" for step in steps):
         raise Error("ERR BITFIELD_RO only supports the GET subcommand")

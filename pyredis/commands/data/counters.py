@@ -1,11 +1,11 @@
-"""Counters: strings that are numbers.
+"""Counters: INCR, DECR and the other commands that treat a string as a number.
 
-After INCR and its kin the value is stored as an ``int``, so that counting costs neither parsing
-nor printing. Integers have 64 bits, as in Redis: what would overflow is refused, and the value
-stays as it was.
+After an integer command the value is stored as an ``int``, so further increments need no parsing or
+formatting. Integers are signed 64-bit, as in Redis: an overflow is an error and leaves the value
+unchanged.
 
-INCRBYFLOAT calculates with decimal fractions and stores their text. It is propagated as the SET of
-the new number, so that replicas and files do not depend on how another machine rounds.
+INCRBYFLOAT stores its result as decimal text. It is propagated as a SET of the result, so replicas
+and the AOF do not depend on how another platform rounds.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def incr(ctx: Context, key: bytes) -> Reply:
     value = db.write(key)
     if type(value) is int and value < INT64_MAX:
         value += 1
-        db.data[key] = value  # the key was found and marked as used: only its value changes
+        db.data[key] = value  # fast path: the lookup has already recorded the access
         db.changed(key, "incrby")
         return value
     return _add(ctx, key, 1)
@@ -118,7 +118,7 @@ def _add(ctx: Context, key: bytes, by: int) -> int:
     usage="key increment:double",
 )
 def incrbyfloat(ctx: Context, key: bytes, increment: bytes) -> Reply:
-    """Adds a decimal fraction to the number at a key, starting from 0; returns its new text."""
+    """Adds a floating-point increment to the number at a key, starting from 0."""
     db = ctx.db
     old = db.write_string(key)
     try:

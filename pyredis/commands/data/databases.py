@@ -1,10 +1,11 @@
-"""Whole databases: their size, their end, their exchange.
+"""Commands on whole databases: DBSIZE, FLUSHDB, FLUSHALL and SWAPDB.
 
-Emptying a database replaces its dicts by new ones, which takes no time; freeing the old
-ones takes long, and is left to ``lazyfree.py``. With ASYNC nobody waits for the end of that, with
-SYNC the client does, but not the server: others are served meanwhile. Only inside a transaction or
-script, and for commands that come from elsewhere, SYNC frees on the spot. Both commands are
-propagated even if there was nothing to delete: a replica might hold something.
+A flush replaces the database's dicts with empty ones, which is instant. Freeing the old dicts is
+slow and is left to ``lazyfree.py``. With ASYNC the reply is immediate. With SYNC the client blocks
+until the memory is freed, while the server keeps serving other clients. Only inside a transaction
+or script, or for a command from the primary or the AOF, does SYNC free it inline.
+
+FLUSHDB and FLUSHALL are propagated even if nothing was deleted: a replica might have keys.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ _FLUSH_HISTORY = [
     complexity="O(1)",
 )
 def dbsize(ctx: Context) -> Reply:
-    """Counts the keys of the database, those included that are expired but not yet deleted."""
+    """Returns the number of keys in the database, including expired keys not yet deleted."""
     return ctx.db.count()
 
 
@@ -88,14 +89,14 @@ def _lazy(ctx: Context, mode: tuple[bytes, ...]) -> bool:
 
 
 def _flush(ctx: Context, dbs: Iterable[Database], mode: tuple[bytes, ...]) -> Reply:
-    """Empty databases; the reply to the client, which may have to wait for it."""
+    """Empty databases. Return OK, or a Block if a SYNC client must wait for the freeing."""
     lazy = _lazy(ctx, mode)
     session, lazyfree = ctx.session, ctx.engine.lazyfree
     waits = not (lazy or ctx.ks.unit.depth or session.trusted)
     flush(ctx, dbs, lazy=lazy or waits)
     if not waits:
         return OK
-    lazyfree.run()  # mostly that is enough
+    lazyfree.run()  # one step usually frees everything
     if lazyfree.done == lazyfree.taken:
         return OK
     lazyfree.awaited = True
@@ -103,9 +104,9 @@ def _flush(ctx: Context, dbs: Iterable[Database], mode: tuple[bytes, ...]) -> Re
 
 
 def flush(ctx: Context, dbs: Iterable[Database], *, lazy: bool) -> None:
-    """Empty databases: counts every key as a change, spoils transactions that watch one.
+    """Empty databases, counting each key as a change and failing transactions that WATCH one.
 
-    Clients that track keys get a message to forget all.
+    Clients with tracking enabled are told to invalidate their whole cache.
     """
     for db in dbs:
         ctx.engine.watches.touch_all(db)
@@ -126,7 +127,7 @@ def flush(ctx: Context, dbs: Iterable[Database], *, lazy: bool) -> None:
     usage="index1 index2",
 )
 def swapdb(ctx: Context, index1: bytes, index2: bytes) -> Reply:
-    """Exchanges the contents of two databases; clients stay with their numbers."""
+    """Swaps the contents of two databases. Clients keep their selected database number."""
     one = integer_in(index1, INT_MIN, INT_MAX, "ERR invalid first DB index")
     other = integer_in(index2, INT_MIN, INT_MAX, "ERR invalid second DB index")
     dbs = ctx.ks.dbs

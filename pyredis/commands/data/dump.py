@@ -1,9 +1,8 @@
-"""DUMP and RESTORE: values that travel as bytes, between servers of any make.
+"""DUMP and RESTORE: serializing values in a format that Redis can also read and write.
 
-The bytes are a value in the RDB format, the version of that format, and a checksum. They are
-written in the version that ``rdb-version`` names, and read in all versions that are known. A
-payload is taken apart completely before anything changes, so a damaged one, or one made to do
-harm, has no other effect than an error.
+A payload is a value in the RDB format, followed by the RDB version and a checksum. DUMP writes the
+version set by ``rdb-version``; RESTORE reads every known version. A payload is decoded completely
+before anything changes, so a corrupt or malicious one only causes an error.
 """
 
 from __future__ import annotations
@@ -76,7 +75,7 @@ def restore(ctx: NodeContext, key: bytes, ttl: bytes, payload: bytes, *options: 
 
 
 class _Options(NamedTuple):
-    """The options of RESTORE behind key, TTL and payload."""
+    """The parsed options of RESTORE: REPLACE, ABSTTL, IDLETIME and FREQ."""
 
     replace: bool
     absolute: bool
@@ -85,7 +84,7 @@ class _Options(NamedTuple):
 
 
 def _parse(options: tuple[bytes, ...]) -> _Options:
-    """The options of RESTORE. Raises Error for a wrong one."""
+    """Parse the options of RESTORE. Raises Error for an invalid one."""
     replace = absolute = False
     idle_s = frequency = None
     words = iter(options)
@@ -160,9 +159,9 @@ def _restore(
 
 
 def _is_strict(ctx: NodeContext) -> bool:
-    """Whether a payload must have no flaw: ``sanitize-dump-payload``.
+    """Return whether ``sanitize-dump-payload`` requires deep validation for this client.
 
-    ``clients`` means all but our primary, the append-only file, and users who are trusted.
+    Its value ``clients`` exempts the primary, the AOF, and users with ``skip-sanitize-payload``.
     """
     mode = ctx.config.sanitize_dump_payload
     if mode != "clients" or ctx.session.trusted:
@@ -187,5 +186,5 @@ def _is_strict(ctx: NodeContext) -> bool:
 def restore_asking(
     ctx: NodeContext, key: bytes, ttl: bytes, payload: bytes, *options: bytes
 ) -> Reply:
-    """Creates a key from a serialized value while its slot is being moved here."""
+    """Creates a key from a serialized value, in a hash slot that this node is importing."""
     return _restore(ctx, b"RESTORE-ASKING", key, ttl, payload, options)

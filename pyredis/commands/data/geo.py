@@ -1,15 +1,15 @@
-"""Places: sorted sets whose scores are positions on Earth.
+"""Geospatial commands: sorted sets whose scores encode positions on Earth.
 
-A geospatial index is nothing but a sorted set, and GEOADD a ZADD, which is also what is
-propagated; what scores mean is in ``pyredis.types.geohash``. The searches (GEOSEARCH, its storing
-form, and the older GEORADIUS family) differ in their arguments alone: all become a ``_Query``.
+A geospatial index is an ordinary sorted set. GEOADD runs, and is propagated, as a ZADD;
+``pyredis.types.geohash`` defines the scores. GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS
+commands differ only in their arguments, which are all parsed into a ``_Query``.
 
-Unsorted results come cell by cell, in the order of their scores; COUNT without ANY sorts by
-distance first, since only that gives the nearest ones.
+Unsorted results are returned by geohash cell, and by score within a cell. COUNT without ANY implies
+sorting by distance, because it must return the nearest members.
 
-Departures: results at exactly the same distance keep that order when sorted, where Redis' sort
-may change it if there are more of them than COUNT asks for; and errors name GEOSEARCH in capitals
-however it was typed.
+Differs from Redis: the sort is stable, whereas Redis may reorder results at exactly the same
+distance when there are more results than COUNT. Error messages always spell GEOSEARCH in uppercase,
+however the client typed it.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _ANY_HISTORY: Final = ("6.2.0", "Takes the `ANY` option of `COUNT`.")
 
 
 def _unit_m(arg: bytes) -> float:
-    """How many meters a unit has."""
+    """Return the length of a unit (M, KM, FT or MI) in meters. Raises Error for other units."""
     unit_m = _UNITS_M.get(arg.upper())
     if unit_m is None:
         raise Error("ERR unsupported unit provided. please use M, KM, FT, MI")
@@ -71,7 +71,7 @@ def _position_of_member(zset: ZSet, member: bytes) -> Position:
 
 
 def _distance_text(distance: float) -> bytes:
-    """A distance with four decimals."""
+    """Format a distance with four decimals."""
     return b"%d.%04d" % divmod(round(distance * 10_000), 10_000)
 
 
@@ -80,7 +80,7 @@ def _position_reply(place: Position) -> list[Reply]:
 
 
 def _degrees(x: float) -> Double:
-    """A coordinate with up to 17 decimals."""
+    """Format a coordinate with up to 17 decimals."""
     text = (b"%.17f" % x).rstrip(b"0").removesuffix(b".")
     return Double(b"0" if text == b"-0" else text)
 
@@ -100,9 +100,9 @@ def _degrees(x: float) -> Double:
     history=[("6.2.0", "Takes the `CH`, `NX` and `XX` options.")],
 )
 def geoadd(ctx: Context, key: bytes, *args: bytes) -> Reply:
-    """Adds members with their positions, or moves them.
+    """Adds members with their positions to a geospatial index, or updates their positions.
 
-    Returns how many are new; with CH, how many are new or have moved.
+    Returns the number of members added; with CH, the number added or moved.
     """
     at = 0
     while at < len(args) and args[at].upper() in _ADD_OPTIONS:
@@ -183,16 +183,16 @@ def geodist(ctx: Context, key: bytes, member1: bytes, member2: bytes, *unit: byt
     return _distance_text(geohash.distance_m(*positions) / unit_m)
 
 
-# Searches: the query
+# Searches: parsing the query
 
 
 class _Dialect(NamedTuple):
-    """What the options of a search may be."""
+    """The options that one search command accepts, and its name for error messages."""
 
     name: str
-    search: bool = False  # FROM... and BY... say where and how far
-    stores: bool = False  # STORE and STOREDIST name a key
-    storedist: bool = False  # STOREDIST is a mark
+    search: bool = False  # accepts FROMMEMBER, FROMLONLAT, BYRADIUS and BYBOX
+    stores: bool = False  # accepts STORE key and STOREDIST key
+    storedist: bool = False  # accepts STOREDIST as a flag, without a key
 
 
 _GEOSEARCH: Final = _Dialect("GEOSEARCH", search=True)
@@ -201,17 +201,20 @@ _GEORADIUS: Final = _Dialect("STORE option in GEORADIUS", stores=True)
 _GEORADIUS_RO: Final = _Dialect("GEORADIUS_RO")
 
 _MARKS: Final = frozenset((b"WITHDIST", b"WITHHASH", b"WITHCOORD", b"ANY"))
-_VALUES_MAX: Final = 3  # that an option has
+_VALUES_MAX: Final = 3  # the most arguments that any option takes
 _NO_STORE: Final = frozenset((b"WITHDIST", b"WITHHASH", b"WITHCOORD"))
 
 
 @dataclass(slots=True)
 class _Query:
-    """A search as it is being read. ``center`` stays None if its member cannot be looked up."""
+    """The parameters of a geospatial search, filled in as the arguments are parsed.
+
+    ``center`` stays None if it is given as a member and the key does not exist.
+    """
 
     center: Position | None = None
     center_from: bytes = b""  # FROMMEMBER or FROMLONLAT, once one is given
-    shape: Callable[[Position], Shape] | None = None  # all but the center
+    shape: Callable[[Position], Shape] | None = None  # builds the search area from the center
     shape_by: bytes = b""
     unit_m: float = 1.0
     marks: set[bytes] = field(default_factory=set)
@@ -221,7 +224,7 @@ class _Query:
     store_distances: bool = False
 
     def by_radius(self, radius: bytes, unit: bytes) -> None:
-        """Search a circle."""
+        """Parse a radius and its unit, and make the search area a circle."""
         length = double(radius, "ERR need numeric radius")
         if length < 0:
             raise Error("ERR radius cannot be negative")
@@ -229,7 +232,7 @@ class _Query:
         self.shape = partial(Circle, radius=length, unit_m=self.unit_m)
 
     def by_box(self, width: bytes, height: bytes, unit: bytes) -> None:
-        """Search a rectangle."""
+        """Parse a width, a height and their unit, and make the search area a rectangle."""
         lengths = (
             double(width, "ERR need numeric width"),
             double(height, "ERR need numeric height"),
@@ -240,7 +243,7 @@ class _Query:
         self.shape = partial(Box, width=lengths[0], height=lengths[1], unit_m=self.unit_m)
 
     def read_options(self, dialect: _Dialect, zset: ZSet | None, args: tuple[bytes, ...]) -> None:
-        """Take what else the request says. Raises the errors of options that do not go together."""
+        """Parse the search options into this query. Raises Error for invalid ones."""
         at = 0
         while at < len(args):
             word = args[at].upper()
@@ -267,7 +270,7 @@ class _Query:
         self._check(dialect)
 
     def _read_place(self, word: bytes, zset: ZSet | None, values: tuple[bytes, ...]) -> int:
-        """FROM... or BY...; returns how many values belong to it."""
+        """Parse FROMMEMBER, FROMLONLAT, BYRADIUS or BYBOX; return how many values it consumed."""
         taken = {b"FROMMEMBER": 1, b"FROMLONLAT": 2, b"BYRADIUS": 2, b"BYBOX": 3}.get(word, 0)
         given = self.center_from if word.startswith(b"FROM") else self.shape_by
         if not 0 < taken <= len(values) or given not in (b"", word):
@@ -305,11 +308,11 @@ class _Query:
             raise Error("ERR the ANY argument requires COUNT argument")
 
 
-# Searches: the answer
+# Searches: finding the results
 
 
 class _Found(NamedTuple):
-    """A member inside the shape."""
+    """A search result: a member inside the search area, with its distance from the center."""
 
     distance_m: float
     score: float
@@ -318,7 +321,7 @@ class _Found(NamedTuple):
 
 
 def _inside(zset: ZSet, shape: Shape) -> Iterable[_Found]:
-    """The members inside a shape, unsorted. O(log n) and what is in the cells, lazily."""
+    """Yield the members inside a shape, unsorted. O(log n) plus the members of the cells read."""
     position_of, distance_m = geohash.position_of, shape.distance_m
     for cell in geohash.cells_to_search(shape):
         low, high = cell.scores()
@@ -330,7 +333,7 @@ def _inside(zset: ZSet, shape: Shape) -> Iterable[_Found]:
 
 
 def _nearest(found: Iterable[_Found], query: _Query) -> list[_Found]:
-    """As many of them as asked for, in the order asked for."""
+    """Sort and limit search results according to ASC, DESC, COUNT and ANY."""
     order, some = query.order, b"ANY" in query.marks
     if query.count and some:
         found = [each for each, _ in zip(found, range(query.count), strict=False)]
@@ -342,7 +345,7 @@ def _nearest(found: Iterable[_Found], query: _Query) -> list[_Found]:
 
 
 def _answer(ctx: Context, zset: ZSet | None, query: _Query) -> Reply:
-    """The reply to a search, or the size of the set it stored."""
+    """Run a search. Return the results, or their number if the query stores them."""
     found: list[_Found] = []
     if zset is not None and query.shape is not None and query.center is not None:
         found = _nearest(_inside(zset, query.shape(query.center)), query)
@@ -365,7 +368,7 @@ def _details(found: _Found, query: _Query) -> list[Reply]:
 
 
 def _store(ctx: Context, key: bytes, found: list[_Found], query: _Query) -> int:
-    """Put what was found in place of whatever is at the key; returns how many that are."""
+    """Replace the key with a sorted set of the results, or delete it if none. Return the count."""
     db, config = ctx.db, ctx.config
     if found:
         pairs = {
@@ -375,7 +378,7 @@ def _store(ctx: Context, key: bytes, found: list[_Found], query: _Query) -> int:
         limits = config.zset_max_listpack_entries, config.zset_max_listpack_value
         db.replace(key, ZSet.of(pairs, *limits))
         db.changed(key, "geosearchstore" if query.center_from else "georadiusstore", len(found))
-    elif db.remove(key) is not None:  # an expired one too, which is no expiry
+    elif db.remove(key) is not None:  # even if expired: the event is "del"
         db.changed(key, "del")
     return len(found)
 
@@ -445,7 +448,7 @@ def georadius(
     unit: bytes,
     *options: bytes,
 ) -> Reply:
-    """Returns or stores the members up to a distance from a place."""
+    """Returns or stores the members within a radius of a position."""
     return _around_place(ctx, _GEORADIUS, key, longitude, latitude, radius, unit, options)
 
 
@@ -471,7 +474,7 @@ def georadius_ro(
     unit: bytes,
     *options: bytes,
 ) -> Reply:
-    """Returns the members up to a distance from a place."""
+    """Returns the members within a radius of a position."""
     return _around_place(ctx, _GEORADIUS_RO, key, longitude, latitude, radius, unit, options)
 
 
@@ -508,7 +511,7 @@ def _around_place(
 def georadiusbymember(
     ctx: Context, key: bytes, member: bytes, radius: bytes, unit: bytes, *options: bytes
 ) -> Reply:
-    """Returns or stores the members up to a distance from one of them."""
+    """Returns or stores the members within a radius of a given member."""
     return _around_member(ctx, _GEORADIUS, key, member, radius, unit, options)
 
 
@@ -527,7 +530,7 @@ def georadiusbymember(
 def georadiusbymember_ro(
     ctx: Context, key: bytes, member: bytes, radius: bytes, unit: bytes, *options: bytes
 ) -> Reply:
-    """Returns the members up to a distance from one of them."""
+    """Returns the members within a radius of a given member."""
     return _around_member(ctx, _GEORADIUS_RO, key, member, radius, unit, options)
 
 
@@ -542,7 +545,7 @@ def _around_member(
 ) -> Reply:
     zset = ctx.db.read_as(key, ZSet)
     query = _Query()
-    if zset is not None:  # radius and unit of a search in nothing are not even read
+    if zset is not None:  # for a missing key, radius and unit are not validated
         query.center = _position_of_member(zset, member)
         query.by_radius(radius, unit)
     query.read_options(dialect, zset, options)

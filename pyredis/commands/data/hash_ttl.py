@@ -1,18 +1,19 @@
-"""Times to live of hash fields.
+"""Expiration of hash fields: HEXPIRE, HTTL, HPERSIST and related commands.
 
-The commands mirror those of keys (``ttl.py``), but each takes several fields, behind the word
-FIELDS and their number, and replies an array with a number for each: -2 where there is no such
-field (or no such key), otherwise what became of it.
+The commands mirror those for keys (``ttl.py``), but take several fields, as
+``FIELDS numfields field ...``. They reply with an array of one result code per field, which is
+-2 if the field or the key does not exist.
 
-As with keys, a time is kept as Unix time in ms and propagated as such (HPEXPIREAT, with the fields
-it took hold of). A time that has come deletes the field at once, which is propagated as an HDEL.
-Time ends with 2**46 ms, in the year 4199: Redis packs it into fewer bits than a key's.
+As for keys, an expiration time (a *deadline* in the code) is stored as Unix time in ms and is
+propagated that way, as an HPEXPIREAT of the affected fields. A time in the past deletes the field
+immediately, which is propagated as HDEL. The latest time is 2**46 - 1 ms, in the year 4199, because
+Redis stores it in fewer bits than a key's.
 
-HGETEX, HSETEX and HGETDEL join getting or setting fields with a change of their TTL. Setting a
-field does away with its TTL unless KEEPTTL says otherwise.
+HGETEX, HSETEX and HGETDEL get or set fields and also change their TTL or delete them. Setting a
+field clears its TTL unless KEEPTTL is given.
 
-Departure from Redis, which leaves it to chance whether an expired field is still there:
-here HEXPIRE and HPERSIST find none.
+Differs from Redis: HEXPIRE and HPERSIST always treat an expired field as missing. In Redis the
+result depends on whether the field happens to have been deleted yet.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ _NEGATIVE_TIME: Final = "ERR invalid expire time, must be >= 0"
 
 
 def _fields(args: Sequence[bytes], error: str = _NOT_POSITIVE) -> Sequence[bytes]:
-    """The fields in ``FIELDS numfields field ...``; ``error`` is for a bad number."""
+    """Parse ``FIELDS numfields field ...``; ``error`` is raised for an invalid numfields."""
     if len(args) < 2 or args[0].upper() != b"FIELDS":
         raise Error(_NO_FIELDS)
     if integer_in(args[1], 1, INT64_MAX, error) != len(args) - 2:
@@ -62,7 +63,10 @@ def _fields(args: Sequence[bytes], error: str = _NOT_POSITIVE) -> Sequence[bytes
 
 
 def _time_ms(arg: bytes, base_ms: int, unit_ms: int, name: str) -> int:
-    """A time as Unix time in ms; raises for negative ones and those beyond the end of time."""
+    """Parse a time and return ``base_ms + time * unit_ms``, a Unix time in ms.
+
+    Raises Error if the time is negative or the result exceeds TIME_MAX_MS.
+    """
     time = integer(arg)
     if time < 0:
         raise Error(_NEGATIVE_TIME)
@@ -72,13 +76,13 @@ def _time_ms(arg: bytes, base_ms: int, unit_ms: int, name: str) -> int:
 
 
 def _option_ms(ctx: Context, option: bytes, arg: bytes, name: str) -> int:
-    """The Unix time in ms that EX, PX, EXAT or PXAT mean."""
+    """Convert the argument of EX, PX, EXAT or PXAT to a Unix time in ms."""
     base_ms = 0 if option.endswith(b"AT") else ctx.now_ms
     return _time_ms(arg, base_ms, 1 if option[:1] == b"P" else 1000, name)
 
 
 class _Outcome:
-    """What a command does to the deadlines of a hash, field by field, and what follows from it."""
+    """The TTL changes that one command makes to a hash's fields, collected for notification."""
 
     def __init__(self, ctx: Context, key: bytes, value: Hash) -> None:
         self.ctx = ctx
@@ -88,7 +92,10 @@ class _Outcome:
         self.deleted: list[bytes] = []
 
     def set(self, field: bytes, when_ms: int) -> int:
-        """Give a field that exists a deadline; delete it if that is past. Returns the reply."""
+        """Set an existing field's expiration time and return DONE; if it is past, return DELETED.
+
+        A time in the past deletes the field and propagates an HDEL.
+        """
         ks = self.ctx.ks
         if when_ms <= ks.now_ms and ks.may_expire and not ks.ignore_expiry:
             self.value.remove(field)
@@ -101,16 +108,17 @@ class _Outcome:
         return DONE
 
     def persist(self, field: bytes) -> int:
-        """Take a field's deadline away. Returns the reply."""
+        """Remove a field's TTL. Return DONE, or NO_TTL if it had none."""
         if not self.value.persist(field):
             return NO_TTL
         self.updated.append(field)
         return DONE
 
     def notify(self, event: str, counts: bool = True) -> None:
-        """Announce the changes, ``event`` for those that left the field in place.
+        """Send the keyspace events: "hdel" for deleted fields, ``event`` for updated ones.
 
-        They are no changes of their own, if not ``counts``: another was counted for each.
+        Deletes the hash if it is now empty. Pass ``counts=False`` if the caller has already counted
+        these fields as changes.
         """
         db, key = self.ctx.db, self.key
         if self.deleted:
@@ -191,7 +199,7 @@ def _expire(
     base_ms: int,
     unit_ms: int,
 ) -> list[Reply]:
-    """For each field NO_FIELD, UNMET, DONE or DELETED."""
+    """Run HEXPIRE or a variant. Return NO_FIELD, UNMET, DONE or DELETED for each field."""
     value = ctx.db.write_as(key, Hash)
     when_ms = _time_ms(arg, base_ms, unit_ms, name)
     condition = args[0].upper() if args[0].upper() in _CONDITIONS else b""
@@ -219,7 +227,7 @@ def _expire(
 
 
 def _holds(condition: bytes, old_ms: int | None, new_ms: int) -> bool:
-    """Whether a deadline may be replaced. None is later than every other."""
+    """Return whether NX, XX, GT or LT allows the new expiration time. No TTL counts as infinite."""
     if condition == b"NX":
         return old_ms is None
     if condition == b"XX":
@@ -254,7 +262,7 @@ def hpersist(ctx: Context, key: bytes, *args: bytes) -> Reply:
     return replies
 
 
-# Asking
+# Reading TTLs
 
 
 @command(
@@ -318,7 +326,7 @@ def hpexpiretime(ctx: Context, key: bytes, *args: bytes) -> Reply:
 def _ask(
     ctx: Context, key: bytes, args: tuple[bytes, ...], show: Callable[[int], int]
 ) -> list[Reply]:
-    """For each field what ``show`` makes of its deadline, or NO_FIELD or NO_TTL."""
+    """Return ``show(expiration time in ms)`` for each field, or NO_FIELD or NO_TTL."""
     value = ctx.db.read_as(key, Hash)
     fields = _fields(args)
     if value is None:
@@ -430,9 +438,9 @@ def hgetdel(ctx: Context, key: bytes, *args: bytes) -> Reply:
     "PXAT unix-time-milliseconds|KEEPTTL] FIELDS numfields field value [field value ...]",
 )
 def hsetex(ctx: Context, key: bytes, *args: bytes) -> Reply:
-    """Sets fields of a hash with a TTL for all of them; 1 if they were set, 0 if not.
+    """Sets hash fields, optionally with a TTL. Returns 1 if they were set, otherwise 0.
 
-    FNX asks that none of the fields exists, FXX that all do.
+    FNX requires that none of the fields exists, FXX that all of them do.
     """
     wanted = _parse_hsetex(ctx, args)
     db = ctx.db
@@ -448,7 +456,7 @@ def hsetex(ctx: Context, key: bytes, *args: bytes) -> Reply:
         if found != (len(fields) if wanted.condition == b"FXX" else 0):
             return 0
     value = db.obtain(key, Hash)
-    keeps = wanted.lifetime != b""  # a new deadline takes the old one's place anyway
+    keeps = wanted.lifetime != b""  # KEEPTTL, or a new TTL will overwrite the old one anyway
     for field, content in zip(fields, contents, strict=True):
         value.set(field, content, ctx.config, keep_deadline=keeps)
     db.changed(key, "hset", len(fields))
@@ -466,7 +474,7 @@ def hsetex(ctx: Context, key: bytes, *args: bytes) -> Reply:
 
 
 class _HSetEx(NamedTuple):
-    """The arguments of HSETEX. ``propagated`` is the condition as replicas are to get it."""
+    """The parsed arguments of HSETEX. ``propagated`` is the FNX or FXX to send to replicas."""
 
     condition: bytes
     lifetime: bytes
@@ -480,7 +488,7 @@ class _HSetEx(NamedTuple):
 
 
 def _parse_hsetex(ctx: Context, args: Sequence[bytes]) -> _HSetEx:
-    """Reads the arguments; raises the error of the first that makes no sense."""
+    """Parse the arguments of HSETEX. Raises Error for the first invalid one."""
     condition = lifetime = b""
     when_ms = None
     at = 0

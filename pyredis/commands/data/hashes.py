@@ -1,16 +1,15 @@
-"""Hashes.
+"""Hash commands.
 
-The commands look keys up, say what changed, and shape replies; `pyredis.types.hashes` keeps
-fields and encoding. A missing key is an empty hash everywhere. Numbers are kept as the text
-that Redis would print.
+The handlers look up keys, record changes and build replies; `pyredis.types.hashes` stores the
+fields and tracks the encoding. A missing key behaves as an empty hash. Numbers are stored as the
+text that Redis would print.
 
-HINCRBYFLOAT is propagated as the HSET of its result, so that nobody rounds differently, or
-as an HSETEX that keeps the field's TTL, where there is one.
+HINCRBYFLOAT is propagated as an HSET of its result, so that replicas cannot round differently, or
+as HSETEX KEEPTTL if the field has a TTL.
 
-TTLs of fields are set in ``hash_ttl.py``. Here it matters which of them are past
-(`pyredis.keyspace.field_expiry`): commands that name a field remove it then, those that list the
-hash pass it by. HSET and HDEL need not look: they write over the field, or remove it, and count it
-as one that was there, as in Redis.
+Field TTLs are set in ``hash_ttl.py`` and checked by `pyredis.keyspace.field_expiry`. A command that
+names an expired field deletes it; a command that lists the hash skips it. HSET and HDEL do not
+check: as in Redis, they overwrite or remove the field and count it as having existed.
 """
 
 from __future__ import annotations
@@ -338,9 +337,9 @@ def hincrbyfloat(ctx: Context, key: bytes, field: bytes, increment: bytes) -> Re
     usage="key [count [WITHVALUES]]",
 )
 def hrandfield(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) -> Reply:
-    """Returns one or several fields of a hash, picked at random, perhaps with their values.
+    """Returns one or more random fields of a hash, optionally with their values.
 
-    A positive count asks for different fields, a negative one for independent picks.
+    A positive count returns distinct fields; a negative count allows repeats.
     """
     if count is None:
         value = _sampled(ctx, key)
@@ -365,13 +364,13 @@ def hrandfield(ctx: Context, key: bytes, count: bytes | None = None, *more: byte
 
 
 def _sampled(ctx: Context, key: bytes) -> Hash | None:
-    """The hash to draw from, None if there is nothing to draw."""
+    """Return the hash to pick random fields from, without expired fields; None if it has none."""
     value = ctx.db.read_as(key, Hash)
     return None if value is None else sampled(ctx.db, key, value)
 
 
 def _flat(value: Hash, fields: list[bytes]) -> list[bytes]:
-    """Each field, followed by its value."""
+    """Return the flat list [field, value, field, value, ...] for these fields."""
     flat = [b""] * (2 * len(fields))
     flat[::2] = fields
     flat[1::2] = map(value.fields.__getitem__, fields)
@@ -390,9 +389,9 @@ def _flat(value: Hash, fields: list[bytes]) -> list[bytes]:
     usage="key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
 )
 def hscan(ctx: Context, key: bytes, cursor: bytes, *args: bytes) -> Reply:
-    """Returns some fields of a hash with their values, and the cursor that asks for the next.
+    """Iterates over a hash: returns the next cursor and a page of fields and values.
 
-    With NOVALUES only the fields.
+    With NOVALUES, only the fields are returned.
     """
     start = parse_cursor(cursor)
     value = ctx.db.read_as(key, Hash)

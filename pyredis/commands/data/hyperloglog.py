@@ -1,8 +1,9 @@
-"""HyperLogLogs: counting different elements without keeping them.
+"""HyperLogLog commands: estimating the number of distinct elements without storing them.
 
-The values are strings, with the format and all arithmetic in ``pyredis.types.hll``. A value that
-was counted carries the result until it changes, so PFCOUNT of one key writes: it is propagated
-and touches watched keys, but there is no event and the command is not refused like a write.
+The values are strings; ``pyredis.types.hll`` has the format and the arithmetic. A value caches its
+last estimate until it changes, so PFCOUNT of a single key may modify it. That modification is
+propagated and affects WATCH, but it sends no keyspace event, and PFCOUNT is still allowed where
+writes are refused.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ _TEST_ERROR_MAX: Final = 6 * 1.04 / hll.REGISTERS**0.5
 
 
 def _checked(value: Value | None) -> bytes | bytearray | None:
-    """A value just looked up, None when there is none; raises WRONGTYPE for no HyperLogLog."""
+    """Return a looked-up value, or None if missing. Raises WRONGTYPE if not a HyperLogLog."""
     if value is None:
         return None
     if type(value) not in STRING_TYPES:
@@ -94,7 +95,7 @@ def pfadd(ctx: Context, key: bytes, *elements: bytes) -> Reply:
     usage="key [key ...]",
 )
 def pfcount(ctx: Context, key: bytes, *others: bytes) -> Reply:
-    """Estimates how many different elements one HyperLogLog has seen, or several together."""
+    """Estimates the number of distinct elements in a HyperLogLog, or in the union of several."""
     db = ctx.db
     if others:
         return hll.estimate(_merged(ctx, (key, *others))[0])
@@ -108,7 +109,7 @@ def pfcount(ctx: Context, key: bytes, *others: bytes) -> Reply:
         if ctx.engine.role == "master" or ctx.session.trusted:
             db.changed(key, "pfcount")
         else:
-            # A replica caches the count, too. That is no write of its own: the registers are
+            # A replica caches the count, too. That is not a local write: the registers are
             # still its primary's, so a partial resynchronization stays possible.
             db.changed_unseen(key, 0)
     return count
@@ -138,9 +139,10 @@ def pfmerge(ctx: Context, destkey: bytes, *sourcekeys: bytes) -> Reply:
 
 
 def _merged(ctx: Context, keys: tuple[bytes, ...]) -> tuple[bytes, bool]:
-    """The highest of each register, 0 where there is no value; and whether any value is dense.
+    """Return the registers of the union of these keys, and whether any of them is dense.
 
-    Keys are looked up and merged one by one, as the first that fails ends it.
+    Missing keys count as empty. Keys are processed in order, and the first invalid one raises
+    Error.
     """
     union = hll.Union()
     for key in keys:
@@ -153,7 +155,7 @@ def _merged(ctx: Context, keys: tuple[bytes, ...]) -> tuple[bytes, bool]:
     return union.registers(), union.any_dense
 
 
-# For tests of the server
+# Debugging and self-test
 
 
 @command(
@@ -167,10 +169,10 @@ def _merged(ctx: Context, keys: tuple[bytes, ...]) -> tuple[bytes, bool]:
     usage="subcommand key",
 )
 def pfdebug(ctx: Context, subcommand: bytes, key: bytes) -> Reply:
-    """Shows the inside of a HyperLogLog, or makes it dense.
+    """Inspects a HyperLogLog, or converts it to the dense encoding.
 
-    GETREG replies all registers and makes the value dense, DECODE the opcodes of a sparse one,
-    ENCODING its encoding; TODENSE replies whether it was sparse.
+    GETREG converts the value to dense and returns all registers. DECODE returns the opcodes of a
+    sparse value, ENCODING the encoding. TODENSE converts the value and returns 1 if it was sparse.
     """
     old = _checked(ctx.db.write(key))
     if old is None:
@@ -192,7 +194,10 @@ def pfdebug(ctx: Context, subcommand: bytes, key: bytes) -> Reply:
 
 
 def _make_dense(ctx: Context, value: bytearray, subcommand: bytes, key: bytes) -> bool:
-    """Make it dense; that is propagated, but it is no change of the data."""
+    """Convert a value to the dense encoding; return whether it was sparse.
+
+    The conversion is propagated, but does not count as a modification for WATCH or events.
+    """
     try:
         done = hll.make_dense(value)
     except hll.Corrupt:

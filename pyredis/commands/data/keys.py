@@ -1,11 +1,11 @@
-"""Keys, whatever they hold: existence, names, copies, iteration.
+"""Commands for keys of any type: deleting, renaming, copying, moving and iterating.
 
-A value is moved between names and databases by reference; COPY alone duplicates it, with the
-`copy` method that every type has. What a look-up leaves behind differs, and clients can see
-it (INFO's hits and misses, OBJECT IDLETIME): questions about a key (EXISTS, TYPE) count as
-hits or misses but not as use, TOUCH is a use, DEL is neither.
+RENAME and MOVE transfer a value by reference; only COPY duplicates it, using the type's `copy`
+method. Lookups have different side effects, which clients can observe in INFO and OBJECT IDLETIME:
+EXISTS and TYPE count a keyspace hit or miss but do not update the key's access time, TOUCH does
+both, and DEL does neither.
 
-TTLs are in ``ttl.py``, whole databases in ``databases.py``.
+TTL commands are in ``ttl.py``, commands on whole databases in ``databases.py``.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ _MANY = "request_policy:multi_shard response_policy:agg_sum"
     usage="key [key ...]",
 )
 def del_(ctx: Context, *keys: bytes) -> Reply:
-    """Deletes keys; returns how many there were."""
+    """Deletes keys; returns the number of keys deleted."""
     return _delete(ctx, keys, lazy=ctx.config.lazyfree_lazy_user_del)
 
 
@@ -91,7 +91,7 @@ def _delete(ctx: Context, keys: tuple[bytes, ...], *, lazy: bool) -> int:
     history=[("3.0.3", "Takes more than one `key`.")],
 )
 def exists(ctx: Context, *keys: bytes) -> Reply:
-    """Counts which of the keys exist, a repeated one as often as it is named."""
+    """Counts how many of the keys exist. A key that is repeated is counted each time."""
     look = ctx.db.look
     return sum(look(key) is not None for key in keys)
 
@@ -106,7 +106,7 @@ def exists(ctx: Context, *keys: bytes) -> Reply:
     usage="key",
 )
 def type_(ctx: Context, key: bytes) -> Reply:
-    """Names the type of the value at a key, or none."""
+    """Returns the type of the value at a key, or "none" if the key does not exist."""
     value = ctx.db.look(key)
     return _NO_TYPE if value is None else Simple(type_name(value))
 
@@ -122,7 +122,7 @@ def type_(ctx: Context, key: bytes) -> Reply:
     usage="key [key ...]",
 )
 def touch(ctx: Context, *keys: bytes) -> Reply:
-    """Marks keys as just used; returns how many exist."""
+    """Updates the last access time of keys; returns how many of them exist."""
     read = ctx.db.read
     return sum(read(key) is not None for key in keys)
 
@@ -158,7 +158,7 @@ def keys_(ctx: Context, pattern: bytes) -> Reply:
     history=[("6.0.0", "Filters by `TYPE`.")],
 )
 def scan(ctx: Context, cursor: bytes, *args: bytes) -> Reply:
-    """Walks through the keys of the database, a page a call."""
+    """Iterates over the database: returns the next cursor and a page of keys."""
     at = parse_cursor(cursor)
     options = parse_scan(args, allow_type=True)
     db = ctx.db
@@ -202,7 +202,7 @@ def randomkey(ctx: Context) -> Reply:
     usage="key newkey",
 )
 def rename(ctx: Context, key: bytes, newkey: bytes) -> Reply:
-    """Renames a key, replacing what the new name held."""
+    """Renames a key, overwriting the destination if it exists."""
     _rename(ctx, key, newkey, replace=True)
     return OK
 
@@ -223,7 +223,10 @@ def renamenx(ctx: Context, key: bytes, newkey: bytes) -> Reply:
 
 
 def _rename(ctx: Context, key: bytes, newkey: bytes, *, replace: bool) -> bool:
-    """False if nothing was renamed because ``newkey`` exists. Raises if ``key`` does not."""
+    """Rename a key; return False if the names are equal or ``newkey`` may not be replaced.
+
+    Raises Error if ``key`` does not exist.
+    """
     db = ctx.db
     if db.write(key) is None:
         raise Error(NO_SUCH_KEY)
@@ -250,7 +253,7 @@ def _rename(ctx: Context, key: bytes, newkey: bytes, *, replace: bool) -> bool:
     usage="source destination [DB destination-db] [REPLACE]",
 )
 def copy(ctx: Context, source: bytes, destination: bytes, *options: bytes) -> Reply:
-    """Copies a value to another key, perhaps in another database; returns whether it did."""
+    """Copies a value to another key, optionally in another database; returns 1 if copied."""
     db = target = ctx.db
     replace = False
     words = iter(options)
@@ -304,7 +307,7 @@ def move(ctx: Context, key: bytes, db: bytes) -> Reply:
 
 
 def database(ctx: Context, arg: bytes) -> Database:
-    """The database of that number; raises for what is no number of one."""
+    """Return the database with the index ``arg``. Raises Error for an invalid index."""
     index = integer_in(arg, INT_MIN, INT_MAX)
     if not 0 <= index < len(ctx.ks.dbs):
         raise Error(DB_OUT_OF_RANGE)
@@ -312,7 +315,7 @@ def database(ctx: Context, arg: bytes) -> Database:
 
 
 def duplicate(value: Value) -> Value:
-    """A value that shares nothing changeable with the given one. O(n)."""
+    """Return a copy of a value that shares no mutable state with it. O(n)."""
     kind = type(value)
     if kind is bytes or kind is int or kind is Printed:
         return value
@@ -322,14 +325,14 @@ def duplicate(value: Value) -> Value:
 
 
 def _displace(ctx: Context, db: Database, key: bytes) -> None:
-    """Remove the value that another one is about to replace. There is no event for that."""
+    """Remove a value that is about to be overwritten, without a keyspace event."""
     value = db.remove(key)
     if ctx.config.lazyfree_lazy_server_del:
         ctx.ks.free(value)
 
 
 def _carry(source: Database, key: bytes, target: Database, newkey: bytes) -> None:
-    """Take a value with its TTL and use mark to a free place."""
+    """Move a value, with its TTL and LRU/LFU data, to a key that does not exist yet."""
     expiry_ms = source.expiry(key)
     mark = source.use_mark(key)
     value = source.remove(key)

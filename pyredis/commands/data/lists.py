@@ -1,13 +1,14 @@
-"""Lists: pushed to and popped from at both ends, with commands that wait for an element.
+"""List commands, including the blocking ones.
 
-``Left`` is the head, index 0; ``right`` the tail, index -1. The data structure with its two
-encodings is ``pyredis.types.lists``; ``fill`` is the limit between them.
+*Left* is the head, index 0; *right* is the tail, index -1. ``pyredis.types.lists`` has the data
+structure and its two encodings. ``fill`` is ``list-max-listpack-size``, the limit between them.
 
-A command that waits is one that, finding nothing, returns a ``Block``; the engine runs it
-again when a list comes into being. Whatever it did is propagated to the AOF and the replicas as
-the command that does the same without waiting: BLPOP becomes LPOP, BLMOVE becomes LMOVE.
+A blocking command that finds no list returns a ``Block``, and the engine runs it again when one of
+its keys becomes a list. It is propagated to the AOF and the replicas as its non-blocking
+equivalent: BLPOP as LPOP, BLMOVE as LMOVE.
 
-LPUSH, RPUSH, LPOP and RPOP deal with long lists on the spot and leave the others to the type.
+For speed, LPUSH, RPUSH, LPOP and RPOP operate directly on the deque of a long list. For other lists
+they call the methods of the type.
 """
 
 from __future__ import annotations
@@ -143,7 +144,7 @@ def rpushx(ctx: Context, key: bytes, *values: bytes) -> Reply:
     history=[("6.2.0", "Added the `count` argument.")],
 )
 def lpop(ctx: Context, key: bytes, *count: bytes) -> Reply:
-    """Removes and returns the first element of a list, or the first ones."""
+    """Removes and returns the first element of a list, or the first count elements."""
     if count:
         return _pop_count(ctx, key, count, True)
     db = ctx.db
@@ -171,7 +172,7 @@ def lpop(ctx: Context, key: bytes, *count: bytes) -> Reply:
     history=[("6.2.0", "Added the `count` argument.")],
 )
 def rpop(ctx: Context, key: bytes, *count: bytes) -> Reply:
-    """Removes and returns the last element of a list, or the last ones."""
+    """Removes and returns the last element of a list, or the last count elements."""
     if count:
         return _pop_count(ctx, key, count, False)
     db = ctx.db
@@ -199,7 +200,7 @@ def rpop(ctx: Context, key: bytes, *count: bytes) -> Reply:
     usage="numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
 )
 def lmpop(ctx: Context, *args: bytes) -> Reply:
-    """Removes and returns elements of the first of several lists that has any."""
+    """Removes and returns elements from the first non-empty list among the keys."""
     keys, left, count = _multi_pop_args(args)
     return _pop_first(ctx, keys, left, count) or NULL_ARRAY
 
@@ -275,7 +276,7 @@ def lrange(ctx: Context, key: bytes, start: bytes, stop: bytes) -> Reply:
     usage="key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
 )
 def lpos(ctx: Context, key: bytes, element: bytes, *options: bytes) -> Reply:
-    """Returns where in a list an element is, once or as often as asked for."""
+    """Returns the index of a matching element in a list, or with COUNT several indexes."""
     rank, count, compared_max = 1, -1, 0
     for at in range(0, len(options), 2):
         name = options[at].upper()
@@ -352,7 +353,7 @@ def linsert(ctx: Context, key: bytes, where: bytes, pivot: bytes, element: bytes
     if found is None:
         return 0
     fill = ctx.config.list_max_listpack_size
-    found.make_room(element, fill)  # before it is known whether there is the pivot, as in Redis
+    found.make_room(element, fill)  # as in Redis, even if the pivot turns out to be missing
     try:
         at = found.items.index(pivot)
     except ValueError:
@@ -446,7 +447,7 @@ def rpoplpush(ctx: Context, source: bytes, destination: bytes) -> Reply:
     return _move(ctx, source, destination, False, True)
 
 
-# Wait
+# Blocking commands
 
 
 @command(
@@ -460,7 +461,7 @@ def rpoplpush(ctx: Context, source: bytes, destination: bytes) -> Reply:
     history=[("6.0.0", "`timeout` is a double now, no longer an integer.")],
 )
 def blpop(ctx: Context, *args: bytes) -> Reply:
-    """Removes and returns the first element of a list; waits while all lists are missing."""
+    """Removes and returns the head of the first non-empty list; blocks while all are empty."""
     return _blocking_pop(ctx, args[:-1], args[-1], True)
 
 
@@ -475,7 +476,7 @@ def blpop(ctx: Context, *args: bytes) -> Reply:
     history=[("6.0.0", "`timeout` is a double now, no longer an integer.")],
 )
 def brpop(ctx: Context, *args: bytes) -> Reply:
-    """Removes and returns the last element of a list; waits while all lists are missing."""
+    """Removes and returns the tail of the first non-empty list; blocks while all are empty."""
     return _blocking_pop(ctx, args[:-1], args[-1], False)
 
 
@@ -490,7 +491,7 @@ def brpop(ctx: Context, *args: bytes) -> Reply:
     usage="timeout:double numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
 )
 def blmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply:
-    """Removes and returns elements of the first list that has any; waits while none has."""
+    """Removes and returns elements from the first non-empty list; blocks while all are empty."""
     keys, left, count = _multi_pop_args(args)
     deadline_ms = timeout_deadline_ms(ctx, timeout)
     popped = _pop_first(ctx, keys, left, count)
@@ -514,7 +515,7 @@ def blmove(
     whereto: bytes,
     timeout: bytes,
 ) -> Reply:
-    """Moves an element between the ends of two lists; waits while there is none."""
+    """Moves an element from one list to another; blocks while the source is empty."""
     left_from, left_to = _is_left(wherefrom), _is_left(whereto)
     deadline_ms = timeout_deadline_ms(ctx, timeout)
     if ctx.db.write(source) is None:
@@ -537,7 +538,7 @@ def blmove(
     deprecated_since="6.2.0",
 )
 def brpoplpush(ctx: Context, source: bytes, destination: bytes, timeout: bytes) -> Reply:
-    """Moves the last element of a list to the head of another; waits while there is none."""
+    """Moves the last element of a list to the head of another; blocks while the source is empty."""
     deadline_ms = timeout_deadline_ms(ctx, timeout)
     if ctx.db.write(source) is None:
         return _block_move(ctx, source, deadline_ms)
@@ -546,11 +547,11 @@ def brpoplpush(ctx: Context, source: bytes, destination: bytes, timeout: bytes) 
     return value
 
 
-# Common parts
+# Helpers
 
 
 def _create(db: Database, key: bytes, found: object) -> List:
-    """A new list for a key that has none; WRONGTYPE if it holds something else."""
+    """Create an empty list at a key. Raises WRONGTYPE if ``found``, its current value, exists."""
     if found is not None:
         raise Error(WRONGTYPE)
     made = List()
@@ -559,13 +560,13 @@ def _create(db: Database, key: bytes, found: object) -> List:
 
 
 def _none(found: object) -> None:
-    """The reply for a missing key; WRONGTYPE if it holds something else."""
+    """Return None, the reply for a missing key. Raises WRONGTYPE if a value was ``found``."""
     if found is not None:
         raise Error(WRONGTYPE)
 
 
 def _removed(db: Database, key: bytes, found: List, event: str, count: int) -> None:
-    """Record that elements went, and the key with the last of them."""
+    """Record the removal of ``count`` elements, and delete the key if the list is now empty."""
     db.changed(key, event, count)
     if not found.items:
         db.remove(key)
@@ -573,7 +574,7 @@ def _removed(db: Database, key: bytes, found: List, event: str, count: int) -> N
 
 
 def _is_left(word: bytes) -> bool:
-    """LEFT or RIGHT."""
+    """Return True for LEFT and False for RIGHT; raise a syntax error for anything else."""
     side = word.upper()
     if side == b"LEFT":
         return True
@@ -583,7 +584,7 @@ def _is_left(word: bytes) -> bool:
 
 
 def _interval(start: int, stop: int, length: int) -> tuple[int, int]:
-    """Inclusive indexes, perhaps from the end, as a half-open interval; (0, 0) if it is empty."""
+    """Convert inclusive, possibly negative indexes to a half-open interval; (0, 0) if empty."""
     if start < 0:
         start = max(0, start + length)
     stop = min(stop + length if stop < 0 else stop, length - 1) + 1
@@ -591,7 +592,7 @@ def _interval(start: int, stop: int, length: int) -> tuple[int, int]:
 
 
 def _take(ctx: Context, key: bytes, found: List, left: bool, count: int) -> list[bytes]:
-    """Pop up to ``count`` elements, with all that follows from it."""
+    """Pop up to ``count`` elements, record the change, and delete the key if it is now empty."""
     fill = ctx.config.list_max_listpack_size
     taken = found.take_left(count, fill) if left else found.take_right(count, fill)
     _removed(ctx.db, key, found, _POPPED[left], len(taken))
@@ -610,7 +611,7 @@ def _pop_count(ctx: Context, key: bytes, args: Sequence[bytes], left: bool) -> R
 
 
 def _multi_pop_args(args: Sequence[bytes]) -> tuple[tuple[bytes, ...], bool, int]:
-    """Keys, end and count of LMPOP and BLMPOP, whose arguments begin with numkeys."""
+    """Parse the arguments of LMPOP or BLMPOP, from numkeys on, into (keys, left, count)."""
     count_keys = integer_in(args[0], 1, INT64_MAX, "ERR numkeys should be greater than 0")
     if count_keys + 1 >= len(args):
         syntax_error()
@@ -628,7 +629,7 @@ def _multi_pop_args(args: Sequence[bytes]) -> tuple[tuple[bytes, ...], bool, int
 
 
 def _pop_first(ctx: Context, keys: Sequence[bytes], left: bool, count: int) -> Reply:
-    """Pop from the first list there is; None if there is none."""
+    """Pop from the first list that exists and return [key, elements]; None if none exists."""
     for key in keys:
         found = ctx.db.write_as(key, List)
         if found is not None:
@@ -650,13 +651,13 @@ def _blocking_pop(ctx: Context, keys: tuple[bytes, ...], timeout: bytes, left: b
 
 
 def _block_move(ctx: Context, source: bytes, deadline_ms: int) -> Block:
-    # Where waiting is impossible the reply is that of LMOVE; a timeout is a null array.
+    # A transaction or script cannot block and gets LMOVE's null; a timeout gives a null array.
     on_timeout = None if ctx.ks.unit.depth else NULL_ARRAY
     return Block((source,), deadline_ms, on_timeout, List)
 
 
 def _move(ctx: Context, source: bytes, destination: bytes, left_from: bool, left_to: bool) -> Reply:
-    """LMOVE: None for a missing source. Both lists may be the same one."""
+    """Move one element and return it; None if the source is missing. The keys may be equal."""
     db = ctx.db
     giver = db.write_as(source, List)
     if giver is None:

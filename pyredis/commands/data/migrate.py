@@ -1,13 +1,14 @@
-"""MIGRATE: keys move to another server, value by value.
+"""MIGRATE: transferring keys to another server.
 
-The target gets, in one go, AUTH, SELECT and a RESTORE for each key, and answers them one by
-one. A key is deleted here when its own RESTORE was confirmed; an error or a silence in the
-midst leaves the rest where they are. All the time this server serves nobody else, as in Redis:
-nobody may see or change a key that is on the move. Redis keeps the connection for ten seconds;
-here each MIGRATE has its own. It uses TLS if ``tls-cluster`` is set, also outside a cluster.
+The target is sent one pipeline: AUTH if requested, SELECT, and a RESTORE for each key. A key is
+deleted here only if its own RESTORE succeeded, so after an error or a timeout the other keys stay.
+As in Redis, this server blocks for the whole transfer, so that no client can read or change a key
+in transit. The connection uses TLS if ``tls-cluster`` is set, even outside a cluster.
 
-As in Redis, a target that refuses the password or the database may still have restored keys
-that are kept here.
+As in Redis, a target that rejects AUTH or SELECT may still have restored the keys, although they
+are also kept here.
+
+Differs from Redis: each MIGRATE opens its own connection; Redis caches it for ten seconds.
 """
 
 from __future__ import annotations
@@ -118,9 +119,10 @@ def migrate(
 def _ask(
     ctx: Context, host: bytes, port: bytes, requests: list[list[bytes]], timeout_ms: int
 ) -> list[bytes]:
-    """The first line of each answer, without its end; fewer if no more came in time.
+    """Send the requests to the target and return the first line of each reply, without CRLF.
 
-    Raises Error when the target cannot be reached.
+    Returns fewer lines than requests if reading fails or times out. Raises Error (IOERR) if
+    connecting or writing fails.
     """
     name = host.decode("utf-8", "surrogateescape")
     lines: list[bytes] = []
@@ -146,7 +148,7 @@ def _ask(
 
 
 def _delete(ctx: Context, keys: list[bytes]) -> None:
-    """Delete what has moved. A key that was named twice is gone already."""
+    """Delete the migrated keys and propagate a DEL. A key that was listed twice is deleted once."""
     deleted = []
     for key in keys:
         if ctx.db.peek(key) is not None:

@@ -1,12 +1,12 @@
-"""OBJECT: how a value is represented and how it has been used.
+"""The OBJECT command: a value's encoding, reference count and access statistics.
 
-Encodings are a compatibility label: what Redis would use for such a value. Containers know
-theirs. For strings it follows from the value, since Redis picks it when the value is set: a
-64-bit number is an `int`, up to 44 bytes fit into one allocation with their header (`embstr`),
-others are `raw`, as are all that were changed in place.
+Encodings are reported for compatibility: they name what Redis would use for the value. Collections
+track their own. A string's encoding is derived from its content, because Redis chooses it when the
+value is set: `int` for a 64-bit integer, `embstr` for up to 44 bytes, and `raw` for longer strings
+and for any string that was modified in place.
 
-Reference counts are 1, but for the numbers 0 to 9999, which Redis keeps ready once and for all
-keys (unless eviction needs a use mark for each key, which a shared object cannot have).
+The reference count is 1, except for the integers 0 to 9999, which Redis shares between all keys. It
+does not share them under an LRU or LFU eviction policy, which needs access data for each key.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def object_(ctx: Context) -> Reply:
     usage="key",
 )
 def object_encoding(ctx: Context, key: bytes) -> Reply:
-    """Names the representation of the value at a key."""
+    """Returns the internal encoding of the value at a key."""
     value = _look(ctx, key)
     return None if value is None else encoding_name(value, ctx.config)
 
@@ -88,7 +88,7 @@ def object_refcount(ctx: Context, key: bytes) -> Reply:
     usage="key",
 )
 def object_idletime(ctx: Context, key: bytes) -> Reply:
-    """Returns for how many seconds a key has not been used."""
+    """Returns the number of seconds since a key was last accessed."""
     if _look(ctx, key) is None:
         return None
     if ctx.ks.lfu:
@@ -131,7 +131,7 @@ def object_help(ctx: Context) -> Reply:
 
 
 def _look(ctx: Context, key: bytes) -> Value | None:
-    """The value; a hit or a miss, but no use of the key and no event."""
+    """Look up a value and count a hit or miss, without recording an access or a miss event."""
     value = ctx.db.peek(key)
     if value is None:
         ctx.ks.misses += 1
@@ -141,7 +141,7 @@ def _look(ctx: Context, key: bytes) -> Value | None:
 
 
 def encoding_name(value: Value, config: Config) -> bytes:
-    """What OBJECT ENCODING says of a value. Nothing changes."""
+    """Return the encoding that OBJECT ENCODING reports for a value. Has no side effects."""
     kind = type(value)
     if kind is bytes:
         if canonical_integer(value) is not None:
@@ -158,7 +158,7 @@ def encoding_name(value: Value, config: Config) -> bytes:
 
 
 def reference_count(value: Value, config: Config) -> int:
-    """What OBJECT REFCOUNT says of a value."""
+    """Return the reference count that OBJECT REFCOUNT reports for a value."""
     number = value if type(value) is int else None
     if type(value) is bytes:
         number = canonical_integer(value)

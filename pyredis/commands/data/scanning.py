@@ -1,11 +1,10 @@
-"""What SCAN, SSCAN, HSCAN and ZSCAN share: the cursor, the options, the shape of the reply.
+"""Helpers shared by SCAN, SSCAN, HSCAN and ZSCAN: parsing arguments and building the reply.
 
-The order of checks is Redis': first the cursor, then the key and its type, then the options.
-So the options of a scan over a missing key are never looked at: call `parse_scan` only when
-there is something to scan.
+Arguments are checked in Redis' order: the cursor, then the key and its type, then the options. The
+options are therefore not validated for a missing key: call `parse_scan` only after the key has been
+found.
 
-Cursors are read as C's strtoull reads them, see `parse_unsigned`, and what follows a NUL byte is
-not seen.
+Cursors are parsed as by C's strtoull (see `parse_unsigned`), which stops at a NUL byte.
 """
 
 from __future__ import annotations
@@ -24,22 +23,22 @@ COUNT_DEFAULT: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class ScanOptions:
-    """The options of one call; ``match`` and ``type`` are None where everything passes."""
+    """The parsed options of a scan. ``match`` and ``type`` are None if they filter nothing."""
 
     count: int
     match: bytes | None
-    type: bytes | None  # in small letters
-    values: bool = True  # HSCAN: with the values of the fields
+    type: bytes | None  # lowercase
+    values: bool = True  # False for HSCAN NOVALUES
 
     def pick(self, names: list[bytes]) -> list[bytes]:
-        """Those of the names that the pattern lets through."""
+        """Return the names that match the MATCH pattern."""
         if self.match is None:
             return names
         return list(filter(compile_glob(self.match, texts=len(names)), names))
 
 
 def parse_cursor(arg: bytes) -> int:
-    """A cursor, 0 to 2**64 - 1; raises the error for anything else."""
+    """Parse a cursor from 0 to 2**64 - 1. Raises Error for anything else."""
     cursor = parse_unsigned(arg.partition(b"\0")[0])
     if cursor is None:
         raise Error("ERR invalid cursor")
@@ -49,9 +48,10 @@ def parse_cursor(arg: bytes) -> int:
 def parse_scan(
     args: Sequence[bytes], allow_type: bool, allow_novalues: bool = False
 ) -> ScanOptions:
-    """The options behind the cursor: MATCH pattern, COUNT count, and if allowed others.
+    """Parse the options after the cursor: MATCH, COUNT and, if allowed, TYPE and NOVALUES.
 
-    The last of several counts. Raises a syntax error for others and for a count below 1.
+    If an option is repeated, the last one wins. Raises a syntax error for an unknown option or a
+    count below 1.
     """
     count = COUNT_DEFAULT
     match: bytes | None = None
@@ -82,5 +82,5 @@ def parse_scan(
 
 
 def scan_reply(cursor: int, items: Sequence[Any]) -> Reply:
-    """The two-part reply: where to go on (0 when done) and what was found."""
+    """Return the reply to a scan: [next cursor, items]. Cursor 0 ends the iteration."""
     return [b"%d" % cursor, items if type(items) is list else list(items)]

@@ -1,9 +1,11 @@
-"""Sets.
+"""Set commands.
 
-The commands look keys up, say what changed, and shape replies; `pyredis.types.sets` does the
-rest. A missing key is an empty set everywhere. The algebra checks the types of all keys first.
+The handlers look up keys, record changes and build replies; `pyredis.types.sets` has the data
+structure. A missing key behaves as an empty set. Union, intersection and difference check the types
+of all keys first.
 
-SPOP depends on chance, so what it removed is propagated: SREM, or DEL (UNLINK) for all.
+SPOP is random, so its effect is propagated instead: an SREM of the popped members, or a DEL or
+UNLINK if a count took the whole set.
 """
 
 from __future__ import annotations
@@ -73,7 +75,7 @@ def srem(ctx: Context, key: bytes, *members: bytes) -> Reply:
 
 
 def _left(ctx: Context, key: bytes, value: Set, event: str, count: int) -> None:
-    """Members have left the set: send the event, and delete the key if they were the last."""
+    """Record the removal of ``count`` members, and delete the key if the set is now empty."""
     ctx.db.changed(key, event, count)
     if not value.members:
         ctx.db.remove(key)
@@ -215,7 +217,7 @@ def _pop_many(ctx: Context, key: bytes, count: int) -> Reply:
         ctx.db.changed(key, "spop", count)
         return SetReply(popped)
     popped = value.listing()
-    ctx.ks.hits += 1  # Redis takes them all by its SUNION, which reads
+    ctx.ks.hits += 1  # Redis implements this case with SUNION, which counts a hit
     ctx.db.changed(key, "spop", len(popped))
     ctx.db.remove(key)
     ctx.db.changed(key, "del", 0)
@@ -236,9 +238,9 @@ def _pop_many(ctx: Context, key: bytes, count: int) -> Reply:
     history=[("2.6.0", "Takes the `count` argument.")],
 )
 def srandmember(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) -> Reply:
-    """Returns one or several members of a set, picked at random.
+    """Returns one or more random members of a set.
 
-    A positive count asks for different members, a negative one for independent picks.
+    A positive count returns distinct members; a negative count allows repeats.
     """
     if more:
         syntax_error()
@@ -255,19 +257,19 @@ def srandmember(ctx: Context, key: bytes, count: bytes | None = None, *more: byt
 
 
 def _sets(ctx: Context, keys: tuple[bytes, ...]) -> list[Set]:
-    """The sets at these keys, new empty ones for keys that are missing."""
+    """Return the sets at these keys, with an empty set for each missing key."""
     read_as = ctx.db.read_as
     found = [read_as(key, Set) for key in keys]
     return [Set() if value is None else value for value in found]
 
 
 def _store(ctx: Context, key: bytes, result: Set, event: str) -> int:
-    """Put a result in place of whatever is there; an empty one only deletes that."""
+    """Replace the key with ``result``, or delete the key if that is empty. Return the size."""
     db = ctx.db
     if result.members:
         db.replace(key, result)
         db.changed(key, event)
-    elif db.remove(key) is not None:  # an expired one too, which is no expiry
+    elif db.remove(key) is not None:  # even if expired: the event is "del"
         db.changed(key, "del")
     return len(result.members)
 
@@ -284,7 +286,7 @@ def _store(ctx: Context, key: bytes, result: Set, event: str) -> int:
     usage="key [key ...]",
 )
 def sinter(ctx: Context, *keys: bytes) -> Reply:
-    """Returns the members that all of several sets have."""
+    """Returns the intersection of sets."""
     return SetReply(intersection(_sets(ctx, keys)))
 
 
@@ -299,7 +301,7 @@ def sinter(ctx: Context, *keys: bytes) -> Reply:
     usage="destination key [key ...]",
 )
 def sinterstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
-    """Stores the members that all of several sets have, and returns their number."""
+    """Stores the intersection of sets in a key, and returns its size."""
     result = Set.of(intersection(_sets(ctx, keys)), ctx.config)
     return _store(ctx, destination, result, "sinterstore")
 
@@ -315,7 +317,7 @@ def sinterstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
     usage="numkeys key [key ...] [LIMIT limit]",
 )
 def sintercard(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
-    """Returns how many members all of several sets have, counting up to a limit."""
+    """Returns the size of the intersection of sets, optionally counting only up to a limit."""
     count = integer_in(numkeys, 1, INT64_MAX, "ERR numkeys should be greater than 0")
     if count > len(args):
         raise Error("ERR Number of keys can't be greater than number of args")
@@ -339,7 +341,7 @@ def sintercard(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
     usage="key [key ...]",
 )
 def sunion(ctx: Context, *keys: bytes) -> Reply:
-    """Returns the members that any of several sets has."""
+    """Returns the union of sets."""
     return SetReply(union(_sets(ctx, keys)))
 
 
@@ -353,7 +355,7 @@ def sunion(ctx: Context, *keys: bytes) -> Reply:
     usage="destination key [key ...]",
 )
 def sunionstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
-    """Stores the members that any of several sets has, and returns their number."""
+    """Stores the union of sets in a key, and returns its size."""
     result = Set.grown(union(_sets(ctx, keys)), ctx.config)
     return _store(ctx, destination, result, "sunionstore")
 
@@ -369,7 +371,7 @@ def sunionstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
     usage="key [key ...]",
 )
 def sdiff(ctx: Context, *keys: bytes) -> Reply:
-    """Returns the members of the first set that none of the others has."""
+    """Returns the difference between the first set and the other sets."""
     minuend, *others = _sets(ctx, keys)
     return SetReply(difference(minuend, others))
 
@@ -384,7 +386,7 @@ def sdiff(ctx: Context, *keys: bytes) -> Reply:
     usage="destination key [key ...]",
 )
 def sdiffstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
-    """Stores the members of the first set that none of the others has; returns their number."""
+    """Stores the difference between the first set and the others in a key; returns its size."""
     minuend, *others = _sets(ctx, keys)
     result = Set.grown(difference(minuend, others), ctx.config)
     return _store(ctx, destination, result, "sdiffstore")
@@ -402,7 +404,7 @@ def sdiffstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
     usage="key cursor [MATCH pattern] [COUNT count]",
 )
 def sscan(ctx: Context, key: bytes, cursor: bytes, *args: bytes) -> Reply:
-    """Returns some members of a set, and the cursor that asks for the next."""
+    """Iterates over a set: returns the next cursor and a page of members."""
     start = parse_cursor(cursor)
     value = ctx.db.read_as(key, Set)
     if value is None:

@@ -1,20 +1,19 @@
-"""SORT: the elements of a list, set or sorted set, in order, perhaps with data of other keys.
+"""SORT and SORT_RO: sorting a list, set or sorted set, optionally using data from other keys.
 
-Three steps: load the elements, order them, and put out for each what GET asks for.
+There are three steps: load the elements, sort them, and apply the GET patterns to each.
 
-Weights. Elements are ordered by themselves, or by the keys that BY names: `weight_*` stands for
-one key an element, `user_*->age` for a field of a hash. Numbers are read as strtod reads them,
-and a missing weight is 0. Equal weights are ordered by the elements, so the result is the
-same everywhere (but not under ALPHA with BY, where missing weights come first and ties keep
-the order in which they were loaded). DESC turns all of that round.
+An element's *weight* is its sort key: the element itself, or the value that the BY pattern refers
+to. `weight_*` refers to one string key per element, `user_*->age` to a hash field. Numbers are
+parsed as by C's strtod, and a missing weight is 0. Ties are broken by comparing the elements, so
+the result is deterministic. The exception is ALPHA with BY, where missing weights come first and
+ties keep their original order. DESC reverses the order.
 
-A BY without a star names no key: nothing is sorted, and LIMIT takes its part straight from the
-value. Only a set that is to be stored, or that a script asked for, is sorted even then,
-alphabetically, since Redis' own order of it is up to chance.
+A BY pattern without a ``*`` disables sorting, and LIMIT then slices the value directly. An
+unordered set is still sorted, alphabetically, if the result is stored or the caller is a script,
+because its order in Redis is not deterministic.
 
-Side effect, as in Redis: a sorted set that was sorted has encoding `skiplist` from then on.
-
-Cost: O(n log n), whatever part LIMIT leaves.
+As in Redis, sorting a sorted set converts it to the `skiplist` encoding. The cost is O(n log n),
+regardless of LIMIT.
 """
 
 from __future__ import annotations
@@ -68,10 +67,10 @@ _BLANKS: Final = b" \t\n\v\f\r"
 
 @dataclass(slots=True)
 class Options:
-    """What the arguments behind the key ask for."""
+    """The parsed options of SORT."""
 
     by: bytes | None = None
-    sorts: bool = True  # False once a BY had no star in it
+    sorts: bool = True  # False if any BY pattern has no "*"
     offset: int = 0
     count: int = -1
     gets: list[bytes] = field(default_factory=list)
@@ -90,7 +89,7 @@ class Options:
     usage=f"{_USAGE} [STORE destination]",
 )
 def sort(ctx: DataContext, key: bytes, *args: bytes) -> Reply:
-    """Sorts the elements of a list, set or sorted set; shows or stores them."""
+    """Sorts the elements of a list, set or sorted set, and returns or stores the result."""
     options = _parse(ctx, args, may_store=True)
     found = _run(ctx, key, options)
     if options.store is None:
@@ -100,7 +99,7 @@ def sort(ctx: DataContext, key: bytes, *args: bytes) -> Reply:
         values = [b"" if value is None else value for value in found]
         db.replace(options.store, List.of(values, ctx.config.list_max_listpack_size))
         db.changed(options.store, "sortstore", len(values))
-    elif db.remove(options.store) is not None:  # an expired one too, which is no expiry
+    elif db.remove(options.store) is not None:  # even if expired: the event is "del"
         db.changed(options.store, "del")
     return len(found)
 
@@ -120,7 +119,7 @@ def sort_ro(ctx: DataContext, key: bytes, *args: bytes) -> Reply:
 
 
 def _parse(ctx: NodeContext, args: tuple[bytes, ...], *, may_store: bool) -> Options:
-    """The options; raises a syntax error, or that of a LIMIT or a right that is missing."""
+    """Parse SORT's options. Raises Error for bad syntax, a bad LIMIT or a missing permission."""
     options = Options()
     at, end = 0, len(args)
     while at < end:
@@ -156,7 +155,7 @@ def _parse(ctx: NodeContext, args: tuple[bytes, ...], *, may_store: bool) -> Opt
 
 
 def _check_rights(ctx: NodeContext, option: str) -> None:
-    """BY and GET read keys that nobody can foresee, so the user must have the right to all."""
+    """Raise Error unless the user may read all keys: BY and GET can refer to any key."""
     session, engine = ctx.session, ctx.engine
     if session.restricted:
         entry = engine.table.find(ctx.argv)
@@ -167,7 +166,7 @@ def _check_rights(ctx: NodeContext, option: str) -> None:
 
 
 def _run(ctx: DataContext, key: bytes, options: Options) -> list[bytes | None]:
-    """What SORT shows or stores. Raises WRONGTYPE, or the error of a weight that is no number."""
+    """Return the result of SORT. Raises WRONGTYPE, or Error if a weight is not a number."""
     value = ctx.db.read(key)
     if value is None:
         return []
@@ -192,7 +191,7 @@ def _run(ctx: DataContext, key: bytes, options: Options) -> list[bytes | None]:
 
 
 def _bounds(options: Options, length: int) -> tuple[int, int]:
-    """The half-open interval that LIMIT leaves of so many elements."""
+    """Return the half-open interval that LIMIT selects from ``length`` elements."""
     start = min(max(options.offset, 0), length)
     stop = length if options.count < 0 else min(start + options.count, length)
     return start, stop
@@ -207,7 +206,7 @@ def _elements(value: Value) -> list[bytes]:
 
 
 def _unsorted(value: Value, start: int, stop: int, desc: bool) -> list[bytes]:
-    """An interval in the value's own order, counted from the other end if ``desc``."""
+    """Return a slice of the value in its stored order, counted from the end if ``desc``."""
     if type(value) is Set:
         return value.listing()[start:stop]
     if desc:
@@ -218,7 +217,7 @@ def _unsorted(value: Value, start: int, stop: int, desc: bool) -> list[bytes]:
 
 
 def _sorted(ctx: Context, elements: list[bytes], options: Options) -> list[bytes]:
-    """All elements in order."""
+    """Return all elements, sorted according to BY, ALPHA and DESC."""
     desc = options.desc
     if options.by is None:
         if options.alpha:
@@ -238,7 +237,7 @@ def _sorted(ctx: Context, elements: list[bytes], options: Options) -> list[bytes
 
 
 def _numbers(texts: list[bytes]) -> list[float]:
-    """The weights that texts spell, quickly if all would do as scores."""
+    """Parse weights as numbers, using a fast path if all of them are valid sorted-set scores."""
     try:
         return parse_doubles(texts)
     except ValueError:
@@ -246,7 +245,10 @@ def _numbers(texts: list[bytes]) -> list[float]:
 
 
 def _number(text: bytes) -> float:
-    """A weight as strtod reads it: blanks in front, nothing behind, the empty text is 0."""
+    """Parse a weight like strtod: leading whitespace is skipped, and an empty string is 0.
+
+    Raises Error if anything follows the number.
+    """
     seen = text.partition(b"\0")[0]
     if not seen:
         return 0.0
@@ -257,7 +259,11 @@ def _number(text: bytes) -> float:
 
 
 def _pattern(ctx: Context, pattern: bytes) -> Callable[[bytes], bytes | None]:
-    """A function from an element to what the pattern stands for: # or prefix*suffix[->field]."""
+    """Return a function that maps an element to the value a BY or GET pattern refers to.
+
+    The pattern is ``#`` (the element itself) or ``prefix*suffix[->field]``. The function returns
+    None if there is no such value.
+    """
     if pattern == b"#":
         return lambda element: element
     prefix, star, suffix = pattern.partition(b"*")

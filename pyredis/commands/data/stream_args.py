@@ -1,4 +1,4 @@
-"""What the commands of streams have in common: reading IDs, finding groups, replying entries."""
+"""Helpers shared by the stream commands: parsing IDs, finding groups, propagation, replies."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _ENDS: Final = {b"-": 0, b"+": ID_MAX}
 
 
 def exact_id(arg: bytes) -> int:
-    """An ID with 0 for a missing sequence number; ``-`` and ``+`` are errors."""
+    """Parse a stream ID; the sequence number defaults to 0. Raises Error for ``-`` and ``+``."""
     entry_id = parse_id(arg)
     if entry_id is None:
         raise Error(INVALID_ID)
@@ -29,7 +29,7 @@ def exact_id(arg: bytes) -> int:
 
 
 def any_id(arg: bytes, seq_missing: int = 0) -> int:
-    """An ID, or ``-`` for the lowest and ``+`` for the highest there can be."""
+    """Parse a stream ID, or ``-`` and ``+`` for the lowest and highest possible IDs."""
     entry_id = _ENDS.get(arg)
     if entry_id is None:
         entry_id = parse_id(arg, seq_missing)
@@ -39,7 +39,7 @@ def any_id(arg: bytes, seq_missing: int = 0) -> int:
 
 
 def interval_start(arg: bytes) -> int:
-    """The first ID of an interval; ``(id`` leaves that one out."""
+    """Parse the start of an ID range and return the first ID included; ``(id`` is exclusive."""
     if len(arg) < 2 or arg[:1] != b"(":
         return any_id(arg)
     start = exact_id(arg[1:])
@@ -49,7 +49,7 @@ def interval_start(arg: bytes) -> int:
 
 
 def interval_end(arg: bytes) -> int:
-    """The last ID of an interval; ``(id`` leaves that one out."""
+    """Parse the end of an ID range and return the last ID included; ``(id`` is exclusive."""
     if len(arg) < 2 or arg[:1] != b"(":
         return any_id(arg, SEQ_MAX)
     end = parse_id(arg[1:], SEQ_MAX)
@@ -64,12 +64,12 @@ def interval_end(arg: bytes) -> int:
 
 
 def count_or_all(arg: bytes) -> int:
-    """A COUNT: how many entries at most, 0 for all if it is negative."""
+    """Parse a COUNT argument. A negative count becomes 0, which XREAD takes as "no limit"."""
     return max(0, integer(arg))
 
 
 def block_deadline_ms(ctx: Context, arg: bytes) -> int:
-    """When a BLOCK of so many milliseconds ends; 0 for never."""
+    """Convert a BLOCK timeout in ms to a deadline on the monotonic clock; 0 means no deadline."""
     timeout_ms = integer(arg, "ERR timeout is not an integer or out of range")
     if timeout_ms < 0:
         raise Error("ERR timeout is negative")
@@ -79,7 +79,7 @@ def block_deadline_ms(ctx: Context, arg: bytes) -> int:
 
 
 def entries_read(arg: bytes) -> int:
-    """The value of ENTRIESREAD: a count, or -1 if that is not known."""
+    """Parse the ENTRIESREAD argument: a count, or -1 for "unknown"."""
     integer(arg)
     return integer_in(arg, -1, INT64_MAX, "ERR value for ENTRIESREAD must be positive or -1")
 
@@ -90,27 +90,27 @@ KEEP_REFERENCES: Final = b"KEEPREF"
 DELETE_REFERENCES: Final = b"DELREF"
 ACKNOWLEDGED: Final = b"ACKED"
 REFERENCE_POLICIES: Final = frozenset((KEEP_REFERENCES, DELETE_REFERENCES, ACKNOWLEDGED))
-"""What becomes of the pending entries of groups when an entry is deleted: they stay, go along,
-or keep the entry from being deleted."""
+"""How deleting an entry treats references to it in the groups' pending entries lists: they are
+kept (KEEPREF), are removed too (DELREF), or prevent the deletion (ACKED)."""
 
 
 # Groups
 
 
 def no_group(key: bytes, group: bytes, where: bytes = b"") -> NoReturn:
-    """Raise the error for a key or a group that is not there."""
+    """Raise the NOGROUP error for a missing key or consumer group."""
     names = c_string(key), c_string(group)
     raise Error(b"NOGROUP No such key '%b' or consumer group '%b'%b" % (*names, where))
 
 
 def no_such_group(key: bytes, group: bytes) -> NoReturn:
-    """Raise the error for a group that is not there, though the key is."""
+    """Raise the NOGROUP error for a consumer group that is missing from an existing stream."""
     names = c_string(group), c_string(key)
     raise Error(b"NOGROUP No such consumer group '%b' for key name '%b'" % names)
 
 
 def find_group(stream: Stream | None, key: bytes, name: bytes) -> tuple[Stream, Group]:
-    """The group of that name with its stream; raises NOGROUP if one of them is missing."""
+    """Return (stream, consumer group). Raises NOGROUP if either is missing."""
     group = stream.groups.get(name) if stream is not None else None
     if stream is None or group is None:
         no_group(key, name)
@@ -118,7 +118,7 @@ def find_group(stream: Stream | None, key: bytes, name: bytes) -> tuple[Stream, 
 
 
 def see_consumer(ctx: Context, key: bytes, group: Group, name: bytes) -> tuple[Consumer, bool]:
-    """The consumer that makes itself seen, and whether it is new to the group."""
+    """Find or create a consumer and update its seen time. Return (consumer, created)."""
     consumer = group.consumers.get(name)
     if consumer is not None:
         consumer.seen_ms = ctx.now_ms
@@ -128,8 +128,8 @@ def see_consumer(ctx: Context, key: bytes, group: Group, name: bytes) -> tuple[C
     return consumer, True
 
 
-# What is propagated to replicas and the AOF. Neither waits nor looks at the clock, so whatever was
-# delivered or claimed is spelled out.
+# Propagation. Replicas and the AOF must neither block nor depend on their own clock, so every
+# delivery or claim is propagated with its explicit outcome.
 
 
 def propagate_claim(
@@ -141,9 +141,10 @@ def propagate_claim(
     nack: Nack,
     written: bytes = b"",
 ) -> None:
-    """Propagate who has a pending entry now. Where the entry is no more, this ends its pending.
+    """Propagate a pending entry's owner, delivery time and delivery count as an XCLAIM.
 
-    ``written`` is the ID as the client has written it, if it has.
+    If the entry was deleted from the stream, that XCLAIM removes it from the pending entries list.
+    ``written`` is the ID as the client spelled it, if the client gave one.
     """
     ctx.propagate(
         b"XCLAIM", key, name, nack.consumer, b"0", written or format_id(entry_id),
@@ -153,7 +154,7 @@ def propagate_claim(
 
 
 def propagate_place(ctx: Context, key: bytes, name: bytes, group: Group) -> None:
-    """Propagate where a group stands."""
+    """Propagate a group's last delivered ID and entries-read counter as an XGROUP SETID."""
     ctx.propagate(
         b"XGROUP", b"SETID", key, name, format_id(group.last_id),
         b"ENTRIESREAD", b"%d" % group.entries_read,
@@ -161,7 +162,7 @@ def propagate_place(ctx: Context, key: bytes, name: bytes, group: Group) -> None
 
 
 def propagate_consumer(ctx: Context, key: bytes, name: bytes, consumer: Consumer) -> None:
-    """Propagate a consumer that no other command would create."""
+    """Propagate a new consumer as XGROUP CREATECONSUMER, for when no XCLAIM will create it."""
     ctx.propagate(b"XGROUP", b"CREATECONSUMER", key, name, consumer.name)
 
 
@@ -169,7 +170,7 @@ def propagate_consumer(ctx: Context, key: bytes, name: bytes, consumer: Consumer
 
 
 def entries_reply(entries: Iterable[tuple[int, Fields]]) -> list[list[Reply]]:
-    """Entries as [ID, [field, value ...]]."""
+    """Format stream entries for a reply, each as [ID, [field, value, ...]]."""
     return [
         [b"%d-%d" % (entry_id >> 64, entry_id & SEQ_MAX), fields] for entry_id, fields in entries
     ]

@@ -1,12 +1,12 @@
-"""Pending entries of consumer groups: acknowledging, listing, and taking over.
+"""Commands for a consumer group's pending entries list (PEL): XACK, XPENDING and claiming.
 
-A consumer that was given entries and died leaves them pending. Others find them with XPENDING,
-by the time that has passed since their delivery, and make them their own with XCLAIM; XAUTOCLAIM
-does both in one, going on from a cursor. An entry that was deleted from the stream cannot be
-claimed: trying to ends its pending.
+If a consumer dies, the entries delivered to it stay pending. Other consumers find them by their
+idle time with XPENDING and take them over with XCLAIM. XAUTOCLAIM does both, continuing from a
+cursor. An entry that was deleted from the stream cannot be claimed; the attempt removes it from the
+PEL.
 
-What a claim did is propagated to the AOF and the replicas as an XCLAIM that spells out owner, time
-and count of the entry. None of it is a change of the key to WATCH, or an event.
+A claim is propagated to the AOF and the replicas as an XCLAIM with the explicit owner, delivery
+time and delivery count. PEL changes do not affect WATCH and send no keyspace event.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from pyredis.types.streams import Stream
 command = CommandGroup("stream", acl="stream")
 
 _AUTOCLAIM_COUNT: Final = 100
-_AUTOCLAIM_TRIES: Final = 10  # pending entries looked at for each that may be claimed
+_AUTOCLAIM_TRIES: Final = 10  # XAUTOCLAIM scans at most COUNT times this many entries
 _AUTOCLAIM_COUNT_MAX: Final = INT64_MAX // 16
 
 
@@ -80,7 +80,7 @@ def xack(ctx: Context, key: bytes, name: bytes, *ids: bytes) -> Reply:
     history=[("6.2.0", "Takes `IDLE`, and intervals that leave out an end.")],
 )
 def xpending(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
-    """Sums up the pending entries of a group, or lists those in an interval."""
+    """Returns a summary of a group's pending entries, or lists those in a range of IDs."""
     if not options:
         _, group = find_group(ctx.db.read_as(key, Stream), key, name)
         return _summary(group)
@@ -134,16 +134,16 @@ def _listed(
     return found
 
 
-# Taking over
+# Claiming
 
 
 class _Claim:
-    """One consumer claiming entries: what XCLAIM and XAUTOCLAIM have in common."""
+    """The state of one XCLAIM or XAUTOCLAIM call, with the steps that both commands share."""
 
     def __init__(
         self, ctx: Context, key: bytes, name: bytes, stream: Stream, group: Group, by: bytes
     ) -> None:
-        """Makes the consumer seen, which may be new."""
+        """Find or create the claiming consumer, named ``by``, and update its seen time."""
         self.ctx = ctx
         self.key = key
         self.name = name
@@ -154,14 +154,14 @@ class _Claim:
         self.is_propagated = False
 
     def drop(self, entry_id: int, nack: Nack, written: bytes = b"") -> None:
-        """End the pending of an entry that is no more. ``written``: the ID as the client has it."""
+        """Remove a deleted entry from the PEL. ``written`` is its ID as the client spelled it."""
         self._tell(entry_id, nack, written)
         self.group.forget(entry_id)
 
     def take(
         self, entry_id: int, nack: Nack, time_ms: int, delivered: int, written: bytes = b""
     ) -> None:
-        """Make an entry the consumer's own, as delivered then, for the n-th time."""
+        """Assign a pending entry to the consumer, with this delivery time and delivery count."""
         self.group.hand_over(entry_id, nack, self.consumer)
         nack.time_ms = time_ms
         nack.delivered = delivered
@@ -169,7 +169,7 @@ class _Claim:
         self._tell(entry_id, nack, written)
 
     def reply_for(self, entry_id: int, only_id: bool) -> Reply:
-        """How a claimed entry is shown."""
+        """Return the reply for a claimed entry: [ID, fields], or only the ID for JUSTID."""
         shown = format_id(entry_id)
         return shown if only_id else [shown, self.stream.get(entry_id)]
 
@@ -194,7 +194,7 @@ class _Claim:
 def xclaim(
     ctx: Context, key: bytes, name: bytes, by: bytes, min_idle_time: bytes, *args: bytes
 ) -> Reply:
-    """Gives pending entries to a consumer, as if delivered to it; returns them."""
+    """Transfers ownership of pending entries to a consumer, and returns them."""
     stream, group = find_group(ctx.db.read_as(key, Stream), key, name)
     idle_ms = max(0, integer(min_idle_time, "ERR Invalid min-idle-time argument for XCLAIM"))
     options = _ClaimOptions(ctx.now_ms, args)
@@ -227,7 +227,7 @@ def xclaim(
 
 
 class _ClaimOptions:
-    """IDs and options of XCLAIM. The first argument that is no ID begins the options."""
+    """The parsed IDs and options of XCLAIM. Options start at the first non-ID argument."""
 
     def __init__(self, now_ms: int, args: Sequence[bytes]) -> None:
         self.ids: list[int] = []
@@ -263,7 +263,7 @@ class _ClaimOptions:
             else:
                 raise Error(b"ERR Unrecognized XCLAIM option '%b'" % args[at])
             at += 1
-        # A time that cannot be (clients reckon with their own clocks) is no error, but now.
+        # Client clocks may be skewed, so a negative or future time means "now", not an error.
         if time_ms is not None and 0 <= time_ms <= now_ms:
             self.time_ms = time_ms
 
@@ -288,11 +288,12 @@ def xautoclaim(
     start: bytes,
     *options: bytes,
 ) -> Reply:
-    """Gives entries that have been pending for long to a consumer.
+    """Transfers pending entries that have been idle for a minimum time to a consumer.
 
-    Returns a cursor (0-0 at the end), the entries, and IDs of those that are no more.
+    Returns the next cursor (0-0 at the end), the claimed entries, and the IDs of pending entries
+    that had been deleted from the stream.
     """
-    value = ctx.db.read(key)  # before the arguments are looked at, and a miss counts
+    value = ctx.db.read(key)  # first, so that a miss is counted even if an argument is invalid
     idle_ms = max(0, integer(min_idle_time, "ERR Invalid min-idle-time argument for XAUTOCLAIM"))
     first_id = interval_start(start)
     count, just_id = _autoclaim_options(options)

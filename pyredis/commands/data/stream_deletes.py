@@ -1,15 +1,15 @@
-"""Deleting entries of streams with an eye on consumer groups: XDELEX and XACKDEL.
+"""XDELEX and XACKDEL: deleting stream entries while taking consumer groups into account.
 
-XDEL takes an entry away whoever still needs it, and leaves its name in the lists of pending
-entries. Here one of three policies says what is to be done about these *references*:
+XDEL deletes an entry even if a group still needs it, and leaves its ID in the groups' pending
+entries lists (PELs). These commands take a policy for such *references*:
 
-    KEEPREF   as XDEL does (what holds if none is given)
-    DELREF    the entry is pending in no group any more
-    ACKED     an entry is deleted only once all groups were given it and acknowledged it
+    KEEPREF   keep the references, as XDEL does (the default)
+    DELREF    also remove the entry from every group's PEL
+    ACKED     delete the entry only if every group has read and acknowledged it
 
-XACKDEL first acknowledges the entries for one group; it leaves alone what is not pending there.
-Each ID has a reply: 1 if its entry was deleted, 2 if ACKED forbade that, -1 if there was nothing
-to do.
+XACKDEL first acknowledges the entries for one group, and skips those not pending in that group. The
+reply has one code per ID: 1 if the entry was deleted, 2 if ACKED prevented that, and -1 if there
+was nothing to do.
 """
 
 from __future__ import annotations
@@ -47,14 +47,14 @@ _STILL_NEEDED: Final = 2
     usage="key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
 )
 def xdelex(ctx: Context, key: bytes, *args: bytes) -> Reply:
-    """Removes entries by their IDs, perhaps only those that no group needs any more."""
+    """Deletes stream entries by ID, with a policy for consumer groups' references to them."""
     stream = ctx.db.write_as(key, Stream)
     policy, ids = _parse(args)
     if stream is None:
         return [_NOTHING] * len(ids)
     replies: list[Reply] = []
     forgotten = 0
-    for entry_id in list(map(exact_id, ids)):  # all are read before one is deleted
+    for entry_id in list(map(exact_id, ids)):  # validate every ID before deleting any
         if policy == DELETE_REFERENCES:
             forgotten += stream.forget(entry_id)
         replies.append(_delete(stream, entry_id, policy) if entry_id in stream else _NOTHING)
@@ -72,7 +72,7 @@ def xdelex(ctx: Context, key: bytes, *args: bytes) -> Reply:
     usage="key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
 )
 def xackdel(ctx: Context, key: bytes, name: bytes, *args: bytes) -> Reply:
-    """Acknowledges entries for a group and removes them, perhaps only if no group needs them."""
+    """Acknowledges entries for a group and deletes them, with a policy for other references."""
     stream = ctx.db.read_as(key, Stream)
     policy, ids = _parse(args)
     group = None if stream is None else stream.groups.get(name)
@@ -80,7 +80,7 @@ def xackdel(ctx: Context, key: bytes, name: bytes, *args: bytes) -> Reply:
         return [_NOTHING] * len(ids)
     replies: list[Reply] = []
     deleted = forgotten = 0
-    for entry_id in list(map(exact_id, ids)):  # all are read before one is deleted
+    for entry_id in list(map(exact_id, ids)):  # validate every ID before deleting any
         pending = group.forget(entry_id)
         forgotten += pending
         if policy == DELETE_REFERENCES and (pending or entry_id not in stream):
@@ -96,7 +96,7 @@ def xackdel(ctx: Context, key: bytes, name: bytes, *args: bytes) -> Reply:
 
 
 def _parse(args: Sequence[bytes]) -> tuple[bytes, Sequence[bytes]]:
-    """The policy and the IDs as text; raises the error for arguments that make no sense."""
+    """Return (policy, unparsed IDs) for XDELEX or XACKDEL. Raises Error for invalid arguments."""
     policy = b""
     ids: Sequence[bytes] = ()
     at = 0
@@ -121,7 +121,7 @@ def _parse(args: Sequence[bytes]) -> tuple[bytes, Sequence[bytes]]:
 
 
 def _delete(stream: Stream, entry_id: int, policy: bytes) -> int:
-    """Delete an entry that may be gone already, unless it is still needed. Returns the reply."""
+    """Delete an entry, if it still exists, unless ACKED prevents that. Return the reply code."""
     if policy == ACKNOWLEDGED and stream.is_referenced(entry_id):
         return _STILL_NEEDED
     stream.delete(entry_id)
@@ -129,7 +129,7 @@ def _delete(stream: Stream, entry_id: int, policy: bytes) -> int:
 
 
 def _tell(ctx: Context, key: bytes, deleted: int, forgotten: int) -> None:
-    """Announce what was done. That entries are pending no more is no event."""
+    """Record the changes. Deletions send the "xdel" event; removals from a PEL send no event."""
     if deleted:
         ctx.db.changed(key, "xdel", deleted)
     elif forgotten:

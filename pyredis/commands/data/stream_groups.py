@@ -1,10 +1,10 @@
-"""Consumer groups of streams: making them, moving them, and their members.
+"""The XGROUP command: managing consumer groups and their consumers.
 
-The data structure is ``pyredis.types.stream_groups``; ``stream_reads`` delivers entries to a
-group's consumers, ``stream_claims`` deals with what they were given.
+``pyredis.types.stream_groups`` has the data structure. ``stream_reads`` delivers entries to
+consumers, and ``stream_claims`` handles the entries that are pending.
 
-All of it concerns the group only: it has keyspace events but is no change of the key to
-WATCH. Readers that wait for a group are woken when it goes, and get an error.
+These commands send keyspace events, but a change to a group does not count as a change of the key
+for WATCH. Destroying a group unblocks its waiting readers with an error.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def xgroup(ctx: Context) -> Reply:
     history=[("7.0.0", "Takes the number of entries that count as read.")],
 )
 def xgroup_create(ctx: Context, key: bytes, name: bytes, place: bytes, *options: bytes) -> Reply:
-    """Creates a group that gets the entries behind an ID, or with `$` only new ones."""
+    """Creates a consumer group that reads entries after an ID, or with `$` only new entries."""
     mkstream = False
     count = UNKNOWN
     at = 0
@@ -102,7 +102,7 @@ def xgroup_create(ctx: Context, key: bytes, name: bytes, place: bytes, *options:
     history=[("7.0.0", "Takes the number of entries that count as read.")],
 )
 def xgroup_setid(ctx: Context, key: bytes, name: bytes, place: bytes, *options: bytes) -> Reply:
-    """Moves a group to another place in its stream."""
+    """Sets the last delivered ID of a consumer group."""
     count = UNKNOWN
     for at in range(0, len(options), 2):
         if options[at].upper() != b"ENTRIESREAD" or at + 1 == len(options):
@@ -127,7 +127,7 @@ def xgroup_setid(ctx: Context, key: bytes, name: bytes, place: bytes, *options: 
     usage="key group",
 )
 def xgroup_destroy(ctx: Context, key: bytes, name: bytes) -> Reply:
-    """Removes a group with all it knows; returns how many groups went, 1 or 0."""
+    """Deletes a consumer group with its consumers and pending entries; returns 1 if it existed."""
     stream = _stream(ctx, key)
     group = stream.groups.pop(name, None)
     if group is None:
@@ -147,7 +147,7 @@ def xgroup_destroy(ctx: Context, key: bytes, name: bytes) -> Reply:
     usage="key group consumer",
 )
 def xgroup_createconsumer(ctx: Context, key: bytes, name: bytes, consumer: bytes) -> Reply:
-    """Adds a consumer to a group; returns how many are new, 1 or 0."""
+    """Creates a consumer in a group; returns 1, or 0 if it already exists."""
     _, group = _existing(ctx, key, name)
     if consumer in group.consumers:
         return 0
@@ -165,7 +165,7 @@ def xgroup_createconsumer(ctx: Context, key: bytes, name: bytes, consumer: bytes
     usage="key group consumer",
 )
 def xgroup_delconsumer(ctx: Context, key: bytes, name: bytes, consumer: bytes) -> Reply:
-    """Removes a consumer from a group; returns how many pending entries went with it."""
+    """Deletes a consumer from a group; returns the number of pending entries that it had."""
     _, group = _existing(ctx, key, name)
     found = group.consumers.get(consumer)
     if found is None:

@@ -1,8 +1,8 @@
-"""XINFO: what a stream, its groups and their consumers look like inside.
+"""The XINFO command: information about a stream, its consumer groups and their consumers.
 
-Groups and consumers come in the order of their names, as they do from Redis' radix trees. How
-many nodes such a tree would have is computed for the first few hundred of the stream's nodes
-and projected from there (`radix-tree-nodes`).
+Groups and consumers are sorted by name, the order that Redis' radix trees give. There is no radix
+tree here, so `radix-tree-nodes` is computed for the stream's first few hundred nodes and
+extrapolated.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ def xinfo_stream(ctx: Context, key: bytes, *options: bytes) -> Reply:
 
 
 def _full_count(ctx: Context, options: Sequence[bytes]) -> int | None:
-    """How many entries of each kind FULL shows, 0 for all; None without FULL."""
+    """Return the COUNT of XINFO STREAM FULL (0 for no limit), or None if FULL is not given."""
     if not options:
         return None
     if options[0].upper() != b"FULL" or len(options) not in (1, 3):
@@ -123,7 +123,7 @@ def _full_consumer(consumer: Consumer, count: int) -> Reply:
 
 
 def _first(pending: Pending, count: int) -> list[tuple[int, Any]]:
-    """The first pending entries, all if ``count`` is 0."""
+    """Return the first ``count`` pending entries, or all of them if ``count`` is 0."""
     return list(islice(pending.items(), count or None))
 
 

@@ -1,24 +1,23 @@
-"""Following streams: XREAD, and XREADGROUP for consumers that share the entries of a stream.
+"""XREAD, and XREADGROUP for consumers that share the entries of a stream.
 
-Both ask several streams at once for what lies behind an ID, and can wait for it. Instead of an
-ID XREAD takes ``$``, the end of the stream as it is now, or ``+``, just before its last entry; a
-client that waits is tried again with that ID in its place. XREADGROUP takes ``>``, the place of
-the group, which moves on with what is delivered. With an ID it returns the *history* of the
-consumer: what it was given behind that ID and has not acknowledged. That it has anything pending
-is no condition, so it never waits.
+Both read the entries after a given ID from several streams, and can block until there are some.
+XREAD also accepts ``$``, the stream's current last ID, and ``+``, which reads the last entry. A
+blocked XREAD is retried with these replaced by actual IDs. XREADGROUP accepts ``>``, the group's
+last delivered ID, which advances with each delivery. Given an actual ID, it returns the consumer's
+*history*: its pending entries after that ID. That never blocks, even if it is empty.
 
-CLAIM joins XREADGROUP with XAUTOCLAIM: entries that have been pending for so long come first,
-those that waited longest in front, and with two more numbers, how long that was and how often
-they had been delivered (0 and 0 for new entries). A client that waits is tried again when the
-next entry has been pending for long enough. Finding them takes a look at all pending entries.
+The CLAIM option adds the work of XAUTOCLAIM. Entries that have been idle for the given time are
+returned first, longest idle first. Every entry then has two extra numbers, its idle time and its
+previous delivery count (both 0 for new entries). A blocked client is retried when the next pending
+entry has been idle long enough. CLAIM scans all of the group's pending entries.
 
-A consumer comes into being when it first asks. A client that waits for a group is woken by an
-error when the group or the key is gone.
+A consumer is created on its first read. A client blocked on a group gets an error if the group or
+the key is deleted.
 
-What a delivery did is propagated to the AOF and the replicas as an XCLAIM for every entry and an
-XGROUP SETID for the group's new place. Redis 7.2 leaves out the latter unless NOACK is given,
-which makes the count of entries read, and so the lag, go wrong on replicas; 7.4 sends it
-always, and so do we. Likewise we propagate a new consumer that was not given anything.
+A delivery is propagated to the AOF and the replicas as one XCLAIM per entry, plus an XGROUP SETID
+with the group's new position. Redis 7.2 sends the SETID only with NOACK, which leaves entries-read
+and lag wrong on replicas; like Redis 7.4, this server always sends it. NOACK produces no XCLAIM, so
+a consumer that it creates is propagated as XGROUP CREATECONSUMER.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ command = CommandGroup("stream", acl="stream")
 
 _ENDS: Final = frozenset((b"$", b"+"))
 _NEVER_MS: Final = 1 << 63
-_NEW: Final = ID_MAX  # what `>` is read as; as an ID it could have nothing behind it
+_NEW: Final = ID_MAX  # stands for `>`; safe because no entry can follow this ID
 
 _DOLLAR: Final = (
     "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of "
@@ -65,7 +64,7 @@ _GREATER: Final = (
 
 
 def _keys(start: int) -> tuple[KeySpec, ...]:
-    """The first half of what is behind STREAMS."""
+    """Return the key spec of XREAD or XREADGROUP: the first half of the arguments after STREAMS."""
     return (KeySpec(("RO", "access"), ("keyword", "STREAMS", start), ("range", -1, 1, 2)),)
 
 
@@ -82,7 +81,7 @@ def _keys(start: int) -> tuple[KeySpec, ...]:
     usage="[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
 )
 def xread(ctx: Context, *args: bytes) -> Reply:
-    """Returns the entries of several streams behind an ID each; can wait for some."""
+    """Returns the entries after a given ID from each of several streams; can block for new ones."""
     request = _Request(ctx, b"XREAD", args)
     places = list(request.streams())
     starts = [_start(ctx, key, place) for key, place in places]
@@ -96,7 +95,7 @@ def xread(ctx: Context, *args: bytes) -> Reply:
 
 
 def _start(ctx: Context, key: bytes, place: bytes) -> int:
-    """The ID behind which XREAD reads."""
+    """Resolve an ID argument of XREAD, including ``$`` and ``+``, to the ID to read after."""
     stream = ctx.db.read_as(key, Stream)
     if place == b"+" and stream is not None and stream.length:
         return stream.top_id - 1
@@ -140,16 +139,16 @@ def xreadgroup(ctx: Context, *args: bytes) -> Reply:
 
 @dataclass(slots=True)
 class _Reading:
-    """What XREADGROUP is to do with one stream."""
+    """The part of an XREADGROUP call that reads one stream."""
 
     request: _Request
     key: bytes
     stream: Stream
     group: Group
-    start: int  # the ID behind which to read, or _NEW
+    start: int  # read after this ID; _NEW for `>`
 
     def run(self, ctx: Context) -> list[Reply] | None:
-        """The entries for the consumer; None if there is nothing new."""
+        """Read the stream for the consumer. Return the entries, or None if ``>`` finds nothing."""
         request, group = self.request, self.group
         ctx.propagate_nothing()
         consumer, is_new = see_consumer(ctx, self.key, group, request.consumer)
@@ -165,7 +164,10 @@ class _Reading:
         return entries
 
     def _history(self, ctx: Context, consumer: Consumer) -> list[Reply]:
-        """What the consumer has pending. This counts as another delivery, which stays untold."""
+        """Return the consumer's pending entries after ``start``.
+
+        This updates their delivery time and count, but the update is not propagated.
+        """
         entries: list[Reply] = []
         for entry_id, nack in consumer.pending.items(self.start + 1):
             content = self.stream.get(entry_id)
@@ -180,7 +182,7 @@ class _Reading:
         return entries
 
     def _new_entries(self, ctx: Context, consumer: Consumer) -> list[Reply] | None:
-        """What is new, behind what the consumer can claim if that was asked for."""
+        """Return the claimed entries (with CLAIM), then new ones; None if there are neither."""
         claims = self.request.min_idle_ms is not None
         claimed = self._claim(ctx, consumer) if claims else []
         room = self.request.count - len(claimed)
@@ -195,7 +197,7 @@ class _Reading:
         return claimed + delivered
 
     def _claim(self, ctx: Context, consumer: Consumer) -> list[list[Reply]]:
-        """Make idle entries the consumer's own; those deleted meanwhile are pending no more."""
+        """Claim idle pending entries for the consumer, dropping those deleted from the stream."""
         request, group, now_ms = self.request, self.group, ctx.now_ms
         assert request.min_idle_ms is not None
         idle_since_ms = now_ms - request.min_idle_ms
@@ -222,9 +224,9 @@ class _Reading:
         return claimed
 
     def claimable_ms(self) -> int:
-        """When the next entry can be claimed, _NEVER_MS if none or nothing is claimed.
+        """Return when the next pending entry becomes claimable; _NEVER_MS if none, or no CLAIM.
 
-        By the calendar, as the times of deliveries are kept over a restart.
+        This is wall-clock time, because delivery times must stay valid across restarts.
         """
         min_idle_ms = self.request.min_idle_ms
         if min_idle_ms is None or self.start != _NEW or not self.group.pending:
@@ -232,7 +234,7 @@ class _Reading:
         return min_idle_ms + min(nack.time_ms for _, nack in self.group.pending.items())
 
     def _deliver(self, ctx: Context, consumer: Consumer, count: int) -> list[list[Reply]]:
-        """Entries behind the group's place, which moves there."""
+        """Deliver up to ``count`` new entries (0: all), advancing the group's last ID."""
         request, group, stream, now_ms = self.request, self.group, self.stream, ctx.now_ms
         entries = stream.range(group.last_id + 1, count=count)
         for entry_id, _ in entries:
@@ -259,13 +261,13 @@ def _reading(ctx: Context, request: _Request, key: bytes, place: bytes) -> _Read
     return _Reading(request, key, stream, group, _NEW if place == b">" else exact_id(place))
 
 
-# Common parts
+# Shared by XREAD and XREADGROUP
 
 _Found = list[tuple[bytes, list[Reply]]]
 
 
 class _Request:
-    """The arguments of both commands. Raises an error for those that make no sense."""
+    """The parsed arguments of XREAD or XREADGROUP. The constructor raises Error if invalid."""
 
     def __init__(self, ctx: Context, name: bytes, args: Sequence[bytes]) -> None:
         self.name = name
@@ -283,7 +285,7 @@ class _Request:
             raise Error("ERR Missing GROUP option for XREADGROUP")
 
     def _parse(self, ctx: Context) -> bool:
-        """Read the options and keys; returns whether there was a GROUP."""
+        """Parse the options and keys; return whether GROUP was given."""
         args = self.args
         grouped = False
         at = 0
@@ -320,11 +322,15 @@ class _Request:
         return grouped
 
     def streams(self) -> zip[tuple[bytes, bytes]]:
-        """Each key with its ID."""
+        """Return the (key, ID argument) pairs."""
         return zip(self.keys, self.args[-len(self.keys) :], strict=True)
 
     def wait(self, starts: Sequence[int], again_ms: int = 0) -> Reply:
-        """What to return where nothing was found. ``starts`` replace ``$`` and ``+``."""
+        """Return the result of a read that found nothing: a Block with BLOCK, else a null array.
+
+        ``starts`` are the resolved IDs, which replace ``$`` and ``+`` when the command is retried.
+        ``again_ms``, if not 0, is a time on the monotonic clock at which to retry it.
+        """
         if self.deadline_ms is None:
             return NULL_ARRAY
         argv = None
@@ -349,7 +355,7 @@ class _Request:
 
 
 def _reply(ctx: Context, found: _Found) -> Reply:
-    """The streams with their entries: a map in RESP3, pairs in RESP2."""
+    """Build the reply from streams and their entries: a map in RESP3, pairs in RESP2."""
     if not ctx.resp3:
         return found
     by_key = dict(found)

@@ -1,14 +1,13 @@
-"""Streams: adding entries, reading ranges of them, and removing them.
+"""Stream commands: adding entries, reading ranges, trimming and deleting.
 
-The data structure is ``pyredis.types.streams``. Clients that follow a stream are served by
-``stream_reads``; consumer groups are made by ``stream_groups``, their pending entries handled by
-``stream_claims``, and ``stream_info`` describes all of it.
+``pyredis.types.streams`` has the data structure. XREAD and XREADGROUP are in ``stream_reads``,
+XGROUP in ``stream_groups``, pending entries in ``stream_claims``, and XINFO in ``stream_info``.
 
-What XADD and XTRIM did is propagated to the AOF and the replicas as a command that gives the same
-result whatever the time and wherever nodes begin: with the ID that the entry got, and with the
-length or the first ID that trimming has led to. With ACKED, where entries that are still needed
-stay between others that went, it is always the length: the oldest go first. What a primary
-sends is not checked for a LIMIT beside an exact threshold, which Redis leaves there.
+XADD and XTRIM are propagated in a form that depends neither on the clock nor on how entries are
+divided into nodes: with the ID that was assigned, and with the exact length or first ID that
+trimming produced. ACKED can leave gaps where entries are still needed, so its approximate trims are
+always propagated as a length, which removes the oldest first. A command from the primary may
+combine LIMIT with an exact threshold, because Redis leaves the LIMIT in when it propagates.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ from pyredis.types.streams import NODE_MAX_BYTES, Stream
 
 command = CommandGroup("stream", acl="stream")
 
-_LIMIT_NODES: Final = 100  # approximate trimming looks at so many full nodes at most
+_LIMIT_NODES: Final = 100  # default LIMIT of approximate trimming, in full nodes
 _LIMIT_DEFAULT: Final = 10_000
 _LIMIT_MAX: Final = 1_000_000
 
@@ -68,7 +67,7 @@ _LIMIT_MAX: Final = 1_000_000
     ],
 )
 def xadd(ctx: Context, key: bytes, *args: bytes) -> Reply:
-    """Appends an entry to a stream, perhaps trims the stream, and returns the entry's ID."""
+    """Appends an entry to a stream, optionally trims the stream, and returns the entry's ID."""
     trim: _Trim | None = None
     at, given, no_mkstream = 0, None, False
     if args[0] != b"*":
@@ -108,7 +107,10 @@ def xadd(ctx: Context, key: bytes, *args: bytes) -> Reply:
 
 
 def _next_id(last_id: int, given: tuple[int, bool] | None, now_ms: int) -> int:
-    """The ID of a new entry, from what was asked for: nothing, a time, or all of it."""
+    """Return the ID for a new entry. ``given`` comes from `_new_id`, or is None for ``*``.
+
+    Raises Error if the ID would not be greater than ``last_id``.
+    """
     if last_id == ID_MAX:
         raise Error("ERR The stream has exhausted the last possible ID, unable to add more items")
     if given is None:
@@ -124,7 +126,7 @@ def _next_id(last_id: int, given: tuple[int, bool] | None, now_ms: int) -> int:
 
 
 def _new_id(arg: bytes) -> tuple[int, bool]:
-    """An ID as XADD takes it: (ID, True), or (ID with 0, False) for ``ms-*``."""
+    """Parse XADD's ID: return (ID, True), or (ID with sequence number 0, False) for ``ms-*``."""
     parts = split_id(arg)
     if parts is not None and parts[1] == b"*":
         ms = parse_unsigned(parts[0])
@@ -154,7 +156,7 @@ def _new_id(arg: bytes) -> tuple[int, bool]:
     ],
 )
 def xtrim(ctx: Context, key: bytes, *args: bytes) -> Reply:
-    """Removes the oldest entries of a stream, to a length or up to an ID; returns how many."""
+    """Trims a stream to a maximum length or a minimum ID; returns the number of entries deleted."""
     trim = _Trim(ctx, args, adding=False)
     stream = ctx.db.write_as(key, Stream)
     if stream is None:
@@ -167,17 +169,17 @@ def xtrim(ctx: Context, key: bytes, *args: bytes) -> Reply:
 
 
 class _Trim:
-    """The options of XADD and XTRIM, up to an ID or to the end.
+    """The parsed options of XTRIM, or of XADD up to its ID.
 
-    ``by`` is the strategy, None for no trimming. ``given`` is an ID with whether its sequence
-    number was given; None for the automatic one.
+    ``by`` is MAXLEN, MINID, or None for no trimming. ``given`` is XADD's ID as `_new_id` returns
+    it, or None for ``*``. ``whole_nodes`` is set by ``~``, which asks for approximate trimming.
     """
 
     def __init__(self, ctx: Context, args: Sequence[bytes], adding: bool) -> None:
-        """Reads the options; raises an error for those that make no sense."""
+        """Parse the options, those of XADD if ``adding``. Raises Error for invalid ones."""
         self.args = args
         self.by: bytes | None = None
-        self.span = 0, 0  # where the strategy with its threshold stands
+        self.span = 0, 0  # the slice of args from MAXLEN or MINID through the threshold
         self.whole_nodes = False
         self.threshold = 0
         self.limit: int | None = None
@@ -227,7 +229,7 @@ class _Trim:
         return at
 
     def _check(self, ctx: Context, adding: bool) -> None:
-        """Refuse options that do not go together; find the limit."""
+        """Reject conflicting options, and determine the effective LIMIT."""
         if self.by is None:
             if self.limit:
                 raise Error(
@@ -235,7 +237,7 @@ class _Trim:
                 )
             if not adding:
                 raise Error("ERR syntax error, XTRIM must be called with a trimming strategy")
-        if ctx.ks.ignore_expiry:  # what the primary sends is to be done without ifs and buts
+        if ctx.ks.ignore_expiry:  # commands from the primary or the AOF trim without a limit
             self.limit = 0
         elif self.limit is not None:
             if not self.whole_nodes:
@@ -245,7 +247,7 @@ class _Trim:
             self.limit = min(limit or _LIMIT_DEFAULT, _LIMIT_MAX)
 
     def apply(self, stream: Stream) -> int:
-        """Trim the stream; returns how many entries went."""
+        """Trim the stream; return the number of entries removed."""
         if self.by is None:
             return 0
         if stream.groups and self.references in (DELETE_REFERENCES, ACKNOWLEDGED):
@@ -268,7 +270,7 @@ class _Trim:
         return len(removed)
 
     def exact_argv(self, stream: Stream) -> Sequence[bytes]:
-        """The options with which the stream becomes what it is now, wherever nodes begin."""
+        """Return the options to propagate, with ``~`` replaced by the exact threshold reached."""
         if self.by is None or not self.whole_nodes:
             return self.args[: self.end]
         has_gaps = self.references == ACKNOWLEDGED and bool(stream.groups)
@@ -276,7 +278,7 @@ class _Trim:
         by = b"MAXLEN" if has_gaps else self.args[start]
         if by.upper() == b"MAXLEN":
             reached = b"%d" % len(stream)
-        else:  # of an empty stream everything went
+        else:  # if the stream is now empty, the highest ID removes everything
             reached = format_id(stream.first_id if len(stream) else ID_MAX)
         return (*self.args[:start], by, b"=", reached, *self.args[stop : self.end])
 
@@ -301,7 +303,7 @@ def _length(arg: bytes) -> int:
     usage="key id [id ...]",
 )
 def xdel(ctx: Context, key: bytes, *ids: bytes) -> Reply:
-    """Removes entries by their IDs; returns how many there were."""
+    """Deletes stream entries by ID; returns the number deleted."""
     stream = ctx.db.write_as(key, Stream)
     if stream is None:
         return 0
@@ -322,7 +324,7 @@ def xdel(ctx: Context, key: bytes, *ids: bytes) -> Reply:
     history=[("7.0.0", "Takes `ENTRIESADDED` and `MAXDELETEDID`.")],
 )
 def xsetid(ctx: Context, key: bytes, last_id: bytes, *options: bytes) -> Reply:
-    """Sets what a stream remembers of entries that are gone. For replication and AOF files."""
+    """Sets a stream's last ID, entries-added counter and maximum deleted ID, for replication."""
     last = exact_id(last_id)
     entries_added: int | None = None
     max_deleted = 0
@@ -394,7 +396,7 @@ def xlen(ctx: Context, key: bytes) -> Reply:
     history=[("6.2.0", "`(id` leaves out an end of the interval.")],
 )
 def xrange(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) -> Reply:
-    """Returns the entries with IDs in an interval, the first ones first."""
+    """Returns the entries in a range of IDs, in ascending order."""
     return _range(ctx, key, interval_start(start), interval_end(end), options, False)
 
 
@@ -410,7 +412,7 @@ def xrange(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) 
     history=[("6.2.0", "`(id` leaves out an end of the interval.")],
 )
 def xrevrange(ctx: Context, key: bytes, end: bytes, start: bytes, *options: bytes) -> Reply:
-    """Returns the entries with IDs in an interval, the last ones first."""
+    """Returns the entries in a range of IDs, in descending order."""
     return _range(ctx, key, interval_start(start), interval_end(end), options, True)
 
 

@@ -1,11 +1,12 @@
-"""Strings, if: deleting by value, digests to compare by, and setting many keys at once.
+"""Conditional string commands (DELEX, MSETEX), and DIGEST.
 
-Comparing before writing makes a lock or an optimistic update one command: SET key new IFEQ old
-(in ``strings.py``), DELEX key IFEQ token. For large values a digest stands in for the value,
-IFDEQ and IFDNE: 64 bits of XXH3 in hexadecimal, which clients can compute themselves.
+Comparing and writing in one command is enough for a lock or an optimistic update: ``SET key new
+IFEQ old`` (in ``strings.py``) or ``DELEX key IFEQ token``. For large values, IFDEQ and IFDNE
+compare a digest instead: the 64-bit XXH3 hash in hexadecimal, which clients can also compute
+themselves.
 
-What was done is propagated without its condition: it was met here, and meets no other data
-elsewhere.
+These commands are propagated without their condition, since it has already been checked here and a
+replica has the same data.
 """
 
 from __future__ import annotations
@@ -59,7 +60,7 @@ def digest(ctx: Context, key: bytes) -> Reply:
     usage="key [IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest]",
 )
 def delex(ctx: Context, key: bytes, *args: bytes) -> Reply:
-    """Deletes a key, perhaps only if its string compares as asked; 1 if it was deleted."""
+    """Deletes a key, optionally only if its value meets a condition; returns 1 if deleted."""
     if args and len(args) != 2:
         raise Error("ERR wrong number of arguments for 'delex' command")
     db = ctx.db
@@ -95,9 +96,9 @@ def delex(ctx: Context, key: bytes, *args: bytes) -> Reply:
     "EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
 )
 def msetex(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
-    """Sets several strings with one expiry time, or none of them; 1 if they were set.
+    """Atomically sets several strings with a shared expiration time; returns 1 if they were set.
 
-    NX asks that none of the keys exists, XX that all do.
+    NX requires that none of the keys exists, XX that all of them do.
     """
     count = integer_in(numkeys, 1, _NUMKEYS_MAX, "ERR invalid numkeys value")
     if 2 * count > len(args):

@@ -1,17 +1,17 @@
-"""Strings: values, and bytes addressed by position.
+"""String commands: getting and setting values, byte ranges, and LCS.
 
-A value is ``bytes``; ``bytearray`` once it was changed in place; ``int`` after INCR (see
-``counters.py``). ``Database.read_string`` hides the difference from those who do not care. Two
-rules follow:
+A string is stored as ``bytes``, as a ``bytearray`` once it has been modified in place, or as an
+``int`` after INCR (see ``counters.py``). ``Database.read_string`` hides the difference. Two rules
+follow:
 
-* A ``bytearray`` never leaves as a reply: inside MULTI the reply is encoded only when later
-  commands may have changed it. It costs a copy, which encoding would have made anyway.
-* APPEND and SETRANGE turn a string into a ``bytearray`` at their first change (one copy), and
-  from then on cost what they touch. Redis' encoding ``raw`` is the same ratchet.
+* A ``bytearray`` is copied before it is returned as a reply, because inside MULTI a later
+  command could modify it before the reply is encoded. Encoding would have copied it anyway.
+* APPEND and SETRANGE convert a string to a ``bytearray`` on first use (one copy), and then cost
+  only the bytes that they touch. Like Redis' conversion to ``raw``, this is one-way.
 
-What depends on the clock is propagated as its outcome: SET with a time to live as
-``SET key value PXAT ms`` unless PXAT was said, GETEX as PEXPIREAT, PERSIST or DEL.
-Likewise a SET that compared with the old value is propagated without the comparison.
+Commands that depend on the clock are propagated as their outcome: SET with a TTL as ``SET key value
+PXAT ms`` (or unchanged, if it used PXAT), GETEX as PEXPIREAT, PERSIST or DEL. Likewise, a SET with
+IFEQ or another comparison is propagated without the comparison.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ TOO_LONG: Final = "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
 _BYTES_OR_NONE: Final = frozenset((bytes, type(None)))
 
 _LCS_CELL_BYTES: Final = 4
-"""What a cell of Redis' table takes, and with it the limit for the lengths of the strings."""
+"""The size of a cell in Redis' LCS table, which determines the limit on the string lengths."""
 _LCS_LENGTH_MAX: Final = 2**32 - 3
 
 
@@ -43,7 +43,7 @@ _LCS_LENGTH_MAX: Final = 2**32 - 3
 
 
 def as_reply(value: Value | None) -> bytes | None:
-    """A string value as it may be replied, a copy if it could change; raises WRONGTYPE."""
+    """Return a string value as immutable bytes, or None for a missing one. Raises WRONGTYPE."""
     kind = type(value)
     if kind is bytes or value is None:
         return value
@@ -55,15 +55,15 @@ def as_reply(value: Value | None) -> bytes | None:
 
 
 def check_length(ctx: Context, size: int) -> None:
-    """Raise the error for a string that would become longer than proto-max-bulk-len."""
-    if size > ctx.config.proto_max_bulk_len and not ctx.session.trusted:  # accepted elsewhere
+    """Raise Error if ``size`` exceeds proto-max-bulk-len, unless run by the primary or the AOF."""
+    if size > ctx.config.proto_max_bulk_len and not ctx.session.trusted:
         raise Error(TOO_LONG)
 
 
 def editable(db: Database, key: bytes, value: bytes | bytearray | None) -> bytearray:
-    """The string at ``key``, just looked up, as a bytearray that is the stored value.
+    """Return the string ``value``, just looked up at ``key``, as the stored, mutable bytearray.
 
-    A missing one is created empty. The caller changes it and says so with ``changed``.
+    A missing string is created empty. After modifying it, the caller must call ``db.changed``.
     """
     if type(value) is bytearray:
         return value
@@ -133,7 +133,7 @@ def get(ctx: Context, key: bytes) -> Reply:
     at_once=_set_at_once,
 )
 def set_(ctx: Context, key: bytes, value: bytes, *options: bytes) -> Reply:
-    """Sets the string value of a key, whatever it held before."""
+    """Sets the string value of a key, overwriting a value of any type."""
     if options:
         return _set_with(ctx, key, value, options)
     ctx.db.store(key, value, "set")
@@ -147,9 +147,10 @@ _GETEX_LIFETIMES: Final = _TIMED | {b"PERSIST"}
 
 
 class Options(NamedTuple):
-    """The options of SET and its kin, words in capitals, empty where none was given.
+    """The parsed options of SET, GETEX or MSETEX. Keywords are uppercase, and empty if absent.
 
-    The operand is what followed a comparison, the amount what followed EX, PX, EXAT or PXAT.
+    ``operand`` is the argument of a comparison such as IFEQ. ``lifetime`` is the expiration
+    keyword, and ``amount`` the argument of EX, PX, EXAT or PXAT.
     """
 
     condition: bytes = b""
@@ -162,10 +163,11 @@ class Options(NamedTuple):
 def parse_options(
     words: tuple[bytes, ...], lifetimes: frozenset[bytes], compares: bool = True
 ) -> Options:
-    """Returns the options of SET, GETEX or MSETEX, whose lifetimes are ``lifetimes``.
+    """Parse the options of SET, GETEX or MSETEX; ``lifetimes`` are its expiration keywords.
 
-    An option may be repeated but not contradicted. Raises a syntax error. NX and XX are known
-    where KEEPTTL is; GET, IFEQ, IFNE, IFDEQ and IFDNE where the command also compares.
+    NX and XX are accepted if KEEPTTL is in ``lifetimes``. GET, IFEQ, IFNE, IFDEQ and IFDNE also
+    need ``compares``. Options other than comparisons may be repeated; unknown or conflicting ones
+    raise a syntax error.
     """
     condition = operand = lifetime = b""
     amount: bytes | None = None
@@ -200,7 +202,7 @@ def parse_options(
 
 
 def compare(ctx: Context, value: bytes, condition: bytes, operand: bytes) -> bool:
-    """Whether a comparison holds for a string: with a value, or with what DIGEST says of it."""
+    """Return whether a string meets an IFEQ, IFNE, IFDEQ or IFDNE condition."""
     if condition == b"IFEQ" or condition == b"IFNE":
         return (value == operand) is (condition == b"IFEQ")
     if len(operand) != DIGEST_LENGTH:
@@ -209,10 +211,10 @@ def compare(ctx: Context, value: bytes, condition: bytes, operand: bytes) -> boo
 
 
 def digest_of(ctx: Context, value: bytes) -> bytes:
-    """The hash of a string as DIGEST shows it.
+    """Return the XXH3 hash of a string as 16 hexadecimal digits, as DIGEST does.
 
-    The commands that ask for one count as fast, but a long value takes long: so the client's turn
-    may end after it.
+    Hashing a long value is slow, although the commands that need it are flagged as fast. In that
+    case ``work_pending`` is set, so that the engine may serve other clients after this command.
     """
     if len(value) > _HASHED_AT_ONCE_BYTES:
         ctx.ks.work_pending = True
@@ -220,7 +222,10 @@ def digest_of(ctx: Context, value: bytes) -> bytes:
 
 
 def expiry_ms(ctx: Context, unit: bytes, amount: bytes, name: str) -> int:
-    """The absolute time that EX, PX, EXAT or PXAT mean; raises unless 0 < time < 2**63."""
+    """Convert the argument of EX, PX, EXAT or PXAT to a Unix time in ms.
+
+    Raises Error unless the argument is positive and the result is below 2**63.
+    """
     time = integer(amount)
     if unit == b"EX" or unit == b"EXAT":
         time *= 1000
@@ -232,7 +237,7 @@ def expiry_ms(ctx: Context, unit: bytes, amount: bytes, name: str) -> int:
 
 
 def _set_with(ctx: Context, key: bytes, value: bytes, words: tuple[bytes, ...]) -> Reply:
-    """SET with options. Returns OK, None where a condition forbids it, with GET the old value."""
+    """Run SET with options. Return OK, None if the condition fails, or with GET the old value."""
     condition, operand, get_old, lifetime, amount = parse_options(words, SET_LIFETIMES)
     when_ms = 0 if amount is None else expiry_ms(ctx, lifetime, amount, "set")
     db = ctx.db
@@ -256,7 +261,7 @@ def _set_with(ctx: Context, key: bytes, value: bytes, words: tuple[bytes, ...]) 
         return reply if get_old else None
     if when_ms:
         put_until(ctx, key, value, when_ms)
-        if lifetime != b"PXAT" or condition in COMPARISONS:  # else it can go on as it came
+        if lifetime != b"PXAT" or condition in COMPARISONS:  # else propagate it unchanged
             _tell_until(ctx, key, value, when_ms)
         return reply
     if lifetime:
@@ -272,7 +277,7 @@ def _set_with(ctx: Context, key: bytes, value: bytes, words: tuple[bytes, ...]) 
 
 
 def put_until(ctx: Context, key: bytes, value: bytes, when_ms: int) -> None:
-    """Set a value with an expiry time. The caller propagates it, with that time."""
+    """Store a value that expires at Unix time ``when_ms``. The caller must propagate that time."""
     db = ctx.db
     db.put(key, value)
     db.set_expiry(key, when_ms)
@@ -301,7 +306,7 @@ def _set_until(ctx: Context, key: bytes, value: bytes, when_ms: int) -> None:
     deprecated_since="2.6.12",
 )
 def setnx(ctx: Context, key: bytes, value: bytes) -> Reply:
-    """Sets a string only where no key is yet; 1 if it was set."""
+    """Sets a string only if the key does not exist; returns 1 if it was set."""
     db = ctx.db
     if db.write(key) is not None:
         return 0
@@ -581,7 +586,7 @@ def getrange(ctx: Context, key: bytes, start: bytes, end: bytes) -> Reply:
         return b""
     if high < 0:
         if low < 0 and low > high:
-            return b""  # though -1 -5 would meet at 0 in a very short string
+            return b""  # checked first: in a very short string both would be clamped to 0
         high = max(high + len(value), 0)
     if low < 0:
         low = max(low + len(value), 0)
@@ -617,10 +622,10 @@ def substr(ctx: Context, key: bytes, start: bytes, end: bytes) -> Reply:
     usage="key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
 )
 def lcs(ctx: Context, key1: bytes, key2: bytes, *words: bytes) -> Reply:
-    """Returns the longest common subsequence of two strings, its length, or where it lies.
+    """Returns the longest common subsequence of two strings, its length, or its positions.
 
-    The limit on the lengths is Redis' own, which depends on the memory of its table, so that
-    the same inputs are refused. See ``pyredis.types.lcs`` for what is done instead.
+    The string lengths are limited by the memory that Redis' table would need, so that both servers
+    reject the same inputs. ``pyredis.types.lcs`` describes the algorithm that is used here.
     """
     values = ctx.db.read(key1), ctx.db.read(key2)
     a, b = [_lcs_operand(value) for value in values]

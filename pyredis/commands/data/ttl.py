@@ -1,8 +1,8 @@
-"""Times to live.
+"""Key expiration commands: EXPIRE, TTL, PERSIST and their variants.
 
-Whatever form the time comes in, it is kept as an absolute Unix time in milliseconds and propagated
-to replicas and the AOF as such (PEXPIREAT), so that it means the same there and later. A time
-in the past deletes the key at once, which is propagated as a deletion.
+An expiration time is always stored as an absolute Unix time in milliseconds. It is propagated that
+way too (PEXPIREAT), so it means the same on a replica and when the AOF is replayed. A time in the
+past deletes the key immediately, which is propagated as a deletion.
 """
 
 from __future__ import annotations
@@ -90,7 +90,10 @@ def _expire(
     base_ms: int,
     unit_ms: int,
 ) -> int:
-    """1 if the key got its new time (or was deleted, the time being past), else 0."""
+    """Run EXPIRE or a variant: the key expires at ``base_ms + arg * unit_ms``.
+
+    Returns 1 if the time was set, or was in the past and the key deleted; otherwise 0.
+    """
     wanted = _conditions(conditions) if conditions else frozenset()
     when_ms = integer(arg) * unit_ms
     if not INT64_MIN <= when_ms <= INT64_MAX - base_ms:
@@ -116,7 +119,7 @@ def _expire(
 
 
 def _conditions(args: tuple[bytes, ...]) -> frozenset[bytes]:
-    """The conditions asked for; raises for unknown and for contradicting ones."""
+    """Parse the NX, XX, GT and LT options. Raises Error for unknown or conflicting ones."""
     for arg in args:
         if arg.upper() not in _CONDITIONS:
             raise Error(b"ERR Unsupported option " + c_string(arg))
@@ -129,7 +132,10 @@ def _conditions(args: tuple[bytes, ...]) -> frozenset[bytes]:
 
 
 def _holds(wanted: frozenset[bytes], now_ms: int | None, new_ms: int) -> bool:
-    """Whether an expiry may be replaced. No expiry is later than every other."""
+    """Return whether NX, XX, GT and LT allow replacing the expiration time ``now_ms``.
+
+    ``now_ms`` is None for a key without a TTL, which counts as an infinite one.
+    """
     if b"NX" in wanted and now_ms is not None:
         return False
     if b"XX" in wanted and now_ms is None:
@@ -202,7 +208,7 @@ def pexpiretime(ctx: Context, key: bytes) -> Reply:
 
 
 def _when_ms(ctx: Context, key: bytes) -> int:
-    """When the key expires; -1 for never, -2 for no such key."""
+    """Return the key's expiration as Unix time in ms; -1 if it has none, -2 if it is missing."""
     db = ctx.db
     if db.look(key) is None:
         return -2

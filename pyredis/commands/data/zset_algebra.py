@@ -1,17 +1,17 @@
 """Unions, intersections and differences of sorted sets.
 
-A *source* is an input with its weight. Plain sets are sources too: each of their members has the
-score 1. What comes out is a dict from member to score, sorted only when it is replied or stored.
+A *source* is an input key with its weight. A plain set can be a source; its members all have score
+1. The result is a dict from member to score, sorted only when it is returned or stored.
 
-Three rules keep infinities from becoming NaN, as in Redis:
+As in Redis, three rules keep infinite scores from producing NaN:
 
-    1. A product of weight and score that is NaN (0 * inf) starts a sum, minimum or maximum as 0.
-    2. A sum that is NaN (inf - inf) is 0.
-    3. An intersection does not apply rule 1 to the second and later sources: a NaN among them
-       makes a sum 0 by rule 2, and loses against any minimum or maximum.
+    1. If weight * score is NaN (0 * inf), it counts as 0.
+    2. If a sum is NaN (inf - inf), it becomes 0.
+    3. An intersection applies rule 1 only to its first source. A NaN from a later source
+       makes a sum 0 by rule 2, and is ignored by MIN and MAX.
 
-Unions and intersections take the smaller sources first, so an intersection has to look up the
-members of the smallest one only. The order also decides how sums of fractions are rounded.
+Unions and intersections process the smaller sources first, so an intersection looks up only the
+members of the smallest one. This order also determines how floating-point sums are rounded.
 """
 
 from __future__ import annotations
@@ -59,13 +59,13 @@ _DIFF_COST: Final = (
 
 @dataclass
 class Source:
-    """An input: a sorted set's dict of scores, or a set's dict of members; and a weight."""
+    """An input with its weight. ``held`` maps members to scores, or to None for a plain set."""
 
     held: dict[bytes, float] | dict[bytes, None]
     weight: float = 1.0
 
     def weighted(self) -> dict[bytes, float]:
-        """A new dict of the members and their weighted scores, 0 for NaN (rule 1). O(n)."""
+        """Return a new dict of members and weighted scores, with 0 in place of NaN. O(n)."""
         weight = self.weight
         if next(iter(self.held.values()), None) is None:
             return dict.fromkeys(self.held, weight)
@@ -78,20 +78,20 @@ class Source:
         }
 
     def scores(self, members: list[bytes]) -> list[float]:
-        """The weighted scores of some members, NaN among them. O(n)."""
+        """Return the weighted scores of the given members; they may include NaN. O(n)."""
         weight, held = self.weight, self.held
         found = [held[member] for member in members]
         return [weight if score is None else weight * score for score in found]
 
 
 def add(a: float, b: float) -> float:
-    """The sum, 0 for NaN (rule 2)."""
+    """Return a + b, or 0 if the sum is NaN (inf - inf)."""
     total = a + b
     return 0.0 if total != total else total
 
 
-# The built-in min and max keep their first argument unless the second is really better, so
-# they prefer it to NaN.
+# The built-in min and max keep their first argument unless the second is strictly better,
+# so they ignore a NaN in second place.
 _COMBINES: Final[dict[bytes, Combine]] = {b"SUM": add, b"MIN": min, b"MAX": max}
 
 
@@ -100,7 +100,7 @@ def _smallest_first(sources: list[Source]) -> list[Source]:
 
 
 def union(sources: list[Source], combine: Combine) -> dict[bytes, float]:
-    """The members of any source, scores combined. O(n) for all members together."""
+    """Return the union as a dict of members and combined scores. O(total number of members)."""
     result: dict[bytes, float] = {}
     for source in _smallest_first(sources):
         if not result:
@@ -113,9 +113,9 @@ def union(sources: list[Source], combine: Combine) -> dict[bytes, float]:
 
 
 def common(sources: list[Source]) -> Iterable[bytes]:
-    """Yields the members that all sources have.
+    """Yield the members that are in every source.
 
-    O(n * k) for n members of the smallest of k sources; stopping early saves the rest.
+    O(n * k) for k sources, the smallest of which has n members. Stopping early skips the rest.
     """
     smallest, *others = _smallest_first(sources)
     different = {id(other.held): other.held for other in others if other.held is not smallest.held}
@@ -123,7 +123,7 @@ def common(sources: list[Source]) -> Iterable[bytes]:
 
 
 def intersection(sources: list[Source], combine: Combine) -> dict[bytes, float]:
-    """The members that all sources have, scores combined. O(n * k), as ``common``."""
+    """Return the intersection as a dict of members and combined scores. O(n * k), as ``common``."""
     smallest, *others = _smallest_first(sources)
     members = list(common(sources))
     totals = [0.0 if score != score else score for score in smallest.scores(members)]
@@ -141,9 +141,10 @@ def intersection(sources: list[Source], combine: Combine) -> dict[bytes, float]:
 
 
 def difference(sources: list[Source]) -> dict[bytes, float]:
-    """The members of the first source that no other has.
+    """Return the members of the first source that are in no other, with their scores.
 
-    Of each other source and what is left, the smaller one is walked: O(all members) at worst.
+    Each step iterates over the smaller of the next source and the result so far, so the worst case
+    is O(total number of members).
     """
     kept = sources[0].weighted()
     for source in sources[1:]:
@@ -160,7 +161,7 @@ def difference(sources: list[Source]) -> dict[bytes, float]:
 
 
 class Request(NamedTuple):
-    """A parsed command."""
+    """The parsed arguments of ZUNION, ZINTER, ZDIFF or one of their variants."""
 
     sources: list[Source]
     combine: Combine
@@ -169,7 +170,7 @@ class Request(NamedTuple):
 
 
 def _parse(ctx: Context, name: str, args: tuple[bytes, ...], allowed: frozenset[bytes]) -> Request:
-    """The arguments from numkeys on. Keys are looked up before the options are read."""
+    """Parse the arguments from numkeys on. The keys are looked up before the options are parsed."""
     count = integer(args[0])
     if count < 1:
         raise Error(f"ERR at least 1 input key is needed for '{name}' command")
@@ -213,7 +214,7 @@ def _source(ctx: Context, key: bytes) -> Source:
 
 
 def _reply(ctx: Context, request: Request, result: dict[bytes, float]) -> Reply:
-    """The members from the lowest score to the highest."""
+    """Build the reply: the members by ascending score, with the scores if WITHSCORES was given."""
     scores, members = in_order(result.values(), result)
     return with_scores(ctx, zip(scores, members, strict=True)) if request.scored else members
 
@@ -232,7 +233,7 @@ def _reply(ctx: Context, request: Request, result: dict[bytes, float]) -> Reply:
     "[AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]",
 )
 def zunion(ctx: Context, *args: bytes) -> Reply:
-    """Returns the members that any of several sorted sets has."""
+    """Returns the union of sorted sets."""
     request = _parse(ctx, "zunion", args, _WEIGHTED | _SCORED)
     return _reply(ctx, request, union(request.sources, request.combine))
 
@@ -248,7 +249,7 @@ def zunion(ctx: Context, *args: bytes) -> Reply:
     "[AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]",
 )
 def zinter(ctx: Context, *args: bytes) -> Reply:
-    """Returns the members that all of several sorted sets have."""
+    """Returns the intersection of sorted sets."""
     request = _parse(ctx, "zinter", args, _WEIGHTED | _SCORED)
     return _reply(ctx, request, intersection(request.sources, request.combine))
 
@@ -263,7 +264,7 @@ def zinter(ctx: Context, *args: bytes) -> Reply:
     usage="numkeys key [key ...] [WITHSCORES]",
 )
 def zdiff(ctx: Context, *args: bytes) -> Reply:
-    """Returns the members that the first of several sorted sets has and no other."""
+    """Returns the difference between the first sorted set and the others."""
     request = _parse(ctx, "zdiff", args, _SCORED)
     return _reply(ctx, request, difference(request.sources))
 
@@ -280,7 +281,7 @@ def zdiff(ctx: Context, *args: bytes) -> Reply:
     "[AGGREGATE <SUM | MIN | MAX>]",
 )
 def zunionstore(ctx: Context, destination: bytes, *args: bytes) -> Reply:
-    """Stores what any of several sorted sets has, and returns the number of members."""
+    """Stores the union of sorted sets in a key, and returns its size."""
     request = _parse(ctx, "zunionstore", args, _WEIGHTED)
     result = union(request.sources, request.combine)
     return store(ctx, destination, result, "zunionstore")
@@ -297,7 +298,7 @@ def zunionstore(ctx: Context, destination: bytes, *args: bytes) -> Reply:
     "[AGGREGATE <SUM | MIN | MAX>]",
 )
 def zinterstore(ctx: Context, destination: bytes, *args: bytes) -> Reply:
-    """Stores what all of several sorted sets have, and returns the number of members."""
+    """Stores the intersection of sorted sets in a key, and returns its size."""
     request = _parse(ctx, "zinterstore", args, _WEIGHTED)
     result = intersection(request.sources, request.combine)
     return store(ctx, destination, result, "zinterstore")
@@ -313,7 +314,7 @@ def zinterstore(ctx: Context, destination: bytes, *args: bytes) -> Reply:
     usage="destination numkeys key [key ...]",
 )
 def zdiffstore(ctx: Context, destination: bytes, *args: bytes) -> Reply:
-    """Stores what the first of several sorted sets has and no other; returns the number."""
+    """Stores the difference between the first sorted set and the others; returns its size."""
     request = _parse(ctx, "zdiffstore", args, frozenset())
     return store(ctx, destination, difference(request.sources), "zdiffstore")
 
@@ -329,6 +330,6 @@ def zdiffstore(ctx: Context, destination: bytes, *args: bytes) -> Reply:
     usage="numkeys key [key ...] [LIMIT limit]",
 )
 def zintercard(ctx: Context, *args: bytes) -> Reply:
-    """Returns how many members all of several sorted sets have, counting up to a limit."""
+    """Returns the size of the intersection of sorted sets, optionally only up to a limit."""
     request = _parse(ctx, "zintercard", args, _LIMITED)
     return len(list(islice(common(request.sources), request.limit or None)))

@@ -1,7 +1,7 @@
-"""Popping from either end of a sorted set, at once or after waiting for one.
+"""Popping the lowest or highest scores from a sorted set, with or without blocking.
 
-The *highest* end is that of the highest scores. A pop that had to choose a key, or to wait, is
-propagated to the AOF and the replicas as the ZPOPMIN or ZPOPMAX of what it found.
+``highest`` selects the end with the highest scores. A command that blocks or chooses among several
+keys is propagated to the AOF and the replicas as a ZPOPMIN or ZPOPMAX of the chosen key.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ def zpopmax(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) 
 def _pop_many(
     ctx: Context, key: bytes, count: bytes, more: tuple[bytes, ...], highest: bool
 ) -> Reply:
-    """ZPOPMIN and ZPOPMAX with a count."""
+    """Run ZPOPMIN or ZPOPMAX with a count argument."""
     if more:
         syntax_error()
     number = positive(count)
@@ -89,7 +89,7 @@ def _pop_many(
 
 
 def _pop(db: Database, key: bytes, zset: ZSet, highest: bool, count: int) -> list[Entry]:
-    """Take up to `count` >= 1 entries from one end, the outermost first."""
+    """Pop up to `count` (at least 1) entries from one end, and delete the key if it is emptied."""
     entries = zset.pop_many(highest, count)
     removed(db, key, zset, _POPPED[highest], len(entries))
     return entries
@@ -106,7 +106,7 @@ def _pop(db: Database, key: bytes, zset: ZSet, highest: bool, count: int) -> lis
     usage="numkeys key [key ...] <MIN | MAX> [COUNT count]",
 )
 def zmpop(ctx: Context, *args: bytes) -> Reply:
-    """Removes and returns entries from one end of the first of several sets that has any."""
+    """Pops the lowest- or highest-scoring members from the first non-empty sorted set."""
     keys, highest, count = _multi_pop_args(args)
     return _pop_first(ctx, keys, highest, count) or NULL_ARRAY
 
@@ -122,7 +122,7 @@ def zmpop(ctx: Context, *args: bytes) -> Reply:
     usage="timeout:double numkeys key [key ...] <MIN | MAX> [COUNT count]",
 )
 def bzmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply:
-    """Removes and returns entries of the first set that has any; waits while none has."""
+    """Pops members from the first non-empty sorted set; blocks while all are empty."""
     keys, highest, count = _multi_pop_args(args)
     deadline_ms = timeout_deadline_ms(ctx, timeout)
     popped = _pop_first(ctx, keys, highest, count)
@@ -130,7 +130,7 @@ def bzmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply:
 
 
 def _multi_pop_args(args: tuple[bytes, ...]) -> tuple[tuple[bytes, ...], bool, int]:
-    """Keys, end (True: the highest) and count of ZMPOP and BZMPOP, from numkeys on."""
+    """Parse the arguments of ZMPOP or BZMPOP, from numkeys on, into (keys, highest, count)."""
     key_count = integer_in(args[0], 1, INT64_MAX, "ERR numkeys should be greater than 0")
     if key_count + 1 >= len(args):
         syntax_error()
@@ -149,7 +149,7 @@ def _multi_pop_args(args: tuple[bytes, ...]) -> tuple[tuple[bytes, ...], bool, i
 
 
 def _pop_first(ctx: Context, keys: Sequence[bytes], highest: bool, count: int) -> Reply:
-    """Pop from the first set there is; None if there is none."""
+    """Pop from the first sorted set that exists and return [key, entries]; None if none exists."""
     for key in keys:
         zset = ctx.db.write_as(key, ZSet)
         if zset is not None:
@@ -170,9 +170,9 @@ def _pop_first(ctx: Context, keys: Sequence[bytes], highest: bool, count: int) -
     history=[("6.0.0", "The timeout may have a fraction.")],
 )
 def bzpopmin(ctx: Context, *args: bytes) -> Reply:
-    """Removes and returns the entry with the lowest score of the first set that has any.
+    """Removes and returns the lowest-scoring member of the first non-empty sorted set.
 
-    Waits while none has.
+    Blocks while all are empty.
     """
     return _await_one(ctx, args, highest=False)
 
@@ -188,15 +188,15 @@ def bzpopmin(ctx: Context, *args: bytes) -> Reply:
     history=[("6.0.0", "The timeout may have a fraction.")],
 )
 def bzpopmax(ctx: Context, *args: bytes) -> Reply:
-    """Removes and returns the entry with the highest score of the first set that has any.
+    """Removes and returns the highest-scoring member of the first non-empty sorted set.
 
-    Waits while none has.
+    Blocks while all are empty.
     """
     return _await_one(ctx, args, highest=True)
 
 
 def _await_one(ctx: Context, args: tuple[bytes, ...], highest: bool) -> Reply:
-    """Pop one entry from the first set there is, or wait for one of the keys."""
+    """Pop one entry from the first sorted set that exists, or block on all the keys."""
     keys = args[:-1]
     deadline_ms = timeout_deadline_ms(ctx, args[-1])
     for key in keys:

@@ -1,13 +1,12 @@
-"""Sorted sets by ranges: of ranks, of scores, of members with equal scores.
+"""Sorted set commands on ranges: by rank, by score, or lexicographical.
 
-All commands here are one idea. The two ends of a range are parsed first, for a wrong one is an
-error even if the key is missing, into a *finder*: a function from a sorted set to the interval
-of ranks, counted from the lowest entry, that lie in the range. Finding takes O(log n). What is
-read, counted or removed then is a slice, so only what is wanted is ever touched; LIMIT cuts the
-interval before.
+All of them work the same way. The two bounds are parsed first, because an invalid bound is an error
+even if the key is missing. The result is a *finder*: a function that takes a sorted set and returns
+the half-open interval of ranks in the range, in O(log n). LIMIT narrows that interval, and the
+command then reads, counts or removes only that slice.
 
-ZRANGE in its present form can do what ZREVRANGE, ZRANGEBYSCORE, ZRANGEBYLEX and their reverse
-forms do. Those accept the same options, but for what their names have settled already.
+Since Redis 6.2, ZRANGE can do everything that ZREVRANGE, ZRANGEBYSCORE, ZRANGEBYLEX and their
+reverse forms do. Those accept the same options, except the ones that their names imply.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ _REMOVAL_COST: Final = (
 
 
 class By(Enum):
-    """What the ends of a range are."""
+    """The kind of a range's bounds: ranks, scores, or members in lexicographical order."""
 
     RANK = 0
     SCORE = 1
@@ -53,7 +52,7 @@ class By(Enum):
 
 
 class Query(NamedTuple):
-    """What is asked of a range, besides its ends."""
+    """The options of a range command: BYSCORE or BYLEX, REV, LIMIT and WITHSCORES."""
 
     by: By
     reverse: bool
@@ -62,11 +61,11 @@ class Query(NamedTuple):
     scored: bool
 
 
-# Ends of ranges
+# Parsing bounds
 
 
 def rank_interval(start: int, stop: int, length: int) -> tuple[int, int]:
-    """The half-open interval within 0 .. length of two inclusive, perhaps negative, indices."""
+    """Convert inclusive, possibly negative indexes to a half-open interval of ranks."""
     if start < 0:
         start = max(0, start + length)
     if stop < 0:
@@ -75,7 +74,10 @@ def rank_interval(start: int, stop: int, length: int) -> tuple[int, int]:
 
 
 def by_rank(first_index: bytes, last_index: bytes, reverse: bool = False) -> Finder:
-    """Finds ranks; with `reverse` they count from the highest entry. Raises for no integers."""
+    """Return the finder for a range of ranks, counted from the highest score if `reverse`.
+
+    Raises Error if a bound is not an integer.
+    """
     start, stop = integer(first_index), integer(last_index)
 
     def find(zset: ZSet) -> tuple[int, int]:
@@ -87,7 +89,7 @@ def by_rank(first_index: bytes, last_index: bytes, reverse: bool = False) -> Fin
 
 
 def by_score(low: bytes, high: bytes) -> Finder:
-    """Finds scores; raises for bounds that are none."""
+    """Return the finder for a range of scores. Raises Error for an invalid bound."""
     try:
         bounds = *parse_score_bound(low), *parse_score_bound(high)
     except ValueError:
@@ -96,7 +98,10 @@ def by_score(low: bytes, high: bytes) -> Finder:
 
 
 def by_lex(low: bytes, high: bytes) -> Finder:
-    """Finds members, supposing that all scores are equal; raises for bounds that are none."""
+    """Return the finder for a lexicographical range, which assumes that all scores are equal.
+
+    Raises Error for an invalid bound.
+    """
     try:
         bounds = parse_lex_bound(low), parse_lex_bound(high)
     except ValueError:
@@ -105,7 +110,7 @@ def by_lex(low: bytes, high: bytes) -> Finder:
 
 
 def _finder(query: Query, start: bytes, stop: bytes) -> Finder:
-    """The finder for two ends as written: a reverse range names its high end first."""
+    """Return the finder for a command's bounds. A reverse score or lex range gives max first."""
     if query.by is By.RANK:
         return by_rank(start, stop, query.reverse)
     low, high = (stop, start) if query.reverse else (start, stop)
@@ -121,7 +126,7 @@ def _parse(
     reverse: bool | None = None,
     stores: bool = False,
 ) -> Query:
-    """The options behind the ends. None for `by` or `reverse` means: an option may say so."""
+    """Parse the options after the bounds. If `by` or `reverse` is None, an option may set it."""
     offset, limit = 0, _NO_LIMIT
     scored = False
     at = 0
@@ -155,7 +160,7 @@ def _parse(
 
 
 def _interval(zset: ZSet, query: Query, find: Finder) -> tuple[int, int]:
-    """The ranks of the range, as far as LIMIT leaves them. O(log n)."""
+    """Return the half-open interval of ranks in the range, after applying LIMIT. O(log n)."""
     start, stop = find(zset)
     if query.by is not By.RANK and (query.offset or query.limit >= 0):
         return _cut(start, stop, query)
@@ -163,13 +168,13 @@ def _interval(zset: ZSet, query: Query, find: Finder) -> tuple[int, int]:
 
 
 def _select(zset: ZSet, query: Query, find: Finder) -> list[Entry]:
-    """The entries in the range, in the order asked for. O(log n + k) for k of them."""
+    """Return the entries in the range, in the requested order. O(log n + k) for k entries."""
     entries = zset.range_by_rank(*_interval(zset, query, find))
     return entries[::-1] if query.reverse else entries
 
 
 def _cut(start: int, stop: int, query: Query) -> tuple[int, int]:
-    """What LIMIT leaves of an interval; nothing for a negative offset."""
+    """Apply LIMIT to an interval of ranks. A negative offset gives an empty interval."""
     offset, limit = query.offset, query.limit
     if offset < 0:
         return start, start
@@ -181,7 +186,7 @@ def _cut(start: int, stop: int, query: Query) -> tuple[int, int]:
 
 
 def _range(ctx: Context, key: bytes, start: bytes, stop: bytes, query: Query) -> Reply:
-    """The reply of all commands that read a range."""
+    """Read a range and build the reply, for ZRANGE and its variants."""
     find = _finder(query, start, stop)
     zset = ctx.db.read_as(key, ZSet)
     if zset is None:
@@ -203,7 +208,7 @@ def _range(ctx: Context, key: bytes, start: bytes, stop: bytes, query: Query) ->
     history=[("6.2.0", "Takes the `REV`, `BYSCORE`, `BYLEX` and `LIMIT` options.")],
 )
 def zrange(ctx: Context, key: bytes, start: bytes, stop: bytes, *options: bytes) -> Reply:
-    """Returns the members within a range of ranks, of scores or of members."""
+    """Returns the members in a range of ranks, a range of scores or a lexicographical range."""
     if options:
         return _range(ctx, key, start, stop, _parse(options))
     low, high = integer(start), integer(stop)
@@ -276,7 +281,7 @@ def zrevrangebyscore(ctx: Context, key: bytes, high: bytes, low: bytes, *options
     deprecated_since="6.2.0",
 )
 def zrangebylex(ctx: Context, key: bytes, low: bytes, high: bytes, *options: bytes) -> Reply:
-    """Returns the members between two others, of a set whose scores are all equal."""
+    """Returns the members in a lexicographical range. All scores must be equal."""
     return _range(ctx, key, low, high, _parse(options, By.LEX, reverse=False))
 
 
@@ -292,7 +297,7 @@ def zrangebylex(ctx: Context, key: bytes, low: bytes, high: bytes, *options: byt
     deprecated_since="6.2.0",
 )
 def zrevrangebylex(ctx: Context, key: bytes, high: bytes, low: bytes, *options: bytes) -> Reply:
-    """Returns the members between two others, of a set with equal scores, the last first."""
+    """Returns the members in a lexicographical range, in reverse. All scores must be equal."""
     return _range(ctx, key, high, low, _parse(options, By.LEX, reverse=True))
 
 
@@ -321,7 +326,7 @@ def zrangestore(
 
 
 def _count(ctx: Context, key: bytes, find: Finder) -> int:
-    """How many entries are in the range. O(log n)."""
+    """Return the number of entries in the range. O(log n)."""
     zset = ctx.db.read_as(key, ZSet)
     if zset is None:
         return 0
@@ -353,7 +358,7 @@ def zcount(ctx: Context, key: bytes, low: bytes, high: bytes) -> Reply:
     usage="key min max",
 )
 def zlexcount(ctx: Context, key: bytes, low: bytes, high: bytes) -> Reply:
-    """Counts the members between two others, of a set whose scores are all equal."""
+    """Counts the members in a lexicographical range. All scores must be equal."""
     return _count(ctx, key, by_lex(low, high))
 
 
@@ -361,7 +366,7 @@ def zlexcount(ctx: Context, key: bytes, low: bytes, high: bytes) -> Reply:
 
 
 def _remove(ctx: Context, key: bytes, find: Finder, event: str) -> int:
-    """Remove the entries in the range; returns how many there were."""
+    """Remove the entries in the range; return the number removed."""
     zset = ctx.db.write_as(key, ZSet)
     if zset is None:
         return 0
@@ -409,5 +414,5 @@ def zremrangebyscore(ctx: Context, key: bytes, low: bytes, high: bytes) -> Reply
     usage="key min max",
 )
 def zremrangebylex(ctx: Context, key: bytes, low: bytes, high: bytes) -> Reply:
-    """Removes the members between two others; returns how many there were."""
+    """Removes the members in a lexicographical range; returns the number removed."""
     return _remove(ctx, key, by_lex(low, high), "zremrangebylex")

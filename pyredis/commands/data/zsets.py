@@ -1,12 +1,12 @@
-"""Sorted sets, member by member: adding, removing, scores and ranks.
+"""Sorted set commands on individual members: adding, removing, scores and ranks.
 
-The data structure is ``pyredis.types.zset``. Its ends are popped by ``zset_pops``, its ranges
-read by ``zset_ranges``, unions and the like are made by ``zset_algebra``. Words: a *member* has
-a *score*; an *entry* is (score, member).
+``pyredis.types.zset`` has the data structure. Pops are in ``zset_pops``, ranges in ``zset_ranges``,
+and unions, intersections and differences in ``zset_algebra``. In all of these modules an *entry* is
+a (score, member) tuple.
 
-Scores are replied as floats where RESP3 has doubles, and the codec prints them. Long RESP2
-replies carry them as text already (``with_scores``), since an array of nothing but byte strings
-is encoded in one go.
+Scores are returned as floats where RESP3 has doubles, and the encoder formats them. For long RESP2
+replies ``with_scores`` formats them in advance, because an array that holds only byte strings is
+encoded faster.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _SCORED_PICKS_MAX: Final = INT64_MAX // 2
 
 
 def with_scores(ctx: Context, entries: Iterable[Entry]) -> list[Reply]:
-    """The reply to WITHSCORES: pairs in RESP3, all in one flat array in RESP2."""
+    """Build a WITHSCORES reply: [member, score] pairs in RESP3, one flat array in RESP2."""
     if ctx.resp3:
         return [[member, score] for score, member in entries]
     return [part for score, member in entries for part in (member, format_double(score))]
@@ -49,22 +49,22 @@ def store(
     pairs: Mapping[bytes, float] | Iterable[tuple[bytes, float]],
     event: str,
 ) -> int:
-    """Put a set of these members in place of whatever is there; returns its size.
+    """Replace the key with a sorted set of these (member, score) pairs, and return its size.
 
-    An empty result only deletes what is there.
+    If there are no pairs, the key is deleted.
     """
     db, config = ctx.db, ctx.config
     zset = ZSet.of(pairs, config.zset_max_listpack_entries, config.zset_max_listpack_value)
     if zset.scores:
         db.replace(key, zset)
         db.changed(key, event)
-    elif db.remove(key) is not None:  # an expired one too, which is no expiry
+    elif db.remove(key) is not None:  # even if expired: the event is "del"
         db.changed(key, "del")
     return len(zset.scores)
 
 
 def removed(db: Database, key: bytes, zset: ZSet, event: str, count: int) -> None:
-    """Record that so many members left the set, and delete the key with the last of them."""
+    """Record the removal of ``count`` members, and delete the key if the set is now empty."""
     db.changed(key, event, count)
     if not zset.scores:
         db.remove(key)
@@ -75,7 +75,7 @@ def removed(db: Database, key: bytes, zset: ZSet, event: str, count: int) -> Non
 
 
 class _Terms(NamedTuple):
-    """The conditions under which ZADD touches a member."""
+    """The NX, XX, GT and LT conditions of ZADD."""
 
     nx: bool
     xx: bool
@@ -83,7 +83,7 @@ class _Terms(NamedTuple):
     lt: bool
 
     def admit(self, old: float | None, new: float) -> bool:
-        """Returns whether a member may go from the old score (None: it is not there) to the new."""
+        """Return whether the conditions allow the new score; ``old`` is None for a new member."""
         if old is None:
             return not self.xx
         return not (self.nx or (self.gt and new <= old) or (self.lt and new >= old))
@@ -108,10 +108,10 @@ _ANY: Final = _Terms(False, False, False, False)
     ],
 )
 def zadd(ctx: Context, key: bytes, score: bytes, member: bytes, *more: bytes) -> Reply:
-    """Adds members to a sorted set, or gives them other scores.
+    """Adds members to a sorted set, or updates their scores.
 
-    Returns how many are new; with CH, how many are new or have changed; with INCR, the new
-    score, or null when the options did not let it change.
+    Returns the number of members added; with CH, the number added or changed. With INCR it returns
+    the new score, or null if a condition prevented the change.
     """
     if more:
         return _add(ctx, key, (score, member, *more))
@@ -148,7 +148,7 @@ def zincrby(ctx: Context, key: bytes, increment: bytes, member: bytes) -> Reply:
     try:
         by = parse_double(increment)
     except ValueError:
-        # Redis looks for ZADD's options here too; what is none of them is no number.
+        # Redis parses ZADD's options here too, so the general path decides which error to give.
         return _add(ctx, key, (increment, member), always_incr=True)
     zset = ctx.db.write_as(key, ZSet)
     if zset is None:
@@ -157,7 +157,7 @@ def zincrby(ctx: Context, key: bytes, increment: bytes, member: bytes) -> Reply:
 
 
 def _add(ctx: Context, key: bytes, args: Sequence[bytes], always_incr: bool = False) -> Reply:
-    """ZADD with everything, given what is behind the key."""
+    """Run ZADD in its general form, with options and several pairs; ``args`` follow the key."""
     at = 0
     while at < len(args) and args[at].upper() in _OPTIONS:
         at += 1
@@ -189,7 +189,7 @@ def _add(ctx: Context, key: bytes, args: Sequence[bytes], always_incr: bool = Fa
 
 
 def _create(ctx: Context, key: bytes, member: bytes, count: int) -> ZSet:
-    """Put a new set at the key, which is missing. The caller fills it at once."""
+    """Create an empty sorted set at a missing key. The caller must add a member immediately."""
     zset = ZSet()
     config = ctx.config
     if count > config.zset_max_listpack_entries or len(member) > config.zset_max_listpack_value:
@@ -201,7 +201,7 @@ def _create(ctx: Context, key: bytes, member: bytes, count: int) -> ZSet:
 def _increment(
     ctx: Context, key: bytes, zset: ZSet, terms: _Terms, member: bytes, by: float
 ) -> float | None:
-    """Add to one score; returns the sum, None when the terms do not admit it."""
+    """Increment a member's score. Return the new score, or None if the conditions forbid it."""
     old = zset.scores.get(member)
     if old is not None and terms.nx:
         return None
@@ -219,12 +219,12 @@ def _increment(
 def _set_scores(
     ctx: Context, zset: ZSet, terms: _Terms, members: Sequence[bytes], scores: Sequence[float]
 ) -> tuple[int, int]:
-    """Set scores where the terms admit it; returns how many members are new and how many moved."""
+    """Set the scores that the conditions allow. Return (members added, scores changed)."""
     added = moved = 0
     conditional = any(terms)
     add, held = zset.add, zset.scores
     if len(members) > ctx.config.zset_max_listpack_entries:
-        zset.skiplist = True  # as in Redis since 7.2, even if it has them all
+        zset.skiplist = True  # as in Redis since 7.2, even if no member is new
     for member, score in zip(members, scores, strict=True):
         if conditional and not terms.admit(held.get(member), score):
             continue
@@ -239,7 +239,7 @@ def _set_scores(
 
 
 def _outgrow(ctx: Context, zset: ZSet, member: bytes) -> None:
-    """Convert the set as Redis does, before a member that it cannot take in its small form."""
+    """Switch to the skiplist encoding if adding ``member`` would exceed the listpack limits."""
     if zset.skiplist:
         return
     config = ctx.config
@@ -332,7 +332,7 @@ def zmscore(ctx: Context, key: bytes, *members: bytes) -> Reply:
     history=[("7.2.0", "Takes the `WITHSCORE` option.")],
 )
 def zrank(ctx: Context, key: bytes, member: bytes, *options: bytes) -> Reply:
-    """Returns how many members come before this one, counted from the lowest score."""
+    """Returns the rank of a member, counted from 0 at the lowest score."""
     return _rank(ctx, "zrank", key, member, options)
 
 
@@ -347,12 +347,12 @@ def zrank(ctx: Context, key: bytes, member: bytes, *options: bytes) -> Reply:
     history=[("7.2.0", "Takes the `WITHSCORE` option.")],
 )
 def zrevrank(ctx: Context, key: bytes, member: bytes, *options: bytes) -> Reply:
-    """Returns how many members come before this one, counted from the highest score."""
+    """Returns the rank of a member, counted from 0 at the highest score."""
     return _rank(ctx, "zrevrank", key, member, options)
 
 
 def _rank(ctx: Context, name: str, key: bytes, member: bytes, options: tuple[bytes, ...]) -> Reply:
-    """The rank, with WITHSCORE also the score; null for a stranger."""
+    """Return a member's rank, or [rank, score] with WITHSCORE; null if it does not exist."""
     if len(options) > 1:
         raise Error(f"ERR wrong number of arguments for '{name}' command")
     if options and options[0].upper() != b"WITHSCORE":
@@ -377,9 +377,9 @@ def _rank(ctx: Context, name: str, key: bytes, member: bytes, options: tuple[byt
     usage="key [count [WITHSCORES]]",
 )
 def zrandmember(ctx: Context, key: bytes, count: bytes | None = None, *options: bytes) -> Reply:
-    """Returns one or several members of a sorted set, picked at random.
+    """Returns one or more random members of a sorted set.
 
-    A positive count asks for different members, a negative one for independent picks.
+    A positive count returns distinct members; a negative count allows repeats.
     """
     if count is None:
         zset = ctx.db.read_as(key, ZSet)
@@ -415,7 +415,7 @@ def zrandmember(ctx: Context, key: bytes, count: bytes | None = None, *options: 
     usage="key cursor [MATCH pattern] [COUNT count]",
 )
 def zscan(ctx: Context, key: bytes, cursor: bytes, *options: bytes) -> Reply:
-    """Returns a page of members and scores, and the cursor to go on with."""
+    """Iterates over a sorted set: returns the next cursor and a page of members and scores."""
     place = parse_cursor(cursor)
     zset = ctx.db.read_as(key, ZSet)
     if zset is None:

@@ -1,8 +1,8 @@
-"""The cluster's commands on a node that is in no cluster.
+"""The cluster commands on a server that is not in cluster mode.
 
-Redis knows these commands in every mode, shows them in COMMAND and answers each with the same
-error unless ``cluster-enabled`` is set. CLUSTER HELP is no exception, in Redis either. In a cluster
-node the same specs have other handlers: see ``cluster/commands.py``.
+As in Redis, these commands exist in every mode and are listed by COMMAND, but all of them, even
+CLUSTER HELP, return the same error unless ``cluster-enabled`` is set. A cluster node uses the same
+specs with other handlers: see ``cluster/commands.py``.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def _disabled() -> NoReturn:
 
 @command("ASKING", arity=1, flags="fast", acl="connection", since="3.0.0", complexity="O(1)")
 def asking(ctx: Context) -> Reply:
-    """Lets the next command use a hash slot that is being moved here."""
+    """Lets the next command access a hash slot that this node is importing."""
     return _disabled()
 
 
@@ -119,7 +119,7 @@ def bumpepoch(ctx: Context) -> Reply:
     usage="node-id",
 )
 def count_failure_reports(ctx: Context, *arguments: bytes) -> Reply:
-    """Counts the nodes that say a node has failed."""
+    """Returns the number of active failure reports for a node."""
     return _disabled()
 
 
@@ -145,7 +145,7 @@ def countkeysinslot(ctx: Context, *arguments: bytes) -> Reply:
     usage="slot [slot ...]",
 )
 def delslots(ctx: Context, *arguments: bytes) -> Reply:
-    """Gives hash slots up."""
+    """Marks hash slots as unassigned in this node's view of the cluster."""
     return _disabled()
 
 
@@ -158,7 +158,7 @@ def delslots(ctx: Context, *arguments: bytes) -> Reply:
     usage="start-slot end-slot [start-slot end-slot ...]",
 )
 def delslotsrange(ctx: Context, *arguments: bytes) -> Reply:
-    """Gives ranges of hash slots up."""
+    """Marks ranges of hash slots as unassigned in this node's view of the cluster."""
     return _disabled()
 
 
@@ -171,7 +171,7 @@ def delslotsrange(ctx: Context, *arguments: bytes) -> Reply:
     usage="[FORCE|TAKEOVER]",
 )
 def failover(ctx: Context, *arguments: bytes) -> Reply:
-    """Makes this replica take its primary's place."""
+    """Starts a manual failover in which this replica replaces its primary."""
     return _disabled()
 
 
@@ -183,7 +183,7 @@ def failover(ctx: Context, *arguments: bytes) -> Reply:
     complexity="O(1)",
 )
 def flushslots(ctx: Context) -> Reply:
-    """Gives all hash slots up."""
+    """Marks all of this node's hash slots as unassigned."""
     return _disabled()
 
 
@@ -301,7 +301,7 @@ def myshardid(ctx: Context) -> Reply:
     complexity="O(N) where N is the total number of Cluster nodes",
 )
 def nodes(ctx: Context) -> Reply:
-    """Lists all nodes, one a line."""
+    """Lists all known nodes, one per line."""
     return _disabled()
 
 
@@ -380,7 +380,7 @@ def set_config_epoch(ctx: Context, *arguments: bytes) -> Reply:
     usage="slot <IMPORTING node-id|MIGRATING node-id|NODE node-id|STABLE>",
 )
 def setslot(ctx: Context, *arguments: bytes) -> Reply:
-    """Moves a hash slot between nodes, step by step."""
+    """Marks a hash slot as importing, migrating or stable, or assigns it to a node."""
     return _disabled()
 
 

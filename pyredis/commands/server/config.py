@@ -1,7 +1,7 @@
-"""CONFIG: settings at run time.
+"""The CONFIG command: reading and changing the configuration at run time.
 
-What a setting means and who has to act on it is the configuration's business (`Config.set`);
-here are the permissions and the replies.
+`Config.set` validates new values and notifies the components that use them. This module checks
+permissions and builds the replies.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ command = CommandGroup("server")
 
 
 def allowed(permission: str, ctx: Context) -> bool:
-    """Whether ``no``, ``yes`` or ``local`` lets this client do what is protected."""
+    """Return whether an ``enable-*`` setting (``no``, ``yes`` or ``local``) allows this client."""
     if permission == "local":
         address = ctx.session.address
         return address.unix or address.loopback
@@ -58,7 +58,10 @@ def config_get(ctx: Context, *patterns: bytes) -> Reply:
 
 
 def _secret_values(table: Table, argv: Sequence[bytes]) -> Iterator[int]:
-    """What follows the name of a secret; a value without a known name may be one, too."""
+    """Yield the indexes of the CONFIG SET arguments to redact in logs.
+
+    These are the values of sensitive parameters, and of unknown ones, which might be sensitive too.
+    """
     for at, word in enumerate(argv[2:], 2):
         row = BY_NAME.get(decode(word).lower())
         if row.sensitive if row is not None else at % 2 == 0:
@@ -77,7 +80,7 @@ def _secret_values(table: Table, argv: Sequence[bytes]) -> Iterator[int]:
     secrets=_secret_values,
 )
 def config_set(ctx: DataContext, *words: bytes) -> Reply:
-    """Changes settings: all of them, or none and an error."""
+    """Changes configuration parameters. If any of them is invalid, nothing is changed."""
     if len(words) % 2:
         syntax_error()
     texts = [decode(word) for word in words]
@@ -110,7 +113,7 @@ def config_rewrite(ctx: Context) -> Reply:
 
 
 def rewrite(engine: Engine, **how: bool) -> None:
-    """Rewrite the file, and log that. Raises Error."""
+    """Rewrite the configuration file and log the outcome. Raises Error on failure."""
     if engine.config_path is None or engine.rewrite_config is None:
         raise Error("ERR The server is running without a config file")
     try:
@@ -130,7 +133,7 @@ def rewrite(engine: Engine, **how: bool) -> None:
     complexity="O(1)",
 )
 def config_resetstat(ctx: NodeContext) -> Reply:
-    """Sets the counters of INFO back to zero."""
+    """Resets the statistics that INFO reports."""
     ctx.node.reset_stats()
     return OK
 

@@ -1,10 +1,10 @@
-"""DEBUG: tools for tests of the server, of clients and of whatever is built around it.
+"""The DEBUG command: tools for testing the server, clients and related software.
 
-To Redis DEBUG is one command, not a container, so its subcommands are found here: `_sub`
-registers a function under a name with the numbers of arguments it takes. Its usage and
-docstring make the lines of DEBUG HELP.
+In Redis, DEBUG is a single command rather than a container of subcommands, so this module does its
+own dispatch. `_sub` registers a handler with its name and its minimum and maximum number of
+arguments. The handler's usage string and docstring become its entry in DEBUG HELP.
 
-What other parts of the server have to know is kept in ``engine.switches``.
+Debug flags that other components read are stored in ``engine.switches``.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ _ARGS_MAX: Final = 1 << 20
 
 
 class _Sub(NamedTuple):
-    """A subcommand: what it takes and what does it."""
+    """A DEBUG subcommand: its handler, argument count limits and usage string."""
 
     handler: Callable[..., Reply]
     args_min: int
@@ -69,7 +69,7 @@ class _Sub(NamedTuple):
 
 
 _NOT_LOADING: Final = frozenset((b"RELOAD", b"LOADAOF", b"POPULATE"))
-"""Those that need all data. DEBUG as such is allowed while they are loaded."""
+"""The subcommands that are refused while the dataset is loading; the others are allowed."""
 
 _SUBCOMMANDS: Final[dict[bytes, _Sub]] = {}
 
@@ -94,7 +94,7 @@ def _sub(
     complexity="Depends on subcommand.",
 )
 def debug(ctx: DataContext, name: bytes, *args: bytes) -> Reply:
-    """Tools for testing; see DEBUG HELP."""
+    """Provides tools for testing; see DEBUG HELP."""
     if not allowed(ctx.config.enable_debug_command, ctx):
         raise Error(_NOT_ALLOWED)
     if name.upper() in _NOT_LOADING and ctx.node.saver.loading is not None:
@@ -124,13 +124,13 @@ def _help(ctx: Context) -> Reply:
 
 @_sub("SLEEP", 1, usage="<seconds>")
 def _sleep(ctx: Context, seconds: bytes) -> Reply:
-    """Stop the whole server for that time; decimals are allowed."""
+    """Block the whole server for this many seconds; decimals are allowed."""
     try:
         duration_s = float(seconds)
     except ValueError:
-        duration_s = 0.0  # as C's strtod has it
+        duration_s = 0.0  # as C's strtod returns for invalid input
     ctx.engine.host.sleep(duration_s)
-    if not ctx.ks.unit.depth:  # inside EXEC time stands still
+    if not ctx.ks.unit.depth:  # time is frozen inside a transaction or script
         ctx.engine.read_clocks()
     return OK
 
@@ -144,7 +144,7 @@ def _segfault(ctx: Context) -> Reply:
 
 @_sub("PANIC")
 def _panic(ctx: Context) -> Reply:
-    """Crash as if the server had found itself in an impossible state."""
+    """Crash with a simulated panic (a fatal internal error)."""
     ctx.engine.host.crash("panic")
     return NO_REPLY
 
@@ -165,8 +165,9 @@ def _oom(ctx: Context) -> Reply:
 
 @_sub("RESTART", 0, 1, usage="[<milliseconds>]")
 def _restart(ctx: DataContext, delay: bytes = b"0") -> Reply:
-    """Rewrite the configuration file if there is one, shut down (which saves where save points
-    are set), and start again after a delay."""
+    """Restart gracefully: rewrite the configuration file if there is one, save if save points are
+    configured, and start again after the delay.
+    """
     delay_ms = max(0, integer(delay))
     engine = ctx.engine
     if engine.config_path is not None and engine.rewrite_config is not None:
@@ -189,7 +190,7 @@ def _restart(ctx: DataContext, delay: bytes = b"0") -> Reply:
 
 @_sub("CRASH-AND-RECOVER", 0, 1, usage="[<milliseconds>]")
 def _crash_and_recover(ctx: Context, delay: bytes = b"0") -> Reply:
-    """End at once without saving anything, and start again after a delay."""
+    """Exit immediately without saving, and start again after the delay."""
     ctx.engine.host.restart(max(0, integer(delay)), orderly=False)
     return NO_REPLY
 
@@ -204,8 +205,9 @@ def _log(ctx: Context, message: bytes) -> Reply:
 
 @_sub("STRUCTSIZE")
 def _structsize(ctx: Context) -> Reply:
-    """Show what the interpreter takes for an object (robj), for a key in a dict (dictentry)
-    and for a string beside its bytes (sdshdr, of any size)."""
+    """Show the interpreter's sizes in bytes for an object (robj), a dict entry (dictentry) and a
+    string header (sdshdr, the same for every length).
+    """
     string = sys.getsizeof(b"")
     headers = " ".join(f"sdshdr{bits}:{string}" for bits in (5, 8, 16, 32, 64))
     return Simple(f"bits:64 robj:{sys.getsizeof(object())} dictentry:24 {headers} ".encode())
@@ -237,28 +239,28 @@ def _clusterlink(ctx: DataContext, action: bytes, direction: bytes, node_id: byt
 
 @_sub("SET-ACTIVE-EXPIRE", 1, usage="<0|1>")
 def _set_active_expire(ctx: Context, flag: bytes) -> Reply:
-    """With 0 expired keys stay until somebody asks for them; 1 is the default."""
+    """With 0, disable active expiration: expired keys are deleted only on access. Default: 1."""
     ctx.engine.expire.enabled = _switch(flag)
     return OK
 
 
 @_sub("PAUSE-CRON", 1, usage="<0|1>")
 def _pause_cron(ctx: Context, flag: bytes) -> Reply:
-    """Stop all periodic work, or go on with it."""
+    """With 1, pause the server's periodic tasks; with 0, resume them."""
     ctx.engine.switches.cron_paused = _switch(flag)
     return OK
 
 
 @_sub("SET-DISABLE-DENY-SCRIPTS", 1, usage="<0|1>")
 def _set_disable_deny_scripts(ctx: Context, flag: bytes) -> Reply:
-    """With 1 scripts may call commands that are forbidden to them."""
+    """With 1, let scripts call commands that are normally not allowed in scripts."""
     ctx.engine.switches.scripts_may_call_all = _switch(flag)
     return OK
 
 
 @_sub("SET-SKIP-CHECKSUM-VALIDATION", 1, usage="<0|1>")
 def _set_skip_checksum_validation(ctx: Context, flag: bytes) -> Reply:
-    """With 1 RESTORE and the loading of RDB files do not look at checksums."""
+    """With 1, skip checksum validation in RESTORE and when loading RDB files."""
     ctx.engine.switches.checksums_ignored = _switch(flag)
     return OK
 
@@ -269,8 +271,9 @@ def _switch(flag: bytes) -> bool:
 
 @_sub("QUICKLIST-PACKED-THRESHOLD", 1, usage="<size>")
 def _packed_threshold(ctx: Context, size: bytes) -> Reply:
-    """Check a size from which on list elements are to have nodes of their own. Here every
-    element is an object of its own already, so nothing remains to be done."""
+    """Validate the size above which Redis stores a list element in its own node. This has no effect
+    here, because every element is already a separate object.
+    """
     try:
         valid = 0 <= parse_memory(size.decode("latin-1")) <= _PACKED_MAX_BYTES
     except ValueError:
@@ -282,8 +285,9 @@ def _packed_threshold(ctx: Context, size: bytes) -> Reply:
 
 @_sub("REPLYBUFFER", 2, usage="PEAK-RESET-TIME <NEVER|RESET|time> | RESIZING <0|1>")
 def _replybuffer(ctx: Context, what: bytes, value: bytes) -> Reply:
-    """Check a setting of the job that resizes reply buffers. Replies are no buffers of a
-    fixed size here, so there is no such job and nothing changes."""
+    """Validate a setting for Redis' resizing of reply buffers. This has no effect here, because
+    replies do not use fixed-size buffers.
+    """
     if what.upper() == b"PEAK-RESET-TIME":
         if value.upper() not in (b"NEVER", b"RESET"):
             integer(value)
@@ -296,7 +300,7 @@ def _replybuffer(ctx: Context, what: bytes, value: bytes) -> Reply:
 
 @_sub("CHANGE-REPL-ID")
 def _change_repl_id(ctx: DataContext) -> Reply:
-    """Give the history of the data a new id, so that replicas have to start afresh."""
+    """Change the replication ID, so that reconnecting replicas need a full synchronization."""
     engine = ctx.engine
     engine.log("notice", "Changing replication IDs after receiving change-repl-id")
     ctx.node.replication.history.begin()
@@ -305,7 +309,7 @@ def _change_repl_id(ctx: DataContext) -> Reply:
 
 @_sub("REPLICATE", 1, _ARGS_MAX, usage="<command> [<arg> ...]")
 def _replicate(ctx: Context, *argv: bytes) -> Reply:
-    """Send this to the replicas as if it had been done here: from then on their data may differ."""
+    """Send a command to the replicas without running it here. Their data may then diverge."""
     ctx.propagate(*argv, only="replicas")
     return OK
 
@@ -317,8 +321,9 @@ def _replicate(ctx: Context, *argv: bytes) -> Reply:
 def _populate(
     ctx: Context, count: bytes, prefix: bytes = b"key", size: bytes | None = None
 ) -> Reply:
-    """Create strings <prefix>:0, <prefix>:1 and so on, filled up with zero bytes or cut to a
-    size. Keys that exist are left alone. Nothing is propagated."""
+    """Create the string keys <prefix>:0, <prefix>:1 and so on, with values zero-padded or truncated
+    to <size>. Existing keys are left unchanged. Nothing is propagated.
+    """
     error = "ERR value is out of range, must be positive"
     total = integer_in(count, 0, INT64_MAX, error)
     size_bytes = 0 if size is None else integer_in(size, 0, INT64_MAX, error)
@@ -336,9 +341,10 @@ def _populate(
 
 @_sub("RELOAD", 0, 3, usage="[NOSAVE] [NOFLUSH] [MERGE]")
 def _reload(ctx: DataContext, *options: bytes) -> Reply:
-    """Save the data and load them again. NOSAVE takes the file as it is. NOFLUSH adds the keys
-    of the file to those that are there; a key that both have is an error, unless MERGE takes
-    the file's."""
+    """Save the dataset to the RDB file and load it again. NOSAVE loads the existing file. NOFLUSH
+    keeps the current keys; a duplicate key is then an error, unless MERGE is given and the file's
+    value wins.
+    """
     given = {option.upper() for option in options}
     if not given <= {b"NOSAVE", b"NOFLUSH", b"MERGE"}:
         raise Error("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.")
@@ -348,15 +354,16 @@ def _reload(ctx: DataContext, *options: bytes) -> Reply:
 
 @_sub("CONFIG-REWRITE-FORCE-ALL")
 def _config_rewrite_force_all(ctx: Context) -> Reply:
-    """Bring the configuration file up to date as CONFIG REWRITE does, and write all settings
-    into it that have their defaults, too."""
+    """Rewrite the configuration file like CONFIG REWRITE, including settings at their default
+    values.
+    """
     rewrite(ctx.engine, everything=True)
     return OK
 
 
 @_sub("LOADAOF")
 def _loadaof(ctx: DataContext) -> Reply:
-    """Write out what the append-only file is still owed, and load all data from it."""
+    """Flush the AOF buffer to disk, then reload the dataset from the append-only file."""
     reload_log(ctx.node)
     return OK
 
@@ -370,7 +377,7 @@ def _aof_flush_sleep(ctx: DataContext, duration_us: bytes) -> Reply:
 
 @_sub("DIGEST")
 def _digest(ctx: Context) -> Reply:
-    """Return a signature of all data: equal data have equal ones."""
+    """Return a digest of the whole dataset. Equal datasets have equal digests."""
     from pyredis.keyspace.digest import data_digest
 
     return Simple(data_digest(ctx.ks.dbs).hex().encode())
@@ -378,7 +385,7 @@ def _digest(ctx: Context) -> Reply:
 
 @_sub("DIGEST-VALUE", 0, 1 << 40, usage="<key> [<key> ...]")
 def _digest_value(ctx: Context, *keys: bytes) -> Reply:
-    """Return signatures of the values of keys."""
+    """Return a digest of the value of each key."""
     from pyredis.keyspace.digest import ZERO, value_digest
 
     digests: list[Reply] = []
@@ -392,7 +399,7 @@ def _digest_value(ctx: Context, *keys: bytes) -> Reply:
 
 @_sub("OBJECT", 1, usage="<key>")
 def _object(ctx: Context, key: bytes) -> Reply:
-    """Show how a value is held and used."""
+    """Show low-level information about a key, such as its encoding, size and idle time."""
     value = _existing(ctx, key)
     idle_s = 0 if ctx.ks.lfu else ctx.db.idle_seconds(key)
     text = (
@@ -412,7 +419,7 @@ def _object(ctx: Context, key: bytes) -> Reply:
 
 
 def _serialized_bytes(value: Value, compresses: bool) -> int:
-    """What the value takes in an RDB file, without its type."""
+    """Return the size of a value in an RDB file, excluding its type byte."""
     kind = value_type(value, VERSION_DEFAULT)
     return sum(map(len, encode_value(value, kind, Encoder(compresses))))
 
@@ -426,7 +433,7 @@ def _existing(ctx: Context, key: bytes) -> Value:
 
 @_sub("LISTPACK", 1, usage="<key>")
 def _listpack(ctx: Context, key: bytes) -> Reply:
-    """Print the elements of a small value as they follow one another."""
+    """Print the elements of a listpack-encoded value, in order, to standard output."""
     value = _existing(ctx, key)
     if encoding_name(value, ctx.config) not in (b"listpack", b"listpackex"):
         raise Error("ERR Not a listpack encoded object.")
@@ -476,7 +483,7 @@ def _htstats_key(ctx: Context, key: bytes) -> Reply:
 
 
 def _table_stats(table: dict[bytes, Any]) -> str:
-    """What can be said of a dict from outside; how its keys collide cannot."""
+    """Format a dict's table size and element count. CPython does not expose collision counts."""
     if not table:
         return "No stats available for empty dictionaries\n"
     return (
@@ -487,10 +494,10 @@ def _table_stats(table: dict[bytes, Any]) -> str:
 
 
 def table_slots(table: dict[bytes, Any]) -> int:
-    """How many slots a dict's hash table has, worked out from its size in bytes. Nothing changes.
+    """Estimate the number of slots in a dict's hash table from the dict's size in bytes.
 
-    CPython holds a head of 32 bytes, a table of slots, each 1 to 8 bytes as needed to number
-    the entries, and room for entries of 24 bytes in two thirds of that number.
+    CPython allocates a 32-byte header, an index of 1 to 8 bytes per slot (enough to number the
+    entries), and 24-byte entries for two thirds of the slots.
     """
     size = sys.getsizeof(table) - sys.getsizeof({}) - 32
     slots = 8

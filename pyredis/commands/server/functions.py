@@ -1,4 +1,4 @@
-"""FUNCTION and FCALL: libraries of code that stay with the server."""
+"""The FUNCTION and FCALL commands: Lua libraries that are persisted and replicated."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def function(ctx: Context) -> Reply:
 
 
 def _changed(ctx: Context) -> None:
-    """The libraries are another set now: replicas and the AOF are to follow."""
+    """Count a change to the libraries, so that the command reaches the replicas and the AOF."""
     ctx.ks.dirty += 1
 
 
@@ -172,7 +172,7 @@ def function_dump(ctx: DataContext) -> Reply:
     usage="serialized-value [FLUSH | APPEND | REPLACE]",
 )
 def function_restore(ctx: DataContext, payload: bytes, *policy: bytes) -> Reply:
-    """Loads the libraries of a serialization; APPEND, the default, replaces none."""
+    """Restores libraries from a FUNCTION DUMP payload. APPEND, the default, replaces none."""
     if len(policy) > 1:
         subcommand_error(ctx)
     try:
@@ -196,7 +196,7 @@ def function_restore(ctx: DataContext, payload: bytes, *policy: bytes) -> Reply:
     usage="[LIBRARYNAME library-name-pattern] [WITHCODE]",
 )
 def function_list(ctx: DataContext, *args: bytes) -> Reply:
-    """Describes the libraries, with their code if that is wanted."""
+    """Lists the libraries and their functions, optionally with their code."""
     pattern: bytes | None = None
     with_code = False
     rest = iter(args)
@@ -232,10 +232,10 @@ def _described(function: Function) -> dict[bytes, Any]:
 
 
 def _as_sent(run: Run) -> list[bytes]:
-    """The request of a running function, its name in the letters that the client used.
+    """Return the running function's request, with the command name in the client's letter case.
 
-    Handlers get the arguments only. If the request was not sent in one piece the name is in
-    capitals.
+    Handlers do not receive the command name, so it is recovered from the raw input. If the request
+    did not arrive in one read, the name is uppercase.
     """
     name, *args = run.argv
     _, line_end, behind = encode_command(args).partition(b"\r\n")
@@ -252,7 +252,7 @@ def _as_sent(run: Run) -> list[bytes]:
     complexity="O(1)",
 )
 def function_stats(ctx: DataContext) -> Reply:
-    """Returns which function runs and for how long, and which engines there are."""
+    """Returns the running function and its duration, and statistics for each engine."""
     scripting = ctx.node.scripting
     run = scripting.run
     running: dict[bytes, Any] | None = None

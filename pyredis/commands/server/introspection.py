@@ -1,12 +1,12 @@
-"""COMMAND: what the server says about its own commands.
+"""The COMMAND command: information about the server's own commands.
 
-Everything is derived from the specs beside the handlers: positions of keys by
-``pyredis.specs.keys``, the argument trees by ``pyredis.specs.synopsis``. The replies about single
-commands are made when first asked for and kept with the table, which does not change, in the form
-in which clients get them: many ask for all of it whenever they connect.
+Everything is derived from the specs in the ``@command`` decorators: key positions by
+``pyredis.specs.keys``, argument trees by ``pyredis.specs.synopsis``. Many clients request all of it
+on every connect, so each command's reply is encoded on first use and cached in the command table,
+which never changes.
 
-RESP3 has sets where order means nothing (flags, categories, tips, history) and maps where
-names are before values; RESP2 clients see the same, flattened.
+In RESP3, unordered lists (flags, categories, tips, history) are sets, and name-value lists are
+maps. RESP2 clients get both as flat arrays.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _FLAGS: Final = (
     "skip_slowlog asking fast no_auth no_mandatory_keys no_async_loading no_multi movablekeys "
     "allow_busy"
 )
-"""The flags that are shown, in Redis' order; ``may_replicate`` is for the server only."""
+"""The flags that COMMAND reports, in Redis' order. ``may_replicate`` is internal and omitted."""
 
 
 @command(
@@ -118,7 +118,7 @@ def command_info(ctx: DataContext, *names: bytes) -> Reply:
     usage="[command-name [command-name ...]]",
 )
 def command_docs(ctx: DataContext, *names: bytes) -> Reply:
-    """Documents some or all commands for people and for completion; skips unknown names."""
+    """Returns the documentation of some or all commands; unknown names are skipped."""
     table = ctx.engine.table
     entries = [_by_wire_name(table, name) for name in names] if names else list(table.served())
     return {_name(entry): _docs(ctx, entry) for entry in entries if entry is not None}
@@ -148,7 +148,7 @@ def command_getkeys(ctx: Context, *argv: bytes) -> Reply:
     secrets=of_request(2),
 )
 def command_getkeysandflags(ctx: Context, *argv: bytes) -> Reply:
-    """Returns the arguments of a command that are keys, and what it does with each."""
+    """Returns the arguments of a command that are keys, each with its access flags."""
     return [[argv[key.at], _statuses(key.flags)] for key in _keys(ctx, argv)]
 
 
@@ -166,7 +166,7 @@ def _name(entry: Entry) -> bytes:
 
 
 def _by_wire_name(table: Table, name: bytes) -> Entry | None:
-    """The entry for ``get`` or ``config|get``, None if there is none."""
+    """Return the table entry for a name such as ``get`` or ``config|get``, or None if unknown."""
     parts = name.split(b"|")
     entry = table.find(parts[:1])
     if entry is not None and len(parts) > 1:
@@ -189,7 +189,7 @@ def _keys(ctx: Context, argv: tuple[bytes, ...]) -> list[KeyArg]:
 
 
 def _remembered(ctx: DataContext, kind: str, entry: Entry, make: Callable[[], Reply]) -> Reply:
-    """What ``make`` returns for this entry, encoded the first time. Scripts get it as it is."""
+    """Return the reply that ``make`` builds, encoded once and cached. Scripts get it unencoded."""
     if ctx.session.in_script:
         return make()
     memo = ctx.engine.table.memo

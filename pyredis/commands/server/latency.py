@@ -1,7 +1,7 @@
-"""LATENCY: what the latency monitor saw, and how long each command takes.
+"""The LATENCY command: latency monitor reports and per-command latency histograms.
 
-The histogram is another source than the monitor: the durations of all calls, which every
-command of the table counts by the bit length of their nanoseconds.
+LATENCY HISTOGRAM does not use the latency monitor. Each entry of the command table counts all of
+its calls in power-of-two buckets, indexed by the bit length of the duration in nanoseconds.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _FIRST_BITS = 10  # the first bucket ends at 1024 ns
     complexity="Depends on subcommand.",
 )
 def latency(ctx: Context) -> Reply:
-    """Shows what took long."""
+    """Reports latency spikes and command latencies."""
     raise Error("ERR wrong number of arguments for 'latency' command")
 
 
@@ -40,7 +40,7 @@ def latency(ctx: Context) -> Reply:
     complexity="O(1)",
 )
 def latency_latest(ctx: Context) -> Reply:
-    """Returns for every event the time and latency of its latest sample, and its worst ever."""
+    """Returns each event's latest sample (time and latency) and its all-time maximum latency."""
     return [
         [event.encode(), *series.samples[-1], series.max_ms]
         for event, series in ctx.engine.latency.events.items()
@@ -72,7 +72,7 @@ def latency_history(ctx: Context, event: bytes) -> Reply:
     usage="[event [event ...]]",
 )
 def latency_reset(ctx: Context, *events: bytes) -> Reply:
-    """Forgets events, all unless some are named; returns how many were forgotten."""
+    """Resets the samples of the given events, or of all; returns the number of events reset."""
     return ctx.engine.latency.reset([decode(event) for event in events])
 
 
@@ -86,7 +86,7 @@ def latency_reset(ctx: Context, *events: bytes) -> Reply:
     usage="event",
 )
 def latency_graph(ctx: Context, event: bytes) -> Reply:
-    """Draws the samples of an event."""
+    """Returns an ASCII graph of an event's latency samples."""
     name = decode(event)
     series = ctx.engine.latency.events.get(name)
     if series is None:
@@ -103,7 +103,7 @@ def latency_graph(ctx: Context, event: bytes) -> Reply:
     complexity="O(1)",
 )
 def latency_doctor(ctx: Context) -> Reply:
-    """Explains what took long and what can be done about it."""
+    """Returns a readable analysis of latency spikes, with advice."""
     return Verbatim(report(ctx.engine.latency).encode())
 
 
@@ -117,10 +117,10 @@ def latency_doctor(ctx: Context) -> Reply:
     usage="[command [command ...]]",
 )
 def latency_histogram(ctx: Context, *names: bytes) -> Reply:
-    """Returns for commands how many calls took at most 1, 2, 4, 8 ... microseconds.
+    """Returns, per command, how many calls took at most 1, 2, 4, 8 ... microseconds.
 
-    All commands that were called, or those named; the name of a container stands for its
-    subcommands too.
+    Without arguments it covers every command that has been called. A container command, such as
+    CONFIG, includes its subcommands.
     """
     table = ctx.engine.table
     chosen = table.all()
@@ -139,10 +139,10 @@ def _named(ctx: Context, name: bytes) -> list[Entry]:
 
 
 def _distribution(entry: Entry) -> dict[bytes, object]:
-    """The cumulative counts at the ends of the buckets that are not empty.
+    """Return a command's call count and the cumulative count at each non-empty bucket.
 
-    A bucket is named as Redis' histogram of two significant digits names it: by the largest
-    duration that it cannot distinguish from the power of two at its end.
+    Buckets are labeled in microseconds as in Redis, whose histogram keeps two significant digits:
+    by the largest duration that it cannot distinguish from the bucket's power-of-two upper bound.
     """
     buckets: dict[int, int] = {}
     seen = 0

@@ -1,4 +1,4 @@
-"""CLIENT MAINT_NOTIFICATIONS: who wants to hear when another node takes over."""
+"""CLIENT MAINT_NOTIFICATIONS: lets a client ask to be notified when another node takes over."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _ENDPOINTS: Final = (b"internal-ip", b"external-ip", b"internal-fqdn", b"externa
     usage="<ON | OFF> [MOVING-ENDPOINT-TYPE endpoint-type]",
 )
 def client_maint_notifications(ctx: DataContext, enabled: bytes, *options: bytes) -> Reply:
-    """Turns on pushes that announce when another node takes over, and its address."""
+    """Enables or disables push messages that announce the node taking over from this one."""
     if enabled.upper() not in (b"ON", b"OFF") or len(options) not in (0, 2):
         syntax_error()
     if options and options[0].lower() != b"moving-endpoint-type":

@@ -1,7 +1,7 @@
-"""MEMORY: what keys take, what the server takes, and whether that is as it should be.
+"""The MEMORY command: memory usage of keys and of the server, and diagnostics.
 
-Sizes are estimates, see ``pyredis/memory/ledger.py`` for keys and ``pyredis/memory/meter.py`` for
-the server.
+All sizes are estimates: see ``pyredis/memory/ledger.py`` for keys and ``pyredis/memory/meter.py``
+for the server.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ command = CommandGroup("server")
 _TIPS = "nondeterministic_output request_policy:all_shards response_policy:special"
 
 _SAMPLES_DEFAULT: Final = 5
-_SMALL_BYTES: Final = 5 << 20  # below this nothing is worth a finding
+_SMALL_BYTES: Final = 5 << 20  # below this, MEMORY DOCTOR reports no issues
 _PEAK_RATIO_MAX: Final = 1.5
 _FRAGMENTATION_MAX: Final = 1.4
 _FRAGMENTED_BYTES: Final = 10 << 20
@@ -50,9 +50,9 @@ def memory(ctx: Context) -> Reply:
     usage="key [SAMPLES count]",
 )
 def memory_usage(ctx: Context, key: bytes, *options: bytes) -> Reply:
-    """Estimates the bytes that a key and its value take.
+    """Estimates the memory used by a key and its value, in bytes.
 
-    Of a collection 5 elements are looked at, or as many as SAMPLES says, all for 0.
+    For a collection, SAMPLES elements are sampled: 5 by default, or all of them for 0.
     """
     samples = _SAMPLES_DEFAULT
     for at in range(0, len(options), 2):
@@ -75,7 +75,7 @@ def memory_usage(ctx: Context, key: bytes, *options: bytes) -> Reply:
     complexity="O(1)",
 )
 def memory_stats(ctx: DataContext) -> Reply:
-    """Returns where the memory of the server is."""
+    """Returns a breakdown of the server's memory usage."""
     view = overview(ctx.node)
     scripting = ctx.node.scripting
     stats: dict[bytes, Any] = {
@@ -167,7 +167,7 @@ def _findings(view: Overview, clients: int) -> list[str]:
     complexity="Depends on how much memory is allocated, could be slow",
 )
 def memory_purge(ctx: Context) -> Reply:
-    """Has the C library give free memory back to the operating system."""
+    """Asks the C library to return free memory to the operating system."""
     ctx.engine.host.release_memory()
     return OK
 
@@ -180,7 +180,7 @@ def memory_purge(ctx: Context) -> Reply:
     complexity="Depends on how much memory is allocated, could be slow",
 )
 def memory_malloc_stats(ctx: Context) -> Reply:
-    """Would return the allocator's own statistics; the interpreter's gives none to a program."""
+    """Reports that allocator statistics are not supported: the interpreter does not expose them."""
     return Verbatim(b"Stats not supported for the current allocator")
 
 

@@ -1,8 +1,8 @@
-"""Modules of native code: there are none, and none can be loaded.
+"""The MODULE command. This server cannot load modules.
 
-Redis' modules are shared libraries against its C interface, which a server in Python has not.
-MODULE LIST is empty; MODULE LOAD fails as it does in Redis for a file that is no module, once
-``enable-module-command`` lets it be tried.
+Redis modules are shared libraries that use its C API, which a Python server does not have. MODULE
+LIST returns an empty list. If ``enable-module-command`` allows it at all, MODULE LOAD fails with
+the error that Redis gives for an invalid module file.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _CHANGES: Final = "admin noscript no_async_loading"
 
 
 def _guard(ctx: Context) -> None:
-    """Raises Error unless the configuration lets this client load modules."""
+    """Raise Error unless ``enable-module-command`` lets this client load or unload modules."""
     if not allowed(ctx.config.enable_module_command, ctx):
         raise Error(_NOT_ALLOWED)
 

@@ -1,4 +1,4 @@
-"""Saving the data: SAVE, BGSAVE, LASTSAVE. The rules are in ``pyredis.persistence.saver``."""
+"""SAVE, BGSAVE, BGREWRITEAOF and LASTSAVE. The RDB logic is in ``pyredis.persistence.saver``."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ command = CommandGroup("server")
     complexity="O(N) where N is the total number of keys in all databases",
 )
 def save(ctx: DataContext) -> Reply:
-    """Writes all data to the RDB file; nobody is served meanwhile."""
+    """Saves the dataset to the RDB file synchronously, blocking all clients."""
     ctx.node.saver.save()
     return OK
 
@@ -33,10 +33,10 @@ def save(ctx: DataContext) -> Reply:
     history=[("3.2.2", "Takes `SCHEDULE`.")],
 )
 def bgsave(ctx: DataContext, *option: bytes) -> Reply:
-    """Has a child process write all data to the RDB file.
+    """Saves the dataset to the RDB file in a child process.
 
-    SCHEDULE puts the save off while another kind of child is at work; a save that is in
-    progress is an error with it, too.
+    With SCHEDULE, the save is postponed if another kind of child, such as an AOF rewrite, is
+    running. If a save is already in progress, the command fails even with SCHEDULE.
     """
     if len(option) > 1 or (option and option[0].upper() != b"SCHEDULE"):
         syntax_error()
@@ -53,7 +53,7 @@ def bgsave(ctx: DataContext, *option: bytes) -> Reply:
     complexity="O(1)",
 )
 def bgrewriteaof(ctx: DataContext) -> Reply:
-    """Has a child process write the append-only file anew, as short as it can be."""
+    """Rewrites the append-only file in a child process, to make it as short as possible."""
     in_transaction = ctx.ks.unit.depth > 0
     return Simple(ctx.node.aof.rewrite_now(in_transaction).encode())
 
@@ -68,5 +68,5 @@ def bgrewriteaof(ctx: DataContext) -> Reply:
     complexity="O(1)",
 )
 def lastsave(ctx: DataContext) -> Reply:
-    """Returns when data were saved last, or the server's start, as Unix time in seconds."""
+    """Returns the Unix time in seconds of the last save, or of the server's start if none."""
     return ctx.node.saver.last_save_s

@@ -1,7 +1,7 @@
-"""Replication's commands: those for people, and those that servers say to each other.
+"""Replication commands: REPLICAOF, FAILOVER and ROLE, and the internal REPLCONF, PSYNC and SYNC.
 
-What they do is in ``pyredis.replication``: who follows whom in ``node``, what replicas are sent in
-``primary``, FAILOVER in ``failover``.
+The logic is in ``pyredis.replication``: ``node`` manages the server's role, ``primary`` serves
+replicas, and ``failover`` implements FAILOVER.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ def replicaof(ctx: DataContext, host: bytes, port: bytes) -> Reply:
     usage="[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]",
 )
 def failover(ctx: DataContext, *options: bytes) -> Reply:
-    """Hands the role of the primary over to a replica."""
+    """Starts a coordinated failover from this primary to one of its replicas."""
     if ctx.engine.mode == "cluster":
         raise Error(
             "ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead."
@@ -191,7 +191,7 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
                     raise Error(b"ERR Unsupported rdb-filter-only option: %b" % part)
             downstream.wants = frozenset(part.decode().lower() for part in parts)
         elif word == b"version":
-            continue  # a newer replica says what it is; nothing here depends on that
+            continue  # newer replicas report their version, which is not needed here
         else:
             raise Error(b"ERR Unrecognized REPLCONF option: %b" % option)
     return OK
@@ -206,7 +206,7 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
     usage="replicationid offset",
 )
 def psync(ctx: DataContext, replid: bytes, offset: bytes, *option: bytes) -> Reply:
-    """Makes the client a replica: it gets what it misses, or a copy of all data, and the stream."""
+    """Starts replication to this client, with a partial or a full synchronization."""
     node = ctx.node.replication
     if ctx.session.listens:
         return NO_REPLY
@@ -243,7 +243,7 @@ def psync(ctx: DataContext, replid: bytes, offset: bytes, *option: bytes) -> Rep
     complexity="",
 )
 def sync(ctx: DataContext) -> Reply:
-    """Makes the client a replica the old way: a copy of all data, then the stream."""
+    """Starts replication to this client with the legacy protocol: always a full synchronization."""
     if ctx.session.listens:
         return NO_REPLY
     _check_link(ctx)
@@ -251,7 +251,7 @@ def sync(ctx: DataContext) -> Reply:
 
 
 def _shown(ctx: Context) -> str:
-    """The client as the log has it."""
+    """Return the client's CLIENT LIST line in quotes, for log messages."""
     line = ctx.describe(ctx.session)
     return "'" + line.decode("utf-8", "surrogateescape") + "'"
 

@@ -1,4 +1,4 @@
-"""EVAL and its kin, and SCRIPT. How scripts run is in ``pyredis.scripting``."""
+"""The EVAL family of commands, and SCRIPT. ``pyredis.scripting`` runs the scripts."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def _keys(flags: str, noted: bool) -> tuple[KeySpec, ...]:
 
 
 def keys_among(count: bytes, rest: tuple[bytes, ...], not_a_number: str) -> int:
-    """How many of the arguments that follow are keys. Raises Error."""
+    """Parse ``numkeys``, the number of keys in ``rest``. Raises Error if it is invalid."""
     keys = integer(count, not_a_number)
     if keys > len(rest):
         raise Error("ERR Number of keys can't be greater than number of args")
@@ -36,7 +36,10 @@ def keys_among(count: bytes, rest: tuple[bytes, ...], not_a_number: str) -> int:
 
 
 def counted(ctx: DataContext, name: str, reply: Reply) -> Reply:
-    """The reply of a script. Errors in it have been counted, but not as that command's."""
+    """Add a script's errors to the failed calls of command ``name``, and return ``reply``.
+
+    The errors are already in the server's error statistics, but not yet attributed to the command.
+    """
     failures = ctx.node.scripting.failures
     if failures:
         ctx.engine.table.entries[name].failed += failures
@@ -44,7 +47,7 @@ def counted(ctx: DataContext, name: str, reply: Reply) -> Reply:
 
 
 def show(ctx: Context) -> None:
-    """Monitors see a script before what it calls."""
+    """Send the current command to MONITOR clients now, so it precedes the script's own commands."""
     engine = ctx.engine
     if engine.monitors:
         engine.stats.show_to_monitors(engine, ctx.session, ctx.argv)
@@ -172,10 +175,10 @@ def script_exists(ctx: DataContext, *shas: bytes) -> Reply:
 
 
 def flush_mode(command_name: str, args: tuple[bytes, ...]) -> None:
-    """Check the argument of the two FLUSH commands. Raises Error.
+    """Validate the SYNC or ASYNC argument of SCRIPT FLUSH or FUNCTION FLUSH. Raises Error.
 
-    Both modes do the same here: Lua gives its memory back in one go, which takes no longer
-    than to hand it to somebody else.
+    Both modes behave the same here: Lua releases its memory in one step, which is no slower than
+    handing it over for lazy freeing.
     """
     if len(args) > 1 or (args and args[0].upper() not in (b"SYNC", b"ASYNC")):
         raise Error(f"ERR {command_name} SYNC|ASYNC option")
@@ -221,7 +224,7 @@ def script_kill(ctx: DataContext) -> Reply:
     usage="<YES | SYNC | NO>",
 )
 def script_debug(ctx: Context, mode: bytes) -> Reply:
-    """Switches the debugger for scripts of this connection; there is none, so only off."""
+    """Sets the script debugging mode. This server has no debugger, so only NO is accepted."""
     mode = mode.upper()
     if mode == b"NO":
         return OK

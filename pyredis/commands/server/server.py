@@ -1,4 +1,4 @@
-"""The server as a whole: its time, its figures, its slow log, its role, its end."""
+"""General server commands: TIME, INFO, LOLWUT, SHUTDOWN and SLOWLOG."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _ART_COLUMNS: Final = 63
 _ART_ROWS: Final = 24
 _ART_SIZE_MAX: Final = 1000
 _ART_RULES: Final = (22, 30, 45, 73, 90, 110, 126, 150)
-_SHADES: Final = " ▀▄█"  # of two cells, one above the other
+_SHADES: Final = " ▀▄█"  # each character shows two cells, one above the other
 
 
 @command(
@@ -33,10 +33,10 @@ _SHADES: Final = " ▀▄█"  # of two cells, one above the other
     complexity="O(1)",
 )
 def time(ctx: Context) -> Reply:
-    """Returns the server's time: Unix seconds, and microseconds on top.
+    """Returns the server's time as Unix seconds and microseconds.
 
-    In a transaction or a script it is the same all along, as all time is there; but it moves on in
-    a script that has used up its time, whenever other clients have been looked after.
+    The time is frozen during a transaction or script. In a script that has exceeded its time limit,
+    it advances whenever the server pauses to answer other clients.
     """
     unit, clock = ctx.ks.unit, ctx.engine.clock
     if not unit.depth:
@@ -59,7 +59,7 @@ def time(ctx: Context) -> Reply:
     history=[("7.0.0", "Takes several sections.")],
 )
 def info_(ctx: NodeContext, *sections: bytes) -> Reply:
-    """Returns figures about the server, in sections of field:value lines."""
+    """Returns information and statistics about the server, in sections of field:value lines."""
     names = [section.decode("latin-1") for section in sections]
     return Verbatim(info(ctx.node, names).encode("utf-8", "surrogateescape"))
 
@@ -75,8 +75,8 @@ def info_(ctx: NodeContext, *sections: bytes) -> Reply:
 def lolwut(ctx: Context, *args: bytes) -> Reply:
     """Draws a picture and shows the version.
 
-    It is an elementary cellular automaton, two generations a line; a version is taken for
-    the number of its rule. Two more numbers, columns and lines, give another size.
+    The picture is an elementary cellular automaton, with two generations per line. VERSION selects
+    its rule number. Two further numbers set the columns and lines.
     """
     rule = ctx.rng.choice(_ART_RULES)
     numbers = list(args)
@@ -91,7 +91,7 @@ def lolwut(ctx: Context, *args: bytes) -> Reply:
 
 
 def _automaton(rule: int, columns: int, rows: int) -> list[str]:
-    """The history of one cell, as lines of half blocks. O(columns * rows)."""
+    """Draw the automaton's evolution from one live cell, in half-block characters. O(area)."""
     cells = [0] * columns
     cells[columns // 2] = 1
     lines = []
@@ -122,10 +122,10 @@ def _next_generation(rule: int, cells: list[int]) -> list[int]:
     history=[("7.0.0", "Takes `NOW`, `FORCE` and `ABORT`.")],
 )
 def shutdown(ctx: NodeContext, *options: bytes) -> Reply:
-    """Ends the server. There is no reply, the connection closes.
+    """Shuts down the server. On success there is no reply; the connection closes.
 
-    Data are saved where save points are set; SAVE and NOSAVE say otherwise. NOW does not wait
-    for replicas, FORCE ends even if saving fails; ABORT calls off a shutdown that is waiting.
+    The dataset is saved if save points are configured; SAVE and NOSAVE override that. NOW skips
+    waiting for replicas, FORCE exits even if saving fails, and ABORT cancels a pending shutdown.
     """
     given = {option.upper() for option in options}
     if not given <= {b"NOSAVE", b"SAVE", b"NOW", b"FORCE", b"ABORT"}:

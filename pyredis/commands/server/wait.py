@@ -1,9 +1,9 @@
-"""WAIT and WAITAOF: until enough others have what the client has written.
+"""WAIT and WAITAOF: blocking until a client's writes are replicated or fsynced.
 
-Of every client the offset of the replication stream after its last write is known. The
-replicas are asked how far they are, and whenever one answers, the clients that wait look again.
-The reply is the number of confirmations, when there are enough or when the time is over. It
-promises nothing: a replica that has confirmed can still be lost.
+Each session records the replication offset after its last write. The primary asks its replicas to
+acknowledge their offsets, and rechecks the blocked clients on every acknowledgement. The reply is
+the number of acknowledgements, sent when there are enough or the timeout expires. It does not
+guarantee durability: a replica that has acknowledged a write can still be lost.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _TIPS = "request_policy:all_shards response_policy:agg_min"
     usage="numreplicas timeout",
 )
 def wait(ctx: DataContext, numreplicas: bytes, timeout: bytes) -> Reply:
-    """Waits until so many replicas have received what the client wrote; returns how many have."""
+    """Blocks until enough replicas have acknowledged the client's writes; returns how many have."""
     node = ctx.node.replication
     if node.address is not None:
         raise Error(
@@ -59,7 +59,7 @@ def wait(ctx: DataContext, numreplicas: bytes, timeout: bytes) -> Reply:
     usage="numlocal numreplicas timeout",
 )
 def waitaof(ctx: DataContext, numlocal: bytes, numreplicas: bytes, timeout: bytes) -> Reply:
-    """Waits until what the client wrote is on disk, here and on so many replicas."""
+    """Blocks until the client's writes are fsynced to the AOF, locally and/or on replicas."""
     node = ctx.node.replication
     local = integer_in(numlocal, 0, 1)
     replicas = positive(numreplicas)
@@ -87,9 +87,10 @@ def waitaof(ctx: DataContext, numlocal: bytes, numreplicas: bytes, timeout: byte
 
 
 def _write_offset(ctx: DataContext) -> int:
-    """The offset of the stream after the client's last write.
+    """Return the replication offset after the client's last write.
 
-    Inside a transaction or script that has written, it is not known yet, and nobody has got it.
+    Inside a transaction or script that has written, the writes have not been propagated yet. The
+    result is then one past the current offset, which no replica can have acknowledged.
     """
     if ctx.ks.unit.commands:
         return ctx.node.replication.history.offset + 1
@@ -97,7 +98,7 @@ def _write_offset(ctx: DataContext) -> int:
 
 
 def _deadline_ms(ctx: Context, arg: bytes) -> int:
-    """When to give up, given a timeout in ms; 0 for never."""
+    """Convert a timeout in ms to a deadline on the monotonic clock; 0 means no deadline."""
     timeout_ms = integer(arg, "ERR timeout is not an integer or out of range")
     if timeout_ms < 0:
         raise Error("ERR timeout is negative")
