@@ -1,4 +1,4 @@
-"""Texts that a directive refuses. Each check returns Redis' reason, or None for a good text."""
+"""Validators for string directives. Each returns an error message, or None for a valid value."""
 
 import re
 
@@ -10,26 +10,26 @@ def _base_name(value: str, directive: str, thing: str) -> str | None:
 
 
 def dbfilename(value: str) -> str | None:
-    """A file name without a path."""
+    """Validate dbfilename: a file name without a path."""
     return _base_name(value, "dbfilename", "filename")
 
 
 def appendfilename(value: str) -> str | None:
-    """A file name without a path, not empty."""
+    """Validate appendfilename: a non-empty file name without a path."""
     if not value:
         return "appendfilename can't be empty"
     return _base_name(value, "appendfilename", "filename")
 
 
 def appenddirname(value: str) -> str | None:
-    """A directory name without a path, not empty."""
+    """Validate appenddirname: a non-empty directory name without a path."""
     if not value:
         return "appenddirname can't be empty"
     return _base_name(value, "appenddirname", "dirname")
 
 
 def hostname(value: str) -> str | None:
-    """Letters, digits, hyphens and dots, fewer than 256."""
+    """Validate a host name: fewer than 256 letters, digits, hyphens and dots."""
     if len(value.encode("utf-8", "surrogateescape")) >= 256:
         return "Hostnames must be less than 256 characters"
     if re.fullmatch(r"[A-Za-z0-9.-]*", value) is None:
@@ -41,14 +41,17 @@ _NO_WORD = re.compile(r"[^!-~]|,")
 
 
 def nodename(value: str) -> str | None:
-    """One word of nodes.conf, without the characters that Redis reserves."""
+    """Validate a node name: a single word in nodes.conf, without Redis' reserved characters."""
     if _NO_WORD.search(value) or re.search(r"[!#$%&()*+:;<>?@\[\]^{|}~]", value):
         return "Announced human node name contained invalid character"
     return None
 
 
 def announced_ip(value: str) -> str | None:
-    """One word of nodes.conf that fits its field on the cluster bus. It may be a name."""
+    """Validate cluster-announce-ip, which may be an IP address or a host name.
+
+    It must be a single word in nodes.conf and fit the 46-byte field of cluster bus messages.
+    """
     if _NO_WORD.search(value) or len(value) >= 46:
         return "The announced address must be one word of less than 46 ASCII characters"
     return None
@@ -56,11 +59,14 @@ def announced_ip(value: str) -> str | None:
 
 _VARIABLE = re.compile(r"\{\{|\{([a-z-]*)\}|\{", re.ASCII)
 _VARIABLES = {"listen-addr", "port", "tls-port", "config-file"}
-_VARIABLES_EMPTY = {"title", "server-mode", "unixsocket"}  # or possibly so, which is enough
+_VARIABLES_EMPTY = {"title", "server-mode", "unixsocket"}  # these may expand to nothing
 
 
 def title_template(value: str) -> str | None:
-    """Known variables in braces (`{{` is a brace), and not blank once they are filled in."""
+    """Validate proc-title-template: only known `{variables}`, and not blank when expanded.
+
+    `{{` stands for a literal brace.
+    """
     filled = ""
     at = 0
     for found in _VARIABLE.finditer(value):

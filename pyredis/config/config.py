@@ -1,14 +1,13 @@
-"""The configuration of one server: values as attributes, CONFIG GET and CONFIG SET.
+"""The configuration of one server: settings as attributes, CONFIG GET and CONFIG SET.
 
-`config.maxmemory` is a plain attribute, as cheap as any. The table of directives behind the
-attributes is `pyredis.config.table`, the kinds of values are in `pyredis.config.kinds`, and
-files are read and rewritten by `pyredis.config.file`. No I/O happens here: parts of the server
-that must act on a change subscribe to it, and may refuse it.
+`config.maxmemory` is a plain attribute, so reading it has no overhead. The directives are declared
+in `pyredis.config.table` and their value types in `pyredis.config.kinds`; `pyredis.config.file`
+reads and rewrites configuration files. This module does no I/O. Components that must react to a
+change subscribe to it, and may reject it.
 
-CONFIG SET takes all pairs or none. It works in three steps: check every name, parse every
-value, then store all of them and call the subscribers. When one of these refuses, the old
-values return and the subscribers called so far are called again, so that they can take back
-what they did.
+CONFIG SET is atomic. It validates every name, parses and stores every value, and then calls the
+subscribers. If a subscriber rejects the change, the old values are restored and the subscribers
+called so far are called again, so that they can undo their work.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -56,7 +55,7 @@ class ConfigLoadingError(ConfigError):
 
 
 class SentinelLine(NamedTuple):
-    """A `sentinel ...` line of the file, for Sentinel to interpret."""
+    """A `sentinel ...` line of the configuration file, kept for Sentinel to interpret."""
 
     number: int
     text: str
@@ -64,7 +63,7 @@ class SentinelLine(NamedTuple):
 
 
 class LineError(ConfigError):
-    """Sentinel cannot use a line of its own. The message says why, in Redis' words."""
+    """An invalid `sentinel ...` configuration line. The message uses Redis' wording."""
 
     def __init__(self, line: SentinelLine, reason: str) -> None:
         super().__init__(reason)
@@ -76,11 +75,11 @@ def _join(base: str, path: str) -> str:
 
 
 class Config(Settings):
-    """All settings of one server, at their defaults to begin with.
+    """All settings of one server, initialized to their defaults.
 
-    `directory` is the working directory that `dir` starts from. `resolve_dir(base, path)`
-    gives the absolute path of a new `dir` and raises ConfigError if it is no directory; left
-    out, paths are joined without a look at the disk. `warn` gets lines for the log.
+    `directory` is the initial value of `dir`. `resolve_dir(base, path)` returns the absolute path
+    for a new `dir`, or raises ConfigError if that is not a directory; the default joins the paths
+    without accessing the disk. `warn` is called with warnings for the log.
     """
 
     def __init__(
@@ -90,8 +89,8 @@ class Config(Settings):
         warn: Callable[[str], None] | None = None,
     ) -> None:
         self.__dict__.update((row.attribute, row.default) for row in TABLE)
-        self.dir = self.home = directory  # home is where relative names of a file begin
-        # Directives that may be repeated and have no value of their own:
+        self.dir = self.home = directory  # home: the working directory at startup
+        # Repeatable directives that are not in the table:
         self.users: list[tuple[str, ...]] = []  # name, rules ...
         self.modules: list[tuple[str, ...]] = []  # path, arguments ...
         self.renamed_commands: list[tuple[str, str]] = []  # old, new; "" removes
@@ -102,26 +101,26 @@ class Config(Settings):
         self._callbacks: dict[str, list[Callback]] = {}
 
     def subscribe(self, names: Iterable[str], callback: Callback) -> None:
-        """Has `callback` called after CONFIG SET changed any of the directives.
+        """Register `callback` to be called after CONFIG SET changes any of the named directives.
 
-        It is called once a CONFIG SET, and reads the new values from the config. It may raise
-        ConfigError to refuse them; then it is called a second time, with the old values back.
-        Raises KeyError for a name that is no directive.
+        It is called once per CONFIG SET and reads the new values from the config. It may reject
+        them by raising ConfigError, and is then called again with the old values restored. Raises
+        KeyError for an unknown directive.
         """
         for name in names:
             self._callbacks.setdefault(BY_NAME[name].name, []).append(callback)
 
     def show(self, name: str) -> str:
-        """The value of one directive as CONFIG GET prints it. Raises KeyError."""
+        """Return a directive's value as CONFIG GET prints it. Raises KeyError if unknown."""
         row = BY_NAME[name]
         return row.kind.show(getattr(self, row.attribute))
 
     def get(self, patterns: Iterable[str]) -> list[tuple[str, str]]:
-        """What CONFIG GET prints: names that match any of the globs, and their values.
+        """Return (name, value) for each directive that matches any glob pattern (CONFIG GET).
 
-        Case is ignored. An alias is a name like any other, so `*-priority` gives two lines. A
-        pattern without glob characters must be the whole name; it alone finds hidden
-        directives, and comes back spelled as it was asked for.
+        Matching ignores case. Aliases match like other names, so `*-priority` returns two pairs. A
+        pattern without glob characters must be the whole name and is echoed with its original
+        spelling. Hidden directives are found only that way.
         """
         found: dict[str, tuple[str, str]] = {}
         for pattern in patterns:
@@ -137,10 +136,10 @@ class Config(Settings):
         return list(found.values())
 
     def load(self, name: str, words: Sequence[str], first: bool = True) -> None:
-        """Sets a directive from the words of a line in a file, whatever its mutability.
+        """Set a directive from the arguments of a configuration file line, even if immutable.
 
-        `first` means that no line before named the same directive. Subscribers are not called.
-        Raises KeyError for an unknown name and ConfigError for a bad value.
+        `first` means that no earlier line set the same directive. Subscribers are not called.
+        Raises KeyError for an unknown name and ConfigError for an invalid value.
         """
         row = BY_NAME[name]
         if not row.kind.several_words and len(words) != 1:
@@ -159,10 +158,10 @@ class Config(Settings):
     def set(
         self, pairs: Sequence[tuple[str, str]], *, protected: bool = False, loading: bool = False
     ) -> None:
-        """CONFIG SET: all pairs of names and values, or ConfigError and nothing has changed.
+        """Apply (name, value) pairs atomically (CONFIG SET). On ConfigError, nothing changes.
 
-        `protected` allows the protected directives, which depends on the client and on
-        enable-protected-configs. `loading` means that the data set is being loaded.
+        `protected` permits changing protected directives, which depends on the client and on
+        enable-protected-configs. `loading` means that the dataset is being loaded.
         """
         rows = self._allowed_rows(pairs, protected, loading)
         old = {row.attribute: self.__dict__[row.attribute] for row in rows.values()}

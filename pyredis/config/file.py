@@ -1,30 +1,31 @@
-"""Configuration files: reading them, the command line as one more piece of file, rewriting.
+"""Reading configuration files and command-line options, and CONFIG REWRITE.
 
-**Reading.** A line is a directive and its words, in the grammar of `pyredis.protocol.quoting`;
-blank lines and lines that begin with `#` say nothing. Lines take effect one after the other, so the
-last of a repeated directive wins, except where a directive collects (`save`, `user`,
-`client-output-buffer-limit` by class ...). `dir` changes at once what later relative paths,
-also those of `include`, start from.
+Reading: each line is a directive followed by its arguments, quoted as in
+`pyredis.protocol.quoting`. Blank lines and lines that begin with `#` are ignored. Lines take effect
+in order, so the last occurrence of a directive wins, except for directives that accumulate (such as
+`save`, `user`, and `client-output-buffer-limit` per class). `dir` takes effect immediately: later
+relative paths, including those of `include`, are resolved against it.
 
-The command line is turned into lines too and read after the file: `--port 6380 --save ''`
-becomes the lines `port "6380"` and `save ""`. An argument that begins with two hyphens begins a
-line, except right behind a directive that has no value yet, where it is the value. A lone `-`
-in the first or last place stands for lines from standard input, read after the file.
+Command-line options are converted to lines and read after the file: `--port 6380 --save ''` becomes
+`port "6380"` and `save ""`. An argument that begins with two hyphens starts a new line, unless the
+preceding directive has no value yet, in which case it is that value. A lone `-` as the first or
+last argument reads further lines from standard input, after the file.
 
-**Rewriting** keeps what a person wrote. Every directive claims the lines that named it, in
-order: the first of them is replaced by its present value, those left over are emptied. A
-directive that has no line gets one at the end if its value is not the default, below a
-signature. Comments stay, runs of blank lines shrink to one, lines that no longer mean anything
-become comments (`# ???`).
+Rewriting: the user's layout is preserved. The first line of each directive is replaced with its
+current value, and its surplus lines are blanked. A directive that is not in the file is appended,
+below a signature comment, if its value is not the default. Comments are kept, consecutive blank
+lines are collapsed, and unrecognized lines become comments (`# ???`).
 
-What included files say is not written again while it holds. If a setting has changed since, its
-lines go to the end, where they count more. Users and lines of Sentinel may occur only once: if
-theirs no longer hold, the includes become comments, and all that they have said is written here.
+A setting from an included file is not repeated as long as it is unchanged. If it has changed, it is
+appended to the main file, where it overrides the included one. Users and Sentinel lines cannot be
+overridden, because each may occur only once. If an included user has changed, or an included file
+has Sentinel lines, the `include` lines are commented out and their contents are written to the main
+file.
 
-Departures from Redis: files included by a glob are read one by one, not glued together, so a
-missing newline at the end of one harms nothing and line numbers are right; errors in an
-included file name it; includes that never end are refused; a rewritten file keeps its mode, and
-can be read again whatever it includes.
+Differs from Redis: files included by a glob are read one at a time rather than concatenated, so a
+missing final newline is harmless and line numbers are correct. Errors in an included file name that
+file. Include cycles are rejected. A rewritten file keeps its permissions, and can be loaded again
+regardless of what it includes.
 """
 
 import errno
@@ -51,9 +52,10 @@ _OBSOLETE = frozenset(
 
 Hook = Callable[[tuple[str, ...]], None]
 UserLines = Callable[[Sequence[Sequence[str]]], Sequence[str] | None]
-"""Returns the lines for all users but those that other files define, whose words it is given.
+"""A callback that returns the `user` lines to write, omitting users defined in included files.
 
-None if one of these is no longer as it is defined there.
+It receives the arguments of the included `user` lines, and returns None if one of those users has
+changed since.
 """
 
 
@@ -75,7 +77,7 @@ class MissingConfigError(FatalConfigError):
 
 
 class Files(Protocol):
-    """The disk, as far as a configuration needs it. All may raise OSError."""
+    """The file operations needed to load and rewrite a configuration. All may raise OSError."""
 
     def read(self, path: str) -> bytes: ...
     def find(self, pattern: str) -> list[str]: ...
@@ -85,22 +87,23 @@ class Files(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class CommandLine:
-    """What the arguments of the process ask for."""
+    """The parsed command-line arguments of a server process."""
 
     path: str | None = None
     from_stdin: bool = False
-    options: str = ""  # directives, a line each
+    options: str = ""  # directives, one per line
     sentinel: bool = False
 
 
 def parse_command_line(args: Sequence[str]) -> CommandLine:
-    """The arguments after the program's name; cannot fail, bad directives show on loading.
+    """Parse the arguments that follow the program name.
 
-    Flags that make the process do something else (`--version`, `--help`) are the caller's.
+    This never fails: invalid directives are reported when they are loaded. The caller must handle
+    flags such as `--version` and `--help`.
     """
     path, at = None, 0
     if args and not args[0].startswith("-"):
-        path, at = args[0] or None, 1  # a script's variable may have been empty
+        path, at = args[0] or None, 1  # "" can come from an unset shell variable
     options: list[str] = []
     from_stdin = needs_value = False
     last = len(args) - 1
@@ -127,7 +130,7 @@ _UNQUOTED = re.compile(r"[ !#-&(-~]*")  # printable ASCII without quotes
 
 
 def _words(line: str) -> list[str]:
-    """The words of a line; none if its quotes are unbalanced."""
+    """Split a line into words. Return an empty list if its quotes are unbalanced."""
     if _UNQUOTED.fullmatch(line):  # a Sentinel's file has thousands of such lines
         return line.split()
     try:
@@ -138,7 +141,7 @@ def _words(line: str) -> list[str]:
 
 @dataclass(slots=True)
 class Included:
-    """What is in the files that a configuration file includes."""
+    """A summary of the directives found in included files, for CONFIG REWRITE."""
 
     settings: set[str] = field(default_factory=set)  # names of directives
     users: list[tuple[str, ...]] = field(default_factory=list)
@@ -146,7 +149,7 @@ class Included:
     has_sentinel_lines: bool = False
 
     def note(self, name: str, words: tuple[str, ...]) -> None:
-        """Take in a line."""
+        """Record a directive that was read from an included file."""
         if name == "user":
             self.users.append(words)
         elif name == "rename-command":
@@ -158,11 +161,11 @@ class Included:
 
 
 class Loader:
-    """Reads lines into a config.
+    """A reader that applies configuration files and command-line options to a `Config`.
 
-    `product` and `version` head the reports of errors. `hooks` are called with the words after
-    a directive that has no row in the table (`user`, `rename-command`, `loadmodule`,
-    `sentinel`), to check it where it is; they raise ConfigError.
+    `product` and `version` appear in the heading of error reports. `hooks` maps directives that are
+    not in the table (`user`, `rename-command`, `loadmodule`, `sentinel`) to validators. A validator
+    is called with the line's arguments as the line is read, and may raise ConfigError.
     """
 
     def __init__(
@@ -183,10 +186,10 @@ class Loader:
         self.included = Included()
 
     def load(self, line: CommandLine, stdin: Callable[[], bytes] | None = None) -> str | None:
-        """Reads the file, then standard input, then the options of a command line.
+        """Load the configuration file, then standard input, then the command-line options.
 
-        Returns the absolute path of the file, if there is one. Creates the log file. Raises
-        FatalConfigError.
+        Return the absolute path of the file, or None if there is none. Also creates the log file.
+        Raises FatalConfigError.
         """
         self._sentinel = self._sentinel or line.sentinel
         main = None if line.path is None else os.path.normpath(self._absolute(line.path))
@@ -200,16 +203,16 @@ class Loader:
         return main
 
     def read(self, text: str) -> None:
-        """Reads the text of a file, as far as it can be read."""
+        """Apply configuration text, stopping silently at the first error."""
         with suppress(FatalConfigError):
             self._read(None, text, 1)
 
     def refusal(self, error: LineError) -> FatalConfigError:
-        """The report about a line that Sentinel cannot use."""
+        """Build the fatal error report for a line that Sentinel rejected."""
         return self._fatal(str(error), None, error.line.number, error.line.text)
 
     def _open(self, pattern: str) -> list[tuple[str, str]]:
-        """The files that a path or glob names, with their contents; a glob may find none."""
+        """Return (path, content) for each file that a path or glob names; a glob may match none."""
         paths = [pattern]
         if any(char in pattern for char in "*?["):
             paths = self._files.find(self._absolute(pattern))
@@ -256,7 +259,7 @@ class Loader:
             self.config.load(name, words, first=name not in self._named)
             self._named.add(name)
         elif name in _OBSOLETE and len(words) == 1:
-            pass  # Redis takes these without effect
+            pass  # Redis accepts and ignores these
         elif name == "include" and len(words) == 1:
             self._include(words[0])
         elif name == "rename-command" and len(words) == 2:
@@ -305,7 +308,7 @@ class Loader:
         self._depth -= 1
 
     def _check_all(self) -> None:
-        """What holds for the settings together."""
+        """Validate the complete configuration and open the log file. Raises FatalConfigError."""
         if self.config.logfile:
             try:
                 self._files.open_log(self._absolute(self.config.logfile))
@@ -316,7 +319,7 @@ class Loader:
 
 
 class _Rewriter:
-    """The lines of a file, and which of them each directive may still take."""
+    """A configuration file being rewritten: its lines, and each directive's reusable lines."""
 
     def __init__(self, lines: Sequence[str], known: frozenset[str], sentinel: bool) -> None:
         self._lines: list[str] = []
@@ -345,33 +348,36 @@ class _Rewriter:
         return BY_NAME[name].name if name in BY_NAME else name
 
     def say(self, option: str, lines: Sequence[tuple[str, bool]]) -> None:
-        """Puts the lines of one directive in place of its old ones.
+        """Replace the lines of one directive with `lines`, a sequence of (text, needed).
 
-        A line without an old one to replace is added only if its flag is set.
+        A line that has no old line to replace is appended only if `needed` is true.
         """
         for line, needed in lines:
             self._put(option, line, needed)
         self._clear(option)
 
     def say_all(self, lines: Sequence[tuple[str, str]]) -> None:
-        """Puts all lines of Sentinel, each behind its option, in place of the old ones."""
+        """Replace all `sentinel ...` lines with `lines`, a sequence of (option, text)."""
         for option, line in lines:
             self._put(option, line, True)
         for option in [option for option in self._claims if option.startswith("sentinel ")]:
             self._clear(option)
 
     def keep(self, option: str) -> None:
-        """Leaves the lines of a directive as they are."""
+        """Leave the lines of a directive unchanged."""
         self._claims.pop(option, None)
 
     def override(self, option: str, lines: Sequence[str]) -> None:
-        """Puts the lines of a directive at the end, behind whatever included files say."""
+        """Move a directive to the end of the file, so that it overrides any included file."""
         self._clear(option)
         for line in lines:
             self._put(option, line, True)
 
     def take_over(self, included: Included) -> None:
-        """Makes comments of the includes. Other calls write what they say, but for new names."""
+        """Comment out the `include` lines and copy their `rename-command` lines into this file.
+
+        The other included directives are written from the current configuration by later calls.
+        """
         for place in self._claims.pop("include", ()):
             self._lines[place] = f"# Written below, since it has changed: {self._lines[place]}"
         for words in included.renamed_commands:
@@ -407,15 +413,16 @@ def rewrite(
     present: Loader | None = None,
     takes_over: bool = False,
 ) -> str:
-    """The text of a configuration file brought up to date with `config`.
+    """Return the text of a configuration file, given as `lines`, updated to match `config`.
 
-    `owned` gives the complete lines for directives outside the table, by the option they
-    belong to: `{"user": ["user alice on ..."]}`. Options that are neither in the table nor owned
-    stay as they are. For a Sentinel, `sentinel` gives all lines of its own, in order, each with
-    its option: `("sentinel myid", "sentinel myid ...")`. With an `aclfile` no users are in the
-    file. With `everything`, settings are written even where they are the default. `present` has
-    read these lines, if they include others; `takes_over` says that the includes have to go.
-    Cannot fail.
+    `owned` gives the complete lines of directives that are not in the table, by directive:
+    `{"user": ["user alice on ..."]}`. Other recognized directives, such as `include`, are left
+    unchanged. If `aclfile` is set, `user` lines are removed. For a Sentinel, `sentinel` lists all
+    its lines in order as (option, text): `("sentinel myid", "sentinel myid ...")`.
+
+    With `everything`, settings are written even if they have their default value. If the file has
+    includes, `present` is a loader that has read it, and `takes_over` replaces the includes with
+    their contents. This function never fails.
     """
     is_sentinel = sentinel is not None
     given = {"loadmodule": _module_lines(config), **(owned or {})}
@@ -461,7 +468,7 @@ def rewrite_file(
     sentinel: Sequence[tuple[str, str]] | None = None,
     everything: bool = False,
 ) -> None:
-    """CONFIG REWRITE of the file at `path`, which need not exist yet. Raises OSError."""
+    """Rewrite the file at `path` (CONFIG REWRITE), creating it if needed. Raises OSError."""
     try:
         content = decode(files.read(path))
     except FileNotFoundError:
@@ -488,7 +495,7 @@ def rewrite_file(
     files.replace(path, encode(text))
 
 
-# --- shell: everything below touches the disk ---------------------------------------------
+# --- I/O: everything below accesses the disk ----------------------------------------------
 
 
 _CANNOT_RENAME = (errno.EBUSY, errno.EXDEV, errno.EROFS, errno.EACCES, errno.EPERM)
@@ -517,7 +524,7 @@ def overwrite_instead(error: OSError, path: str, content: bytes) -> None:
 
 
 class DiskFiles:
-    """The real disk."""
+    """The implementation of `Files` on the real file system."""
 
     def read(self, path: str) -> bytes:
         with open(path, "rb") as file:
@@ -536,7 +543,7 @@ class DiskFiles:
         The change is atomic wherever the file can be renamed over. The mode is kept; a new file
         gets 0644, less the umask.
         """
-        path = os.path.realpath(path)  # a link stays a link
+        path = os.path.realpath(path)  # replace a symlink's target, not the symlink
         try:
             self._replace_by_rename(path, content)
         except OSError as error:
@@ -567,7 +574,7 @@ class DiskFiles:
 
 
 def resolve_dir(base: str, path: str) -> str:
-    """The real path of a directory for `Config`; ConfigError if one cannot work in it."""
+    """Return the real path of a new `dir`. Raises ConfigError if it is not a usable directory."""
     full = os.path.realpath(os.path.join(base, path))
     try:
         if not path:

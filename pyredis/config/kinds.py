@@ -1,16 +1,16 @@
-"""The kinds of values that configuration directives hold.
+"""The value types (kinds) of configuration directives.
 
-A kind is a triple of pure functions: from words to a value (`parse`), from a value to what
-CONFIG GET shows (`show`), and from a value to lines of a configuration file (`lines`). Words
-are what a line of the file was split into, or what CONFIG SET got, cut at blanks when the
+A kind provides three pure conversions: from words to a value (`parse`), from a value to its CONFIG
+GET form (`show`), and from a value to configuration file lines (`lines`). The words are the
+arguments of a line in the file, or the value given to CONFIG SET, which is split at spaces if the
 kind takes several words.
 
-Text is `str` throughout. Bytes that are no UTF-8 travel in it as lone surrogates ("surrogate
-escapes"), so a password made of any bytes comes back unharmed.
+All text is `str`. Bytes that are not valid UTF-8 are represented as surrogate escapes, so a binary
+password survives a round trip.
 
-Numbers follow the C functions that Redis reads them with, since scripts have come to depend on
-their leniency: plain integers are strict (no sign `+`, no leading zero or blank), while the
-parts of `save` and the like saturate, allow a sign and take the empty word for zero.
+Numbers are parsed like the C functions that Redis uses, because scripts depend on their leniency.
+Plain integers are strict (no `+`, leading zero or whitespace). The numbers in `save` and similar
+directives saturate on overflow, allow a sign, and treat the empty string as zero.
 """
 
 import re
@@ -27,66 +27,66 @@ INT_MIN, INT_MAX = -(1 << 31), (1 << 31) - 1
 LONG_MIN, LONG_MAX = -(1 << 63), (1 << 63) - 1
 UINT_MAX, ULONG_MAX = (1 << 32) - 1, (1 << 64) - 1
 
-Line = tuple[str, bool]  # a line for the file; True: write it even where there was none
+Line = tuple[str, bool]  # (text, whether to append it if the file has no such line yet)
 
 
 class ConfigError(Exception):
-    """A value or a directive was refused; the message is the text that Redis gives."""
+    """An invalid directive or value. The message uses Redis' wording."""
 
 
 def decode(raw: bytes) -> str:
-    """Bytes as text; never fails, and `encode` gives the same bytes back."""
+    """Decode bytes as UTF-8 with surrogate escapes. Never fails; `encode` is the inverse."""
     return raw.decode("utf-8", "surrogateescape")
 
 
 def encode(text: str) -> bytes:
-    """Inverse of `decode`."""
+    """Encode text as UTF-8, turning surrogate escapes back into bytes (inverse of `decode`)."""
     return text.encode("utf-8", "surrogateescape")
 
 
 def quoted(text: str) -> str:
-    """Text between double quotes, as a configuration file has it."""
+    """Return `text` escaped and in double quotes, as written in a configuration file."""
     return quote(encode(text)).decode("ascii")
 
 
 def _wrap(number: int, bits: int) -> int:
-    """The number as a two's complement integer of so many bits."""
+    """Truncate `number` to a two's complement integer of `bits` bits."""
     half = 1 << (bits - 1)
     return (number + half) % (1 << bits) - half
 
 
 def _lenient(word: str) -> int | None:
-    """A saturating 64-bit integer; None if the word is none. The empty word is zero."""
+    """Parse a 64-bit integer, saturating on overflow. Return 0 for "" and None if invalid."""
     return parse_saturating(encode(word)) if word else 0
 
 
 class Kind(Generic[T]):
-    """One kind of value."""
+    """The base class of directive value types, which parse and format values of type `T`."""
 
     several_words = False
 
     def parse(self, words: Sequence[str], current: T) -> T:
-        """The new value. Raises ConfigError and changes nothing when the words don't fit."""
+        """Return the value for `words`, given the `current` one. Raises ConfigError if invalid."""
         raise NotImplementedError
 
     def load(self, words: Sequence[str], current: T, first: bool) -> T:
-        """As `parse`, for a line of a file; `first` where no line named the directive before."""
+        """Parse a configuration file line. `first` is true on the directive's first occurrence."""
         return self.parse(words, current)
 
     def show(self, value: T) -> str:
-        """The value as CONFIG GET prints it."""
+        """Format the value as CONFIG GET prints it."""
         return str(value)
 
     def written(self, value: T) -> str:
-        """The value as it stands in a file."""
+        """Format the value as it is written in a configuration file."""
         return self.show(value)
 
     def lines(self, name: str, value: T, default: T) -> list[Line]:
-        """The lines that say this value; none when the value is said by absence."""
+        """Return the file lines for this value; none if it is expressed by omitting the line."""
         return [(f"{name} {self.written(value)}", value != default)]
 
     def overriding(self, name: str, value: T, default: T) -> list[str]:
-        """The lines that say this value, whatever lines before them say."""
+        """Return file lines that set this value regardless of any earlier lines."""
         lines = [line for line, _ in self.lines(name, value, default)]
         return lines or [f"{name} {self.written(value) or quoted('')}"]
 
@@ -103,7 +103,7 @@ class YesNo(Kind[bool]):
 
 
 class Integer(Kind[int]):
-    """A number within bounds, written plainly."""
+    """A decimal integer from `low` to `high`. An accepted value is then limited to `clamp`."""
 
     expected = "argument couldn't be parsed into an integer"
     _strict = re.compile(r"0|-?[1-9][0-9]{0,18}", re.ASCII)
@@ -130,7 +130,7 @@ class Integer(Kind[int]):
 
 
 class Octal(Integer):
-    """File permissions."""
+    """An octal integer, used for file permissions."""
 
     expected = "argument couldn't be parsed as an octal number"
     _octal = re.compile(r"(?:[ \t-\r]*([+-]?[0-7]+))?", re.ASCII)
@@ -149,7 +149,7 @@ class Octal(Integer):
 
 
 class Memory(Integer):
-    """A number of bytes, with or without a unit."""
+    """A size in bytes, with an optional unit such as `kb` or `gb`."""
 
     expected = "argument must be a memory value"
 
@@ -168,7 +168,7 @@ class Memory(Integer):
 
 
 class MemoryOrPercent(Memory):
-    """Bytes, or a share of maxmemory, which is kept as a negative number: 5% is -5."""
+    """A size in bytes, or a percentage of maxmemory stored as a negative number (5% is -5)."""
 
     expected = "argument must be a memory or percent value"
 
@@ -188,10 +188,10 @@ class MemoryOrPercent(Memory):
 
 
 class Text(Kind[str]):
-    """A string; a directive that is `unset_by_empty` leaves the file when it is empty.
+    """A string value. With `unset_by_empty`, CONFIG REWRITE omits the directive if it is empty.
 
-    Unless `binary`, it ends at a NUL byte: most of these become names that the operating
-    system reads. `check` gives the reason why a text is refused, or None.
+    Unless `binary` is set, the value is cut at the first NUL byte, because most strings are passed
+    to the operating system. `check` returns an error message for an invalid value, or None.
     """
 
     def __init__(
@@ -217,7 +217,7 @@ class Text(Kind[str]):
 
 
 class Directory(Text):
-    """The working directory: always in the file once it was rewritten."""
+    """The value of `dir`. CONFIG REWRITE always writes it, even if it is the default."""
 
     def parse(self, words: Sequence[str], current: str) -> str:
         if len(words) != 1:
@@ -233,7 +233,7 @@ def _one_of(names: Sequence[str]) -> ConfigError:
 
 
 class Choice(Kind[str]):
-    """One of several names. `synonyms` maps names to those they are kept and shown as."""
+    """One of a fixed set of names. `synonyms` maps alternative names to their canonical form."""
 
     def __init__(self, names: Sequence[str], synonyms: dict[str, str] | None = None) -> None:
         self.names, self.synonyms = tuple(names), synonyms or {}
@@ -246,7 +246,7 @@ class Choice(Kind[str]):
 
 
 class ShutdownFlags(Kind[frozenset[str]]):
-    """What a signal adds to SHUTDOWN; the empty set is shown as `default`."""
+    """The SHUTDOWN options that apply on a signal. The empty set is shown as `default`."""
 
     several_words = True
     names = ("default", "save", "nosave", "now", "force")
@@ -264,7 +264,7 @@ class ShutdownFlags(Kind[frozenset[str]]):
 
 
 class KeyEvents(Kind[frozenset[str]]):
-    """The classes of key events, one letter each. `A` is kept as the letters it stands for."""
+    """The flags of notify-keyspace-events, as a set of letters. `A` is stored expanded."""
 
     all_classes = "g$lshzxetd"
     _letters = frozenset(all_classes + "KEmn")
@@ -278,19 +278,19 @@ class KeyEvents(Kind[frozenset[str]]):
         return letters
 
     def show(self, value: frozenset[str]) -> str:
-        """Canonical order. As in Redis `n` stays silent beside `A`."""
+        """Format the flags in canonical order. As in Redis, `n` is omitted when `A` is shown."""
         if value >= frozenset(self.all_classes):
             return "A" + "".join(letter for letter in "KEm" if letter in value)
         return "".join(letter for letter in self.all_classes + "nKEm" if letter in value)
 
     def written(self, value: frozenset[str]) -> str:
-        """With the `n` that `show` hides, lest the file forget it."""
+        """Format the flags for a file, including the `n` that `show` omits, so it is not lost."""
         shown = self.show(value)
         return quoted(shown + "n" if "n" in value and "n" not in shown else shown)
 
 
 class SavePoint(NamedTuple):
-    """Save when so many changes happened and so many seconds passed since the last save."""
+    """A rule that triggers a snapshot once `seconds` have passed and `changes` have accumulated."""
 
     seconds: int
     changes: int
@@ -315,7 +315,7 @@ class SavePoints(Kind[tuple[SavePoint, ...]]):
     def load(
         self, words: Sequence[str], current: tuple[SavePoint, ...], first: bool
     ) -> tuple[SavePoint, ...]:
-        """The first line of a file replaces the defaults, later ones add, `""` clears."""
+        """Parse a `save` line: the first replaces the defaults, later ones add, `""` clears."""
         points = self.parse(words, current)
         return points if first or list(words) == [""] else current + points
 
@@ -337,7 +337,11 @@ class SavePoints(Kind[tuple[SavePoint, ...]]):
 
 
 class BufferLimit(NamedTuple):
-    """When a client is cut off: at once above hard, after some seconds above soft; 0 is never."""
+    """The output buffer limit of one client class. A size of 0 disables that limit.
+
+    A client is disconnected immediately above `hard_bytes`, or after staying above `soft_bytes` for
+    `soft_seconds`.
+    """
 
     hard_bytes: int
     soft_bytes: int
@@ -345,7 +349,7 @@ class BufferLimit(NamedTuple):
 
 
 class BufferLimits(NamedTuple):
-    """The limits of the three classes of clients that have one."""
+    """The output buffer limits of the three client classes (client-output-buffer-limit)."""
 
     normal: BufferLimit
     replica: BufferLimit
@@ -356,7 +360,7 @@ class OutputBufferLimits(Kind[BufferLimits]):
     several_words = True
 
     def parse(self, words: Sequence[str], current: BufferLimits) -> BufferLimits:
-        """Classes that are not named keep their limits."""
+        """Parse groups of (class, hard, soft, seconds). Classes not named keep their limits."""
         if len(words) % 4:
             raise ConfigError("Wrong number of arguments in buffer limit configuration.")
         limits = current._asdict()
@@ -396,7 +400,7 @@ class OutputBufferLimits(Kind[BufferLimits]):
 
 
 class OomScores(Kind[tuple[int, ...]]):
-    """What is added to the OOM score of a primary, a replica and a child process."""
+    """The OOM score adjustments for a primary, a replica and a child process, in that order."""
 
     several_words = True
 
@@ -441,7 +445,7 @@ class Percentiles(Kind[tuple[float, ...]]):
 
 
 class Addresses(Kind[tuple[str, ...]]):
-    """The interfaces to listen on; a leading `-` allows an address to be unavailable."""
+    """The `bind` addresses. A leading `-` marks an address that is skipped if unavailable."""
 
     several_words = True
     most = 16
@@ -461,7 +465,7 @@ class Addresses(Kind[tuple[str, ...]]):
 
 
 class PrimaryAddress(NamedTuple):
-    """The server that this one is a replica of."""
+    """The host and port of the primary that this server replicates (replicaof)."""
 
     host: str
     port: int

@@ -1,15 +1,14 @@
-"""Every directive of the configuration, as one table.
+"""The table of all configuration directives.
 
-The table is the body of a class: an attribute is a directive. So each line says everything
-about a directive (its name, its type for the type checker, its default, its range, whether it
-may change at run time), and `config.maxmemory` needs no second declaration. The name is the
-attribute's with hyphens for underscores. Once read, the rows move out of the class into
-`TABLE`, which leaves the class with nothing but annotations; the values live in the instances
-of `pyredis.config.config.Config`.
+The table is written as the body of the `Settings` class, with one attribute per directive. Each
+declaration gives the name, static type, default, range and mutability, so `config.maxmemory` needs
+no second declaration. A directive's name is its attribute name with hyphens for underscores. At
+import time the rows are moved from the class into `TABLE`, leaving only the annotations. The values
+are stored in instances of `pyredis.config.config.Config`.
 
-Names, defaults and ranges are those of Redis 7.2. A directive stores a value, no more: what it
-means is up to the part of the server that reads it. Where it means something else here than in
-Redis, or nothing, its `note` says so.
+Names, defaults and ranges follow Redis 7.2. A directive only stores a value; the component that
+reads it defines its effect. If the effect differs from Redis, or there is none, the directive's
+`note` says so.
 """
 
 from collections.abc import Mapping
@@ -58,7 +57,7 @@ class Change(Enum):
 
 
 class Facts(TypedDict, total=False):
-    """What else a row may say; see `Directive`."""
+    """The optional keyword arguments of a directive declaration; see `Directive`."""
 
     name: str
     aliases: tuple[str, ...]
@@ -73,7 +72,7 @@ class Facts(TypedDict, total=False):
 
 @dataclass(frozen=True, slots=True)
 class Directive:
-    """One row of the table."""
+    """The definition of one configuration directive: value type, default, names and flags."""
 
     kind: Kind[Any]
     default: Any
@@ -81,12 +80,12 @@ class Directive:
     name: str = ""
     aliases: tuple[str, ...] = ()
     change: Change = Change.ANY_TIME
-    hidden: bool = False  # CONFIG GET wants the exact name
-    debug: bool = False  # worth printing in a crash report
-    sensitive: bool = False  # its value belongs in no log, SLOWLOG or MONITOR
+    hidden: bool = False  # CONFIG GET returns it only by exact name, not by glob
+    debug: bool = False  # relevant to a crash report
+    sensitive: bool = False  # its value must not appear in the log, SLOWLOG or MONITOR
     not_loading: bool = False  # CONFIG SET is refused while the data set is being loaded
-    always_applied: bool = False  # setting the same value again means something: a file's name
-    note: str = ""  # what is different here
+    always_applied: bool = False  # reapplied even if unchanged, e.g. to reload a certificate
+    note: str = ""  # how the behavior differs from Redis
 
 
 AT_START, PROTECTED = Change.AT_START, Change.PROTECTED
@@ -133,7 +132,7 @@ def text(default: str, **facts: Unpack[Facts]) -> Any:
 
 
 def optional(**facts: Unpack[Facts]) -> Any:
-    """A text that is unset, and absent from the file, while it is empty."""
+    """Declare a string directive that is empty by default and not rewritten while empty."""
     return _row(Text(unset_by_empty=True), "", facts)
 
 
@@ -152,7 +151,7 @@ _NO_DEFRAG = "Python's allocator cannot move objects: stored only."
 
 
 class Settings:
-    """The directives as typed attributes."""
+    """All configuration directives, declared as typed attributes."""
 
     # -- process and files
     daemonize: bool = yes_no(False, change=AT_START)
@@ -298,7 +297,7 @@ class Settings:
     stream_node_max_bytes: int = size(4096)
     stream_node_max_entries: int = number(100, 0, LONG_MAX)
 
-    # -- observing
+    # -- monitoring
     slowlog_log_slower_than: int = number(10000, -1, LONG_MAX)
     slowlog_max_len: int = number(128, 0, LONG_MAX)
     latency_monitor_threshold: int = number(0, 0, LONG_MAX)
@@ -318,7 +317,7 @@ class Settings:
     dbfilename: str = special(Text(check=check.dbfilename), "dump.rdb", change=PROTECTED)
     rdbcompression: bool = yes_no(True)
     rdbchecksum: bool = yes_no(True, change=AT_START)
-    rdb_version: int = number(10, 9, 12)  # ours: the version of the format that is written
+    rdb_version: int = number(10, 9, 12)  # pyredis only: the RDB format version to write
     rdb_save_incremental_fsync: bool = yes_no(True)
     rdb_del_sync_files: bool = yes_no(False)
     rdb_key_save_delay: int = number(0, INT_MIN, hidden=True)
@@ -376,15 +375,15 @@ class Settings:
     repl_disable_tcp_nodelay: bool = yes_no(False)
     repl_backlog_size: int = size(_MB, 1, clamp=(16 * _KB, LONG_MAX))
     repl_backlog_ttl: int = number(3600, 0, LONG_MAX)
-    startup_guard: bool = yes_no(False)  # ours: see replication/guard.py
-    auto_failover_on_shutdown: bool = yes_no(False)  # Valkey's: see node/successor.py
+    startup_guard: bool = yes_no(False)  # pyredis only: see replication/guard.py
+    auto_failover_on_shutdown: bool = yes_no(False)  # from Valkey: see node/successor.py
     min_replicas_to_write: int = number(0, aliases=("min-slaves-to-write",))
     min_replicas_max_lag: int = number(10, aliases=("min-slaves-max-lag",))
     propagation_error_behavior: str = choice("ignore", "ignore panic panic-on-replicas")
     close_on_replica_write: bool = yes_no(
         False,
         aliases=("close-on-slave-write",),
-        hidden=True,  # Redis 7 does not know it, a hosted service does
+        hidden=True,  # not in Redis 7; comes from a hosted Redis service
     )
 
     # -- cluster
@@ -441,7 +440,7 @@ class Settings:
 
 
 def _rows() -> tuple[Directive, ...]:
-    """The rows with their names filled in, moved out of the class."""
+    """Remove the declarations from `Settings` and return them with their names filled in."""
     rows = []
     for attribute, row in list(vars(Settings).items()):
         if isinstance(row, Directive):
@@ -458,5 +457,5 @@ BY_NAME: Mapping[str, Directive] = MappingProxyType(
 
 
 def config_docs() -> dict[str, str]:
-    """The directives that mean something else here than in Redis, or nothing, with the reason."""
+    """Return {name: note} for the directives that differ from Redis or have no effect."""
     return {row.name: row.note for row in TABLE if row.note}

@@ -1,17 +1,20 @@
-"""How data is put down as bytes, in Redis' own formats, and how those are kept on a disk.
+"""Persistence: RDB snapshots and the append-only file (AOF), both in Redis' file formats.
 
-``rdb/`` reads and writes. Reading order: ``lzf`` (compression), ``encoding`` (lengths and
-strings), ``listpack`` and ``legacy`` (small collections in one block), ``repeated`` and ``blocks``
-(blocks that swell, and those with flaws), ``streams``, ``field_ttls``, ``values`` (one value: DUMP
-and RESTORE), ``dialects`` (what the numbers mean to others) and ``payload``, ``format`` with
-``writer`` and ``reader`` (a whole file), ``dataset`` (what was read, until it is complete).
+``rdb/`` encodes and decodes the RDB format. Suggested reading order: ``lzf`` (compression),
+``encoding`` (lengths and strings), ``listpack`` and ``legacy`` (compact encodings of small
+collections), ``repeated`` and ``blocks`` (compact encodings that expand greatly or are malformed),
+``streams``, ``field_ttls``, ``values`` (one value of any type), ``dialects`` (type codes that
+differ between Redis and its forks), ``payload`` (DUMP and RESTORE), ``format``, ``writer`` and
+``reader`` (a whole file), and ``dataset`` (loaded data, staged until the file is complete).
 
-Then what a server does with that: ``store`` (a file in the place of another), ``loading``,
-``child`` (the one process beside the server), ``saver`` (when to save, and what follows from it).
+The modules in this folder use it on behalf of a server: ``store`` (atomic file replacement),
+``loading`` (incremental loading), ``child`` (the background child process) and ``saver`` (SAVE,
+BGSAVE and save points).
 
-``aof/`` is the append-only file: ``manifest`` (which files it is made of), ``feed`` (its live end),
-``syntax`` and ``loading``, ``files`` (where they are), ``commands`` (all data as commands) and
-``base``, ``rewriter``, and ``keeper``, which holds them together.
+``aof/`` implements the append-only file: ``manifest`` (the list of its files), ``feed`` (appending
+and fsync), ``syntax`` and ``loading`` (parsing and replay), ``files`` (the AOF directory),
+``commands`` and ``base`` (writing a base file), ``rewriter`` (BGREWRITEAOF), and ``keeper``, which
+coordinates them.
 
-All of these see disks and children through ports.
+Disks and child processes are accessed only through the interfaces in ``pyredis.ports``.
 """

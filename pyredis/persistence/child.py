@@ -1,11 +1,11 @@
-"""The one child that works beside the server: who has it, how far it is, how it ended.
+"""Management of the server's background child process: its purpose, progress and exit.
 
-A child shares memory with the server until one of the two writes to it, so two of them would
-double the price. Saving, rewriting the append-only file and feeding replicas without a disk
-therefore take turns: whoever starts a child says what for (its *purpose*) and what is to be
-called at its end; whoever finds the place taken comes back later.
+A forked child shares memory with the server until either writes to it (copy-on-write), so a second
+child would double that overhead. RDB saves, AOF rewrites and diskless replication therefore share a
+single child slot. The caller that starts a child gives its *purpose* and an exit callback. A caller
+that finds the slot occupied must retry later.
 
-Model: Redis' ``child_type`` and ``checkChildrenDone``.
+Modeled on Redis' ``child_type`` and ``checkChildrenDone``.
 """
 
 from __future__ import annotations
@@ -22,37 +22,37 @@ OnEnd = Callable[[ChildEnd], None]
 
 
 class ChildKeeper:
-    """Starts the child and looks after it. A server without ``connect`` cannot have one."""
+    """The owner of the single child process slot. No child can start before ``connect``."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.children: Children | None = None
-        self.purpose = ""  # "rdb", "aof" or "sync" while a child is at work
+        self.purpose = ""  # "rdb", "aof" or "sync" while a child is running
         self.process_id = 0
-        self.killed = False  # it has been ordered to end
+        self.killed = False  # whether kill() was called for the current child
         self._since_ms = 0
-        self.keys = 0  # how many there were when it began
+        self.keys = 0  # number of keys at the time of the fork
         self.report = ChildReport()
         self.forks = 0
         self.fork_us = 0
-        self._report_ms = 0  # when its figures last changed
+        self._report_ms = 0  # when the progress report last changed
         self._on_end: OnEnd = lambda end: None
         engine.cron_jobs.append(self.cron)
 
     def connect(self, children: Children) -> None:
-        """From now on there can be children."""
+        """Set the port used to create child processes."""
         self.children = children
 
     def start(self, purpose: str, title: str, job: Job, on_end: OnEnd) -> int:
-        """Have a child do the job; returns its process id.
+        """Run ``job`` in a child process and return its process ID.
 
-        Raises OSError if there cannot be one, BlockingIOError (which is one) while another is
-        at work. ``on_end`` is called in the cron once it has ended.
+        The cron calls ``on_end`` after the child exits. Raises BlockingIOError if another child is
+        running, or another OSError if the child cannot be created.
         """
         return self._begin(purpose, on_end, lambda children: children.start(title, job))
 
     def start_stream(self, purpose: str, title: str, job: StreamJob, on_end: OnEnd) -> int:
-        """The same for a job that writes: its output is had from ``read_stream``."""
+        """Start a child like ``start``, for a job whose output is read with ``read_stream``."""
         return self._begin(purpose, on_end, lambda children: children.start_stream(title, job))
 
     def _begin(self, purpose: str, on_end: OnEnd, fork: Callable[[Children], int]) -> int:
@@ -75,27 +75,27 @@ class ChildKeeper:
         return process_id
 
     def read_stream(self, size: int) -> bytes | None:
-        """What the job has written: None if nothing is there yet, b"" at the end."""
+        """Read up to ``size`` bytes of the child's output: None if none is ready, b"" at EOF."""
         return self.children.read_stream(size) if self.children is not None else b""
 
     def watch_stream(self, on_readable: Callable[[], None] | None) -> None:
-        """Be called when there is something to read; with None, no more."""
+        """Register a callback for when the child's output is readable. None unregisters it."""
         if self.children is not None:
             self.children.watch_stream(on_readable)
 
     def close_stream(self) -> None:
-        """Nothing more is read."""
+        """Stop reading the child's output and close the pipe."""
         if self.children is not None:
             self.children.close_stream()
 
     def kill(self) -> None:
-        """Order the child to end at once; its end comes later, as excused."""
+        """Kill the child, if any. ``on_end`` is called later, with ``ChildEnd.excused`` set."""
         if self.purpose and self.children is not None:
             self.children.kill()
             self.killed = True
 
     def cron(self) -> None:
-        """Look whether it has come further, or has ended."""
+        """Poll the child: update its progress report, and call ``on_end`` if it has exited."""
         if not self.purpose or self.children is None:
             return
         end = self.children.poll()
@@ -112,15 +112,15 @@ class ChildKeeper:
 
     @property
     def duration_s(self) -> int:
-        """For how long it has been at work; at its end, how long that took."""
+        """Seconds since the child was started. Inside ``on_end``, this is its total run time."""
         return (self._engine.steady_ms - self._since_ms) // 1000
 
     @property
     def report_age_s(self) -> int:
-        """How old the figures are."""
+        """Seconds since the child's report last changed; 0 if it has no copy-on-write size yet."""
         age_ms = self._engine.steady_ms - self._report_ms
         return age_ms // 1000 if self.report.cow_bytes else 0
 
     def reset_stats(self) -> None:
-        """CONFIG RESETSTAT."""
+        """Reset the fork statistics (CONFIG RESETSTAT)."""
         self.forks = self.fork_us = 0

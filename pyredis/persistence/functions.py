@@ -1,4 +1,4 @@
-"""Function libraries as files see them: texts that are kept beside the data."""
+"""The interface through which persistence saves and loads function libraries (FUNCTION LOAD)."""
 
 from __future__ import annotations
 
@@ -8,24 +8,24 @@ from typing import Protocol
 
 
 class Policy(Enum):
-    """What becomes of libraries that are there already when others are loaded."""
+    """How to treat existing libraries when loading others, as in FUNCTION RESTORE."""
 
     APPEND = b"APPEND"  # a library of the same name is an error
-    REPLACE = b"REPLACE"  # it is replaced
-    FLUSH = b"FLUSH"  # all of them go
+    REPLACE = b"REPLACE"  # a library of the same name is replaced
+    FLUSH = b"FLUSH"  # all existing libraries are deleted first
 
 
 class Functions(Protocol):
-    """The libraries of a server."""
+    """The function libraries of a server."""
 
     def texts(self) -> list[bytes]:
-        """The code of each."""
+        """Return the source code of each library."""
         ...
 
     def put_all(self, texts: list[bytes], policy: Policy) -> None:
-        """Load several libraries. Raises Error, leaving everything as it was."""
+        """Load several libraries atomically. Raises Error on failure, with nothing changed."""
         ...
 
     def undo(self) -> Callable[[], None]:
-        """What brings back the libraries that are there now."""
+        """Return a callback that restores the libraries to their current state."""
         ...

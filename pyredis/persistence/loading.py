@@ -1,7 +1,10 @@
-"""Loading a file a slice at a time, so that clients can be asked to wait and watch the progress.
+"""Incremental loading of an RDB file.
 
-Nothing of the server changes before the file is read to its end and found right. Then its
-functions are loaded, and then its data are put in place.
+The file is loaded in short time slices. Between slices the server can reply to clients with
+-LOADING and report progress in INFO.
+
+The server's state does not change until the whole file has been read and validated. Then the
+function libraries are loaded, and finally the data is installed.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ if TYPE_CHECKING:
     from pyredis.ports.system import Input
 
 SLICE_NS: Final = 10_000_000
-_CHUNK_BYTES: Final = 1 << 16  # some milliseconds for small collections
+_CHUNK_BYTES: Final = 1 << 16  # takes a few milliseconds to parse if collections are small
 REPORT_INTERVAL_NS: Final = 5_000_000_000
 _LAST_AUX: Final = b"used-mem"
 _MEGABYTE: Final = 1 << 20
@@ -28,12 +31,14 @@ _SKIPPED_SHOWN: Final = 10
 
 
 class LoadError(Exception):
-    """A file cannot be loaded; the text, of one line or two, is fit for the log."""
+    """An error that prevents loading a file. The message is one or two lines for the log."""
 
     def __init__(self, text: str, content: str = "", lasting: bool = False) -> None:
-        """``content`` says what in the data is wrong, if it is not that they are cut or changed.
+        """Create the error with the log message ``text``.
 
-        ``lasting``: they are sound, but hold what this server cannot. Trying again is useless.
+        ``content`` describes what is invalid in the data; it is empty for truncation and checksum
+        errors. ``lasting`` means that the file is intact but contains something this server does
+        not support, so retrying cannot help.
         """
         super().__init__(text)
         self.content = content
@@ -41,16 +46,20 @@ class LoadError(Exception):
 
 
 class Loading:
-    """A file on its way into the server.
+    """An RDB load in progress.
 
-    It is read by ``step``; or, if there is none, its bytes are brought by ``take``. A replica
-    keeps keys that have expired: to delete them is up to its primary.
+    ``step`` reads from ``file``. Without a file, the caller supplies the bytes through ``take``. A
+    replica keeps expired keys, because deleting them is its primary's responsibility.
     """
 
     def __init__(
         self, saver: Saver, file: Input | None = None, keeps_expired: bool = False
     ) -> None:
-        """``keeps_expired``: in front of an AOF, whose commands may be about keys that expired."""
+        """Prepare the load.
+
+        Set ``keeps_expired`` for the RDB base of an AOF: the commands that follow it may refer to
+        keys that have since expired.
+        """
         engine = self._engine = saver.engine
         self._saver = saver
         self._file = file
@@ -74,7 +83,7 @@ class Loading:
 
     @property
     def total_bytes(self) -> int:
-        """How large the file is, 0 if that is not known."""
+        """The size of the file, or 0 if unknown."""
         return self._loader.reader.total_bytes
 
     @total_bytes.setter
@@ -83,37 +92,37 @@ class Loading:
 
     @property
     def keys(self) -> int:
-        """How many keys have been read."""
+        """The number of keys read so far."""
         return self._loader.dataset.keys
 
     @property
     def keys_loaded(self) -> int:
-        """The same, for INFO."""
+        """An alias of ``keys`` for INFO, matching the attribute of ``AofLoading``."""
         return self.keys
 
     @property
     def keys_expired(self) -> int:
-        """How many keys have been left out because their time was over."""
+        """The number of keys skipped because they had already expired."""
         return self._loader.dataset.expired
 
     @property
     def done(self) -> bool:
-        """Whether the end of the file was read. ``rest`` is what was taken beyond it."""
+        """Whether the end of the RDB data has been reached. Any further input is in ``rest``."""
         return self._loader.reader.done
 
     @property
     def rest(self) -> bytes:
-        """The bytes behind the end of the file."""
+        """The input bytes that follow the end of the RDB data."""
         return self._loader.reader.rest
 
     @property
     def used_memory(self) -> int:
-        """What the server that wrote the file used for the data, 0 if it did not say."""
+        """The memory usage in bytes of the server that wrote the file, or 0 if not recorded."""
         return _number(self._loader.dataset.aux.get(b"used-mem", b"0"))
 
     @property
     def percent(self) -> float:
-        """How much of the file has been read; of one without a known size, nearly."""
+        """The percentage of the file read so far; an estimate if its size is unknown."""
         return 100 * self.loaded_bytes / (self._expected_bytes or 1)
 
     @property
@@ -122,16 +131,16 @@ class Loading:
 
     @property
     def eta_s(self) -> int:
-        """How many seconds it will take yet; 1 as long as nothing can be said."""
+        """The estimated seconds until loading completes; 1 until an estimate is possible."""
         elapsed_ns = self._engine.clock_ns() - self.start_ns
         return eta_s(elapsed_ns // 10**9, self.loaded_bytes, self._expected_bytes)
 
-    # Work
+    # Loading
 
     def step(self) -> float | None:
-        """Read for some milliseconds; returns seconds to wait before going on, None at the end.
+        """Load one time slice. Return the seconds to wait before the next, or None at the end.
 
-        There is something to wait only with key-load-delay. Raises LoadError.
+        The wait is nonzero only if key-load-delay is set. Raises LoadError.
         """
         config, clock_ns = self._engine.config, self._engine.clock_ns
         slice_bytes = config.loading_process_events_interval_bytes
@@ -155,7 +164,7 @@ class Loading:
         return None
 
     def take(self, chunk: bytes) -> None:
-        """The next bytes of the file. Raises LoadError."""
+        """Parse the next chunk of the file. Raises LoadError."""
         self.loaded_bytes += len(chunk)
         try:
             self._loader.feed(chunk)
@@ -165,7 +174,11 @@ class Loading:
             self._introduce()
 
     def finish(self, flush: bool = True, merge: bool = False) -> Dataset:
-        """The dataset; its functions are loaded. Raises LoadError, with nothing changed."""
+        """Complete the load, install the file's function libraries and return the staged dataset.
+
+        With ``flush``, the libraries replace all existing ones. Otherwise a key or library that
+        already exists is an error, unless ``merge`` is set. Raises LoadError, with nothing changed.
+        """
         engine = self._engine
         try:
             dataset = self._loader.finish()
@@ -188,12 +201,12 @@ class Loading:
         return dataset
 
     def close(self) -> None:
-        """Give the file back."""
+        """Close the input file, if any."""
         if self._file is not None:
             self._file.close()
 
     def _introduce(self, at_end: bool = False) -> None:
-        """Log what the file says of itself, once that has been read."""
+        """Log the file's metadata (version, age, memory usage) once it has been read."""
         aux = self._loader.dataset.aux
         if self._introduced or not (at_end or _LAST_AUX in aux):
             return
@@ -222,7 +235,7 @@ class Loading:
 
 
 def tell_done(engine: Engine, dataset: Dataset) -> None:
-    """Log what has come of a file."""
+    """Log the summary of a completed RDB load, including skipped and corrected keys."""
     skipped, remarks = dataset.skipped_keys, dataset.remarks
     if not engine.config.hide_user_data_from_log:
         for name in skipped[:_SKIPPED_SHOWN]:
@@ -238,20 +251,20 @@ def tell_done(engine: Engine, dataset: Dataset) -> None:
 
 
 def progress_line(percent: float, keys: int, loaded_bytes: int, seconds: float) -> str:
-    """The line for the log while a file is loaded."""
+    """Format the progress line that is logged periodically during a load."""
     rate = loaded_bytes / _MEGABYTE / seconds
     return f"Loading DB: {percent:.1f}%, {keys} keys, {rate:.1f} MB/s"
 
 
 def eta_s(elapsed_s: int, loaded_bytes: int, total_bytes: int) -> int:
-    """How many seconds loading will take yet; 1 as long as nothing can be said."""
+    """Estimate the seconds until loading completes. Return 1 during the first second."""
     if elapsed_s <= 0:
         return 1
     return elapsed_s * (total_bytes - loaded_bytes) // (loaded_bytes + 1)
 
 
 def _load_error(error: RdbError) -> LoadError:
-    """What is wrong, in words that are also Redis' where it has some."""
+    """Convert an RdbError to a LoadError, using Redis' log message where one exists."""
     reason = error.reason
     content = True
     if "unexpected end" in reason:

@@ -1,15 +1,18 @@
-"""When the data are saved, and what is known of it. Files and children are behind ports.
+"""RDB snapshots: SAVE, BGSAVE, save points, and loading at startup.
 
-*Changes* are counted by the keyspace (``ks.dirty``); those since the count that the last
-good save covered are what would be lost. A *save point* (seconds, changes) is reached when
-there are that many changes and the last good save is longer ago than that. Then a child writes
-the file; save points are looked after in the cron. After a failure the next automatic attempt
-is five seconds away, and as long as save points are set, writes are refused
-(stop-writes-on-bgsave-error), so that nobody takes data for safe that are not.
+The keyspace counts changes in ``ks.dirty``. The changes made since the last successful save are
+those that a crash would lose. A *save point* (seconds, changes) triggers when there are at least
+that many unsaved changes and the last successful save is older than that many seconds. The cron
+checks the save points and forks a child to write the file.
 
-A server without a disk (inside a test, say) saves nothing, and says so when asked to.
+After a failed save, the next automatic attempt waits five seconds. If save points are configured,
+writes are refused until a save succeeds (stop-writes-on-bgsave-error), so that clients do not
+assume that their data is being persisted.
 
-Model: Redis' ``serverCron`` and ``rdb.c``; the lines for the log are Redis' own.
+Files and child processes are accessed through ports. A server without a disk (in a test, for
+example) saves nothing and replies to SAVE and BGSAVE with an error.
+
+Modeled on Redis' ``serverCron`` and ``rdb.c``. The log messages match Redis'.
 """
 
 from __future__ import annotations
@@ -48,27 +51,27 @@ _PAUSE_S: Final = 0.1  # rdb-key-save-delay: the longest single pause
 
 
 class RdbFile(NamedTuple):
-    """Where a file was put: ``dir`` and ``dbfilename`` may be others by now."""
+    """The location of an RDB file, unaffected by later changes to ``dir`` and ``dbfilename``."""
 
     disk: Disk
     name: str
 
     def open(self) -> Input:
-        """Raises OSError."""
+        """Open the file for reading. Raises OSError."""
         return self.disk.open(self.name)
 
 
 class Running(NamedTuple):
-    """The child that saves."""
+    """A background save in progress."""
 
     process_id: int
-    dirty: int  # the count of changes when it began
+    dirty: int  # ks.dirty at the time of the fork
     file: RdbFile
-    superseded: bool = False  # what it writes is older than what is there
+    superseded: bool = False  # a newer snapshot has been written synchronously since the fork
 
 
 class Saver:
-    """Saving and loading of one engine."""
+    """The component that saves and loads the dataset of one engine. It also owns the AOF."""
 
     def __init__(
         self,
@@ -77,7 +80,11 @@ class Saver:
         functions: Callable[[], Functions],
         used_bytes: Callable[[], int],
     ) -> None:
-        """``functions`` gives the libraries, ``used_bytes`` returns how much memory is used."""
+        """Create the component and register its cron job.
+
+        ``functions`` returns the function libraries. ``used_bytes`` returns the memory usage to
+        record in the RDB file.
+        """
         self.engine = engine
         self.child = child
         self._functions = functions
@@ -85,16 +92,16 @@ class Saver:
         self.disk: Disk | None = None
         self.running: Running | None = None
         self.scheduled = False
-        self.last_save_s = engine.now_ms // 1000  # at the start there is nothing to save
+        self.last_save_s = engine.now_ms // 1000  # the data counts as saved at startup
         self._saved_ms = self._tried_ms = engine.steady_ms
         self.last_ok = True
         self.last_duration_s = -1
         self.last_cow_bytes = 0
-        self._covered = 0  # the count of changes that the last good save holds
-        # Called at the end of each child with its file, None if there is none.
+        self._covered = 0  # the value of ks.dirty that the last successful save covers
+        # Hooks called after each background save with its file, or None if it produced none.
         self.ended: list[Callable[[RdbFile | None], None]] = []
-        self.notes: list[Callable[[], dict[str, object]]] = []  # what others write into each file
-        self.restored: list[Callable[[Dataset], None]] = []  # called after the load at the start
+        self.notes: list[Callable[[], dict[str, object]]] = []  # hooks that add RDB AUX fields
+        self.restored: list[Callable[[Dataset], None]] = []  # hooks run after the startup load
         self.loading: Loading | AofLoading | None = None
         self.keys_loaded = 0
         self.keys_expired = 0
@@ -104,7 +111,7 @@ class Saver:
         engine.cron_jobs.append(self.cron)
 
     def connect(self, disk: Disk) -> None:
-        """From now on there is something to save to."""
+        """Set the disk to save to and load from."""
         self.disk = disk
 
     @property
@@ -113,30 +120,30 @@ class Saver:
         return self._functions()
 
     def reset_stats(self) -> None:
-        """CONFIG RESETSTAT."""
+        """Reset the save counter (CONFIG RESETSTAT)."""
         self.saves = 0
 
     @property
     def changes(self) -> int:
-        """What has changed since the last good save."""
+        """The number of changes since the last successful save."""
         return self.engine.ks.dirty - self._covered
 
     def forget_changes(self) -> None:
-        """The data are those of the log: as far as counting goes there is nothing to save."""
+        """Reset the count of unsaved changes, after the data has been reloaded from the AOF."""
         self._covered = self.engine.ks.dirty
 
     @property
     def now_s(self) -> int:
-        """Unix time in seconds."""
+        """The current Unix time in seconds."""
         return self.engine.now_ms // 1000
 
     @property
     def in_progress(self) -> bool:
-        """Whether a child makes a snapshot, be it for the file or for replicas."""
+        """Whether a child is creating a snapshot, for the RDB file or for diskless replication."""
         return self.child.purpose in ("rdb", "sync")
 
     def child_over(self) -> None:
-        """Such a child has ended: note what it took."""
+        """Record the duration and copy-on-write size of a snapshot child that has just exited."""
         child = self.child
         self.last_duration_s = child.duration_s
         self.last_cow_bytes = child.report.cow_bytes or self.last_cow_bytes
@@ -144,7 +151,7 @@ class Saver:
     # Saving
 
     def save(self) -> None:
-        """SAVE: write the file here and now. Raises Error."""
+        """Write the RDB file synchronously (SAVE). Raises Error on failure or during a BGSAVE."""
         if self.in_progress:
             raise Error(_IN_PROGRESS)
         self._need_disk()
@@ -153,7 +160,10 @@ class Saver:
             raise Error("ERR")
 
     def write_file(self) -> bool:
-        """Write the file; False if that failed, the log says how."""
+        """Write the RDB file synchronously, killing any background save.
+
+        On failure, log the reason and return False.
+        """
         if self.running is not None:
             self.kill_child()
             self.running = self.running._replace(superseded=True)
@@ -163,16 +173,17 @@ class Saver:
         return True
 
     def save_in_background(self, in_transaction: bool, may_wait: bool) -> str:
-        """BGSAVE; returns what to reply. Raises Error.
+        """Start or schedule a background save (BGSAVE) and return the status reply. Raises Error.
 
-        ``may_wait``: if another child is at work, the save is put off until its end.
+        With ``may_wait`` (BGSAVE SCHEDULE), the save is deferred if another kind of child is
+        running.
         """
         if self.in_progress:
             raise Error(_IN_PROGRESS)
         self._need_disk()
         other = self.child.purpose
         if in_transaction or (other and may_wait):
-            # No fork between the commands of a transaction: the file would hold half of it.
+            # Never fork inside a transaction: the snapshot would contain only part of it.
             self.scheduled = True
             return "Background saving scheduled"
         if other:
@@ -182,7 +193,7 @@ class Saver:
         return "Background saving started"
 
     def start(self) -> bool:
-        """Have a child save; False if there cannot be one."""
+        """Fork a child to write the RDB file. Return False if no child could be started."""
         engine = self.engine
         if self.child.purpose or self.child.children is None:
             return False
@@ -201,14 +212,15 @@ class Saver:
         return True
 
     def kill_child(self) -> None:
-        """The file that the child writes is not wanted any more."""
+        """Kill the background save, if one is running."""
         if self.running is not None:
             self.child.kill()
 
     def flushed(self) -> None:
-        """All data are gone, so the file must not bring them back at the next start.
+        """Handle FLUSHALL: kill any snapshot child, and save at once if save points are set.
 
-        Those of a log that is being loaded are not: what follows in it brings others.
+        Otherwise a restart would restore the deleted keys. A FLUSHALL replayed from the AOF is
+        ignored, because the commands that follow it add data again.
         """
         if self.loading is not None:
             return
@@ -218,13 +230,13 @@ class Saver:
             self.write_file()
 
     def place(self) -> RdbFile:
-        """Where the file belongs now. Raises Error on a server without a disk."""
+        """Return the currently configured RDB location. Raises Error if the server has no disk."""
         return RdbFile(self._need_disk().fixed(), self.engine.config.dbfilename)
 
     def remove_sync_file(self, origin: str, file: RdbFile) -> None:
-        """Take away a file that was there for replication alone, if rdb-del-sync-files says so.
+        """Delete an RDB file that was created only for replication, if rdb-del-sync-files is set.
 
-        Where data are kept on disk the file is wanted anyway.
+        The file is kept if save points or the AOF are enabled. ``origin`` describes it in the log.
         """
         config = self.engine.config
         if not config.rdb_del_sync_files or config.save or config.appendonly:
@@ -236,9 +248,11 @@ class Saver:
             file.disk.remove(file.name)
 
     def prepare_exit(self, save: bool = False, nosave: bool = False, force: bool = False) -> None:
-        """Save if that is wanted: by default where save points are set. Raises Error.
+        """Prepare for SHUTDOWN: kill the child, flush the AOF and write a final snapshot.
 
-        After an error the server goes on, unless it is forced to end.
+        The snapshot is written if ``save`` is set or save points are configured, unless ``nosave``
+        is set. A failure raises Error, so that the server keeps running; with ``force`` it is only
+        logged.
         """
         log = self.engine.log
         if self.running is not None:
@@ -267,7 +281,7 @@ class Saver:
         raise Error("ERR Errors trying to SHUTDOWN. Check logs.")
 
     def drop_temporary(self) -> None:
-        """Take away what this process itself has begun to write: it ends here and now."""
+        """Delete this process's own temporary RDB file, before an immediate exit."""
         if self.disk is not None:
             with contextlib.suppress(OSError):
                 self.disk.remove(_temporary(self.engine.host.process_id))
@@ -278,7 +292,7 @@ class Saver:
         return self.disk
 
     def _store(self, file: RdbFile, process_id: int, report: Report) -> bool:
-        """Write the file, in the server or in a child."""
+        """Write the RDB file, in the server or in a child. Return whether that succeeded."""
         config = self.engine.config
         try:
             store(
@@ -297,9 +311,10 @@ class Saver:
     def chunks(
         self, report: Report, aof_base: bool = False, parts: Collection[str] = ALL
     ) -> Iterator[bytes]:
-        """The file, piece by piece; progress is reported after each, and delays are kept.
+        """Yield an RDB snapshot in chunks, reporting progress and applying rdb-key-save-delay.
 
-        ``parts`` are those of ``ALL`` that are to be in it.
+        ``parts`` selects what to include: "data", "functions" or both. ``aof_base`` marks the
+        snapshot as the base file of an AOF.
         """
         engine, config = self.engine, self.engine.config
         delay_us = float(config.rdb_key_save_delay)
@@ -356,10 +371,10 @@ class Saver:
             facts |= note()
         return [(name.encode(), str(value).encode()) for name, value in facts.items()]
 
-    # The child, and what is due
+    # Save points and child exit
 
     def cron(self) -> None:
-        """Begin to save if it is time."""
+        """Start a background save if a save point is reached or a save is scheduled."""
         if self.loading is not None or self.disk is None or self.child.purpose:
             return
         self._check_save_points()
@@ -402,7 +417,7 @@ class Saver:
             engine.run(job, running.file if end.succeeded and not running.superseded else None)
 
     def _saved(self, dirty: int) -> None:
-        """A file is there that holds so many changes."""
+        """Record a successful save that covers the changes up to the counter value ``dirty``."""
         self._covered = max(self._covered, dirty)
         self.last_save_s, self._saved_ms = self.now_s, self.engine.steady_ms
         self._set_status(True)
@@ -411,7 +426,7 @@ class Saver:
 
     @property
     def denies_writes(self) -> bool:
-        """Whether data must not change because they cannot be saved."""
+        """Whether writes are refused because the last save failed (stop-writes-on-bgsave-error)."""
         config = self.engine.config
         return bool(config.stop_writes_on_bgsave_error and config.save and not self.last_ok)
 
@@ -425,10 +440,10 @@ class Saver:
     # Loading
 
     def begin_loading(self) -> bool:
-        """Open what there is at the start; False if there is nothing. Raises LoadError.
+        """Start loading at startup. Return False if there is nothing to load. Raises LoadError.
 
-        With an append-only file, that alone counts, whatever RDB file there is. Then call
-        ``load_slice`` until it is over. Clients get LOADING meanwhile.
+        If appendonly is set, only the AOF is loaded and any RDB file is ignored. The caller then
+        calls ``load_slice`` until it returns None. Meanwhile, clients receive -LOADING.
         """
         disk = self._need_disk()
         aof = self.aof
@@ -453,7 +468,7 @@ class Saver:
         return True
 
     def loading_is(self, loading: Loading | AofLoading | None) -> None:
-        """Data are being loaded, so clients have to wait; or not any more."""
+        """Enter the loading state for the given load, or leave it if ``loading`` is None."""
         if self.loading is not None and self.loading is not loading:
             self.loading.close()
         self.loading = loading
@@ -461,9 +476,9 @@ class Saver:
         self.engine.refresh_all()
 
     def load_slice(self) -> float | None:
-        """Load for some milliseconds; returns seconds to wait before the next, None at the end.
+        """Load one time slice. Return the seconds to wait before the next, or None at the end.
 
-        Raises LoadError for a file that cannot be loaded; then there are no data.
+        Raises LoadError and leaves the loading state if the file cannot be loaded.
         """
         loading = self.loading
         assert loading is not None
@@ -496,13 +511,14 @@ class Saver:
         lazily: bool = False,
         commit: Callable[[], None] = lambda: None,
     ) -> Dataset:
-        """Make what has been read the data (or add it, without ``flush``). Raises LoadError.
+        """Replace the dataset with a completely read RDB file, and return the loaded dataset.
 
-        ``lazily``: the data that were there are freed a little at a time. ``commit`` is called
-        when all has been found right; should it raise, everything is as it was.
+        Without ``flush``, add to the existing data instead; ``merge`` then allows overwriting
+        existing keys. With ``lazily``, free the old data incrementally. ``commit`` is called after
+        validation and before the data changes; if it raises, nothing is changed. Raises LoadError.
         """
         bring_back_functions = self.functions.undo()
-        dataset = loading.finish(flush, merge)  # functions are in place from here on
+        dataset = loading.finish(flush, merge)  # this installs the function libraries
         try:
             commit()
         except BaseException:
@@ -521,5 +537,5 @@ class Saver:
 
 
 def _temporary(process_id: int) -> str:
-    """The file that a process writes before it is renamed."""
+    """Return the name of the temporary RDB file of the given process."""
     return f"temp-{process_id}.rdb"

@@ -1,8 +1,8 @@
-"""Putting a file in the place of another, so that at every instant one of them is whole.
+"""Atomic file replacement: after a crash, either the old or the new file exists in full.
 
-The data go to a temporary file, which is synced and renamed; then the folder is synced, so
-that the new name survives a power cut, too. Whatever fails, the old file is as it was, and
-the temporary one is gone.
+The data is written to a temporary file, which is fsynced and renamed. The directory is then fsynced
+so that the rename survives a power failure. If a step up to the rename fails, the old file is
+unchanged and the temporary file is removed.
 """
 
 from __future__ import annotations
@@ -15,20 +15,22 @@ if TYPE_CHECKING:
     from pyredis.ports.system import Disk
 
 SYNC_INTERVAL_BYTES: Final = 4 << 20
-"""With ``gradual``: so much may wait for the medium. A single sync of gigabytes at the end
-would hold up everybody else who uses the disk."""
+"""The number of bytes between incremental fsyncs. A single fsync of several gigabytes at the end
+would stall every other user of the disk."""
 
 
 class StoreError(Exception):
-    """The file could not be put in place; the text is fit for the log."""
+    """A failure to write or replace a file. The message is suitable for the log."""
 
 
 def store(
     disk: Disk, name: str, temporary: str, chunks: Iterable[bytes], gradual: bool = True
 ) -> None:
-    """Write the chunks to a file of that name. Raises StoreError; then nothing has changed.
+    """Atomically replace the file ``name`` with ``chunks``, using the file ``temporary``.
 
-    Only when the last step fails, the sync of the folder, may the new file be there already.
+    With ``gradual``, fsync after every ``SYNC_INTERVAL_BYTES``. Raises StoreError. The old file is
+    then unchanged, unless only the final directory fsync failed: in that case the new file is
+    already in place.
     """
     _fill(disk, temporary, chunks, gradual)
     try:

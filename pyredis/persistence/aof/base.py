@@ -1,4 +1,4 @@
-"""The base of the append-only log: all data at one instant, as an RDB file or as commands."""
+"""Writing the base file of the AOF: a snapshot of the dataset, in RDB format or as commands."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ if TYPE_CHECKING:
 
 
 def write_base(saver: Saver, folder: Disk, name: str, report: Report) -> None:
-    """Write all data to a file, safe on disk. Raises OSError; then there is no such file.
+    """Write the whole dataset to the file ``name`` and fsync it.
 
-    ``report`` is called with the number of keys that are done.
+    ``report`` is called with the number of keys written so far. On failure, remove the file and
+    raise OSError.
     """
     unsynced_bytes = 0
     try:

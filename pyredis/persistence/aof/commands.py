@@ -1,13 +1,13 @@
-"""All data as commands: what a base holds where it is not to be an RDB file. No I/O.
+"""Serialization of the dataset as commands, for an AOF base with aof-use-rdb-preamble off.
 
-For each value the shortest way to make it again: collections in commands of 64 elements,
-streams entry by entry and then what they remember, with their groups, consumers and pending
-entries; expiries, of keys and of fields, as Unix times. Some 2 microseconds a string, and one an
-element.
+Each value becomes a short sequence of commands that recreates it. Collections are written 64
+elements per command. Streams are written entry by entry, along with their groups, consumers,
+pending entries and metadata. Key and field expirations are written as Unix times. The cost is about
+2 microseconds per string and 1 per element. This module does no I/O.
 
-The commands are Redis' own, so that either server loads what the other wrote. What they
-cannot tell is lost in both: when consumers were last seen. An entry can be pending though it was
-deleted from its stream. So it is made again, claimed, and deleted.
+Only standard Redis commands are used, so either server can load the other's files. In both, the
+time a consumer was last seen is lost, because no command sets it. A stream entry can be pending
+although it has been deleted; such an entry is recreated, claimed, and deleted again.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 ITEMS_MAX: Final = 64
 _CHUNK_BYTES: Final = 1 << 16
 _KEYS_MAX: Final = 1000
-_FIELDS: Final = (b"x", b"y")  # of entries that are only made to be deleted
+_FIELDS: Final = (b"x", b"y")  # content of placeholder entries that are deleted again
 
 
 def write(
@@ -43,10 +43,10 @@ def write(
     time_s: int = 0,
     on_keys: Callable[[int], None] = lambda count: None,
 ) -> Iterator[bytes]:
-    """The commands, in chunks, after a timestamp if there is one.
+    """Yield chunks of RESP commands that recreate the function libraries and the databases.
 
-    The data must not change until the last chunk is taken. ``on_keys`` is told of keys that
-    are done: how many more.
+    A nonzero ``time_s`` is written first as a timestamp annotation. The data must not change until
+    the iterator is exhausted. ``on_keys`` receives the number of keys written since its last call.
     """
     if time_s:
         yield b"#TS:%d\r\n" % time_s
@@ -81,7 +81,7 @@ def _database(db: Database, on_keys: Callable[[int], None]) -> Iterator[bytes]:
 
 
 def commands_for(key: bytes, value: Any) -> Iterator[bytes]:
-    """What makes this value under this key."""
+    """Yield the RESP commands that recreate ``value`` under ``key``, excluding the key's TTL."""
     kind = type(value)
     if kind in STRING_TYPES:
         text = b"%d" % value if kind is int else value
@@ -104,7 +104,7 @@ def commands_for(key: bytes, value: Any) -> Iterator[bytes]:
 
 
 def _batches(name: bytes, key: bytes, items: Iterable[bytes], width: int) -> Iterator[bytes]:
-    """Commands that take some elements each; an element is ``width`` arguments."""
+    """Yield commands of up to ``ITEMS_MAX`` elements each, with ``width`` arguments per element."""
     left = iter(items)
     while batch := tuple(islice(left, ITEMS_MAX * width)):
         yield encode_command((name, key, *batch))
@@ -120,12 +120,12 @@ def _stream(key: bytes, stream: Stream) -> Iterator[bytes]:
     for entry_id, content in merge(stream, gone, key=itemgetter(0)) if gone else stream:
         yield encode_command((b"XADD", key, format_id(entry_id), *content))
     if not (stream.length or gone):
-        # There is no other way to make an empty stream that has no group.
+        # This is the only way to create an empty stream without a consumer group.
         yield encode_command((b"XADD", key, b"MAXLEN", b"0", b"0-1", *_FIELDS))
     yield from _groups(key, stream)
     within = [entry_id for entry_id, _ in gone if stream.length and entry_id > stream.first_id]
     if len(within) < len(gone):
-        # Not by XDEL: that would be remembered, as deletions within a stream are.
+        # Trim the placeholders before the first entry: XDEL would update the max deleted ID.
         yield encode_command((b"XTRIM", key, b"MAXLEN", b"%d" % (stream.length + len(within))))
     yield from _batches(b"XDEL", key, map(format_id, within), 1)
     added = b"%d" % stream.entries_added

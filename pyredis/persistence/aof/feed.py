@@ -1,25 +1,28 @@
-"""The live end of the append-only file: what has changed goes into it, and onto the medium.
+"""Appending to the AOF: the write buffer, the fsync policies and the handling of disk errors.
 
-As a feed it gathers the bytes of closed units. ``flush`` runs once a batch, before any reply
-leaves: one write for all of them, so whatever a client was told of survives the death of the
-process. When it survives the death of the machine is the policy's affair (``appendfsync``):
+The feed buffers the commands of each completed atomic unit (a command, transaction or script).
+``flush`` runs once per batch of commands, before any reply is sent, and writes the buffer with a
+single call. An acknowledged write therefore survives a crash of the process. Whether it survives a
+crash of the host depends on ``appendfsync``:
 
-* ``always``: the write is synced before the replies leave. If either fails, the promise
-  cannot be kept, and the server ends (``on_lost``).
-* ``everysec``: once a second a sync runs in the background, so a second's writes may be lost.
-  While it runs a write might block, so it is put off, for two seconds at most.
-* ``no``: whenever the operating system likes.
+* ``always``: the file is fsynced before the replies are sent. If the write or the fsync fails,
+  that guarantee cannot be met and the server exits (``on_lost``).
+* ``everysec``: a background fsync runs once per second, so a second of writes may be lost.
+  A write could block during that fsync, so it is postponed for up to two seconds.
+* ``no``: the operating system decides when to flush.
 
-A write that fails is undone by cutting the file to the last whole command, and tried again
-every second; until it succeeds clients may not write (``error``). Units that came meanwhile
-wait in memory, in order.
+After a failed write, the file is truncated to the last complete command and the write is retried
+every second. Until it succeeds, write commands are refused (``error``) and any further commands
+stay in the buffer, in order.
 
-A sync that fails is tried again, too, whatever the policy is by then, and clients may not write
-until it succeeds. But a kernel may forget what it could not write, so that the next sync succeeds
-without it: ``failed_syncs`` has the log written anew (``rewriter.py``).
+A failed fsync is also retried, even if the policy has changed, and write commands are refused until
+it succeeds. However, the kernel may discard pages that it failed to write, so that the next fsync
+succeeds without them. An increase of ``failed_syncs`` therefore triggers an AOF rewrite
+(``rewriter.py``).
 
-Model: Redis' ``feedAppendOnlyFile`` and ``flushAppendOnlyFile``; the lines for the log are
-Redis' own. Departures: that rewrite; and what is written is synced even while more cannot be.
+Modeled on Redis' ``feedAppendOnlyFile`` and ``flushAppendOnlyFile``; the log messages match Redis'.
+Differs from Redis: a failed fsync triggers a rewrite, and data already written is fsynced even
+while further writes fail.
 """
 
 from __future__ import annotations
@@ -47,7 +50,10 @@ _NO_DB: Final = -1
 
 
 class AofFeed:
-    """A feed that writes to an increment. Without a file (``open``) it takes nothing."""
+    """The writer that appends propagated commands to the current incremental AOF file.
+
+    It is inactive until ``open`` gives it a file.
+    """
 
     kind = "aof"
 
@@ -58,32 +64,33 @@ class AofFeed:
         on_lost: Callable[[], None],
         on_trouble: Callable[[], None],
     ) -> None:
-        """``on_lost`` is called when ``always`` cannot be kept; no reply may leave after it.
+        """Create a feed without a file.
 
-        ``on_trouble`` is called when ``error`` has changed.
+        ``on_lost`` is called when a write or fsync fails under ``appendfsync always``; no reply may
+        be sent after that. ``on_trouble`` is called whenever ``error`` changes.
         """
         self.engine = engine
         self._child = child
         self.on_lost = on_lost
         self.on_trouble = on_trouble
         self.file: Output | None = None
-        self.good_size = 0  # of the increment: whole commands
-        self.written_bytes = 0  # since the process began
+        self.good_size = 0  # size of the incremental file after the last successful write
+        self.written_bytes = 0  # total since the process started
         self.delayed_syncs = 0
-        self.spent_ns = 0  # with writing, and with syncing in the loop
+        self.spent_ns = 0  # time the event loop spent in write and fsync calls
         self.flush_pause_us = 0  # DEBUG AOF-FLUSH-SLEEP
         self.offset_source: Callable[[], int] = lambda: 0
-        self.synced_offset = 0  # how much of the replication stream is safe
+        self.synced_offset = 0  # replication offset up to which the file is fsynced
         self.failed_syncs = 0
         self._buffer: list[bytes] = []
         self._db = _NO_DB
         self._stamp_s = 0
         self._stamps = False
         self._synced_size = 0
-        self._written_offset = 0  # how much of the replication stream the file holds
-        self._syncing: tuple[int, int] | None = None  # size and offset that will be safe
+        self._written_offset = 0  # replication offset up to which the file is written
+        self._syncing: tuple[int, int] | None = None  # (size, offset) of the pending fsync
         self._last_sync_ms = 0
-        self._postponed_ms: int | None = None  # since when a write has been put off
+        self._postponed_ms: int | None = None  # when the write was first postponed
         self._write_error = ""
         self._sync_error = ""
         self._retry_ms = 0
@@ -97,10 +104,13 @@ class AofFeed:
         self._policy = config.appendfsync
         self._stamps = config.aof_timestamp_enabled
 
-    # Taking
+    # Buffering
 
     def take(self, db_index: int, wire: bytes, head: bytes = b"") -> None:
-        """Commands for a database, in RESP."""
+        """Buffer the RESP-encoded commands ``wire``, preceded by a SELECT if the database changed.
+
+        ``head`` (the MULTI of a transaction) is placed before the SELECT.
+        """
         if self._stamps:
             now_s = self.engine.ks.now_ms // 1000
             if now_s > self._stamp_s:
@@ -115,26 +125,26 @@ class AofFeed:
 
     @property
     def buffered_bytes(self) -> int:
-        """What waits to be written."""
+        """The number of bytes buffered but not yet written."""
         return sum(map(len, self._buffer))
 
     @property
     def all_safe(self) -> bool:
-        """Whether all that was taken is on the medium."""
+        """Whether every command received so far has been written and fsynced."""
         return not self._buffer and self._synced_size == self.good_size
 
     @property
     def syncing(self) -> bool:
-        """Whether a sync runs in the background."""
+        """Whether a background fsync is in progress."""
         return self.file is not None and self.file.syncing
 
     @property
     def error(self) -> str:
-        """What keeps the file from being written, "" if nothing does."""
+        """The message of the unresolved write or fsync error, or "" if there is none."""
         return self._write_error or self._sync_error
 
     def _set_errors(self, write_error: str, sync_error: str) -> None:
-        """The only writer of both."""
+        """Set the write and fsync errors, and call ``on_trouble`` if ``error`` changed."""
         before = self.error
         self._write_error, self._sync_error = write_error, sync_error
         if self.error != before:
@@ -143,7 +153,7 @@ class AofFeed:
     # The file
 
     def open(self, file: Output) -> None:
-        """Write to this increment from now on, beginning with a SELECT."""
+        """Start appending to the incremental file ``file``. The first write includes a SELECT."""
         self.file = file
         self.good_size = self._synced_size = file.size
         self._db = _NO_DB
@@ -153,7 +163,7 @@ class AofFeed:
         self._set_errors("", "")
 
     def flush_and_sync(self) -> None:
-        """Write and sync what there is. Raises OSError if that cannot be done now."""
+        """Write the buffer and fsync the file synchronously. Raises OSError if either fails."""
         file = self.file
         if file is None:
             return
@@ -164,15 +174,18 @@ class AofFeed:
             self._sync(file)
 
     def switch(self, file: Output) -> None:
-        """Write to another increment; call ``flush_and_sync`` before."""
+        """Close the current incremental file and continue in ``file``.
+
+        The caller must call ``flush_and_sync`` first.
+        """
         assert not self._buffer
         if self.file is not None:
-            with contextlib.suppress(OSError):  # it is synced, so nothing can be lost
+            with contextlib.suppress(OSError):  # already fsynced, so nothing can be lost
                 self.file.close()
         self.open(file)
 
     def finish(self) -> None:
-        """Write and sync what there is, now; failures go to the log."""
+        """Write the buffer and fsync the file synchronously, logging errors instead of raising."""
         file = self.file
         if file is None:
             return
@@ -183,7 +196,7 @@ class AofFeed:
             self.engine.log("warning", f"Fail to fsync the AOF file: {error.strerror}.")
 
     def drop(self) -> None:
-        """Let go of the file, of what waits to be written, and of what went wrong."""
+        """Close the file, discard the buffer and clear any errors."""
         file, self.file = self.file, None
         self._buffer.clear()
         self._db = _NO_DB
@@ -200,9 +213,9 @@ class AofFeed:
     # Flushing
 
     def flush(self, force: bool = False) -> None:
-        """Write what was gathered; sync as the policy says. Called before replies leave.
+        """Write the buffer and fsync according to appendfsync. Called before replies are sent.
 
-        ``force`` puts nothing off.
+        With ``force``, write even during a background fsync or the retry delay after an error.
         """
         file = self.file
         if file is None:
@@ -225,7 +238,7 @@ class AofFeed:
                 )
             can_try = force or not self._write_error or steady_ms >= self._retry_ms
             if can_try and not self._write(file) and self._policy == ALWAYS:
-                return  # the server ends
+                return  # the server is exiting
         if not self._buffer:
             self._written_offset = self.offset_source()
         if self._synced_size != self.good_size:
@@ -234,7 +247,7 @@ class AofFeed:
             self.synced_offset = self._written_offset
 
     def _write(self, file: Output) -> bool:
-        """Write all that waits; False if it has to wait longer."""
+        """Write the whole buffer to the file. Return False if the write failed."""
         engine, buffer = self.engine, self._buffer
         data = buffer[0] if len(buffer) == 1 else b"".join(buffer)
         if self.flush_pause_us:
@@ -263,7 +276,7 @@ class AofFeed:
         return True
 
     def _write_failed(self, file: Output, data: bytes, error: OSError) -> None:
-        """Undo what there is of the write."""
+        """Truncate a partial write, then schedule a retry (or exit, under appendfsync always)."""
         log = self.engine.log
         steady_ms = self.engine.steady_ms
         can_log = steady_ms - self._logged_ms >= _LOG_INTERVAL_MS
@@ -301,7 +314,7 @@ class AofFeed:
             self.on_lost()
             return
         self._retry_ms = steady_ms + RETRY_INTERVAL_MS
-        # What could not be undone is the beginning of what is to be written next.
+        # If the truncation failed, the partial write stays and the retry continues after it.
         self._buffer[:] = [data[written:]]
         self.good_size += written
         self.written_bytes += written
@@ -310,7 +323,7 @@ class AofFeed:
     # Syncing
 
     def _sync(self, file: Output) -> None:
-        """Sync now. Raises OSError."""
+        """Fsync the file synchronously. Raises OSError."""
         try:
             file.sync()
         except OSError:
@@ -353,7 +366,7 @@ class AofFeed:
                 self._syncing = self.good_size, self._written_offset
 
     def _look_at_sync(self, file: Output) -> None:
-        """See whether the sync in the background has ended, and how."""
+        """Check whether the background fsync has finished, and record its result if so."""
         assert self._syncing is not None
         if file.syncing:
             return
@@ -365,14 +378,14 @@ class AofFeed:
             self._is_safe(size, offset)
 
     def _sync_failed(self, error: OSError) -> None:
-        """A sync in the background has failed."""
+        """Record a failed background fsync. Write commands are refused until an fsync succeeds."""
         self.failed_syncs += 1
         if not self._sync_error:
             self.engine.log("warning", f"Fail to fsync the AOF file: {error.strerror}")
         self._set_errors(self._write_error, error.strerror or "unknown")
 
     def _is_safe(self, size: int, offset: int) -> None:
-        """A sync has succeeded."""
+        """Record a successful fsync up to file size ``size`` and replication offset ``offset``."""
         if self._sync_error:
             self._set_errors(self._write_error, "")
         self._synced_size = size

@@ -1,13 +1,15 @@
-"""The files of the append-only log: where they are, which of them count, and which have to go.
+"""The AOF directory: its files, the current manifest, and the deletion of obsolete files.
 
-All parts lie in a folder of their own. Which of them make up the log says the manifest, of which
-the one in force is kept here; it changes only together with the one on disk (``store``).
+All AOF files are in one directory (appenddirname). The manifest lists those that make up the AOF.
+This module holds the current manifest in memory and changes it only together with the copy on disk
+(``store``).
 
-*History* are parts that a rewrite has made superfluous. The manifest lists them until they are
-gone, so whatever interrupts their deletion, the next rewrite or the next start goes on with it.
-Redis forgets a file that cannot be deleted; here it stays listed.
+*History* files are those made obsolete by a rewrite. The manifest lists them until they are
+deleted, so the next rewrite or restart resumes an interrupted deletion. Differs from Redis: a file
+that cannot be deleted stays listed, whereas Redis forgets it.
 
-A server before version 7 had a single file beside its RDB file: that becomes the first base.
+Before version 7, Redis kept a single AOF file next to the RDB file. If such a file is found, it
+becomes the first base file.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class AofFiles:
-    """The parts of one engine's log. A server without a disk has none."""
+    """The AOF directory and manifest of one engine. A server without a disk has neither."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -33,23 +35,23 @@ class AofFiles:
 
     @property
     def filename(self) -> str:
-        """What all names begin with."""
+        """The prefix of the AOF file names (appendfilename)."""
         return self._engine.config.appendfilename
 
     @property
     def waiting_name(self) -> str:
-        """The increment for which there is no base yet."""
+        """The name of the temporary incremental file used until the first base file is written."""
         return f"temp-{self.filename}.incr"
 
     @property
     def folder(self) -> Disk | None:
-        """The folder of the parts, None on a server without a disk."""
+        """The AOF directory, or None if the server has no disk."""
         if self.disk is None:
             return None
         return self.disk.sub(self._engine.config.appenddirname)
 
     def make(self, folder: Disk) -> None:
-        """Have the folder be there. Raises AofError."""
+        """Create the AOF directory if it does not exist. Raises AofError."""
         try:
             folder.make()
         except OSError as error:
@@ -61,7 +63,7 @@ class AofFiles:
     # The manifest
 
     def read(self) -> None:
-        """Put in force what the folder's manifest says. Raises AofError."""
+        """Load the manifest from disk, or use an empty one if there is none. Raises AofError."""
         folder = self.folder
         if folder is None:
             return
@@ -71,9 +73,10 @@ class AofFiles:
             raise AofError(str(error)) from error
 
     def store(self, changed: Manifest) -> None:
-        """Put a manifest in force. Raises ManifestError: then the one before still is.
+        """Persist ``changed`` and make it the current manifest.
 
-        With ManifestInDoubt the new one is, but a power cut may bring the old one back.
+        On ManifestError the previous manifest stays current. On its subclass ManifestInDoubt the
+        new one is current, but a power failure may restore the previous one.
         """
         folder = self.folder
         assert folder is not None
@@ -85,14 +88,14 @@ class AofFiles:
         self.manifest = changed
 
     def with_base(self, before: Manifest) -> Manifest:
-        """A manifest with a new base, of the kind that is wanted."""
+        """Return ``before`` with a new base file, whose suffix depends on aof-use-rdb-preamble."""
         suffix = "rdb" if self._engine.config.aof_use_rdb_preamble else "aof"
         return before.with_base(self.filename, suffix)
 
     # Files
 
     def rename(self, temporary: str, name: str, kind: str) -> None:
-        """Give a part of that kind its name. Raises AofError."""
+        """Give a temporary file its final name. ``kind`` is "base" or "incr". Raises AofError."""
         folder = self.folder
         assert folder is not None
         try:
@@ -108,7 +111,7 @@ class AofFiles:
         )
 
     def remove(self, name: str) -> bool:
-        """Delete a file; returns whether it is gone."""
+        """Delete a file from the AOF directory. Return True if it no longer exists."""
         folder = self.folder
         if folder is not None:
             try:
@@ -120,12 +123,12 @@ class AofFiles:
         return True
 
     def delete_history(self) -> None:
-        """Delete the files that are superfluous; those that cannot be deleted stay listed."""
+        """Delete the history files. Any that cannot be deleted stay listed in the manifest."""
         log, history, folder = self._engine.log, self.manifest.history, self.folder
         if folder is None or not history or self._engine.config.aof_disable_auto_gc:
             return
         try:
-            folder.sync_folder()  # or a power cut could bring a manifest back that needs them
+            folder.sync_folder()  # or a power failure could restore a manifest that needs them
         except OSError as error:
             log("warning", f"Can't remove history files: fsync of their folder: {error.strerror}")
             return
@@ -142,10 +145,10 @@ class AofFiles:
                 log("warning", str(error))
 
     def take_old_file(self) -> None:
-        """Make the single file of a server before version 7 the base. Raises AofError.
+        """Move a single-file AOF from before Redis 7 into the AOF directory as the base file.
 
-        That may have been begun before: then there is a manifest, but the file is not yet in its
-        place.
+        This also resumes an interrupted upgrade, in which the manifest was written but the file was
+        not yet moved. Raises AofError.
         """
         disk, folder = self.disk, self.folder
         assert disk is not None

@@ -1,14 +1,18 @@
-"""The append-only file as a whole: whether there is a log, and what it means for the server.
+"""The AOF component: its state, and its part in startup, shutdown and configuration changes.
 
-States. *off*: nothing is logged. *on*: the feed writes to the newest increment. *waiting*:
-switched on at run time, so what is on disk says nothing yet of the data; while a child writes
-the first base, the feed goes to a temporary increment, which gets its name and its line in
-the manifest together with the base. A crash before leaves the old state.
+The AOF is in one of three states:
 
-What it is made of: ``files.py`` (the parts and the manifest), ``feed.py`` (what writes),
-``rewriter.py`` (writing it anew), ``loading.py`` (reading it back).
+* *off*: nothing is logged.
+* *on*: commands are appended to the newest incremental file.
+* *waiting*: the AOF was enabled at run time, so the files on disk do not yet represent the
+  dataset. While a child writes the first base file, commands go to a temporary incremental
+  file. Both are then renamed and added to the manifest together. A crash before that leaves
+  the previous files in effect.
 
-Model: Redis 7's ``aof.c``; the lines for the log are Redis' own.
+The work is done by ``files.py`` (files and manifest), ``feed.py`` (appending), ``rewriter.py``
+(rewriting) and ``loading.py`` (replay).
+
+Modeled on Redis 7's ``aof.c``. The log messages match Redis'.
 """
 
 from __future__ import annotations
@@ -42,7 +46,7 @@ _NO_DISK: Final = "ERR this server has no disk"
 
 
 class AofKeeper:
-    """The append-only file of one engine. A server without a disk has none."""
+    """The component that manages the AOF of one engine. It is inactive without a disk."""
 
     def __init__(self, saver: Saver) -> None:
         engine = self.engine = saver.engine
@@ -50,11 +54,11 @@ class AofKeeper:
         self.state = OFF
         self.files = AofFiles(engine)
         self.feed = AofFeed(engine, saver.child, self._lost, self.update_gate)
-        self.switched: list[Callable[[], None]] = []  # called when it is on or off
+        self.switched: list[Callable[[], None]] = []  # hooks called after each state change
         self.rewriter = AofRewriter(self)
-        self._folder: Disk | None = None  # where the files are, whatever ``dir`` says by now
-        self.base_bytes = 0  # how large all was when it was last written anew
-        self._other_bytes = 0  # of all parts but what the feed has written
+        self._folder: Disk | None = None  # directory in use, to detect a change of ``dir``
+        self.base_bytes = 0  # AOF size after the last rewrite or load (aof_base_size)
+        self._other_bytes = 0  # current_bytes minus feed.written_bytes
         engine.config.subscribe(("appendonly",), self._switch)
         engine.config.subscribe(("aof-disable-auto-gc",), self.files.delete_history)
         engine.config.subscribe(("dir",), self._move)
@@ -62,56 +66,56 @@ class AofKeeper:
         engine.cron_jobs.append(self.cron)
 
     def connect(self, disk: Disk) -> None:
-        """The server's folder."""
+        """Set the server's working directory, which contains the AOF directory."""
         self.files.disk = disk
         self._folder = disk.fixed()
 
     def reset_stats(self) -> None:
-        """CONFIG RESETSTAT."""
+        """Reset the AOF statistics (CONFIG RESETSTAT)."""
         self.rewriter.count = self.feed.delayed_syncs = self.feed.spent_ns = 0
 
     @property
     def on(self) -> bool:
-        """Whether all that is on disk makes up the data."""
+        """Whether the AOF is enabled and its files represent the whole dataset."""
         return self.state == ON
 
     @property
     def off(self) -> bool:
-        """Whether nothing is logged."""
+        """Whether the AOF is disabled."""
         return self.state == OFF
 
     @property
     def waiting(self) -> bool:
-        """Whether the first base is still to come."""
+        """Whether the AOF is enabled but its first base file has not been written yet."""
         return self.state == WAITING
 
     @property
     def current_bytes(self) -> int:
-        """The size of all parts."""
+        """The total size of the base and incremental files."""
         return self._other_bytes + self.feed.written_bytes
 
     def _resize(self, size: int) -> None:
-        """From now on it is this."""
+        """Set ``current_bytes`` to ``size``."""
         self._other_bytes = size - self.feed.written_bytes
 
     @property
     def rewriting(self) -> bool:
-        """Whether a child writes a base."""
+        """Whether an AOF rewrite child is running."""
         return self.rewriter.running
 
     @property
     def synced_offset(self) -> int | None:
-        """How much of the replication stream is safe on disk, None while nothing is logged."""
+        """The replication offset up to which the AOF is fsynced, or None unless the AOF is on."""
         return self.feed.synced_offset if self.on else None
 
     # Start
 
     def prepare(self) -> None:
-        """Read the manifest, also where the AOF is off: it may be switched on. Raises AofError."""
+        """Read the manifest, even if the AOF is off: it may be enabled later. Raises AofError."""
         self.files.read()
 
     def begin_loading(self) -> AofLoading | None:
-        """What there is to load, None if there is nothing. Raises AofError."""
+        """Return a loader for the AOF, or None if there is nothing to load. Raises AofError."""
         folder = self.files.folder
         if folder is None:
             return None
@@ -121,13 +125,16 @@ class AofKeeper:
         return AofLoading(self.saver, folder, self.files.manifest)
 
     def loaded(self, loading: AofLoading) -> None:
-        """All parts are loaded: sizes are known."""
+        """Record the file sizes found by a completed AOF load."""
         base = self.files.manifest.base
         self.base_bytes = loading.sizes[base.name] if base is not None else 0
         self._resize(sum(loading.sizes.values()))
 
     def open(self) -> None:
-        """After loading: log from now on, if that is wanted. Raises AofError."""
+        """Open the AOF for appending after the startup load, if appendonly is set.
+
+        Create a base and an incremental file if they are needed. Raises AofError.
+        """
         files, folder, log = self.files, self.files.folder, self.engine.log
         if folder is None or not self.engine.config.appendonly:
             return
@@ -147,7 +154,7 @@ class AofKeeper:
                 found = found.with_increment(files.filename)
             name = found.increments[-1].name
             file = folder.create(name) if is_new else folder.append(name)
-            file.sync()  # the process before may have been killed in front of its next sync
+            file.sync()  # the previous process may have been killed before its last fsync
             self.feed.open(file)
             if found != files.manifest:
                 files.store(found)
@@ -160,7 +167,10 @@ class AofKeeper:
         self._become(ON)
 
     def _warn_of_rdb(self) -> None:
-        """An empty start beside an RDB file is what Redis does too, but seldom what is meant."""
+        """Warn if an RDB file is being ignored because appendonly is set and there is no AOF.
+
+        Redis also starts empty in this case, but that is rarely what the operator intended.
+        """
         name = self.engine.config.dbfilename
         disk = self.files.disk
         if disk is not None and disk.exists(name):
@@ -174,7 +184,7 @@ class AofKeeper:
     # On and off
 
     def _switch(self) -> None:
-        """CONFIG SET appendonly. Raises ConfigError."""
+        """Apply CONFIG SET appendonly. Raises ConfigError if the AOF cannot be enabled."""
         if self.files.disk is None:
             return
         wanted = self.engine.config.appendonly
@@ -184,13 +194,16 @@ class AofKeeper:
             raise ConfigError("Unable to turn on AOF. Check server logs.")
 
     def _start_or_wait(self) -> None:
-        """Log from now on; if the first rewrite cannot begin, the cron tries again."""
+        """Enable the AOF. If the initial rewrite cannot start, let the cron retry it."""
         if not self.start():
             self._become(WAITING)
             self.rewriter.scheduled = True
 
     def start(self) -> bool:
-        """Log from now on; False if the first rewrite could not begin, the log says why."""
+        """Enable the AOF and start or schedule the initial rewrite.
+
+        If the rewrite cannot start, log the reason, leave the AOF off and return False.
+        """
         engine = self.engine
         self._become(WAITING)
         self.rewriter.scheduled = False
@@ -215,7 +228,7 @@ class AofKeeper:
                 "background AOF and starting a rewrite now.",
             )
             self.saver.child.kill()
-            self.rewriter.scheduled = True  # it gets going when the other has ended
+            self.rewriter.scheduled = True  # starts once the killed child has exited
         elif not self.rewriter.begin():
             self._become(OFF)
             engine.log(
@@ -227,24 +240,24 @@ class AofKeeper:
         return True
 
     def stop(self) -> None:
-        """Make safe what was logged, and log no more."""
+        """Flush and fsync the AOF, then disable it and cancel any rewrite."""
         if self.on:
             self.feed.finish()
             self.feed.drop()
         else:
             self.drop_waiting()
         self._become(OFF)
-        self.engine.serving.confirmed = True  # who waits for this disk waits in vain
+        self.engine.serving.confirmed = True  # recheck WAITAOF clients: no fsync will follow
         self.rewriter.abandon()
 
     def _begin_anew(self) -> None:
-        """All data have been exchanged for those of a primary."""
+        """Restart the AOF with a new base after a full synchronization replaced the dataset."""
         if not self.off:
             self.stop()
             self._start_or_wait()
 
     def _move(self) -> None:
-        """``dir`` has changed: the log goes on in the new folder, beginning with a base."""
+        """Apply CONFIG SET dir: continue the AOF in the new directory, starting with a new base."""
         disk, before = self.files.disk, self._folder
         if disk is None or before is None:
             return
@@ -269,7 +282,7 @@ class AofKeeper:
             self._start_or_wait()
 
     def _become(self, state: str) -> None:
-        """The only writer of the state."""
+        """Change the AOF state and run the ``switched`` hooks. The only writer of ``state``."""
         self.state = state
         self._listen()
         for job in self.switched:
@@ -277,7 +290,7 @@ class AofKeeper:
         self.update_gate()
 
     def _listen(self) -> None:
-        """Have the feed among the engine's as long as it has a file."""
+        """Register the feed with the engine if it has an open file; otherwise unregister it."""
         feeds, wanted = self.engine.feeds, self.feed.file is not None
         if (self.feed in feeds) != wanted:
             if wanted:
@@ -288,22 +301,22 @@ class AofKeeper:
             self.engine.last.set(Last.LOG, self.end_batch, wanted)
 
     def log_to(self, file: Output) -> None:
-        """The feed goes to this new increment."""
+        """Append subsequent commands to the new incremental file ``file``."""
         self.feed.switch(file)
         self._listen()
 
     def rewritten(self, base: str) -> None:
-        """A new base is in place, by that name."""
+        """Finish a rewrite whose base file is named ``base``: update sizes, leave *waiting*."""
         folder = self.files.folder
         if folder is not None and not self.off:
-            with contextlib.suppress(OSError):  # the size is only for the next automatic rewrite
+            with contextlib.suppress(OSError):  # the size only affects automatic rewrites
                 self._resize(folder.size(base) + self.feed.good_size)
                 self.base_bytes = self.current_bytes
         if self.waiting:
             self._become(ON)
 
     def drop_waiting(self) -> None:
-        """What came since it was switched on is of no use without a base."""
+        """Discard the temporary incremental file, which is useless without its base file."""
         had_file = self.feed.file is not None
         self.feed.drop()
         self._listen()
@@ -312,10 +325,10 @@ class AofKeeper:
             self.engine.log("notice", f"Removing the temp incr aof file {name} in the background")
             self.files.remove(name)
 
-    # In service
+    # Flushing and shutdown
 
     def end_batch(self) -> None:
-        """Before replies leave: write what they confirm."""
+        """Flush the AOF before a batch's replies are sent, and recheck WAITAOF clients."""
         feed = self.feed
         offset = feed.synced_offset
         self.flush()
@@ -323,7 +336,7 @@ class AofKeeper:
             self.engine.serving.retry_waiting(for_disk_only=True)
 
     def flush(self) -> None:
-        """Write what the next replies confirm. If it fails though ``always`` promises it, end."""
+        """Flush the AOF buffer. Under appendfsync always, an exception also stops the server."""
         try:
             self.feed.flush()
         except Exception:
@@ -332,9 +345,12 @@ class AofKeeper:
             raise
 
     def prepare_exit(self, force: bool) -> None:
-        """Before the end of the process. Raises Error where data would be lost, unless forced."""
+        """Prepare for shutdown: kill any rewrite child, then flush and fsync the AOF.
+
+        Raises Error if exiting would lose data, unless ``force`` is set.
+        """
         log = self.engine.log
-        if self.waiting:  # also for the child that is to write the base
+        if self.waiting:  # even if the initial rewrite is only scheduled
             self._may_exit(force, "Writing initial AOF")
         if self.rewriting:
             self.rewriter.kill()
@@ -345,7 +361,7 @@ class AofKeeper:
                 self._may_exit(force, "Error writing the last changes to the AOF")
 
     def _may_exit(self, force: bool, problem: str) -> None:
-        """Raises Error, unless the end is forced."""
+        """Log ``problem`` and abort the shutdown by raising Error, unless ``force`` is set."""
         if force:
             self.engine.log("warning", f"{problem}. Exit anyway.")
             return
@@ -355,39 +371,42 @@ class AofKeeper:
 
     @property
     def lacks_changes(self) -> bool:
-        """Whether the disk lacks changes that were confirmed to clients."""
+        """Whether the AOF is enabled but some acknowledged writes are not yet durable in it."""
         return self.waiting or (self.on and not self.feed.all_safe)
 
     # Refusing writes
 
     @property
     def write_problem(self) -> str:
-        """What keeps the log from being written, "" if nothing does."""
+        """The error that prevents writing the AOF, or "" if there is none."""
         return self.feed.error if not self.off else ""
 
     def update_gate(self) -> None:
-        """Refuse writes while they cannot be logged."""
+        """Enable the ``unlogged`` check while the AOF cannot be written; otherwise disable it."""
         self.engine.set_gate(Place.LOG, self.unlogged, bool(self.write_problem))
 
     def unlogged(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-        """The gate while the log cannot be written: data must not change, and PING fails."""
+        """Return -MISCONF for write commands and PING, and None for other commands.
+
+        This check runs before each command while the AOF cannot be written.
+        """
         if "write" in flags_of(engine, session, entry, argv) or entry.spec.name == "PING":
             return Error(f"MISCONF Errors writing to the AOF file: {self.write_problem}")
         return None
 
     def _lost(self) -> None:
-        """A write that ``always`` promised is not on disk: nobody may get a reply for it."""
+        """Exit without sending pending replies: a write under appendfsync always is not durable."""
         self.engine.end(1, truthful=False)
 
-    # Writing it anew
+    # Rewriting
 
     def rewrite_now(self, in_transaction: bool) -> str:
-        """BGREWRITEAOF; returns what to reply. Raises Error."""
+        """Start or schedule a rewrite (BGREWRITEAOF) and return the status reply. Raises Error."""
         if self.files.disk is None:
             raise Error(_NO_DISK)
         return self.rewriter.request(in_transaction)
 
     def cron(self) -> None:
-        """See what is due."""
+        """Start an AOF rewrite if one is due, unless the server is loading."""
         if self.files.disk is not None and not self.engine.loading:
             self.rewriter.cron()

@@ -1,21 +1,23 @@
-"""Loading the parts of an append-only file a slice at a time, by running their commands.
+"""Incremental loading of the AOF, by replaying the commands in its files.
 
-The commands run as those of a client that no gate holds and whose replies nobody gets: plain
-ones on the hot path, the rest one by one (``syntax.take``). An RDB file at the beginning of
-a base is staged as always, put in place, and what is behind it is run.
+The commands run in an internal session that bypasses access checks and whose replies are discarded.
+Simple commands take the engine's hot path; the rest are parsed one at a time by ``syntax.take``. If
+a file begins with RDB data, that is staged and installed like any RDB file, and the commands after
+it are then replayed.
 
-Nothing expires meanwhile: whether a key was gone when a command came, the log itself says by
-a DEL. Nothing is handed to feeds, and commands are not counted, as they were before.
+Keys do not expire during the replay, because the AOF has an explicit DEL for each key that expired.
+Replayed commands are not propagated, and are not counted in the statistics again.
 
-What becomes of a part that is less than whole:
+Damaged files are handled as follows:
 
-1. cut short, or its last MULTI open: the last part is cut to what is good, if
-   aof-load-truncated says so; anything else is fatal.
-2. malformed: fatal, unless it is the last part and at most aof-load-corrupt-tail-max-size
-   bytes would have to go.
+1. Truncated, or ending inside MULTI: if it is the last file and aof-load-truncated is set, it is
+   truncated to its valid prefix. Otherwise the error is fatal.
+2. Malformed: the error is fatal, unless it is the last file and truncating it would discard at
+   most aof-load-corrupt-tail-max-size bytes.
 
-Departures from Redis: a part that is not the last is never cut, also not before giving up; and
-empty parts behind it do not count, since a rewrite that could not begin may leave one.
+Differs from Redis: a file other than the last is never truncated, not even before aborting. Empty
+files are ignored when deciding which file is last, because a rewrite that failed to start can leave
+one behind.
 """
 
 from __future__ import annotations
@@ -48,24 +50,24 @@ if TYPE_CHECKING:
 
 _CHUNK_BYTES: Final = 1 << 18
 _HOT_BYTES: Final = hotpath.INPUT_MAX_BYTES
-_PAUSE_US: Final = 10_000  # key-load-delay: about the length of a pause
+_PAUSE_US: Final = 10_000  # key-load-delay: approximate length of one pause
 _COLD_MAX: Final = 63  # commands run one by one before the hot path is tried again
 _NEVER_NS: Final = 1 << 62
 
-_MULTI: Final = b"*1\r\n$5\r\nMULTI\r\n"  # the hot path takes it in no other form
+_MULTI: Final = b"*1\r\n$5\r\nMULTI\r\n"  # the only form of MULTI that the hot path accepts
 
 _Counters = list[tuple["Entry", list[int], int, int, int]]
 
 
 class AofError(LoadError):
-    """An append-only file cannot be loaded."""
+    """An error in loading, opening or rewriting the AOF. The message is suitable for the log."""
 
 
 class AofLoading:
-    """The parts on their way into the server. ``step`` until it returns None."""
+    """An AOF load in progress. Call ``step`` until it returns None."""
 
     def __init__(self, saver: Saver, disk: Disk, manifest: Manifest) -> None:
-        """Raises AofError if a part is missing."""
+        """Prepare to load the files in ``manifest``. Raises AofError if one is missing."""
         engine = self._engine = saver.engine
         self.saver = saver
         self._disk = disk
@@ -93,26 +95,26 @@ class AofLoading:
 
     @property
     def percent(self) -> float:
-        """How much of the files has been loaded."""
+        """The percentage of the AOF loaded so far, by size."""
         return 100 * self.loaded_bytes / (self.total_bytes or 1)
 
     @property
     def keys(self) -> int:
-        """How many keys there are by now."""
+        """The current number of keys in all databases."""
         return sum(len(db.data) for db in self._engine.ks.dbs)
 
     @property
     def eta_s(self) -> int:
-        """How many seconds it will take yet; 1 as long as nothing can be said."""
+        """The estimated seconds until loading completes; 1 until an estimate is possible."""
         elapsed_ns = self._engine.clock_ns() - self.start_ns
         return eta_s(elapsed_ns // 10**9, self.loaded_bytes, self.total_bytes)
 
-    # Work
+    # Loading
 
     def step(self) -> float | None:
-        """Load for some milliseconds; returns seconds to wait before going on, None at the end.
+        """Load one time slice. Return the seconds to wait before the next, or None at the end.
 
-        Raises AofError; the data are those loaded so far then.
+        Raises AofError, in which case the data loaded so far remains in the keyspace.
         """
         engine = self._engine
         self._until_ns = engine.clock_ns() + SLICE_NS
@@ -126,7 +128,7 @@ class AofLoading:
         return pause_s
 
     def close(self) -> None:
-        """Stop where it is."""
+        """Abort the load and close the file being read."""
         self._work.close()
 
     def _run(self) -> Generator[float, None, None]:
@@ -151,11 +153,11 @@ class AofLoading:
 
     @property
     def over_time(self) -> bool:
-        """Whether the slice is over."""
+        """Whether the current time slice is used up."""
         return self._engine.clock_ns() >= self._until_ns
 
     def cut(self, name: str, size: int) -> None:
-        """Cut the last part to its good beginning. Raises OSError."""
+        """Truncate the AOF file ``name`` to ``size`` bytes and fsync it. Raises OSError."""
         with contextlib.closing(self._disk.append(name)) as output:
             output.truncate(size)
             output.sync()
@@ -163,7 +165,7 @@ class AofLoading:
 
 
 class _Part:
-    """One file."""
+    """The replay of one base or incremental file."""
 
     def __init__(self, loading: AofLoading, name: str, file: Input, is_last: bool) -> None:
         self._loading = loading
@@ -176,16 +178,16 @@ class _Part:
         self._session.trusted = True
         self._session.user = None
         self._data = b""
-        self._offset = 0  # of the first byte of _data
-        self._good = 0
+        self._offset = 0  # file offset of the first byte of _data
+        self._good = 0  # file offset after the last complete command or transaction
         self._cold = 0  # commands to run one by one before the hot path is tried again
         self._cold_next = 0
-        self._cold_count = 0  # since the last pause
+        self._cold_count = 0  # commands run one by one since the last pause
         self._ended = False
         self._wanted = 1
 
     def run(self) -> Iterator[float]:
-        """Yields after each slice, how long to wait. Raises AofError."""
+        """Replay the file, yielding the seconds to wait after each time slice. Raises AofError."""
         loading = self._loading
         try:
             self._read()
@@ -208,14 +210,14 @@ class _Part:
             self._engine.discard(self._session)
 
     def _take_pause_s(self) -> float:
-        """What key-load-delay asks for the commands run since the last pause."""
+        """Return the key-load-delay, in seconds, for the commands run since the last pause."""
         delay_us = self._engine.config.key_load_delay
         count, self._cold_count = self._cold_count, 0
         return count * (delay_us if delay_us >= 0 else -1 / delay_us) / 1e6
 
     def _read(self) -> None:
-        """Get more of the file behind what is left."""
-        # No more than the file has, whatever length a damaged request names.
+        """Append the next chunk of the file to the unparsed data."""
+        # Cap the read at the file size: a corrupt command can declare any length.
         wanted = max(_CHUNK_BYTES, min(self._wanted - len(self._data), self._file.size))
         try:
             chunk = self._file.read(wanted)
@@ -227,7 +229,7 @@ class _Part:
         self._loading.loaded_bytes += len(chunk)
         self._data = self._data + chunk if self._data else chunk
 
-    # The RDB file in front
+    # The RDB preamble
 
     def _preamble(self) -> Iterator[float]:
         engine, loading = self._engine, self._loading
@@ -265,9 +267,9 @@ class _Part:
     # The commands
 
     def _commands(self) -> bool:
-        """Run what is whole of the data; False if the time was over before.
+        """Run all complete commands in the buffer. Return False if the time slice ran out.
 
-        Raises Malformed, AofError.
+        Raises Malformed or AofError.
         """
         session, loading = self._session, self._loading
         delay_us = self._engine.config.key_load_delay
@@ -302,7 +304,7 @@ class _Part:
         return not over
 
     def _hot(self, data: bytes) -> int:
-        """Run the plain commands at the beginning; returns how many bytes they took."""
+        """Run the leading simple commands of ``data`` on the hot path; return the bytes used."""
         engine, session = self._engine, self._session
         errors = engine.stats.total_errors
         before = _failures(engine) if errors else {}
@@ -317,12 +319,12 @@ class _Part:
             self._cold_next = 0
         else:
             self._cold_next = min(2 * self._cold_next + 1, _COLD_MAX)
-        # What stopped it, an odd command or a cut one, is not for the hot path.
+        # The command that stopped the hot path is unusual or incomplete: run it individually.
         self._cold = self._cold_next if not used else (1 if left else 0)
         return used
 
     def _execute(self, argv: list[bytes], at: int) -> None:
-        """Run one command. Raises AofError if it cannot be one."""
+        """Run one command. Raises AofError if it is unknown, Malformed if its arity is wrong."""
         engine, session = self._engine, self._session
         entry = engine.table.find(argv)
         if entry is None:
@@ -343,7 +345,10 @@ class _Part:
         session.out.clear()
 
     def _tell_errors(self, before: dict[str, int]) -> None:
-        """Commands that failed when they were run here did not when they were logged."""
+        """Log the errors of replayed commands, which had succeeded when they were first run.
+
+        Raises AofError if propagation-error-behavior is "panic".
+        """
         names = [
             name for name, count in _failures(self._engine).items() if count != before.get(name, 0)
         ]
@@ -361,10 +366,10 @@ class _Part:
                         f"processing the command '{', '.join(names)}'"
                     )
 
-    # The end
+    # End of file and damage
 
     def _over(self) -> None:
-        """The file has been read: it ends well, or is cut. Raises AofError."""
+        """Handle end of file: drop an incomplete tail if that is allowed, or raise AofError."""
         engine, config, name = self._engine, self._engine.config, self._name
         if self._session.multi is not None:
             engine.log("warning", f"Revert incomplete MULTI/EXEC transaction in AOF file {name}")
@@ -385,7 +390,7 @@ class _Part:
         engine.log("warning", f"AOF {name} loaded anyway because aof-load-truncated is enabled")
 
     def _damaged(self, error: Malformed) -> None:
-        """The file holds what cannot be there. Raises AofError unless the rest may be cut off."""
+        """Handle malformed data: truncate the file if that is allowed, or raise AofError."""
         engine, name = self._engine, self._name
         limit = engine.config.aof_load_corrupt_tail_max_size
         tail = self._loading.sizes[name] - self._good
@@ -412,12 +417,12 @@ class _Part:
 
 
 def _failures(engine: Engine) -> dict[str, int]:
-    """How often each command has failed so far."""
+    """Return the number of failed calls of each command, by command name."""
     return {entry.name: entry.failed for entry in _entries(engine)}
 
 
 def _entries(engine: Engine) -> Iterator[Entry]:
-    """All commands, subcommands too."""
+    """Yield the command table entry of every command and subcommand."""
     for entry in engine.table.entries.values():
         yield entry
         yield from entry.children.values()
@@ -425,7 +430,7 @@ def _entries(engine: Engine) -> Iterator[Entry]:
 
 @contextlib.contextmanager
 def _quiet(engine: Engine) -> Iterator[None]:
-    """Run commands of the log: nothing expires, nothing is handed on, nothing is counted."""
+    """Suspend expiration, propagation, the slow log and command statistics during a replay."""
     ks, stats = engine.ks, engine.stats
     feeds, engine.feeds = engine.feeds, []
     slow_ns, engine.slow_ns = engine.slow_ns, _NEVER_NS

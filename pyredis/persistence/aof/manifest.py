@@ -1,24 +1,24 @@
-"""The manifest of a multi-part AOF: which files make up the log, and in which order.
+"""The manifest of a multi-part AOF: the list of its files, in load order.
 
-Vocabulary. A *base* is the data at one instant (an RDB file, or commands); *increments* hold
-the commands since then, each numbered higher than the one before; *history* are files that a
-rewrite has made superfluous and that are to be deleted. One line a file:
+The *base* file is a snapshot of the dataset, in RDB format or as commands. The *incremental* files
+(increments) hold the commands executed since then and have increasing sequence numbers. *History*
+files were made obsolete by a rewrite and await deletion. The manifest has one line per file:
 
     file appendonly.aof.2.base.rdb seq 2 type b
     file appendonly.aof.1.incr.aof seq 1 type h
     file appendonly.aof.2.incr.aof seq 2 type i
 
-Keys may come in any order and unknown ones are passed over, so that later versions can add
-some. Everything else that is odd is fatal: a wrong guess about the files would lose data.
+The keys of a line may appear in any order, and unknown keys are ignored for forward compatibility.
+Any other irregularity is fatal, because guessing which files to load could lose data.
 
-A ``Manifest`` is a value: methods return a changed copy, and what is in force is whatever was
-``store``\\ d last. That goes to a temporary file, is synced, renamed, and the folder synced: at
-every instant the old or the new manifest is there, whole. The folder is synced beforehand
-too, so that a manifest never survives a power cut that the files it names do not.
+A ``Manifest`` is immutable: its methods return modified copies, which take effect through
+``store``. That method writes a temporary file, fsyncs and renames it, and fsyncs the directory, so
+either the old or the new manifest always exists in full. It also fsyncs the directory beforehand,
+so that a manifest cannot survive a power failure without the files it lists.
 
-Model: Redis 7's ``aofManifest``. Departures: Redis syncs the folder only afterwards; and it
-numbers without regard to history, so that after an ill-timed crash a new increment can have
-the name of an old one that is still to be deleted.
+Modeled on Redis 7's ``aofManifest``. Differs from Redis: Redis fsyncs the directory only
+afterwards. Redis also ignores history files when assigning sequence numbers, so after a crash a new
+incremental file can get the name of an old one that is still to be deleted.
 """
 
 from __future__ import annotations
@@ -44,25 +44,25 @@ _FORMAT: Final = "Invalid AOF manifest file format"
 
 
 class ManifestError(Exception):
-    """A manifest that cannot be relied on, or could not be stored; the lines are for the log."""
+    """An invalid manifest, or a failure to read or store one. The arguments are log lines."""
 
     def __init__(self, *lines: str) -> None:
         super().__init__("\n".join(lines))
 
 
 class ManifestInDoubt(ManifestError):
-    """The manifest was put in place, but a power cut may bring the one before back."""
+    """A failed directory fsync: the new manifest is in place, but may not survive a power loss."""
 
 
 class Part(NamedTuple):
-    """A file of the log."""
+    """One AOF file: its name, sequence number and kind (``BASE``, ``INCREMENT`` or ``HISTORY``)."""
 
     name: str
     seq: int
     kind: str
 
     def line(self) -> str:
-        """Its line in the manifest, with the name quoted if it needs to be."""
+        """Return this file's manifest line, quoting the name if necessary."""
         raw = self.name.encode("utf-8", "surrogateescape")
         quoted = quote(raw)
         if quoted != b'"%b"' % raw or b" " in raw or b"'" in raw:
@@ -72,7 +72,10 @@ class Part(NamedTuple):
 
 @dataclass(frozen=True)
 class Manifest:
-    """The files there are. ``base_seq`` and ``increment_seq`` are the highest numbers used."""
+    """An immutable list of AOF files.
+
+    ``base_seq`` and ``increment_seq`` are the highest sequence numbers used so far.
+    """
 
     base: Part | None = None
     increments: tuple[Part, ...] = ()
@@ -87,13 +90,13 @@ class Manifest:
 
     @property
     def parts(self) -> tuple[Part, ...]:
-        """What is to be loaded, in order."""
+        """The files to load, in order: the base file, then the incremental files."""
         return ((self.base,) if self.base else ()) + self.increments
 
     # Changes
 
     def with_base(self, filename: str, suffix: str) -> Manifest:
-        """A new base, numbered one higher; the one before becomes history.
+        """Return a copy with a new base file. The previous base becomes a history file.
 
         ``suffix`` is "rdb" or "aof".
         """
@@ -103,38 +106,42 @@ class Manifest:
         return replace(self, base=base, base_seq=seq, history=old + self.history)
 
     def with_old_file(self, filename: str) -> Manifest:
-        """The single file of a server before version 7 as the base."""
+        """Return a manifest whose only file is a single-file AOF from before Redis 7, as base."""
         return Manifest(Part(filename, 1, BASE), base_seq=1)
 
     def with_increment(self, filename: str) -> Manifest:
-        """A new increment, numbered one higher, at the end."""
+        """Return a copy with a new incremental file appended, using the next sequence number."""
         seq = self.increment_seq + 1
         part = Part(f"{filename}.{seq}.incr.aof", seq, INCREMENT)
         return replace(self, increments=(*self.increments, part), increment_seq=seq)
 
     def rewritten(self, keep: int) -> Manifest:
-        """The increments but the last ``keep`` become history: a new base holds their data."""
+        """Return a copy in which all but the last ``keep`` incremental files are history files.
+
+        This is used after a rewrite, when the new base file contains their data.
+        """
         cut = len(self.increments) - keep
         old = tuple(part._replace(kind=HISTORY) for part in reversed(self.increments[:cut]))
         return replace(self, increments=self.increments[cut:], history=old + self.history)
 
     def with_history(self, left: tuple[Part, ...]) -> Manifest:
-        """Of the files to be deleted these are left."""
+        """Return a copy whose history files are exactly ``left``."""
         return replace(self, history=left)
 
     # The file
 
     def encode(self) -> bytes:
-        """The text of the file: base, history, increments."""
+        """Return the contents of the manifest file: base, history, then incremental files."""
         base = (self.base,) if self.base else ()
         text = "".join(part.line() for part in (*base, *self.history, *self.increments))
         return text.encode("utf-8", "surrogateescape")
 
     def store(self, disk: Disk, filename: str) -> None:
-        """Put this in force. Raises ManifestError; then the manifest before still is.
+        """Atomically replace the manifest file on disk with this manifest.
 
-        Only when the very last step fails, the sync of the folder, this one is in force, but it
-        is open which of the two a power cut would leave: ManifestInDoubt.
+        Raises ManifestError if the previous manifest remains in place. Raises ManifestInDoubt if
+        only the final directory fsync failed: this manifest is then in place, but a power failure
+        could leave either one.
         """
         name = filename + SUFFIX
         temporary = "temp-" + name
@@ -180,7 +187,7 @@ def _unsynced(disk: Disk, error: OSError) -> str:
 
 
 def load(disk: Disk, filename: str) -> Manifest | None:
-    """The manifest in a folder, None if there is none. Raises ManifestError."""
+    """Read the manifest from a directory. Return None if there is none. Raises ManifestError."""
     name = filename + SUFFIX
     try:
         if not disk.exists(name):
@@ -195,7 +202,7 @@ def load(disk: Disk, filename: str) -> Manifest | None:
 
 
 def decode(data: bytes) -> Manifest:
-    """The manifest in the text of a file. Raises ManifestError, naming the line."""
+    """Parse the contents of a manifest file. Raises ManifestError, quoting the invalid line."""
     if not data:
         raise ManifestError(_BANNER, "Found an empty AOF manifest")
     base: Part | None = None
@@ -225,7 +232,8 @@ def decode(data: bytes) -> Manifest:
                 f">>> '{shown}'",
                 str(error),
             ) from error
-    # A history file may not be deleted yet: its name must not be given to a new one.
+    # Differs from Redis: history files count too. They may still exist, so a new file must not
+    # reuse their names.
     base_seqs = [part.seq for part in history if ".base." in part.name]
     increment_seqs = [part.seq for part in (*history, *increments) if ".incr." in part.name]
     return Manifest(
@@ -238,18 +246,18 @@ def decode(data: bytes) -> Manifest:
 
 
 def _lines(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """The lines that say something, with their numbers. Raises ManifestError."""
+    """Yield (line number, line) for each line that is not a comment. Raises ManifestError."""
     for number, raw in enumerate(io.BytesIO(data), 1):
         if raw.startswith(b"#"):
             continue
         if len(raw) > _LINE_MAX_BYTES or not raw.endswith(b"\n"):
-            # The end of the file may be missing as well as the end of the line.
+            # A missing newline may mean that the rest of the file is missing too.
             raise ManifestError(_BANNER, "The AOF manifest file contains too long line")
         yield number, raw
 
 
 def _part(line: bytes) -> Part:
-    """What a line says. Raises ValueError with Redis' words."""
+    """Parse one manifest line. Raises ValueError with Redis' error message."""
     try:
         words = split_args(line)
     except ValueError as error:

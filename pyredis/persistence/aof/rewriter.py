@@ -1,20 +1,25 @@
-"""Writing the append-only log anew: a child makes a base of all data, then that takes its place.
+"""AOF rewriting: a child writes the dataset to a new base file, which replaces the old files.
 
-1. What was logged so far is made safe. 2. A new increment is opened and put into the manifest,
-and the feed goes there. 3. A child writes all data as of this instant to a temporary file. 4. At
-its end that becomes the new base, and everything before the new increment history, in one change
-of the manifest. 5. History is deleted. Failing at any step leaves a manifest whose parts make up
-all data, if in more parts than before; after three failures in a row there are pauses of 1, 2, 4
-... 60 minutes.
+1. Flush and fsync the commands logged so far.
+2. Open a new incremental file, add it to the manifest, and append further commands to it.
+3. Fork a child, which writes the dataset to a temporary file.
+4. When the child succeeds, update the manifest once: its file becomes the base, and all files
+   before the new incremental file become history files.
+5. Delete the history files.
 
-The new increment may hold only what came after the base. Both begin at the fork, between two
-batches, so the buffer is written out before.
+After a failure at any step, the files in the manifest still contain the whole dataset, although
+there may be more of them. After three consecutive failures, retries back off exponentially: 1, 2,
+4, ... up to 60 minutes.
 
-While the log *waits* for its first base (``keeper.py``), step 2 opens a temporary increment. It
-gets its name, and its line in the manifest, together with the base.
+The new incremental file must contain only commands that the base does not reflect. The fork, which
+happens between two batches of commands, is the boundary, so the buffer is flushed before it.
 
-A rewrite begins when somebody asks for it, when the log has grown, and after a sync of it had
-failed: the next may succeed and still leave a gap on the disk, but a new base has all data.
+In the *waiting* state (see ``keeper.py``), step 2 opens a temporary incremental file instead. It is
+renamed and added to the manifest together with the base file.
+
+A rewrite starts on request, when the AOF has grown enough (auto-aof-rewrite-percentage), or after a
+failed fsync. In the last case a later fsync can succeed and still leave a gap in the file, whereas
+a new base file is complete.
 """
 
 from __future__ import annotations
@@ -37,7 +42,7 @@ _DELAY_MAX_MIN: Final = 60
 
 
 class AofRewriter:
-    """The rewrites of one log, one at a time, and what became of them."""
+    """The component that runs AOF rewrites, one at a time, and records their results."""
 
     def __init__(self, keeper: AofKeeper) -> None:
         self._keeper = keeper
@@ -48,30 +53,30 @@ class AofRewriter:
         self.last_ok = True
         self.last_duration_s = -1
         self.last_cow_bytes = 0
-        self.failures = 0  # in a row
+        self.failures = 0  # consecutive failures
         self.count = 0
         self._child_id = 0
-        self._folder: Disk | None = None  # where the child writes, whatever ``dir`` says by now
-        self._failed_syncs = 0  # of the log, when the running rewrite began ...
-        self._covered_syncs = 0  # ... and when the present base was begun
-        self._begun_in = ""  # the state of the log in which the running rewrite began
+        self._folder: Disk | None = None  # the child's directory, even if ``dir`` changes
+        self._failed_syncs = 0  # feed.failed_syncs when the running rewrite started
+        self._covered_syncs = 0  # feed.failed_syncs when the last successful rewrite started
+        self._begun_in = ""  # the AOF state when the running rewrite started
         self._delay_min = 0
         self._not_before_ms: int | None = None
 
     @property
     def running(self) -> bool:
-        """Whether a child writes a base."""
+        """Whether an AOF rewrite child is running."""
         return self._process.purpose == "aof"
 
-    # Beginning
+    # Starting
 
     def request(self, in_transaction: bool) -> str:
-        """BGREWRITEAOF; returns what to reply. Raises Error."""
+        """Start or schedule a rewrite (BGREWRITEAOF) and return the status reply. Raises Error."""
         if self.running and not self._process.killed:
             raise Error("ERR Background append only file rewriting already in progress")
         if self._process.purpose or in_transaction:
             self.scheduled = True
-            self.failures = 0  # somebody asked for it: no pause
+            self.failures = 0  # an explicit request resets the backoff
             return "Background append only file rewriting scheduled"
         if self.begin():
             return "Background append only file rewriting started"
@@ -81,7 +86,7 @@ class AofRewriter:
         )
 
     def begin(self) -> bool:
-        """Have a child write a new base; False if there cannot be one, the log says why."""
+        """Fork a child to write a new base file. Return False if the rewrite could not start."""
         engine, folder = self._engine, self._files.folder
         if folder is None or self._process.purpose:
             return False
@@ -119,7 +124,7 @@ class AofRewriter:
         self.failures += 1
 
     def _open_increment(self, folder: Disk) -> None:
-        """Let the feed go to a new increment. Raises AofError, ManifestError."""
+        """Switch the feed to a new incremental file. Raises AofError or ManifestError."""
         keeper, files = self._keeper, self._files
         if keeper.off:
             return
@@ -130,13 +135,14 @@ class AofRewriter:
             changed = changed.with_increment(files.filename)
             name = changed.increments[-1].name
         try:
-            # Before the fork: what is in the base must not be in the new increment as well.
+            # Flush before the fork: commands reflected in the base must not reach the new file.
             keeper.feed.flush_and_sync()
         except OSError as error:
             raise AofError(f"Fail to write the AOF file: {error.strerror}") from error
         try:
             file = folder.create(name)
-            file.sync()  # an old one of that name is empty for good before the manifest names it
+            # A stale file of this name must be durably truncated before the manifest lists it.
+            file.sync()
         except OSError as error:
             raise AofError(f"Can't open the append-only file {name}: {error.strerror}") from error
         try:
@@ -145,14 +151,14 @@ class AofRewriter:
         except ManifestError as error:
             with contextlib.suppress(OSError):
                 file.close()
-                if not isinstance(error, ManifestInDoubt):  # else it may be listed: it stays, empty
+                if not isinstance(error, ManifestInDoubt):  # if in doubt, it may be listed
                     folder.remove(name)
             raise
         self._engine.log("notice", f"Creating AOF incr file {name} on background rewrite")
         keeper.log_to(file)
 
     def _child(self, process_id: int, report: Report) -> bool:
-        """In the child: write the base to a temporary file."""
+        """In the child process, write the base to a temporary file. Return True on success."""
         folder = self._folder
         assert folder is not None
         name = _temporary(process_id)
@@ -166,13 +172,13 @@ class AofRewriter:
         self._engine.log("notice", f"Successfully created the temporary AOF base file {name}")
         return True
 
-    # Ending
+    # Completion
 
     def _child_ended(self, end: ChildEnd) -> None:
         keeper, log = self._keeper, self._engine.log
         temporary = _temporary(self._child_id)
         if self._begun_in != keeper.state:
-            # It was switched off, and perhaps on again, so the log does not go on from this base.
+            # The AOF was enabled or disabled meanwhile, so no incremental file continues this base.
             log("notice", "Background AOF rewrite of no use any more")
         elif end.succeeded:
             log("notice", "Background AOF rewrite terminated with success")
@@ -197,12 +203,15 @@ class AofRewriter:
                 self._failed()
         self._remove_temporary()
         self.last_duration_s = self._process.duration_s
-        if keeper.waiting:  # still: there has to be a first base
+        if keeper.waiting:  # the first base file is still missing, so retry
             keeper.drop_waiting()
             self.scheduled = True
 
     def _put_in_place(self, temporary: str) -> None:
-        """Make the new base that of the log. Raises AofError, ManifestError: nothing changed."""
+        """Install the child's temporary file as the new base file.
+
+        Raises AofError or ManifestError, in which case the manifest is unchanged.
+        """
         keeper, files = self._keeper, self._files
         changed = files.with_base(files.manifest)
         assert changed.base is not None
@@ -218,7 +227,7 @@ class AofRewriter:
                 fresh.append(name)
             files.store(changed.rewritten(keep=int(keeper.feed.file is not None)))
         except ManifestInDoubt as error:
-            # Either manifest makes up all data, as long as no file of either is deleted.
+            # Both manifests describe the whole dataset, as long as their files all exist.
             self._engine.log("warning", str(error))
         except (AofError, ManifestError, OSError) as error:
             for name in fresh:
@@ -232,7 +241,7 @@ class AofRewriter:
     # Stopping
 
     def abandon(self) -> None:
-        """The base that a child writes is of no use to what comes."""
+        """Cancel any scheduled or running rewrite. The result of a running one is discarded."""
         self.scheduled = False
         self._begun_in = ""
         if self.running:
@@ -240,20 +249,20 @@ class AofRewriter:
             self._process.kill()
 
     def kill(self) -> None:
-        """End it together with the server; what it has written is taken away."""
+        """Kill the rewrite child at shutdown and delete its temporary file."""
         self._engine.log("warning", "There is a child rewriting the AOF. Killing it!")
         self._process.kill()
         self._remove_temporary()
 
     def _remove_temporary(self) -> None:
         assert self._folder is not None
-        with contextlib.suppress(OSError):  # most often it has got its name by now
+        with contextlib.suppress(OSError):  # usually it has already been renamed
             self._folder.remove(_temporary(self._child_id))
 
-    # What is due
+    # Automatic rewrites
 
     def cron(self) -> None:
-        """Begin a rewrite if there is a reason."""
+        """Start a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough."""
         engine, keeper = self._engine, self._keeper
         if self._process.purpose:
             return
@@ -261,6 +270,7 @@ class AofRewriter:
             if not self._held_back():
                 self.begin()
             return
+        # Differs from Redis: a failed fsync may have left a gap in the file, so rewrite it.
         if keeper.on and self._covered_syncs != keeper.feed.failed_syncs and not keeper.feed.error:
             if not self._held_back():
                 engine.log("notice", "Rewriting the AOF, as not all of it may be on disk")
@@ -274,7 +284,7 @@ class AofRewriter:
                 self.begin()
 
     def _held_back(self) -> bool:
-        """Whether too many rewrites have failed to try the next one now."""
+        """Return whether the next rewrite must wait. Also advances the backoff."""
         steady_ms = self._engine.steady_ms
         if self.failures < FAILURES_MAX:
             self._delay_min, self._not_before_ms = 0, None
@@ -295,5 +305,5 @@ class AofRewriter:
 
 
 def _temporary(process_id: int) -> str:
-    """The file that a child writes before it is renamed."""
+    """Return the name of the temporary base file of the given child process."""
     return f"temp-rewriteaof-bg-{process_id}.aof"

@@ -1,21 +1,21 @@
-"""Taking an append-only file apart: bytes in, items out, and how far all is well. No I/O.
+"""The AOF parser: splits bytes into items and tracks how much of the file is valid. No I/O.
 
-A file is a sequence of *items*: requests as RESP arrays, and annotations, lines that begin
-with ``#`` (``#TS:1700000000`` is when the next request was made). A base may begin with an
-RDB file, which ``Preamble`` in ``reader.py`` takes; what is here comes behind it.
+A file is a sequence of *items*: commands, encoded as RESP arrays, and annotations, which are lines
+that begin with ``#`` (``#TS:1700000000`` gives the Unix time of the next command). A base file may
+begin with RDB data, which ``rdb/reader.py`` parses; this module parses what follows it.
 
-Three ways for a file to be less than whole, distinguished by ``take``:
+The parser distinguishes three kinds of damage:
 
-* *cut*: the last item ends too early. A crash does that, and the rest is good.
-* *open*: the last MULTI has no EXEC. Everything from MULTI on must not take effect.
-* *malformed*: a byte that cannot be there. What follows does not help to find out why.
+* *cut*: the last item is truncated. This is typical after a crash; the preceding items are valid.
+* *open*: the last MULTI has no EXEC. Nothing from that MULTI on may take effect.
+* *malformed*: a byte violates the syntax. Parsing stops there.
 
-Departures from Redis, which looks at less: the line end behind an argument must be there, so
-a tail of zeros is never taken for the end of a value; an annotation without its line end
-is cut (Redis takes it for whole, and the next request would be written into it).
+Differs from Redis, which checks less: the CRLF after an argument is verified, so a zero-filled tail
+is never mistaken for the end of a value. An annotation without a line ending counts as truncated;
+Redis accepts it, and would then append the next command to that line.
 
-Cost: a microsecond or two an item; the server loads through the hot path where it can, and
-comes here for the rest (``loading.py``).
+Parsing costs one or two microseconds per item. The server loads through the hot path where it can
+and uses this parser for the rest (``loading.py``).
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _OUTSIDE: Final = -1
 
 
 class Cut(Exception):
-    """The data end before the item does. ``wanted`` is where it ends at the earliest."""
+    """Raised when the data ends inside an item. ``wanted`` is its earliest possible end offset."""
 
     def __init__(self, wanted: int) -> None:
         super().__init__(wanted)
@@ -41,7 +41,7 @@ class Cut(Exception):
 
 
 class Malformed(Exception):
-    """A byte that cannot be in an append-only file. ``offset`` is where."""
+    """A syntax error in an AOF, at byte ``offset``."""
 
     def __init__(self, reason: str, offset: int) -> None:
         super().__init__(f"{reason} at offset {offset}")
@@ -50,14 +50,14 @@ class Malformed(Exception):
 
 
 class Annotation(NamedTuple):
-    """A line for people and tools. ``time_s`` is what a timestamp says."""
+    """An AOF line that begins with ``#``. ``time_s`` is its Unix time if it is a ``#TS:`` line."""
 
     text: bytes
     time_s: int | None
 
 
 class Item(NamedTuple):
-    """A request (``argv``) or an annotation, and which bytes of the file it takes."""
+    """A command (``argv``) or an annotation, with its start and end offsets in the file."""
 
     start: int
     end: int
@@ -66,10 +66,10 @@ class Item(NamedTuple):
 
 
 def take(data: bytes, at: int) -> tuple[list[bytes], int]:
-    """The request that begins at ``at``, and where it ends; [] for an annotation.
+    """Parse the item at offset ``at``. Return (argv, end offset); argv is [] for an annotation.
 
-    Raises Cut if there is not enough of it, Malformed (with an offset in ``data``) if what
-    there is cannot be the beginning of one.
+    Raises Cut if the item is incomplete, or Malformed (with an offset into ``data``) if it is
+    invalid.
     """
     if data.startswith(b"#", at):
         end = data.find(b"\n", at, at + _ANNOTATION_MAX_BYTES)
@@ -106,23 +106,26 @@ def take(data: bytes, at: int) -> tuple[list[bytes], int]:
 
 
 class AofReader:
-    """Takes a file apart, chunk by chunk. ``start`` is where in the file it begins.
+    """An incremental AOF parser. ``start`` is the file offset of the first byte it is fed.
 
-    ``good`` is the offset up to which everything is whole: behind the last item that is not
-    part of an open MULTI. ``multi`` is where that begins, -1 outside of one.
+    ``good`` is the end offset of the last complete item outside an unfinished transaction.
+    ``multi`` is the offset of the unfinished transaction's MULTI, or -1 if there is none.
     """
 
     def __init__(self, start: int = 0) -> None:
         self.good = start
         self.multi = _OUTSIDE
-        self.offset = start  # of the first byte not taken yet
-        self._held: list[bytes] = []  # what is not taken yet, joined when it may be an item
+        self.offset = start  # file offset of the first unparsed byte
+        self._held: list[bytes] = []  # unparsed chunks, joined once an item may be complete
         self._held_bytes = 0
         self._wanted = 1
         self._failure: Malformed | None = None
 
     def feed(self, chunk: bytes) -> list[Item]:
-        """The items that are whole now. Raises Malformed, after all items before the damage."""
+        """Parse another chunk and return the items that it completes.
+
+        Raises Malformed, but only after all items before the error have been returned.
+        """
         if self._failure is not None:
             raise self._failure
         self._held.append(chunk)
@@ -169,7 +172,10 @@ class AofReader:
         return Item(start, self.offset + end, argv)
 
     def finish(self) -> str:
-        """The file is over: "" if it is whole, "cut" or "open" if not. Raises Malformed."""
+        """Signal end of file. Return "" if it is complete, "cut" if truncated, "open" if in MULTI.
+
+        Raises Malformed if a syntax error was found.
+        """
         if self._failure is not None:
             raise self._failure
         if self._held_bytes:
