@@ -1,34 +1,37 @@
-"""Eviction: which keys go when the memory is full, and when.
+"""Key eviction under ``maxmemory``.
 
-``maxmemory`` limits what the server uses by its own account (``ledger.py``, ``memory.py``).
-When a batch, or a unit within it that took a lot, has left more than that, keys are deleted
-until it fits, the worst first. A policy says which keys may go and which is the worst:
+``maxmemory`` limits the server's memory usage as computed by ``ledger.py`` and ``meter.py``. When a
+batch of commands, or one large write within it, exceeds the limit, keys are deleted until usage
+fits. ``maxmemory-policy`` selects which keys are eligible and which are evicted first:
 
-    allkeys-...    any key          -lru     the one that was not used for the longest time
-    volatile-...   keys with a TTL  -lfu     the one that is used most rarely
+    allkeys-...    any key          -lru     least recently used
+    volatile-...   keys with a TTL  -lfu     least frequently used
                                     -random  any
-    noeviction     none             -ttl     the one that would expire first
+    noeviction     none             -ttl     nearest expiration time
 
-Finding the worst of all keys would need them ordered. A few (``maxmemory-samples`` in each
-database) are drawn at random, and the best candidates among them stay in a *pool* of 16 from one
-time to the next, so that after a while the pool holds keys about as bad as there are.
+An exact choice would require keeping all keys ordered. Instead, ``maxmemory-samples`` random keys
+are sampled per database, and the best candidates are kept in a *pool* of 16 between evictions. Over
+time the pool approximates the best candidates overall.
 
-A *rank* says how much a key deserves to stay: the time of its last use, its use counter, the
-time of its expiry. The lowest goes first.
+Candidates are ordered by *rank*: the last access time, the LFU counter or the expiration time,
+depending on the policy. The lowest rank is evicted first.
 
-Evicting takes at most the time that ``maxmemory-eviction-tenacity`` gives it; then commands run
-again, and it goes on in the next turn of the loop. If nothing is left that may go, the server is
-*full*: commands that may take memory (flag denyoom) are refused by the gate ``out_of_memory``,
-which is among the engine's gates as long as that is so, and tries again each time. It is the
-cron that takes it away, as that is work for each client.
+One eviction cycle runs for at most the time allowed by ``maxmemory-eviction-tenacity``. Commands
+then run again, and eviction continues in the next iteration of the event loop. If no eligible key
+is left, the server is *full*. While it is, the gate (pre-execution check) ``out_of_memory`` retries
+eviction before each command and refuses those flagged denyoom. Only the cron removes the gate,
+because doing so costs time for every client.
 
-Source: Redis' redis.conf and documentation, "Key eviction"; the numbers are Redis'. Departures,
-all for speed in Python: when several keys must go, candidates for up to 64 of them are drawn and
-sorted at once. The pool's ranks are taken anew each time, so a key that was used meanwhile is
-not punished for its past. And Redis evicts before each command, this server after a batch of
-them, or as soon as a batch has taken SLACK_BYTES more than it may; under noeviction at once.
+Source: redis.conf and the Redis documentation, "Key eviction"; the constants are Redis'. Differs
+from Redis, in each case for speed in Python:
 
-Cost: 3 to 5 us a key, most of it waiting for memory: samples lie all over the heap.
+* When several keys must be evicted, candidates for up to 64 are sampled and sorted at once.
+* The ranks in the pool are recomputed each time, so a key that was accessed in the meantime is
+  not evicted because of an outdated rank.
+* Redis evicts before each command. This server evicts after each batch, or as soon as a batch
+  exceeds the limit by SLACK_BYTES. Under noeviction there is no such slack.
+
+Cost: 3 to 5 microseconds per key, mostly CPU cache misses, as samples are spread over the heap.
 """
 
 from __future__ import annotations
@@ -57,26 +60,26 @@ if TYPE_CHECKING:
 POOL_MAX: Final = 16
 SLACK_BYTES: Final = 256 * 1024
 
-_BATCH_MAX: Final = 64  # victims that are looked for at once
-_DRAWN_MAX: Final = 1000  # keys drawn at once to find one that is not hidden, about
-_TIDY_STEPS: Final = 8  # with each draw: a victim that had moved leaves a stale entry
-_SPARE_SHARE: Final = 1000  # one key in so many ...
-_SPARE_MAX: Final = 15  # ... and up to so many may go before they must
+_BATCH_MAX: Final = 64  # maximum number of victims selected at once
+_DRAWN_MAX: Final = 1000  # approximate largest sample when looking for a non-hidden key
+_TIDY_STEPS: Final = 8  # index cleanup steps per sampling: a moved victim leaves a stale entry
+_SPARE_SHARE: Final = 1000  # evict one extra key per this many keys ...
+_SPARE_MAX: Final = 15  # ... but at most this many extra keys
 _CENSUS_NS: Final = 5_000_000
-_LIMIT_US_BASE: Final = 50  # of time, a step of tenacity up to 10
+_LIMIT_US_BASE: Final = 50  # microseconds per step of tenacity, up to 10
 _LIMIT_GROWTH: Final = 1.15  # for each step beyond 10
 OOM: Final = "OOM command not allowed when used memory > 'maxmemory'."
 _LEAVES_MULTI: Final = frozenset(("EXEC", "DISCARD", "QUIT", "RESET"))
 
 Candidate = tuple[int, bytes, int, Any]
-"""Rank, key, place in the index it was drawn from, database."""
+"""(rank, key, position in the index it was sampled from, database)."""
 
 _rank = itemgetter(0)
 _database = itemgetter(3)
 
 
 class Outcome(Enum):
-    """How an attempt to make room has ended."""
+    """The result of an eviction attempt: usage fits, time ran out, or no key can be evicted."""
 
     FITS = "fits"
     UNFINISHED = "unfinished"
@@ -84,7 +87,10 @@ class Outcome(Enum):
 
 
 def time_limit_ns(tenacity: int) -> int:
-    """How long evicting may take in one go: 0 to 500 us, then exponentially up to for ever."""
+    """Return the time limit of one eviction cycle for a maxmemory-eviction-tenacity value.
+
+    The limit grows linearly to 500 microseconds at 10, then exponentially. At 100 there is none.
+    """
     if tenacity <= 10:
         return _LIMIT_US_BASE * tenacity * 1000
     if tenacity < 100:
@@ -93,7 +99,7 @@ def time_limit_ns(tenacity: int) -> int:
 
 
 class Evictor:
-    """The evictor of one server, and its statistics."""
+    """The component that enforces ``maxmemory`` by evicting keys, and its statistics."""
 
     __slots__ = (
         "_account",
@@ -113,21 +119,21 @@ class Evictor:
     )
 
     def __init__(self, engine: Engine, account: Account, memory: MemoryMeter) -> None:
-        """Does nothing until there is a limit."""
+        """Create the evictor. It is inactive until ``maxmemory`` is set."""
         self._engine = engine
         self._account = account
         self._memory = memory
         self._pool: list[Candidate] = []
         self._db_next = 0
-        self._clients_bytes = 0  # what clients took when the limit was looked at last
+        self._clients_bytes = 0  # client memory at the last check of the limit
         self._exceeded_since_ns: int | None = None
         self._exceeded_total_ns = 0
         self.evicted_keys = 0
         self._is_suspended = False
-        self.exempt_bytes: Callable[[], int] = lambda: 0  # data that evict nothing yet: ``weigh``
+        self.exempt_bytes: Callable[[], int] = lambda: 0  # not counted yet; see ``weigh``
         self.on = False  # a limit is set
         self.full = False  # the last attempt has found nothing to evict
-        self.unfinished = False  # there is more to be done at the end of the next batch
+        self.unfinished = False  # eviction must continue after the next batch
         engine.make_room = self.make_room
         engine.cron_jobs.append(self.cron)
         engine.config.subscribe(("maxmemory", "maxmemory-policy"), self.apply_settings)
@@ -137,7 +143,7 @@ class Evictor:
     # Settings
 
     def apply_settings(self) -> None:
-        """Apply maxmemory and its policy: at start, and whenever they have been set."""
+        """Apply maxmemory and maxmemory-policy, at startup and after CONFIG SET."""
         engine = self._engine
         self._pool = []
         self.on = engine.config.maxmemory > 0
@@ -152,7 +158,7 @@ class Evictor:
             self._lift_gate()
 
     def _warn(self) -> None:
-        """CONFIG SET maxmemory: log a warning when that is less than what is used now."""
+        """Log a warning if CONFIG SET lowered maxmemory below the current usage."""
         engine = self._engine
         limit = engine.config.maxmemory
         used = self._memory.used_bytes() - self._memory.not_counted_bytes()
@@ -170,27 +176,33 @@ class Evictor:
         return self._engine.steady_ms if self.unfinished else None
 
     def end_batch(self) -> None:
-        """What is due between batches: go on weighing, then make room if something was added."""
+        """After a batch of commands, evict keys if usage has grown or eviction is unfinished.
+
+        If the initial measurement of the keyspace is incomplete, continue that first.
+        """
         account, clients = self._account, self._engine.client_memory
         if clients.stale:
             clients.measure_stale()
         grown = clients.total > self._clients_bytes + SLACK_BYTES or account.grown()
         due = grown or self.unfinished or self.full
-        self.unfinished = False  # if this fails, the next attempt is the cron's
+        self.unfinished = False  # if this attempt raises, the cron retries
         if due and (account.complete or account.census(_CENSUS_NS)):
             self.make_room()
         elif due:
             self.unfinished = True
 
     def cron(self) -> None:
-        """Look at what grows without commands (buffers), too."""
+        """Check the limit periodically, because buffers can grow without any command running."""
         if self.on:
             self.unfinished = True
             self.end_batch()
             self._lift_gate()
 
     def make_room(self) -> Outcome:
-        """Evict keys until the data fit, as long as that may take."""
+        """Evict keys until usage fits ``maxmemory`` or the cycle's time limit is reached.
+
+        Inside a transaction or script, evict nothing and report whether the server was full.
+        """
         engine = self._engine
         ks, clock_ns = engine.ks, engine.clock_ns
         if ks.unit.depth:
@@ -216,16 +228,21 @@ class Evictor:
         return self._done(outcome)
 
     def _is_allowed(self) -> bool:
-        """Not while writes are paused, and not on a replica that leaves it to its primary."""
+        """Return whether eviction may run now.
+
+        It may not while writes are paused, during ``weigh``, or on a replica with
+        replica-ignore-maxmemory.
+        """
         engine = self._engine
         if engine.role == "replica" and engine.config.replica_ignore_maxmemory:
             return False
         return not (engine.pause.pauses_writes or self._is_suspended)
 
     def weigh(self, write: Callable[[], None]) -> int:
-        """Call ``write`` without evicting; returns the bytes of data it added, 0 without a limit.
+        """Call ``write`` with eviction suspended. Return the bytes added, or 0 without a limit.
 
-        For data that may be discarded again, which the caller reports in ``exempt_bytes``.
+        This is for data that may yet be discarded, such as that of a slot being imported. The
+        caller reports its size through ``exempt_bytes``.
         """
         if not self._account.complete:
             write()
@@ -239,7 +256,7 @@ class Evictor:
         return (self._memory.data_bytes() or 0) - before
 
     def has_room_for_exempt(self) -> bool:
-        """Whether the exempt data will fit into ``maxmemory`` when they begin to count."""
+        """Return whether the data in ``exempt_bytes`` will fit once it counts toward the limit."""
         config = self._engine.config
         if not self._account.complete:
             return True
@@ -248,7 +265,7 @@ class Evictor:
         return self._memory.excess_bytes(config.maxmemory) <= 0
 
     def _done(self, outcome: Outcome) -> Outcome:
-        """Note how it ended, keep the time of being over the limit, set the gate."""
+        """Record and return the outcome, track the time over the limit, and gate writes if full."""
         engine = self._engine
         self.unfinished = outcome is Outcome.UNFINISHED
         self.full = outcome is Outcome.FULL
@@ -262,14 +279,14 @@ class Evictor:
         return outcome
 
     def _lift_gate(self) -> None:
-        """Who has room again needs no gate. It concerns all clients, so the cron does this."""
+        """Remove the OOM gate unless the server is full. This costs O(clients)."""
         if not self.full:
             self._engine.set_gate(Place.MEMORY, self.out_of_memory, False)
 
     # Victims
 
     def _evict(self, excess: int) -> Outcome:
-        """Delete keys until so many bytes are free, and a few more where there are many keys."""
+        """Evict keys until ``excess`` bytes are freed, plus a few more keys in a large keyspace."""
         engine = self._engine
         config, clock_ns = engine.config, engine.clock_ns
         end_ns = clock_ns() + time_limit_ns(config.maxmemory_eviction_tenacity)
@@ -287,14 +304,14 @@ class Evictor:
             if not by_lot:
                 self._pool = candidates[wanted : wanted + POOL_MAX]
             if excess > 0 and clock_ns() > end_ns:
-                # Beyond the slack each write evicts, or writers could bring more than goes.
+                # Beyond the slack, every write evicts; otherwise writes could outpace eviction.
                 self._account.allow(0, max(0, SLACK_BYTES - excess))
                 return Outcome.UNFINISHED
         self._account.allow(-excess, SLACK_BYTES - excess)
         return Outcome.FITS
 
     def _ranked(self, wanted: int) -> list[Candidate]:
-        """Some of the pool and of new samples, the worst first: so many, and a new pool's worth."""
+        """Return up to ``wanted + POOL_MAX`` pooled and newly sampled keys, lowest rank first."""
         engine = self._engine
         policy = engine.config.maxmemory_policy
         by_ttl = policy == "volatile-ttl"
@@ -308,18 +325,18 @@ class Evictor:
                     db, db.expiring() if volatile else db.indexed(), wanted, by_ttl
                 )
         if tables > 1:
-            engine.rng.shuffle(found)  # no database shall give first
-        # Sorting keeps the order of equal ones: the pool's first, then as they were drawn.
+            engine.rng.shuffle(found)  # break ties fairly between databases
+        # The sort is stable: unless shuffled, ties keep pool entries first, then sampling order.
         found.sort(key=_rank)
         return found[: wanted + POOL_MAX]
 
     def _sampled(self, db: Database, index: KeyIndex, wanted: int, by_ttl: bool) -> list[Candidate]:
-        """The worst of new samples from one database: so many, and a new pool's worth."""
+        """Sample one database and return up to ``wanted + POOL_MAX`` keys, lowest rank first."""
         count = self._engine.config.maxmemory_samples * wanted
         order, stale = index.order, index.stale
         if stale:
             index.tidy(_TIDY_STEPS)
-        # A look at a key misses the cache, so only the worst are asked whether they still exist.
+        # Accessing a key is a CPU cache miss, so only the lowest ranks are checked for existence.
         for exact in (by_ttl or db.hidden is not None, True):
             places = (
                 self._places(db, index, count) if exact else index.spread(self._engine.rng, count)
@@ -339,7 +356,7 @@ class Evictor:
         return found
 
     def _pool_ranked(self, volatile: bool, by_ttl: bool) -> list[Candidate]:
-        """Those of the pool that may still go, with the ranks that they have now."""
+        """Return the pool's candidates that are still eligible, with their current ranks."""
         found: list[Candidate] = []
         for db, group in groupby(self._pool, key=_database):
             table, hidden = db.expires if volatile else db.data, db.hidden
@@ -353,7 +370,7 @@ class Evictor:
         return found
 
     def _drawn(self, wanted: int) -> list[Candidate]:
-        """Keys at random, from one database after the other."""
+        """Return random eviction candidates from one database, choosing databases round-robin."""
         volatile = self._engine.config.maxmemory_policy.startswith("volatile")
         dbs = self._engine.ks.dbs
         for _ in dbs:
@@ -366,9 +383,11 @@ class Evictor:
         return []
 
     def _places(self, db: Database, index: KeyIndex, wanted: int) -> list[int]:
-        """Places of keys in an index, at random. Hidden keys stay: where most are, more are drawn.
+        """Return random positions in ``index``, excluding keys in ``db.hidden``.
 
-        So none is found only where nearly all of many keys are hidden.
+        Hidden keys belong to cluster slots that this node does not serve, and are never evicted. If
+        all samples are hidden, the sample size is increased, so the result is empty only if nearly
+        all keys are hidden.
         """
         places, hidden = index.draw(self._engine.rng, wanted), db.hidden
         if hidden is None:
@@ -381,7 +400,7 @@ class Evictor:
             places = index.draw(self._engine.rng, wanted)
 
     def _delete(self, victims: list[Candidate], volatile: bool) -> int:
-        """Delete keys, each as a unit of its own; returns how many bytes that freed."""
+        """Evict the given keys, propagating each deletion separately. Return the bytes freed."""
         engine = self._engine
         ks = engine.ks
         lazy = engine.config.lazyfree_lazy_eviction
@@ -391,7 +410,7 @@ class Evictor:
         if engine.role == "replica":
             engine.own_writes.found = True
         if not (ks.observed or ks.has_feeds or measured or volatile):
-            # All of a database's in one go: nobody could see the difference.
+            # Nothing observes individual deletions, so delete each database's keys in one call.
             for db, group in groupby(victims, key=_database):
                 count, size = evict(db, [(key, place) for _, key, place, _ in group], free)
                 self.evicted_keys += count
@@ -401,13 +420,13 @@ class Evictor:
             return freed
         for _, key, place, db in victims:
             if volatile and key not in db.expires:
-                continue  # got another life since it came into the pool
+                continue  # its TTL was removed after it entered the pool
             start_ns = engine.clock_ns()
             count, size = evict(db, [(key, -1 if volatile else place)], free)
             if measured:
                 engine.latency.add("eviction-del", engine.clock_ns() - start_ns, engine.now_ms)
             if not count:
-                continue  # gone since
+                continue  # already deleted
             self.evicted_keys += 1
             freed += size
             if ks.observed:
@@ -423,17 +442,17 @@ class Evictor:
 
     @property
     def exceeded_now_ns(self) -> int:
-        """Since when the limit has been exceeded without a break."""
+        """How long usage has continuously been over the limit; 0 if it is within the limit."""
         since_ns = self._exceeded_since_ns
         return 0 if since_ns is None else self._engine.clock_ns() - since_ns
 
     @property
     def exceeded_total_ns(self) -> int:
-        """How long the limit has been exceeded in all."""
+        """The total time that usage has been over the limit."""
         return self._exceeded_total_ns + self.exceeded_now_ns
 
     def reset_stats(self) -> None:
-        """CONFIG RESETSTAT."""
+        """Reset the eviction statistics (CONFIG RESETSTAT)."""
         self.evicted_keys = 0
         self._exceeded_total_ns = 0
         self._exceeded_since_ns = None
@@ -443,9 +462,10 @@ class Evictor:
     def out_of_memory(
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
     ) -> Any:
-        """The gate of a full server. What makes room is let through, so is what takes none.
+        """Retry eviction, and return an OOM error for a denyoom command if the server is full.
 
-        Inside MULTI, queueing itself takes memory, so every command is refused.
+        This gate returns None to let a command run. Inside MULTI, queuing itself uses memory, so
+        every command is refused except those that end the transaction.
         """
         if engine.busy or self.make_room() is not Outcome.FULL:
             return None

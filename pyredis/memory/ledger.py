@@ -1,36 +1,35 @@
-"""The server's own account of its data: what every key and value weighs, in bytes.
+"""Memory accounting for the dataset: the size in bytes of every key and value.
 
-Source of the figures: CPython 3.11's object layouts, and its allocator's units of 16 bytes.
+The sizes follow CPython 3.11's object layouts and its allocator's 16-byte granularity:
 
-    a string      33 + length (bytes), 32 (int), what it has reserved (bytearray)
-    a collection  its *frame*: the object and its tables with whatever room they have left,
-                  asked of ``sys.getsizeof``, and a constant for each element's own tuples,
-                  floats and the like; and its *payload*: the bytes of its elements
-    a key         its name, and KEY_BYTES for its share of the database's tables
-    a TTL         EXPIRY_BYTES for the share of the second table and the time
+    a string      33 + length (bytes), 32 (int), or its allocated size (bytearray)
+    a collection  its *frame*: the object and its tables, including spare capacity, according
+                  to ``sys.getsizeof``, plus a constant per element for tuples, floats and so on;
+                  and its *payload*: the bytes of its elements
+    a key         its name, plus KEY_BYTES for its share of the database's tables
+    a TTL         EXPIRY_BYTES for its share of the expiration table and the timestamp
 
-Tables of databases are not counted as they are. A dict grows by doubling, and when keys come
-and go at a constant number it is rebuilt at three to six times their number. Counted so, one
-insertion more could cost a third of all keys their place. A key's share is a constant instead,
-in the middle of what was measured.
+The database tables are not counted at their actual size. A dict grows by doubling, and under churn
+with a constant number of keys it is rebuilt at three to six times that number. If that were
+counted, a single insertion could cause a third of all keys to be evicted. Each key is instead
+charged a constant from the middle of the measured range.
 
-Frame and payload are found in O(1): collections keep their payload themselves (``weight.py``).
+Frame and payload are computed in O(1), because collections track their payload (``weight.py``).
 
-Keeping the account. A server without ``maxmemory`` keeps none, and pays nothing. With it, each
-database has a ``Ledger``, and tells it of every write.
-A string is weighed where it is put. A collection changes under the hands of
-its command, so its key is only marked *dirty*, and weighed again by ``weigh_changed``, once for all
-changes of a batch. ``sizes`` remembers what it was entered with.
+Incremental accounting: a server without ``maxmemory`` does no accounting and has no overhead;
+``counted_bytes`` then measures a small dataset on demand. With ``maxmemory``, each database reports
+every write to its ``Ledger``. A string is measured when it is stored. A collection is modified in
+place, so its key is only marked *dirty*, and ``weigh_changed`` measures it again once per batch.
+``sizes`` holds the size last recorded for it. The invariant is:
 
-    ledger.bytes == what ``recount`` finds, after ``weigh_changed``
+    ledger.bytes == recount(...), after ``weigh_changed``
 
-While none is kept, ``counted_bytes`` weighs the data of a small server whenever it is asked to.
-
-Beginning the account. A million keys cannot be weighed at once, so the *census* walks over a
-list of the keys that there were, in slices. Differences are entered from the first moment on,
-so the census has to enter each value as it was then. What changes meanwhile is *touched*: the
-first change notes what the value had weighed, and that is entered when the walk comes by. For
-collections it is nothing: they enter whole, when settled or when walked over, whatever is first.
+Initial measurement: a million keys cannot be measured at once, so the *census* walks a list of the
+initial keys in time slices. Size differences are recorded from the start, so the census must add
+the size that each value had at the start. The first change to a key therefore saves its previous
+size in ``touched``, and the census adds that size when it reaches the key. For a collection the
+saved size is 0: its whole size is added by ``weigh_changed`` or by the census, whichever comes
+first.
 """
 
 from __future__ import annotations
@@ -54,32 +53,32 @@ if TYPE_CHECKING:
     from pyredis.ports.system import Clock
     from pyredis.types.deadlines import Deadlines
 
-KEY_BYTES: Final = 88  # 64 in the dict, 24 for its use mark and the index that eviction draws from
+KEY_BYTES: Final = 88  # 64 in the dict, 24 for LRU/LFU data and the eviction sampling index
 EXPIRY_BYTES: Final = 96
 NO_LIMIT: Final = 1 << 62
 
 _INT_BYTES: Final = 32
 _LISTED_ENTRY_BYTES: Final = 32 + 64  # of a small sorted set: a float and a tuple
-_BLOCK_ENTRY_BYTES: Final = 32 + 18  # of a large one: a float, and places in blocks with some room
+_BLOCK_ENTRY_BYTES: Final = 32 + 18  # of a large one: a float, and block slots with spare capacity
 _DEADLINE_BYTES: Final = 64 + 8 + 32  # the heap's tuple and slot, and the time
-_CENSUS_KEYS: Final = 500  # weighed between two looks at the clock
-_PLAIN: Final = frozenset((bytes, int, type(None)))  # weighed where they are put
+_CENSUS_KEYS: Final = 500  # keys measured between clock checks
+_PLAIN: Final = frozenset((bytes, int, type(None)))  # immutable: measured when stored
 
 
 def object_bytes(thing: object) -> int:
-    """The size of one object without what it refers to."""
+    """Return the shallow size of an object, rounded up to the allocator's granularity."""
     return -(-size_of(thing) // UNIT_BYTES) * UNIT_BYTES
 
 
 def string_bytes(value: bytes | bytearray | int) -> int:
-    """What a string value takes."""
+    """Return the memory size of a string value."""
     if type(value) is bytes:
         return weight(value)
     return _INT_BYTES if type(value) is int else object_bytes(value)
 
 
 def frame_bytes(value: Value) -> int:
-    """What a collection takes beside its elements' own bytes. O(1), O(groups) for a stream."""
+    """Return a collection's size without its elements' bytes. O(1); O(groups) for a stream."""
     size = object_bytes(value)
     if isinstance(value, List):
         return size + object_bytes(value.items)
@@ -96,9 +95,10 @@ def frame_bytes(value: Value) -> int:
 
 
 def value_bytes(value: Value, samples: int = 0) -> int:
-    """What a value takes. O(1) where its payload is kept.
+    """Return the memory size of a value, in O(1) if the value tracks its payload size.
 
-    Otherwise O(n), or O(samples) unless that is 0: the mean of so many elements stands for all.
+    Otherwise this takes O(n), or O(samples) if ``samples`` is nonzero: the size is then
+    extrapolated from that many elements.
     """
     if type(value) in STRING_TYPES:
         return string_bytes(value)
@@ -109,19 +109,19 @@ def value_bytes(value: Value, samples: int = 0) -> int:
 
 
 def key_bytes(db: Database, key: bytes) -> int:
-    """What a key takes beside its value."""
+    """Return the memory size of a key without its value: name, table entry and TTL."""
     return weight(key) + KEY_BYTES + (EXPIRY_BYTES if key in db.expires else 0)
 
 
 def _weigh(value: Value) -> int:
-    """What a value takes; a collection keeps its payload from then on."""
+    """Return the memory size of a value, and make a collection track its payload from now on."""
     if type(value) not in STRING_TYPES and value.payload is None:
         value.payload = value.elements_bytes()
     return value_bytes(value)
 
 
 def _sampled(value: Value, samples: int) -> int:
-    """The payload of a collection, from its first elements."""
+    """Estimate the payload size of a collection from its first ``samples`` elements."""
     count = len(value)
     if isinstance(value, Stream):
         seen, found = 0, 0
@@ -143,9 +143,10 @@ def _sampled(value: Value, samples: int) -> int:
 
 
 def _deadlines(deadlines: Deadlines[bytes] | None) -> int:
-    """Both its parts, each time once; the names belong to the fields.
+    """Return the size of a hash's field expiration structures, excluding the field names.
 
-    Empty ones weigh nothing: they come without a change, when a time is asked for in vain.
+    Empty structures count as 0, because merely querying a field's TTL can create them, without a
+    write being recorded.
     """
     if not deadlines:
         return 0
@@ -160,26 +161,27 @@ def _index(index: Any) -> int:
 
 
 class Ledger:
-    """The account of one database's contents.
+    """The running total of the memory used by one database's keys and values.
 
-    When ``bytes`` passes ``soft``, the end of the batch looks at the server's limit. It may pass
-    ``hard`` only with the keyspace's flag ``work_pending`` raised.
+    When ``bytes`` exceeds ``soft``, ``maxmemory`` is checked at the end of the batch. When it
+    exceeds ``hard``, the keyspace's ``work_pending`` flag is set, so that the check happens right
+    after the current command.
     """
 
     __slots__ = ("_ks", "bytes", "dirty", "hard", "pending", "sizes", "soft", "touched")
 
     def __init__(self, ks: Keyspace) -> None:
-        """The account of nothing."""
+        """Create an empty ledger."""
         self._ks = ks
         self.bytes = 0
         self.soft = self.hard = NO_LIMIT
-        self.sizes: dict[bytes, int] = {}  # what values were entered with that change in place
+        self.sizes: dict[bytes, int] = {}  # the last recorded size of each mutable value
         self.dirty: set[bytes] = set()
-        self.pending: list[bytes] | None = None  # what the census still has to walk over
+        self.pending: list[bytes] | None = None  # keys that the census has yet to measure
         self.touched: dict[bytes, int] = {}
 
     def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
-        """A key has got a value, in place of an old one or (None) newly."""
+        """Record that ``key`` was set to ``new``. ``old`` is its previous value, or None."""
         if old is None:
             added = weight(key) + KEY_BYTES
             if self.pending is not None:
@@ -201,9 +203,10 @@ class Ledger:
     def enter_at_once(
         self, keys: Sequence[bytes], values: Sequence[bytes], data: dict[bytes, Value]
     ) -> bool:
-        """``replaced`` for strings that are about to be stored, if nothing follows from it. O(n).
+        """Record, in bulk, string values that are about to be stored. O(n).
 
-        Else nothing is done, and False returned.
+        Return False and record nothing if the caller must use ``replaced`` for each key: during a
+        census, for duplicate keys or non-``bytes`` old values, or if ``hard`` would be exceeded.
         """
         if self.pending is not None or len(set(keys)) < len(keys):
             return False
@@ -222,21 +225,21 @@ class Ledger:
         return True
 
     def changed(self, key: bytes, data: dict[bytes, Value]) -> None:
-        """The value of a key may have changed in place."""
+        """Record that the value of ``key`` may have been modified in place."""
         kind = type(data.get(key))
         if kind not in _PLAIN:
             self.dirty.add(key)
-            if kind is bytearray:  # grows by more than a request brings
+            if kind is bytearray:  # can grow by far more than the request size (SETRANGE)
                 self.weigh_changed(data)
                 if self.bytes > self.hard:
                     self._ks.work_pending = True
 
     def removed(self, key: bytes, old: Value) -> None:
-        """A key is gone."""
+        """Record that ``key``, whose value was ``old``, has been deleted."""
         self.bytes -= self.leaves(key, old) + weight(key) + KEY_BYTES
 
     def leaves(self, key: bytes, old: Value) -> int:
-        """What an old value is to be taken out with; it is forgotten."""
+        """Forget a value that is being replaced or deleted, and return the size to subtract."""
         if type(old) in _PLAIN:
             size = string_bytes(old)
             if self.pending is not None:
@@ -247,12 +250,12 @@ class Ledger:
         return self.sizes.pop(key, 0)
 
     def weigh_changed(self, data: dict[bytes, Value]) -> None:
-        """Weigh what has changed in place."""
+        """Measure the values marked dirty again and update the total."""
         dirty, sizes = self.dirty, self.sizes
         for key in dirty:
             value = data.get(key)
             if type(value) in _PLAIN:
-                continue  # gone since, or written over
+                continue  # deleted or overwritten in the meantime
             size = _weigh(value)
             self.bytes += size - sizes.get(key, 0)
             sizes[key] = size
@@ -261,7 +264,7 @@ class Ledger:
         dirty.clear()
 
     def begin(self, data: dict[bytes, Value]) -> None:
-        """Start a census: the account is of these data from now on, once they are weighed."""
+        """Reset the ledger and start a census (incremental initial measurement) of ``data``."""
         self.bytes = 0
         self.sizes = {}
         self.dirty = set()
@@ -269,7 +272,7 @@ class Ledger:
         self.pending = list(data) if data else None
 
     def walk(self, data: dict[bytes, Value], count: int) -> None:
-        """Weigh the next so many keys of the census."""
+        """Measure the next ``count`` keys of the census and add them to the total."""
         pending, touched, sizes = self.pending, self.touched, self.sizes
         assert pending is not None
         page = pending[-count:]
@@ -296,20 +299,21 @@ class Ledger:
 def evict(
     db: Database, victims: Iterable[tuple[bytes, int]], free: Callable[[Value], None] | None = None
 ) -> tuple[int, int]:
-    """Delete keys, quickly; returns how many there were, and how many bytes they took.
+    """Delete evicted keys with minimal overhead. Return (keys deleted, bytes freed).
 
-    With each comes its place in the index of all keys, if it has not moved since; taken out
-    there, it leaves the index nothing to tidy. ``free`` is called with the values.
+    Each victim is (key, position in the key index). If the position is still correct, the entry is
+    removed directly and leaves no stale entry. ``free``, if given, receives the values for lazy
+    freeing; plain strings are normally skipped.
     """
     data, expires, waiting = db.data, db.expires, db.waiting
     volatile, keys, ledger = db.field_deadlines.when, db.key_index, db.ledger
     order = keys.order if keys is not None else []
     count = freed = expired = 0
-    plain = ledger.pending is None  # strings need no more than their weight
+    plain = ledger.pending is None  # no census: strings need no bookkeeping but their size
     for key, place in victims:
         value = data.pop(key, None)
         if value is None:
-            continue  # drawn twice
+            continue  # sampled twice
         if keys is not None:
             if 0 <= place < len(order) and order[place] == key:
                 keys.cut(place)
@@ -336,19 +340,19 @@ def evict(
 
 
 class Account:
-    """The account of all databases of a server."""
+    """The memory accounting of all databases of a server, with one ``Ledger`` for each."""
 
     __slots__ = ("_active", "_clock", "_ks", "kept")
 
     def __init__(self, ks: Keyspace, clock: Clock) -> None:
-        """Keeps nothing yet."""
+        """Create the account with accounting disabled."""
         self._ks = ks
-        self._active: list[Database] = []  # those with keys
+        self._active: list[Database] = []  # the non-empty databases
         self._clock = clock
         self.kept = False
 
     def keep(self) -> None:
-        """Begin the account; ``census`` has to be called until it is done."""
+        """Enable accounting. The caller must then call ``census`` until it returns True."""
         if not self.kept:
             self.kept = True
             for db in self._ks.dbs:
@@ -356,7 +360,7 @@ class Account:
                 db.ledger.begin(db.data)
 
     def drop(self) -> None:
-        """End the account."""
+        """Disable accounting and discard the ledgers."""
         self.kept = False
         self._active = []
         for db in self._ks.dbs:
@@ -364,11 +368,11 @@ class Account:
 
     @property
     def complete(self) -> bool:
-        """Whether the account is kept and no census is under way."""
+        """Whether accounting is enabled and the initial measurement of all keys has finished."""
         return self.kept and all(db.ledger.pending is None for db in self._ks.dbs)
 
     def census(self, budget_ns: int) -> bool:
-        """Weigh keys for about that long; returns whether all are weighed."""
+        """Continue the initial measurement for about ``budget_ns``. Return True once complete."""
         end_ns = self._clock.steady_ns() + budget_ns
         for db in self._ks.dbs:
             while db.ledger.pending is not None:
@@ -378,7 +382,7 @@ class Account:
         return True
 
     def settled_bytes(self) -> int:
-        """What keys and values weigh now, without TTLs. O(databases + changed keys)."""
+        """Return the size of all keys and values, without TTLs. O(databases + changed keys)."""
         total = 0
         for db in self._ks.dbs:
             ledger = db.ledger
@@ -388,10 +392,11 @@ class Account:
         return total
 
     def allow(self, soft_bytes: int, hard_bytes: int) -> None:
-        """Set how much more data may come until the limit is looked at again.
+        """Set how much the data may grow before ``maxmemory`` is checked again.
 
-        After ``soft_bytes`` at the end of the batch (``grown``), after ``hard_bytes`` at once. The
-        first key of an empty database counts as too much, since only others are kept in sight.
+        Growth beyond ``soft_bytes`` triggers a check at the end of the batch (``grown``); beyond
+        ``hard_bytes``, immediately. The first key in an empty database always triggers a check,
+        because ``grown`` only watches non-empty databases.
         """
         dbs = self._ks.dbs
         self._active = [db for db in dbs if db.data]
@@ -404,7 +409,7 @@ class Account:
                 ledger.hard += hard_bytes
 
     def grown(self) -> bool:
-        """Whether a database has grown by more than was allowed. O(databases + changed keys)."""
+        """Return whether any database exceeds its soft limit. O(databases + changed keys)."""
         found = False
         for db in self._active:
             ledger = db.ledger
@@ -415,9 +420,10 @@ class Account:
         return found
 
     def _check(self) -> None:
-        """Assert that the account is what a count from scratch finds.
+        """Assert that the running totals equal a full recount.
 
-        Tables that only a look has built (SSCAN) are entered with the next write.
+        An index built by a read (SSCAN) is normally recorded only at the next write, so such values
+        are measured again first.
         """
         assert self.complete
         for db in self._ks.dbs:
@@ -433,9 +439,9 @@ class Account:
 
 
 def counted_bytes(dbs: Sequence[Database], looks_max: int) -> int | None:
-    """What all keys and values weigh, TTLs left out, where nobody keeps an account.
+    """Measure all keys and values, without TTLs, on a server that has accounting disabled.
 
-    None if more than so many keys and elements would have to be looked at.
+    Return None if that would require visiting more than ``looks_max`` keys and elements.
     """
     looks = sum([len(db.data) for db in dbs])
     if looks > looks_max:
@@ -459,7 +465,7 @@ def counted_bytes(dbs: Sequence[Database], looks_max: int) -> int | None:
 
 
 def recount(db: Database, payload: Callable[[Value], int]) -> int:
-    """What all keys and values weigh, TTLs left out, from scratch. O(all elements)."""
+    """Measure a database's keys and values from scratch, without TTLs. O(all elements)."""
     total = 0
     for key, value in db.data.items():
         total += weight(key) + KEY_BYTES

@@ -1,25 +1,25 @@
-"""Memory: what the server uses, and where it is.
+"""Measurement of the server's memory usage, for INFO, MEMORY and eviction.
 
-``used_memory`` is what the server has taken since its start, as Redis' figure is that without the
-program: the interpreter and this program's code are in ``used_memory_rss`` only. It is the sum of
+As in Redis, ``used_memory`` excludes the program itself: the interpreter and the server's code
+appear only in ``used_memory_rss``. It is the sum of:
 
-    the command table with its counters   ``startup_bytes``: what an empty server uses
-    keys and values, and their TTLs       ``ledger.py``
+    the command table and its counters    ``startup_bytes``: the usage of an empty server
+    keys, values and TTLs                 ``ledger.py``
     clients                               ``client_memory.py``
-    keys tracked for clients
-    what other parts report               ``reporters``: scripts, the backlog ...
-    what is sent or written when it can   ``not_counted``: the buffers of replicas, of the AOF
+    keys tracked for client-side caching
+    memory of other components            ``reporters``: scripts, the replication backlog ...
+    replica and AOF output buffers        ``not_counted``
 
-The last is no reason to evict keys: it grows by evicting, as the DELs go to the replicas and into
-the AOF.
+The last item does not count toward ``maxmemory``, because eviction itself makes it grow: each
+evicted key adds a DEL to those buffers.
 
-With ``maxmemory`` the account of keys and values is kept. Without, nobody keeps it, since every
-write would pay for it. Then the data of a small server are weighed whenever the figure is asked
-for, so that a limit set on top of it leaves just the room that it promises. Of more than
-_LOOKS_MAX keys and elements nobody would wait for that, and what the process has *grown* by
-since its start stands for the sum: its private memory, that is resident pages less those backed by
-files. The two agree within a few percent while data grow. CPython does not know how many bytes
-of its arenas are alive, so the process gives memory back later than the account says.
+With ``maxmemory``, the size of keys and values is tracked incrementally. Without it, tracking is
+off, because it would slow down every write. A small dataset is then measured on demand, so that a
+limit set relative to the reported usage leaves exactly the expected headroom. Above _LOOKS_MAX keys
+and elements that would take too long, and the growth of the process' private memory (resident pages
+that are not file-backed) since startup is reported instead. The two methods agree within a few
+percent while the data grows. CPython does not report how many bytes of its arenas are in use, so
+after deletions the process figure falls later than the tracked one.
 """
 
 from __future__ import annotations
@@ -34,12 +34,16 @@ if TYPE_CHECKING:
     from pyredis.keyspace.keyspace import Keyspace
 
 _REFRESH_MS: Final = 100
-_LOOKS_MAX: Final = 10_000  # take about a millisecond
-_TRACKED_BYTES: Final = 200  # a key in the tracking table, about
+_LOOKS_MAX: Final = 10_000  # keys and elements that can be measured in about a millisecond
+_TRACKED_BYTES: Final = 200  # approximate size of a key in the tracking table
 
 
 class Reading(NamedTuple):
-    """What the server uses, what its process holds for that and what is resident; the clients."""
+    """One memory measurement, in bytes.
+
+    ``used`` is used_memory, ``held`` the memory that the process holds for it (at least ``used``),
+    ``resident`` the RSS, and ``clients`` the share of ``used`` that belongs to clients.
+    """
 
     used: int
     held: int
@@ -48,7 +52,7 @@ class Reading(NamedTuple):
 
 
 class MemoryMeter:
-    """The server's own use: at the start, now, and at its peak."""
+    """The component that measures the server's startup, current and peak memory usage."""
 
     __slots__ = (
         "_account",
@@ -64,11 +68,11 @@ class MemoryMeter:
     )
 
     def __init__(self, engine: Engine, account: Account) -> None:
-        """What the process has now is the program's."""
+        """Create the meter, taking the process' current memory as the baseline."""
         self._engine = engine
         self._account = account
         self.startup_bytes = self.peak_bytes = 0
-        # Other parts of the server append functions that return how many bytes they hold.
+        # Other components append functions that return how many bytes they hold.
         self.reporters: list[Callable[[], int]] = []
         self.not_counted: list[Callable[[], int]] = []
         self._fixed_bytes = 0
@@ -77,25 +81,28 @@ class MemoryMeter:
         engine.cron_jobs.append(self.cron)
 
     def begin(self) -> None:
-        """Start-up is over, no data are loaded yet: what comes from now on is the server's."""
+        """Take the baseline again and compute ``startup_bytes``, just before data is loaded."""
         self._program_bytes = self._private_bytes = self._engine.host.memory().private_bytes
         parts = [(each, each.latency, each.children) for each in self._engine.table.all()]
         self.startup_bytes = sum(object_bytes(part) for entry in parts for part in entry)
         self.peak_bytes = max(self.peak_bytes, self.startup_bytes)
 
     def used_bytes(self) -> int:
-        """What the server uses now. Remembers the peak."""
+        """Return the current memory usage (used_memory) and update the peak."""
         return self.read().used
 
     def cron(self) -> None:
-        """Keep the peak up to date. There is none unless the process grows."""
+        """Update the peak usage. A new peak is assumed only if the process has grown."""
         private_bytes = self._engine.host.memory().private_bytes
         if private_bytes > self._private_bytes:
             self._private_bytes = private_bytes
             self.read()
 
     def read(self) -> Reading:
-        """Measure. O(clients + databases + changed keys), and up to _LOOKS_MAX keys."""
+        """Measure the memory usage and update the peak.
+
+        This takes O(clients + databases + changed keys), and may visit up to _LOOKS_MAX keys.
+        """
         engine = self._engine
         use = engine.host.memory()
         self._refresh_ms = -_REFRESH_MS
@@ -112,21 +119,21 @@ class MemoryMeter:
         return Reading(used, max(used, grown), use.resident_bytes, clients)
 
     def not_counted_bytes(self) -> int:
-        """mem_not_counted_for_evict."""
+        """Return the memory that does not count toward maxmemory (mem_not_counted_for_evict)."""
         return sum(report() for report in self.not_counted)
 
     def excess_bytes(self, limit: int) -> int:
-        """How much more than ``limit`` is used, without what is not counted; less than 0 if not.
+        """Return the usage that counts toward maxmemory, minus ``limit``; negative if below it.
 
-        O(changed keys); what is no data is looked at ten times a second. The account has to be
-        complete.
+        This takes O(changed keys): the figures of other components are refreshed only every 100 ms.
+        The account must be complete.
         """
         data = self.data_bytes()
         assert data is not None
         return data + self._other_bytes(self._engine.client_memory.total) - limit
 
     def data_bytes(self) -> int | None:
-        """Keys, values and TTLs; None if they are too many to be weighed now."""
+        """Return the size of all keys, values and TTLs, or None if too many to measure now."""
         engine = self._engine
         if self._account.complete:
             data: int | None = self._account.settled_bytes()
@@ -137,7 +144,7 @@ class MemoryMeter:
         return data + sum([len(db.expires) for db in engine.ks.dbs]) * EXPIRY_BYTES
 
     def _other_bytes(self, clients: int) -> int:
-        """What is no data, with so much for clients."""
+        """Return the usage apart from the dataset, given the bytes used by ``clients``."""
         engine = self._engine
         if engine.steady_ms - self._refresh_ms >= _REFRESH_MS:
             self._refresh_ms = engine.steady_ms
@@ -150,7 +157,7 @@ class MemoryMeter:
 
 
 class Tables(NamedTuple):
-    """What a database takes beside names and values."""
+    """The overhead in bytes of one database's main and expiration tables."""
 
     db: int
     main_bytes: int
@@ -158,12 +165,12 @@ class Tables(NamedTuple):
 
     @property
     def bytes(self) -> int:
-        """Both tables."""
+        """The combined overhead of both tables."""
         return self.main_bytes + self.expires_bytes
 
 
 def tables_of(ks: Keyspace) -> tuple[Tables, ...]:
-    """Those of the databases that have keys."""
+    """Return the table overhead of each non-empty database."""
     return tuple(
         Tables(db.index, len(db.data) * KEY_BYTES, len(db.expires) * EXPIRY_BYTES)
         for db in ks.dbs

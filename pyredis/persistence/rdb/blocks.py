@@ -1,10 +1,11 @@
-"""Blocks as they stand in a file, taken apart; and what becomes of those with flaws.
+"""Reading listpacks and ziplists (*blocks*) from RDB data, and handling inconsistent ones.
 
-Redis keeps a small collection in one block of memory, and a file holds that block. A server that
-loads it does not look into it unless ``sanitize-dump-payload`` asks for that. So a wrong count or
-a field that is there twice, left by some server of old, travels on from file to file. Here the
-entries are counted, and of two fields the first stays: it is the one that Redis finds.
-Where a block is too large to stay one, Redis finds the second, too, and refuses it.
+Redis keeps a small collection in one block of memory and saves that block verbatim. When loading,
+it does not validate the contents unless ``sanitize-dump-payload`` is set. A wrong count or a
+duplicate field written by an old server can therefore pass from file to file. This module uses the
+actual number of entries, and keeps the first of two duplicate fields, because that is the one Redis
+finds. If a block is too large to keep its compact encoding, Redis detects the duplicate during
+conversion and rejects it, and so does this module.
 """
 
 from __future__ import annotations
@@ -23,9 +24,9 @@ _COUNT: Final = "listpack with another number of entries than it says"
 
 
 def texts(source: Source, width: int = 0, compact_max: int = -1) -> Sequence[bytes]:
-    """The entries of the listpack that is there, numbers in their decimal form.
+    """Read a listpack and return its entries, with integers as decimal strings.
 
-    For ``width`` and ``compact_max`` see ``Layout``.
+    See ``Layout`` for ``width`` and ``compact_max``.
     """
     data, repeats = source.block()
     found = listpack.decode(data, Layout(width, compact_max) if repeats else None)
@@ -35,7 +36,7 @@ def texts(source: Source, width: int = 0, compact_max: int = -1) -> Sequence[byt
 
 
 def entries(source: Source, width: int, compact_max: int) -> Sequence[listpack.Entry]:
-    """The same, but numbers as such."""
+    """Read a listpack and return its entries, with integers as ints."""
     data, repeats = source.block()
     found = listpack.decode_entries(data, Layout(width, compact_max) if repeats else None)
     if not listpack.tells_count(data, len(found)):
@@ -44,7 +45,7 @@ def entries(source: Source, width: int, compact_max: int) -> Sequence[listpack.E
 
 
 def old_texts(source: Source, width: int = 0) -> Sequence[bytes]:
-    """The entries of the ziplist that is there. Redis takes those apart, too."""
+    """Read a ziplist and return its entries. As in Redis, ziplists are always validated."""
     data, repeats = source.block()
     return decode_ziplist(data, Layout(width) if repeats else None)
 
@@ -52,10 +53,10 @@ def old_texts(source: Source, width: int = 0) -> Sequence[bytes]:
 def first_of_each(
     names: Sequence[bytes], contents: Sequence[Content], source: Source, what: str, compact_max: int
 ) -> dict[bytes, Content]:
-    """What belongs to each name, and to one that is there twice, its first content.
+    """Map each name to its content, keeping the first content of a duplicate name.
 
-    That is a flaw, and an error if there are more than ``compact_max`` names. ``what`` is for
-    the errors: "hash with a field".
+    A duplicate is reported to ``source.flaw``, and always raises ValueError if there are more than
+    ``compact_max`` names. ``what`` begins the error message, as in "hash with a field".
     """
     if len(names) != len(contents):
         raise ValueError(f"{what} that lacks something")

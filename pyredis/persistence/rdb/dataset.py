@@ -1,8 +1,8 @@
-"""A dataset on its way into the server: nothing is changed before all of it is there.
+"""Staging of a loaded dataset, so that the server is unchanged until the load is complete.
 
-A ``Loader`` collects what a reader says into plain dicts. Only when the end has come, with
-the right checksum, ``install`` puts them in place of what the databases hold, which is a
-matter of assignments. Whatever goes wrong before leaves the old data as they are.
+A ``Loader`` collects the reader's events in plain dicts. Once the whole file has been read and its
+checksum verified, ``Dataset.install`` swaps those dicts into the databases without copying. Any
+earlier failure leaves the existing data intact.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ NEVER: Final = -(1 << 63)
 
 
 class Contents:
-    """What a database is to hold. ``idle_s`` and ``frequencies`` may lack any key."""
+    """The staged contents of one database. ``idle_s`` and ``frequencies`` may omit any key."""
 
     __slots__ = ("data", "expires", "frequencies", "idle_s")
 
@@ -44,7 +44,7 @@ class Contents:
 
 
 class Dataset:
-    """Databases by number, and what goes with them."""
+    """The staged contents of an RDB file: databases by number, functions and aux fields."""
 
     __slots__ = ("aux", "dbs", "expired_keys", "functions", "remarks", "skipped_keys")
 
@@ -52,24 +52,25 @@ class Dataset:
         self.aux: dict[bytes, bytes] = {}
         self.functions: list[bytes] = []
         self.dbs: dict[int, Contents] = {}
-        self.expired_keys: list[tuple[int, bytes]] = []  # left out because their time was over
-        self.skipped_keys: list[bytes] = []  # left out because they held nothing
-        self.remarks: dict[bytes, str] = {}  # keys that had a flaw, and which
+        self.expired_keys: list[tuple[int, bytes]] = []  # skipped because already expired
+        self.skipped_keys: list[bytes] = []  # skipped because they are empty collections
+        self.remarks: dict[bytes, str] = {}  # by key: what was corrected or dropped
 
     @property
     def keys(self) -> int:
-        """How many keys there are."""
+        """The number of keys in all staged databases."""
         return sum(len(contents.data) for contents in self.dbs.values())
 
     @property
     def expired(self) -> int:
-        """How many keys were left out because their time was over."""
+        """The number of keys skipped because they had already expired."""
         return len(self.expired_keys)
 
     def install(self, ks: Keyspace) -> list[dict[bytes, Value]]:
-        """Put this in place of all data, which are returned. The dicts are taken over, not copied.
+        """Replace all data in ``ks`` with this dataset, and return each database's old key dict.
 
-        There must be as many databases as the loader was given.
+        The staged dicts are adopted, not copied. ``ks`` must have as many databases as the loader
+        was given.
         """
         empty = Contents()
         replaced: list[dict[bytes, Value]] = []
@@ -83,7 +84,7 @@ class Dataset:
         return replaced
 
     def clash(self, ks: Keyspace) -> bytes | None:
-        """A key that is here and in the databases, if there is any."""
+        """Return a key that exists in the same database here and in ``ks``, or None."""
         for db in ks.dbs:
             if db.index in self.dbs:
                 for key in self.dbs[db.index].data.keys() & db.data.keys():
@@ -91,7 +92,7 @@ class Dataset:
         return None
 
     def merge(self, ks: Keyspace) -> None:
-        """Add this to all data; of two keys of the same name this one stays. O(keys)."""
+        """Add this dataset to ``ks``, overwriting existing keys of the same name. O(keys)."""
         for db in ks.dbs:
             contents = self.dbs.get(db.index)
             if contents is None:
@@ -104,7 +105,7 @@ class Dataset:
             self._mark(ks, db, contents)
 
     def _mark(self, ks: Keyspace, db: Database, contents: Contents) -> None:
-        """Give keys the marks of use that the eviction policy of now goes by."""
+        """Restore the keys' LFU counters or LRU idle times, whichever the current policy uses."""
         if ks.lfu:
             for key, frequency in contents.frequencies.items():
                 db.set_frequency(key, frequency)
@@ -114,7 +115,7 @@ class Dataset:
 
 
 class Loader:
-    """Builds a dataset from a file in chunks. Feed it, then ask for ``finish``."""
+    """A builder of a ``Dataset`` from an RDB file. Call ``feed`` per chunk, then ``finish``."""
 
     __slots__ = ("_contents", "_count", "_dataset", "_drop_before_ms", "_index", "reader")
 
@@ -126,9 +127,10 @@ class Loader:
         checks: bool = True,
         strict: bool = False,
     ) -> None:
-        """Keys that expire before ``drop_before_ms`` are left out (a replica keeps them all).
+        """Create a loader for a server with the given number of ``databases``.
 
-        For ``checks`` and ``strict`` see the reader.
+        Keys that expire before ``drop_before_ms`` are skipped; a replica passes ``NEVER`` to keep
+        them. See ``Reader`` for ``checks`` and ``strict``.
         """
         self.reader = Reader(limits, checks, strict=strict)
         self._count = databases
@@ -139,16 +141,16 @@ class Loader:
 
     @property
     def dataset(self) -> Dataset:
-        """What has been read so far. It is not to be installed before ``finish``."""
+        """The data read so far. It must not be installed before ``finish`` succeeds."""
         return self._dataset
 
     def feed(self, chunk: bytes) -> None:
-        """Takes more of the file. Raises RdbError for what cannot be loaded."""
+        """Parse the next chunk of the file. Raises RdbError if it cannot be loaded."""
         for event in self.reader.feed(chunk):
             self._take(event)
 
     def finish(self) -> Dataset:
-        """The dataset, once the file is over. Raises RdbError if its end is missing."""
+        """Signal end of input and return the dataset. Raises RdbError if the file is truncated."""
         for event in self.reader.finish():
             self._take(event)
         if not self.reader.done:
@@ -215,7 +217,7 @@ class Loader:
 def load(
     chunks: Iterable[bytes], limits: Limits, databases: int, drop_before_ms: int = NEVER
 ) -> Dataset:
-    """The dataset in a file that comes in chunks. Raises RdbError."""
+    """Load a dataset from the chunks of an RDB file. Raises RdbError."""
     loader = Loader(limits, databases, drop_before_ms)
     for chunk in chunks:
         loader.feed(chunk)

@@ -1,14 +1,14 @@
-"""Whose file it is: to others the same numbers mean other things.
+"""RDB dialects: Redis and compatible servers give different meanings to the same type numbers.
 
-All who came from Redis write its format, and each has gone on counting from there:
+All of these servers write the RDB format, but each has extended it independently:
 
     REDIS   1 to 15    Redis up to 8.10
     REDIS   9          also KeyDB and Dragonfly, with types that Redis did not have then
-    VALKEY  80 to 82   Valkey from 9.0 on; before that it wrote Redis' version 11
+    VALKEY  80 to 82   Valkey 9.0 and later; earlier releases wrote Redis' version 11
 
-So magic and version choose how types and opcodes are read. What is sound but cannot be kept
-here is refused by its name, with the key it belongs to: neither passed over, nor taken for
-something else.
+The signature and version therefore select how types and opcodes are interpreted. Valid but
+unsupported content is rejected with an error that names it and its key. It is never skipped or
+misread as another type.
 """
 
 from __future__ import annotations
@@ -37,17 +37,17 @@ from pyredis.persistence.rdb.values import (
 _VERSION_MAX: Final = 15
 _VALKEY_VERSIONS: Final = range(80, 83)
 
-_HASH_TTLS: Final = 22  # to all but Redis, which means a form of its release candidates
+_HASH_TTLS: Final = 22  # in Valkey and Dragonfly; Redis used 22 in its 7.4 release candidates
 
 
 class Dialect(NamedTuple):
-    """How one family of servers is to be read."""
+    """The interpretation of RDB value types and opcodes for one family of servers."""
 
     decode: Decode
     prefixes: frozenset[int]
-    """The opcodes that say something of the next key, beside those of all."""
+    """The dialect-specific opcodes that annotate the next key."""
     unread: Mapping[int, str]
-    """What the opcodes stand for that are not read."""
+    """Descriptions of the unsupported opcodes, for error messages."""
 
 
 _REDIS: Final = Dialect(
@@ -92,7 +92,7 @@ _VALKEY: Final = Dialect(
 
 
 def dialect_of(version: int) -> Dialect:
-    """How to read what is of that version. Raises Unknown if it cannot be read."""
+    """Return the dialect for an RDB version. Raises Unknown if the version is unsupported."""
     if version in _VALKEY_VERSIONS:
         return _VALKEY
     if not 1 <= version <= _VERSION_MAX:
@@ -101,9 +101,9 @@ def dialect_of(version: int) -> Dialect:
 
 
 def read_header(header: bytes) -> tuple[int, Dialect]:
-    """The version of a file that begins so, and how to read the rest.
+    """Parse an RDB file header and return (version, dialect).
 
-    Raises ValueError if it is no RDB file, Unknown if it is one that cannot be read.
+    Raises ValueError if the signature is wrong, and Unknown if the version is unsupported.
     """
     magic = MAGIC_VALKEY if header.startswith(MAGIC_VALKEY) else MAGIC
     digits = header[len(magic) : HEADER_BYTES]

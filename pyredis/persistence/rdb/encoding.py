@@ -1,26 +1,25 @@
-"""Lengths and strings: what every RDB record is made of.
+"""The encoding of lengths and strings, the primitives of every RDB record.
 
-A length announces its own size in the first two bits:
+The first two bits of a length determine its size:
 
     00llllll                     0 to 63
     01llllll llllllll            0 to 16383
     10000000 4 bytes             32 bits, big-endian (like the two above)
     10000001 8 bytes             64 bits, big-endian
-    11eeeeee                     not a length: the string that follows is encoded as e says
+    11eeeeee                     not a length: a string with the special encoding e follows
 
-A string is a length and so many bytes, or one of the encodings: 0, 1, 2 for a decimal
-number kept as a little-endian integer of 8, 16, 32 bits; 3 for an LZF string (compressed
-length, length, data).
+A string is either a length followed by that many bytes, or has a special encoding: 0, 1 or 2 for a
+decimal number stored as a little-endian integer of 8, 16 or 32 bits; 3 for LZF compression
+(compressed length, original length, data).
 
-``Source`` reads; it raises ``Short`` when the data end too early, which to a reader of a
-stream means "come again with more", and ``ValueError`` for what can never become right.
-Between the two is what contradicts itself but is clear all the same, like a count that is wrong:
-``flaw`` decides about that.
+``Source`` decodes. It raises ``Short`` if the data ends too early, which tells a streaming reader
+to retry with more input, and ``ValueError`` if the data is invalid. A *flaw* is data that is
+inconsistent but unambiguous, such as a wrong count; ``Source.flaw`` decides whether to accept it.
 
-``Encoder`` writes. It tries to compress strings of more than 20 bytes, as Redis does. Here a
-try costs about as much as everything else a string needs, so it remembers how tries fared:
-after a failure it lets one string pass, after the next two, then four, up to 64, and a success
-sets it back to trying each. So data that never compress cost next to nothing.
+``Encoder`` encodes. Like Redis, it tries to compress strings longer than 20 bytes. In Python an
+attempt costs about as much as all other work for a string, so the encoder backs off exponentially:
+after consecutive failures it skips 1, 2, 4, ... up to 64 strings, and a success resets the backoff.
+Incompressible data therefore costs almost nothing extra.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ from anycrc import Model
 from pyredis.persistence.rdb.lzf import compress, decompress
 
 HEADS: Final = tuple(bytes((size,)) for size in range(64))
-"""The lengths that take one byte."""
+"""The encoded forms of the one-byte lengths, 0 to 63."""
 COMPRESSIBLE_BYTES: Final = 21
 """Shorter strings are not compressed."""
 
@@ -58,26 +57,26 @@ _crc_model: Final = Model("CRC64-REDIS")
 
 
 def crc64(data: bytes | memoryview, crc: int = 0) -> int:
-    """Redis' checksum of data, or of the data behind those that ``crc`` stands for."""
+    """Return Redis' CRC64 of ``data``. Pass a previous result as ``crc`` to continue from it."""
     result: int = _crc_model.calc(data, crc)
     return result
 
 
 class Short(Exception):
-    """The data end before the record does."""
+    """Raised when the data ends in the middle of a record."""
 
     def __init__(self, needed: int) -> None:
-        """``needed`` is a number of bytes below which trying again is useless."""
+        """Create the error. ``needed`` is the minimum total data length for a retry to succeed."""
         super().__init__("unexpected end of data")
         self.needed = needed
 
 
 class Unknown(ValueError):
-    """The data are sound, but hold what this server does not know or cannot keep."""
+    """Raised for intact data that contains something this server does not support."""
 
 
 def unknown(kind: str, number: int, names: Mapping[int, str]) -> Unknown:
-    """The error for something with a number, with its name if it has one."""
+    """Build the error for an unsupported type or opcode, using its name in ``names`` if any."""
     what = names.get(number)
     return Unknown(f"{what} cannot be read" if what else f"unknown {kind} {number}")
 
@@ -86,7 +85,7 @@ def unknown(kind: str, number: int, names: Mapping[int, str]) -> Unknown:
 
 
 def encode_length(length: int) -> bytes:
-    """A length in the fewest bytes."""
+    """Encode a length in the fewest bytes."""
     if length < 64:
         return HEADS[length]
     if length < 1 << 14:
@@ -97,7 +96,7 @@ def encode_length(length: int) -> bytes:
 
 
 def encode_integer(number: int) -> bytes:
-    """A string that spells a number, which may be of any size."""
+    """Encode an integer as an RDB string: binary if it fits 32 bits, otherwise decimal text."""
     if -128 <= number < 128:
         return bytes((0xC0, number & 0xFF))
     if -(1 << 15) <= number < 1 << 15:
@@ -109,11 +108,11 @@ def encode_integer(number: int) -> bytes:
 
 
 encode_double: Final[Callable[[float], bytes]] = _DOUBLE.pack
-"""A double as eight bytes."""
+"""Encode a double as eight little-endian bytes."""
 
 
 class _Heads(dict[int, bytes]):
-    """Lengths by their value: those of one byte are at hand, others are made on demand."""
+    """A mapping from lengths to their encodings. Only the one-byte encodings are precomputed."""
 
     def __missing__(self, length: int) -> bytes:
         return encode_length(length)
@@ -123,17 +122,17 @@ _HEAD_OF: Final = _Heads(enumerate(HEADS))
 
 
 class Encoder:
-    """Encodes strings. One for each file, as it learns whether compression pays."""
+    """An RDB string encoder. Use one per file: it tracks whether compression is effective."""
 
     __slots__ = ("_compresses", "_pause", "_skip")
 
     def __init__(self, compresses: bool) -> None:
         self._compresses = compresses
-        self._pause = 0  # how many strings were let pass after the last failure
-        self._skip = 0  # how many of them are still to come
+        self._pause = 0  # current backoff: strings to skip after a failed compression
+        self._skip = 0  # strings still to be skipped
 
     def string(self, text: bytes) -> bytes:
-        """One string."""
+        """Encode one string, as an integer or compressed where possible."""
         size = len(text)
         if size < COMPRESSIBLE_BYTES:
             if size <= _INTEGER_DIGITS_MAX and (text.isdigit() or text[:1] == b"-"):
@@ -148,7 +147,7 @@ class Encoder:
         return encode_length(size) + text
 
     def strings(self, texts: Iterable[bytes]) -> Iterator[bytes]:
-        """Many strings one behind the other, in pieces."""
+        """Encode a sequence of strings, yielding the output in chunks."""
         source = iter(texts)
         string = self.string
         while batch := list(islice(source, _BATCH)):
@@ -158,10 +157,10 @@ class Encoder:
                 yield self.interleaved([b""] * len(batch), batch)
 
     def interleaved(self, leads: Sequence[bytes], texts: Sequence[bytes]) -> bytes:
-        """Many strings, each with what is in front of it.
+        """Encode ``texts`` into one chunk, with the raw bytes ``leads[i]`` before ``texts[i]``.
 
-        Numbers are written as they are spelled, which any reader takes. No Python code runs
-        for a single string, unless it is long enough to be compressed.
+        Numeric strings are written as text, which every reader accepts. For speed, no Python code
+        runs per string unless it is long enough to be compressed.
         """
         sizes = list(map(len, texts))
         parts: list[bytes] = [b""] * (3 * len(sizes))
@@ -188,7 +187,7 @@ class Encoder:
 
 
 def _integer(text: bytes) -> int | None:
-    """The 32-bit number that a text spells exactly as it would be printed, else None."""
+    """Return the 32-bit integer whose canonical decimal form is ``text``, or None."""
     try:
         number = int(text)
     except ValueError:
@@ -202,11 +201,11 @@ def _integer(text: bytes) -> int | None:
 
 
 def _ignore(remark: str) -> None:
-    """Take no note."""
+    """Discard a remark. This is the default ``remark`` callback of ``Source``."""
 
 
 class Source:
-    """Data and a place in them, from which everything is read on."""
+    """A cursor over RDB data. Its read methods advance ``pos``, and raise Short at the end."""
 
     __slots__ = ("data", "pos", "remark", "strict")
 
@@ -217,29 +216,33 @@ class Source:
         strict: bool = True,
         remark: Callable[[str], None] = _ignore,
     ) -> None:
-        """With ``strict`` every flaw is an error. ``remark`` is called with what a value was taken
-        in spite of, and what of it is not kept."""
+        """Create a cursor at offset ``pos``.
+
+        With ``strict``, every flaw (see ``flaw``) is an error. ``remark`` is called with a
+        description of each flaw that is tolerated and of any content that is dropped.
+        """
         self.data = data
         self.pos = pos
         self.strict = strict
         self.remark = remark
 
     def flaw(self, what: str, curable: bool = True) -> None:
-        """Data contradict themselves. If what is meant is clear the caller may go on with that.
+        """Report an inconsistency in the data, described by ``what``.
 
-        Raises ValueError if it is not, or if we are strict.
+        Raise ValueError in strict mode or if it is not ``curable``. Otherwise record a remark and
+        return, so that the caller can correct the data.
         """
         if self.strict or not curable:
             raise ValueError(what)
         self.remark(what)
 
     def need(self, size: int) -> None:
-        """Raises Short unless so many bytes are left."""
+        """Raise Short unless at least ``size`` bytes remain."""
         if self.pos + size > len(self.data):
             raise Short(self.pos + size)
 
     def take(self, size: int) -> bytes:
-        """The next bytes."""
+        """Read ``size`` raw bytes."""
         pos = self.pos
         end = pos + size
         if end > len(self.data):
@@ -248,7 +251,7 @@ class Source:
         return self.data[pos:end]
 
     def byte(self) -> int:
-        """The next byte as a number."""
+        """Read one byte as an integer."""
         pos = self.pos
         if pos >= len(self.data):
             raise Short(pos + 1)
@@ -256,12 +259,12 @@ class Source:
         return self.data[pos]
 
     def double(self) -> float:
-        """A double of eight bytes."""
+        """Read an eight-byte little-endian double."""
         number: float = _DOUBLE.unpack(self.take(8))[0]
         return number
 
     def length(self) -> int:
-        """A length. Raises ValueError where an encoded string stands."""
+        """Read a length. Raises ValueError if a specially encoded string is found instead."""
         data, pos = self.data, self.pos
         try:
             first = data[pos]
@@ -284,21 +287,21 @@ class Source:
         raise ValueError(f"unknown encoding of a length: {first}")
 
     def count(self, size_min: int = 1) -> int:
-        """The number of things that follow, each of so many bytes at least.
+        """Read the number of items that follow, each of which takes at least ``size_min`` bytes.
 
-        Asks for all of them at once, so that a false number costs nothing.
+        Raises Short at once if they cannot fit, so that a corrupt count causes no work.
         """
         count = self.length()
         self.need(count * size_min)
         return count
 
     def string(self) -> bytes:
-        """A string; numbers in their decimal form."""
+        """Read a string. An integer-encoded string is returned as decimal text."""
         value = self.value()
         return b"%d" % value if isinstance(value, int) else value
 
     def value(self) -> bytes | int:
-        """A string, as a number if that is how it is kept."""
+        """Read a string. An integer-encoded string is returned as an int."""
         data, pos = self.data, self.pos
         try:
             first = data[pos]
@@ -332,9 +335,9 @@ class Source:
         raise ValueError(f"unknown encoding of a string: {first & 63}")
 
     def block(self) -> tuple[bytes, bool]:
-        """A string that is a block of entries, and whether it repeats itself a lot.
+        """Read a string that holds a listpack, ziplist or intset. Return (data, is_repetitive).
 
-        That it does shows in how few bytes it takes here.
+        The data counts as repetitive if it was compressed by a factor of more than eight.
         """
         start = self.pos
         data = self.value()
@@ -343,7 +346,7 @@ class Source:
         return data, len(data) > _REPEATS_FACTOR * (self.pos - start)
 
     def strings(self, count: int) -> list[bytes]:
-        """So many strings. O(bytes)."""
+        """Read ``count`` strings. O(bytes)."""
         self.need(count)
         found: list[bytes] = []
         append = found.append
@@ -370,7 +373,7 @@ class Source:
         return found
 
     def scored(self, count: int) -> tuple[list[bytes], list[float]]:
-        """So many strings, each with a double behind it: both apart. O(bytes)."""
+        """Read ``count`` pairs of a string and a double. Return (strings, doubles). O(bytes)."""
         self.need(count * 9)
         found: list[bytes] = []
         numbers: list[float] = []

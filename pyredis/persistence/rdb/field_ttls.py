@@ -1,15 +1,16 @@
-"""Hashes whose fields have TTLs, in the RDB format (Redis 7.4).
+"""The RDB encoding of hashes with field expiration (Redis 7.4).
 
-Two types, as for other hashes. Both begin with the earliest deadline in 8 bytes, little-endian,
-0 if there is none:
+As for other hashes, there is a large (hashtable) and a small (listpack) type. Both begin with the
+earliest *deadline* (expiration time, as a Unix time in ms) in 8 little-endian bytes, or 0 if there
+is none:
 
-    large   number of fields; for each a TTL as a length, the field, its value.
+    large   number of fields; for each, a TTL encoded as a length, the field, and its value.
             The TTL is 0 for none, else deadline - earliest deadline + 1
-    small   a listpack of field, value, deadline for each, in the order of the deadlines; those
-            with 0, which is none, come last
+    small   a listpack of (field, value, deadline) triples, sorted by deadline; fields without
+            a deadline have 0 and come last
 
-Such a value cannot be written in older versions of the format, so it is written in this one
-whatever the version of the rest; older servers refuse it.
+Older RDB versions cannot represent such a hash. It is therefore always written with these types,
+regardless of the file's version, and older servers refuse to load it.
 """
 
 from __future__ import annotations
@@ -28,16 +29,16 @@ _NEVER: Final = 1 << 64
 _NO_TIME: Final = -1
 _FIELD: Final = "hash with a field"
 TIME_MAX_MS: Final = (1 << 48) - 2
-"""The latest deadline that Redis has room for. Commands stop well before."""
+"""The latest field expiration time that Redis can store. Commands enforce a lower limit."""
 
 
 def has_deadlines(value: Hash) -> bool:
-    """Whether a hash needs one of these types."""
+    """Return whether any field of the hash has an expiration time."""
     return value.deadlines is not None and len(value.deadlines) > 0
 
 
 def is_listpackex(value: object) -> bool:
-    """Return whether ``value`` is a small hash with room for deadlines, even if none is set."""
+    """Return whether ``value`` is a hash in the listpackex encoding, even if no field has a TTL."""
     return type(value) is Hash and value.deadlines is not None and not value.hashtable
 
 
@@ -45,7 +46,7 @@ def is_listpackex(value: object) -> bool:
 
 
 def encode_large(value: Hash, encoder: Encoder) -> Iterator[bytes]:
-    """The body of a large hash that has deadlines, in pieces."""
+    """Yield the RDB body of a hashtable-encoded hash with field TTLs, in chunks."""
     assert value.deadlines is not None
     when, first_ms = value.deadlines.when, value.deadlines.next_ms() or 0
     yield first_ms.to_bytes(_TIME_BYTES, "little") + encode_length(len(value))
@@ -61,7 +62,7 @@ def encode_large(value: Hash, encoder: Encoder) -> Iterator[bytes]:
 
 
 def encode_small(value: Hash, encoder: Encoder) -> Iterable[bytes]:
-    """The body of a small hash that has deadlines."""
+    """Return the RDB body of a listpack-encoded hash with field TTLs, in chunks."""
     assert value.deadlines is not None
     when, first_ms = value.deadlines.when, value.deadlines.next_ms() or 0
     entries: list[listpack.Entry] = []
@@ -74,12 +75,12 @@ def encode_small(value: Hash, encoder: Encoder) -> Iterable[bytes]:
 
 
 def decode_large(source: Source, limits: Limits) -> Hash | None:
-    """The hash of a large body, None for one without fields."""
+    """Read a hashtable-encoded hash with field TTLs. Return None if it is empty."""
     return _decode_large(source, limits, int.from_bytes(source.take(_TIME_BYTES), "little"))
 
 
 def decode_large_early(source: Source, limits: Limits) -> Hash | None:
-    """The same as release candidates of Redis 7.4 wrote it: with deadlines instead of TTLs."""
+    """Read the hashtable form of the Redis 7.4 release candidates, which has absolute times."""
     return _decode_large(source, limits, 1)
 
 
@@ -96,7 +97,7 @@ def _decode_large(source: Source, limits: Limits, first_ms: int) -> Hash | None:
 
 
 def decode_valkey(source: Source, limits: Limits) -> Hash | None:
-    """A hash as Valkey 9 and Dragonfly write it: field, value, deadline in 8 bytes or -1."""
+    """Read a hash in the Valkey 9 and Dragonfly format: field, value, 8-byte deadline or -1."""
     names: list[bytes] = []
     contents: list[bytes] = []
     times: list[int] = []
@@ -116,13 +117,13 @@ def _hash_of(
 
 
 def decode_small(source: Source, limits: Limits) -> Hash | None:
-    """The hash of a small body, None for one without fields."""
+    """Read a listpack-encoded hash with field TTLs. Return None if it is empty."""
     source.take(_TIME_BYTES)
     return decode_small_early(source, limits)
 
 
 def decode_small_early(source: Source, limits: Limits) -> Hash | None:
-    """The same as release candidates of Redis 7.4 wrote it: without the earliest deadline."""
+    """Read the listpack form of the Redis 7.4 release candidates, without the leading deadline."""
     found = blocks.texts(source, 3, limits.hash_max_listpack_entries)
     if len(found) % 3:
         raise ValueError("hash with a field that lacks its value or deadline")

@@ -1,15 +1,17 @@
-"""The RDB file: a snapshot of all data as a row of records. Here are the words of its language.
+"""The structure of an RDB file: its opcodes, errors, and the events that the reader emits.
+
+An RDB file is a snapshot of the dataset, stored as a sequence of records:
 
     "REDIS" version (4 digits)
     aux fields, functions
-    for each database: its number, how many keys it has, its keys
-    end mark, CRC64 of everything before it (8 bytes, 0 for "not computed"; from version 5 on)
+    for each database: its number, its key counts, its keys
+    EOF opcode, CRC64 of all preceding bytes (8 bytes, 0 for "not computed"; since version 5)
 
-A record begins with an opcode, or with the type of a value, in which case it is a key: type,
-name, value. An expiry, an idle time or a use counter may be in front of the type; other
-records may come between those and their key (KeyDB puts an aux field there).
+A record begins with an opcode or with a value type. In the second case it is a key: type, name,
+value. An expiration time, LRU idle time or LFU counter may precede the type. Other records may
+appear between these and their key (KeyDB puts an aux field there).
 
-``writer`` makes such files, ``reader`` takes them apart, into the events below.
+``writer`` produces such files, and ``reader`` parses them into the events defined below.
 """
 
 from __future__ import annotations
@@ -23,12 +25,12 @@ if TYPE_CHECKING:
 
 MAGIC: Final = b"REDIS"
 MAGIC_VALKEY: Final = b"VALKEY"
-"""Valkey 9 and later; three digits follow."""
+"""The signature of Valkey 9 and later, followed by a three-digit version."""
 HEADER_BYTES: Final = 9
 CHECKSUM_BYTES: Final = 8
 CHECKSUM_SINCE: Final = 5
 
-# Opcodes: no type of a value has a number from OPCODES on.
+# Opcodes. All value types are below OPCODES.
 
 OPCODES: Final = 200
 KEY_FLAGS: Final = 220  # Dragonfly's
@@ -48,10 +50,10 @@ END: Final = 255
 
 
 class RdbError(ValueError):
-    """Data that cannot be read: what is wrong, where, and in which key."""
+    """Invalid RDB data, with the reason, the byte offset and, if known, the key."""
 
     def __init__(self, reason: str, offset: int, key: bytes | None = None) -> None:
-        """``offset`` is that of the record in question, in bytes from the beginning."""
+        """Create the error. ``offset`` is the file offset of the invalid record."""
         self.reason = reason
         self.offset = offset
         self.key = key
@@ -60,17 +62,17 @@ class RdbError(ValueError):
 
 
 class UnreadableError(RdbError):
-    """The data are not damaged: they hold what this server cannot. To try again is useless."""
+    """Intact RDB data with content that this server does not support. Retrying cannot help."""
 
 
 def explained(cause: ValueError, offset: int, key: bytes | None = None) -> RdbError:
-    """The error for what was found in a record."""
+    """Wrap a decoding error in an RdbError, or an UnreadableError for unsupported content."""
     kind = UnreadableError if isinstance(cause, Unknown) else RdbError
     return kind(str(cause), offset, key)
 
 
 def module_name(module_id: int) -> str:
-    """The name of a module's type: nine characters of six bits before a version of ten."""
+    """Decode the name in a module type ID: nine 6-bit characters, then a 10-bit version."""
     letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
     return "".join(letters[module_id >> shift & 63] for shift in range(58, 9, -6))
 
@@ -79,13 +81,13 @@ def module_name(module_id: int) -> str:
 
 
 class Header(NamedTuple):
-    """The beginning of the file."""
+    """The event for the file header, with the RDB format version."""
 
     version: int
 
 
 class Aux(NamedTuple):
-    """Something about the file and who wrote it."""
+    """The event for an aux field: metadata such as the version of the server that wrote it."""
 
     name: bytes
     value: bytes
@@ -93,21 +95,21 @@ class Aux(NamedTuple):
 
 
 class SelectDb(NamedTuple):
-    """The keys that follow belong to this database."""
+    """The event that selects the database of the keys that follow."""
 
     number: int
     offset: int = 0
 
 
 class ResizeDb(NamedTuple):
-    """How many keys the database has, and how many of them with an expiry."""
+    """The event for a size hint: the database's number of keys, and of keys with a TTL."""
 
     keys: int
     expires: int
 
 
 class SlotInfo(NamedTuple):
-    """How many keys of a cluster slot follow, and how many of them with an expiry."""
+    """The event for a size hint: a cluster slot's number of keys, and of keys with a TTL."""
 
     slot: int
     keys: int
@@ -115,21 +117,21 @@ class SlotInfo(NamedTuple):
 
 
 class FunctionCode(NamedTuple):
-    """A library of functions: its source."""
+    """The event for a function library, with its source code."""
 
     code: bytes
     offset: int = 0
 
 
 class ModuleAux(NamedTuple):
-    """Data of a module: its id. They cannot be used; the reader has passed over them."""
+    """The event for a module's auxiliary data. The reader skips it and reports only the ID."""
 
     module_id: int
     offset: int = 0
 
 
 class Run(NamedTuple):
-    """Keys in a row that have no marks of use, and the expiries of some of them."""
+    """The event for consecutive keys without LRU/LFU data: their values and expiration times."""
 
     values: dict[bytes, Value]
     expires_ms: dict[bytes, int]
@@ -137,12 +139,13 @@ class Run(NamedTuple):
 
 
 class Key(NamedTuple):
-    """A key by itself.
+    """The event for a single key.
 
-    ``value`` is None for an empty collection, which old servers could leave behind.
+    ``value`` is None for an empty collection, which old Redis versions could write.
 
-    With details also the type that the file gives, the bytes its record takes, and for a value
-    of a module, which cannot be read, the module's id.
+    If the reader was created with ``details``, ``kind`` is the RDB value type, ``size_bytes`` the
+    size of the record, and ``module_id`` identifies the module of a module value (which is
+    skipped).
     """
 
     name: bytes
@@ -157,7 +160,7 @@ class Key(NamedTuple):
 
 
 class End(NamedTuple):
-    """The end; the checksum was right, or is not there."""
+    """The event for the end of the file. The checksum was correct, absent or not verified."""
 
     checksum: int
 

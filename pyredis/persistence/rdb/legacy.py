@@ -1,22 +1,22 @@
-"""What came before listpacks, and intsets: blocks of memory that old RDB files hold.
+"""Ziplists and zipmaps, the compact encodings found in old RDB files, and intsets.
 
 ziplist     total bytes (4), offset of the last entry (4), number of entries (2; 65535 for
-            "count them"), entries..., 0xFF. An entry is the previous entry's length (one
-            byte, or 0xFE and four), a head, and data:
+            "unknown"), entries..., 0xFF. An entry is the previous entry's length (one
+            byte, or 0xFE and four bytes), a header, and data:
 
                 00llllll                  string of up to 63 bytes
                 01llllll llllllll         string of up to 16383 bytes
                 10000000 + 4 bytes        string, length big-endian
-                C0, D0, E0, F0, FE        number of 16, 32, 64, 24, 8 bits, little-endian
-                1111nnnn                  the number n-1, from 0 to 12
+                C0, D0, E0, F0, FE        integer of 16, 32, 64, 24, 8 bits, little-endian
+                1111nnnn                  the integer n-1, from 0 to 12
 
-zipmap      number of pairs (1; 254 for "count them"), then for each pair: key length, key,
-            value length, unused bytes (1), value, unused bytes...; 0xFF. Lengths from 254 on
-            take five bytes, 0xFE and four.
+zipmap      number of pairs (1; 254 for "unknown"), then for each pair: key length, key,
+            value length, padding length (1), value, padding; then 0xFF. Lengths of 254 or
+            more take five bytes: 0xFE and four bytes.
 
-intset      bytes a number (4), how many (4), numbers in order, all little-endian
+intset      bytes per integer (4), count (4), the integers in ascending order; all little-endian
 
-Only intsets are still written.
+All three can be read, but only intsets are written.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ _CODES: Final = {2: "h", 4: "i", 8: "q"}
 
 
 def decode_ziplist(data: bytes, layout: Layout | None = None) -> Sequence[bytes]:
-    """The entries, numbers in their decimal form. Raises ValueError for a damaged one.
+    """Return a ziplist's entries, integers as decimal strings. Raises ValueError if corrupt.
 
-    With a layout it looks for stretches that come again.
+    With a layout, repeated byte ranges are parsed only once (see ``repeated``).
     """
     last = len(data) - 1
     if (
@@ -67,7 +67,7 @@ def decode_ziplist(data: bytes, layout: Layout | None = None) -> Sequence[bytes]
 
 
 def _read_ziplist(data: bytes, pos: int, last: int, previous: int) -> tuple[list[bytes], int, int]:
-    """The entries that begin before ``last``, their end, and the length of the last one."""
+    """Parse the entries that start before ``last``. Return (entries, end, last entry's size)."""
     entries: list[bytes] = []
     append = entries.append
     while pos < last:
@@ -79,7 +79,7 @@ def _read_ziplist(data: bytes, pos: int, last: int, previous: int) -> tuple[list
             pos += 4
         if behind != previous or pos >= len(data):
             raise ValueError("ziplist whose entries do not add up")
-        head = data[pos]  # the end mark at the latest: no head
+        head = data[pos]  # at worst the terminator, which is not a valid header
         pos += 1
         if head < 0xC0:
             if head < 0x40:
@@ -107,7 +107,7 @@ def _read_ziplist(data: bytes, pos: int, last: int, previous: int) -> tuple[list
 
 
 def decode_zipmap(data: bytes) -> dict[bytes, bytes]:
-    """The pairs. Raises ValueError for a damaged zipmap."""
+    """Return a zipmap's fields and values. Raises ValueError if it is corrupt."""
     last = len(data) - 1
     if last < 2 or data[last] != _END:
         raise ValueError("zipmap with a wrong end, or empty")
@@ -124,7 +124,7 @@ def decode_zipmap(data: bytes) -> dict[bytes, bytes]:
 
 
 def _zipmap_text(data: bytes, pos: int, last: int, unused_follows: int = 0) -> tuple[bytes, int]:
-    """A key or a value, and the place behind it."""
+    """Parse a zipmap key or value. Return it and the offset after it."""
     size = data[pos] if pos < last else _END
     pos += 1
     if size == _END:
@@ -138,7 +138,7 @@ def _zipmap_text(data: bytes, pos: int, last: int, unused_follows: int = 0) -> t
 
 
 def decode_intset(data: bytes) -> tuple[int, ...]:
-    """The numbers, which should be in ascending order. Raises ValueError for a damaged intset."""
+    """Return an intset's integers, without checking their order. Raises ValueError if corrupt."""
     if len(data) < _INTSET_HEADER_BYTES:
         raise ValueError("intset without a header")
     width, count = unpack_from(_INTSET_HEAD, data)
@@ -151,7 +151,7 @@ def decode_intset(data: bytes) -> tuple[int, ...]:
 
 
 def encode_intset(numbers: list[int]) -> bytes:
-    """The intset of these different 64-bit numbers."""
+    """Encode a non-empty list of distinct 64-bit integers as an intset."""
     ordered = sorted(numbers)
     widest = max(~ordered[0] if ordered[0] < 0 else ordered[0], ~ordered[-1], ordered[-1])
     width = 2 if widest < 1 << 15 else 4 if widest < 1 << 31 else 8

@@ -1,22 +1,23 @@
-"""Listpacks: small collections in one block of memory, and that block in the RDB file.
+"""Listpacks: Redis' compact encoding of small collections, stored verbatim in RDB files.
 
-    total bytes (4), number of entries (2; 65535 for "count them"), entries..., 0xFF
+    total bytes (4), number of entries (2; 65535 for "unknown"), entries..., 0xFF
 
-An entry is a head, data, and the length of both once more, for those who walk backwards.
-A string that spells a 64-bit number is kept as one. Heads:
+An entry consists of a header, the data, and the length of both (the *back length*), which allows
+backward traversal. A string that is a canonical 64-bit integer is stored as an integer. The headers
+are:
 
-    0nnnnnnn                     number from 0 to 127
+    0nnnnnnn                     integer from 0 to 127
     10llllll                     string of up to 63 bytes
-    110nnnnn nnnnnnnn            number of 13 bits
+    110nnnnn nnnnnnnn            integer of 13 bits
     1110llll llllllll            string of up to 4095 bytes
     F0 + 4 bytes                 string, length little-endian
-    F1, F2, F3, F4               number of 16, 24, 32, 64 bits, little-endian
+    F1, F2, F3, F4               integer of 16, 24, 32, 64 bits, little-endian
 
-The length behind comes in groups of seven bits, the highest first; all but the first have
-the top bit set.
+The back length is stored in groups of seven bits, most significant first. All bytes but the first
+have the top bit set.
 
-Both directions cost O(bytes), in steps of a fraction of a microsecond an entry: the common
-entries (short strings, numbers up to 127) are put together from tables.
+Encoding and decoding cost O(bytes), a fraction of a microsecond per entry. The common entries
+(short strings, integers up to 127) use lookup tables.
 """
 
 from __future__ import annotations
@@ -40,17 +41,17 @@ _BACKS: Final = tuple(bytes((size,)) for size in range(128))
 _SMALL: Final = tuple(bytes((number, 1)) for number in range(128))
 _TEXT_STEPS: Final = tuple(
     (head & 63) + 2 if head & 0xC0 == 0x80 else 0 for head in range(256)
-)  # the size of a short text with all that belongs to it, by its head
+)  # the total size of a short string entry, indexed by its header byte
 _WIDTHS: Final = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}
 
 
 def encode(entries: Iterable[Entry]) -> bytes:
-    """The listpack of these entries."""
+    """Encode ``entries`` as a listpack."""
     return pack(encode_entries(entries))
 
 
 def pack(encoded: list[bytes]) -> bytes:
-    """The listpack of entries that ``encode_entry`` has encoded."""
+    """Build a listpack from entries already encoded by ``encode_entry``."""
     body = b"".join(encoded)
     count = min(len(encoded), _COUNT_UNKNOWN)
     size = HEADER_BYTES + len(body) + 1
@@ -58,7 +59,7 @@ def pack(encoded: list[bytes]) -> bytes:
 
 
 def encode_entries(entries: Iterable[Entry]) -> list[bytes]:
-    """Each entry by itself. The most common kind, a short text, is done here."""
+    """Encode each entry separately, with an inline fast path for short non-numeric strings."""
     encoded: list[bytes] = []
     append = encoded.append
     heads, backs = _SHORT_HEADS, _BACKS
@@ -72,7 +73,7 @@ def encode_entries(entries: Iterable[Entry]) -> list[bytes]:
 
 
 def encode_entry(entry: Entry) -> bytes:
-    """One entry: a string, or a number (the same as the string that spells it)."""
+    """Encode one listpack entry. An int and its decimal string give the same result."""
     if isinstance(entry, int):
         return _encode_integer(entry)
     size = len(entry)
@@ -90,7 +91,7 @@ def encode_entry(entry: Entry) -> bytes:
 
 
 def _integer(text: bytes) -> int | None:
-    """The 64-bit number that a text spells exactly as it would be printed, else None."""
+    """Return the 64-bit integer whose canonical decimal form is ``text``, or None."""
     try:
         number = int(text)
     except ValueError:
@@ -116,7 +117,7 @@ def _encode_integer(number: int) -> bytes:
 
 
 def _back(size: int) -> bytes:
-    """An entry's length as it stands behind the entry."""
+    """Encode the back length that follows an entry of ``size`` bytes."""
     if size < 128:
         return _BACKS[size]
     shifts = range(7 * (back_bytes(size) - 1), -1, -7)
@@ -125,9 +126,9 @@ def _back(size: int) -> bytes:
 
 
 def back_bytes(size: int) -> int:
-    """How many bytes the length of an entry takes behind it.
+    """Return the number of bytes in the back length of an entry of ``size`` bytes.
 
-    Those whose bits are all set take one more than they need: so Redis has it.
+    As in Redis, the sizes 2**14 - 1, 2**21 - 1 and 2**28 - 1 take one byte more than necessary.
     """
     if size < 128:
         return 1
@@ -139,19 +140,19 @@ def back_bytes(size: int) -> int:
 
 
 def texts(entries: Sequence[Entry]) -> Sequence[bytes]:
-    """Entries with the numbers among them in their decimal form."""
+    """Return ``entries`` with integers converted to decimal strings."""
     if int in map(type, entries):
         return [b"%d" % entry if isinstance(entry, int) else entry for entry in entries]
     return cast(Sequence[bytes], entries)
 
 
 def tells_count(data: bytes, count: int) -> bool:
-    """Whether a listpack says of itself that it has so many entries, or says nothing."""
+    """Return whether the entry count in a listpack's header is ``count`` or "unknown"."""
     return data[4] | data[5] << 8 in (count, _COUNT_UNKNOWN)
 
 
 def _reader(spells: bool) -> Read[Entry]:
-    """What reads entries, numbers as such, or if ``spells`` in their decimal form."""
+    """Build an entry parser. With ``spells``, it returns integers as decimal strings."""
     small: tuple[Entry, ...] = tuple(b"%d" % number if spells else number for number in range(128))
 
     def read(data: bytes, pos: int, last: int, before: int) -> tuple[list[Entry], int, int]:
@@ -196,7 +197,7 @@ def _reader(spells: bool) -> Read[Entry]:
 
 
 def _decoder(spells: bool) -> Callable[..., Any]:
-    """What takes a whole listpack apart: see ``decode``."""
+    """Build a decoder for whole listpacks: ``decode`` if ``spells``, else ``decode_entries``."""
     read = _reader(spells)
 
     def decode(data: bytes, layout: Layout | None = None) -> Sequence[Entry]:
@@ -220,10 +221,10 @@ def _decoder(spells: bool) -> Callable[..., Any]:
 
 
 decode: Final[Callable[..., Sequence[bytes]]] = _decoder(spells=True)
-"""``decode(data, layout=None)``: the entries, numbers in their decimal form.
+"""``decode(data, layout=None)``: return a listpack's entries, with integers as decimal strings.
 
-With a layout it looks for stretches that come again. Raises ValueError for a damaged listpack.
+With a layout, repeated byte ranges are parsed only once. Raises ValueError for a corrupt listpack.
 """
 
 decode_entries: Final[Callable[..., Sequence[Entry]]] = _decoder(spells=False)
-"""The same, but numbers as such."""
+"""Like ``decode``, but return integers as ints."""

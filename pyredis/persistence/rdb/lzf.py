@@ -1,18 +1,18 @@
-"""LZF: Marc Lehmann's small and fast compression, the one that RDB files use for strings.
+"""LZF, the small and fast compression algorithm by Marc Lehmann that RDB files use for strings.
 
-The compressed form is a row of two kinds of instructions:
+Compressed data is a sequence of literal runs and back references:
 
     000lllll  data...            copy the l+1 bytes that follow (1 to 32)
     LLLooooo  oooooooo           copy L+2 bytes (3 to 8) from o+1 bytes back in the output
-    111ooooo  llllllll oooooooo  the same with l+9 bytes (9 to 264)
+    111ooooo  llllllll oooooooo  copy l+9 bytes (9 to 264) from o+1 bytes back in the output
 
-so a copy reaches back up to 8192 bytes. It may overlap with what it writes: one byte back and
-264 long repeats a byte 264 times.
+A back reference reaches up to 8192 bytes back. It may overlap its own output: distance 1 with
+length 264 repeats one byte 264 times.
 
-Compression is greedy: a dict knows where each group of three bytes was last seen; if the
-next three are there, the match is taken as long as it gets. A Python step a byte is slow,
-so, as LZ4 does, the steps grow longer the longer nothing has matched. Matches are measured by
-exclusive-or of two integers made of the bytes: the highest bit set is the first difference.
+Compression is greedy. A dict records where each three-byte sequence was last seen; if the next
+three bytes are in it, the match is extended as far as possible. Advancing byte by byte is slow in
+Python, so, as in LZ4, the step grows while nothing matches. To measure a match, both byte ranges
+are converted to integers and XORed: the highest set bit marks the first difference.
 
 Cost: decompression O(instructions + output); compression O(input).
 """
@@ -28,22 +28,22 @@ _LONG: Final = 0xE0
 _LENGTHS: Final = tuple((control >> 5) + 2 for control in range(256))
 _REACHES: Final = tuple(((control & 31) << 8) + 1 for control in range(256))
 _SMALL_BYTES: Final = 2048
-_WORST_FACTOR: Final = 2  # a byte by itself takes two
-_BEST_FACTOR: Final = _MATCH_MAX // 3  # three bytes make 264
+_WORST_FACTOR: Final = 2  # a single literal byte takes two bytes
+_BEST_FACTOR: Final = _MATCH_MAX // 3  # three bytes expand to at most 264
 _PATIENCE: Final = 4  # after 2**_PATIENCE misses in a row the steps grow by one
 _PROBE: Final = 64  # most matches are shorter
 _number: Final = int.from_bytes
 
 
 def decompress(data: bytes, size: int) -> bytes:
-    """The original, of ``size`` bytes. Raises ValueError for what is no LZF or has another size.
+    """Decompress ``data`` to ``size`` bytes. Raises ValueError for invalid data or a wrong size.
 
-    A false size is found before it costs anything, or as soon as it is passed.
+    An impossible ``size`` is rejected up front, and decompression stops once ``size`` is exceeded.
     """
     end = len(data)
     if end > _WORST_FACTOR * size or size > _BEST_FACTOR * end:
         raise ValueError("compressed string has another size than it says")
-    # Small pieces are put together faster as bytes, which for large ones would be O(n * n).
+    # Concatenating bytes is faster for small outputs, but would be O(n * n) for large ones.
     out: bytes | bytearray = b"" if size <= _SMALL_BYTES else bytearray()
     at = 0
     lengths, reaches = _LENGTHS, _REACHES
@@ -83,10 +83,10 @@ def decompress(data: bytes, size: int) -> bytes:
 
 
 def compress(data: bytes, size_max: int) -> bytes | None:
-    """The compressed form, None if it would take more than ``size_max`` bytes."""
+    """Compress ``data``. Return None if the result would be larger than ``size_max`` bytes."""
     out = bytearray()
     seen: dict[bytes, int] = {}
-    at = plain = 0  # data[plain:at] is still to be copied as it is
+    at = plain = 0  # data[plain:at] is the pending literal run
     misses = 0
     last = len(data) - 3
     while at <= last:
@@ -114,7 +114,7 @@ def compress(data: bytes, size_max: int) -> bytes | None:
             out.append(0xE0 | back >> 8)
             out.append(length - 9)
         out.append(back & 0xFF)
-        # What begins at the match's second byte and near its end may well come again.
+        # Also index the match's second byte and a position near its end: they often recur.
         seen[data[at + 1 : at + 4]] = at + 1
         at += length
         seen[data[at - 2 : at + 1]] = at - 2
@@ -126,7 +126,7 @@ def compress(data: bytes, size_max: int) -> bytes | None:
 
 
 def _match(data: bytes, early: int, late: int) -> int:
-    """How many bytes from two places on are equal, at most what one instruction can copy."""
+    """Return the length of the match between offsets ``early`` and ``late``, at most 264."""
     there = data[late : late + _PROBE]
     here = data[early : early + len(there)]
     if here == there:

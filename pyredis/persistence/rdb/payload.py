@@ -1,5 +1,7 @@
-"""What DUMP replies and RESTORE takes: type and body of a value, version of the format (2 bytes,
-little-endian), CRC64 of all that.
+"""The payload format of DUMP and RESTORE.
+
+A payload consists of a value's RDB type and body, the RDB version (2 bytes, little-endian), and the
+CRC64 of all preceding bytes.
 """
 
 from __future__ import annotations
@@ -26,9 +28,9 @@ _VERSION_BYTES: Final = 2
 
 
 def dump(value: Value, version: int = VERSION_DEFAULT, compresses: bool = True) -> bytes:
-    """What DUMP replies: type, body, version, checksum.
+    """Serialize ``value`` as a DUMP payload: type, body, RDB version and checksum.
 
-    The version is a higher one if that is what it takes to read the value.
+    The payload gets a higher version than ``version`` if the value's type requires it.
     """
     kind = HASH_TTLS_LISTPACK if is_listpackex(value) else value_type(value, version)
     version = max(version, version_of(kind))
@@ -38,7 +40,7 @@ def dump(value: Value, version: int = VERSION_DEFAULT, compresses: bool = True) 
 
 
 def is_genuine(payload: bytes, checks: bool = True) -> bool:
-    """Whether a DUMP payload has its checksum (if that is asked) and a version that can be read."""
+    """Return whether a DUMP payload has a supported version and, if ``checks``, a valid CRC64."""
     if len(payload) < _VERSION_BYTES + CHECKSUM_BYTES:
         return False
     content, checksum = payload[:-CHECKSUM_BYTES], payload[-CHECKSUM_BYTES:]
@@ -50,9 +52,9 @@ def is_genuine(payload: bytes, checks: bool = True) -> bool:
 
 
 def restore(payload: bytes, limits: Limits, strict: bool = True) -> Value | None:
-    """The value in a genuine DUMP payload, None for an empty collection.
+    """Deserialize a payload that passed ``is_genuine``. Return None for an empty collection.
 
-    ``strict`` refuses values with flaws. Raises RdbError.
+    With ``strict``, inconsistent values are rejected instead of corrected. Raises RdbError.
     """
     source = Source(payload[: -_VERSION_BYTES - CHECKSUM_BYTES], strict=strict)
     try:

@@ -1,14 +1,14 @@
-"""Reading RDB files: chunks go in, cut anywhere; events come out. No I/O.
+"""The incremental RDB parser: it takes arbitrarily split chunks and returns events. No I/O.
 
-A record that is cut is tried again when there is at least twice as much of it (or as much as
-it is known to need), so however large a value is, its bytes are looked at only a few times.
+An incomplete record is parsed again only once its buffered data has doubled (or has reached the
+size it is known to need), so the bytes of even a very large value are scanned only a few times.
 
-What is in front of a key (expiry, marks of use) is kept until the key comes, whatever is
-between them. Aux fields behind a key may speak of it: KeyDB puts the TTLs of fields there.
+The prefixes of a key (expiration time, LRU/LFU data) are remembered until the key arrives, even if
+other records intervene. Aux fields after a key may refer to it: KeyDB stores field TTLs there.
 
-One tight loop reads keys without marks of use; it fills a dict, and a run of them is one event.
-A short string costs it a fraction of a microsecond, an element of a small collection about two
-tenths, and as much again where the file is compressed.
+A tight loop reads keys without LRU/LFU data into a dict, and consecutive keys of this kind form one
+``Run`` event. A short string costs a fraction of a microsecond and an element of a small collection
+about 0.2 microseconds; compression doubles that.
 """
 
 from __future__ import annotations
@@ -59,12 +59,12 @@ if TYPE_CHECKING:
 _UNKNOWN_SIZE: Final = 1 << 48  # no record is larger
 _MEMBER: Final = b"keydb-subexpire-key"
 _MEMBER_EXPIRY: Final = b"keydb-subexpire-when"
-_MEMCACHED: Final = 2  # the flag for four more bytes
+_MEMCACHED: Final = 2  # Dragonfly key flag: four bytes of memcached flags follow
 _MODULE_SIGNED, _MODULE_UNSIGNED, _MODULE_FLOAT, _MODULE_DOUBLE, _MODULE_STRING = range(1, 6)
 
 
 class _Marks(NamedTuple):
-    """What has been said of the next key."""
+    """The prefixes read so far for the next key: expiration time, LRU/LFU data, module metadata."""
 
     expiry_ms: int | None = None
     idle_s: int | None = None
@@ -76,12 +76,12 @@ _UNMARKED: Final = _Marks()
 
 
 class Reader:
-    """Takes a file apart. Feed it chunks, then say ``finish``.
+    """An incremental RDB parser. Call ``feed`` with each chunk, then ``finish``.
 
-    After the end mark ``done`` is true and ``rest`` holds what came behind (the commands of an
-    AOF may follow). ``offset`` is how far everything was understood, in bytes from the start.
-    ``remarks`` say by key what was taken though it had a flaw, or was not kept.
-    Events that came before damage are returned first: then the next call raises.
+    After the EOF record, ``done`` is true and ``rest`` holds any further input (the commands of an
+    AOF may follow). ``offset`` is the number of bytes parsed successfully. ``remarks`` maps keys to
+    an inconsistency that was tolerated or to content that was dropped. If the data is corrupt, the
+    preceding events are returned first and the next call raises.
     """
 
     def __init__(
@@ -92,11 +92,12 @@ class Reader:
         strict: bool = False,
         total_bytes: int = 0,
     ) -> None:
-        """``limits`` choose encodings; with ``checks`` off the checksum is not looked at.
+        """Create a parser. ``limits`` determines the encodings of loaded values.
 
-        With ``details``, for tools, every key is an event, with all that is known of it, and
-        values of modules are passed over. ``strict`` refuses values with flaws. With the
-        size of the file a record that says it is larger is refused at once.
+        ``checks`` enables checksum verification. With ``details`` (for tools), every key is a
+        ``Key`` event with all fields set, and module values are skipped. ``strict`` rejects
+        inconsistent values. If the file size ``total_bytes`` is given, a record that claims to
+        extend beyond it is rejected immediately.
         """
         self.version = 0
         self.done = False
@@ -112,21 +113,21 @@ class Reader:
         self._crc = 0
         self._pending: list[bytes] = []
         self._pending_bytes = 0
-        self._wanted = HEADER_BYTES  # below so many pending bytes trying is useless
+        self._wanted = HEADER_BYTES  # pending bytes needed before the next parse attempt
         self._events: list[Event] = []
         self._run: dict[bytes, Value] = {}
         self._expires: dict[bytes, int] = {}
         self._run_offset = 0
-        self._filled = 0  # keys that the latest turn of the loop has put into the run
-        self._at = 0  # where the record begins that is being read, in the pending bytes
+        self._filled = 0  # keys read by the last call of _fill_run
+        self._at = 0  # offset of the current record in the pending bytes
         self._name: bytes | None = None  # of the key that is being read
         self._marks = _UNMARKED
-        self._latest: tuple[bytes, Value | None] = b"", None  # the key before, if not in the run
-        self._member = b""  # of the latest key; its expiry is to follow
+        self._latest: tuple[bytes, Value | None] = b"", None  # the previous key, if not in _run
+        self._member = b""  # KeyDB: the member whose expiration time comes next
         self._failure: RdbError | None = None
 
     def feed(self, chunk: bytes) -> list[Event]:
-        """Takes more of the file; returns what is complete. Raises RdbError for damaged data."""
+        """Parse another chunk and return the completed events. Raises RdbError if corrupt."""
         if self._failure is not None:
             raise self._failure
         if self.done:
@@ -139,7 +140,7 @@ class Reader:
         return self._parse()
 
     def finish(self) -> list[Event]:
-        """There is no more; returns the last events. Raises RdbError if the end is missing."""
+        """Signal end of input and return the remaining events. Raises RdbError if truncated."""
         if self._failure is not None:
             raise self._failure
         events = [] if self.done else self._parse()
@@ -150,7 +151,7 @@ class Reader:
         return events
 
     def _parse(self) -> list[Event]:
-        """Read as many records as there are."""
+        """Parse all complete records in the buffer and return their events."""
         data = b"".join(self._pending)
         source = Source(data, strict=self._strict, remark=self._remark)
         self._at = needed = 0
@@ -179,11 +180,11 @@ class Reader:
         return events
 
     def _remark(self, what: str) -> None:
-        """Something about the value that is being read."""
+        """Record a remark about the key that is being read."""
         self.remarks[self._name or b""] = what
 
     def _advance(self, data: bytes, start: int, needed: int) -> None:
-        """Put away what was understood, up to ``start``."""
+        """Drop the ``start`` parsed bytes from the buffer and add them to the checksum."""
         left = data[start:]
         self.offset += start
         if self.done:
@@ -203,9 +204,9 @@ class Reader:
             self._expires = {}
 
     def _keys(self, source: Source) -> None:
-        """Read on as long as there are whole keys without marks of use.
+        """Read consecutive complete keys without LRU/LFU data into the current ``Run``.
 
-        Raises Short or ValueError as ``_record`` does, or leaves that to it.
+        An incomplete or invalid key raises Short or ValueError, or is left for ``_record``.
         """
         start, held = source.pos, len(self._run)
         if not held:
@@ -217,7 +218,7 @@ class Reader:
                 self._find_duplicate(source.data, start, held)
 
     def _fill_run(self, source: Source) -> None:
-        """The tight loop of ``_keys``. How many keys it has read is left in ``_filled``."""
+        """Run the inner loop of ``_keys``, storing the number of keys read in ``_filled``."""
         run, expires, limits = self._run, self._expires, self._limits
         data, pos, count = source.data, source.pos, 0
         size = len(data)
@@ -278,7 +279,7 @@ class Reader:
         source.pos = pos
 
     def _find_duplicate(self, data: bytes, start: int, held: int) -> None:
-        """Raises for the first key from ``start`` on that is there twice."""
+        """Parse again from ``start`` and raise ValueError at the first duplicate key."""
         seen = set(islice(self._run, held))
         source = Source(data, start, strict=False)
         while True:
@@ -317,7 +318,7 @@ class Reader:
         self._marks = _UNMARKED
 
     def _mark(self, code: int, source: Source, marks: _Marks) -> _Marks | None:
-        """What is known of the next key with that opcode; None if it is about something else."""
+        """Return ``marks`` updated with the key prefix ``code``, or None if it is no prefix."""
         if code == EXPIRY_MS:
             when_ms = int.from_bytes(source.take(8), "little", signed=True)
             return marks._replace(expiry_ms=when_ms)
@@ -352,7 +353,7 @@ class Reader:
         self._events.append(Key(self._name, value, *marks[:3], *details))
 
     def _add(self, name: bytes, value: Value | None, marks: _Marks, offset: int) -> None:
-        """A key is complete."""
+        """Add a parsed key to the current ``Run``, or emit a separate ``Key`` event for it."""
         expiry_ms, idle_s, frequency, _ = marks
         if value is not None and idle_s is None and frequency is None:
             if name in self._run:
@@ -366,7 +367,7 @@ class Reader:
         self._events.append(Key(name, value, expiry_ms, idle_s, frequency, offset))
 
     def _other(self, code: int, source: Source, offset: int) -> None:
-        """Read what is no key."""
+        """Read a record that is not a key, and emit its event."""
         event: Event
         if code == SELECT:
             event = SelectDb(source.length(), offset)
@@ -392,7 +393,7 @@ class Reader:
         self.done = code == END
 
     def _note_member(self, aux: Aux) -> None:
-        """KeyDB says after a key which of its members have an expiry of their own."""
+        """Apply KeyDB's aux fields that set an expiration time on a member of the previous key."""
         if aux.name == _MEMBER:
             self._member = aux.value
         elif aux.name == _MEMBER_EXPIRY:
@@ -413,19 +414,16 @@ class Reader:
 
 
 def _module_aux(source: Source) -> int:
-    """Pass over the data of a module: numbers and strings, each with a code that says which.
-
-    Returns the module's id.
-    """
+    """Skip a module's auxiliary data (tagged numbers and strings) and return the module's ID."""
     module_id = source.length()
-    for _ in range(2):  # when they are to be loaded, as one such number
+    for _ in range(2):  # the tag and value of "when": before or after the keyspace
         source.length()
     _module_data(source)
     return module_id
 
 
 def _module_value(source: Source) -> int:
-    """Pass over the value of a module; returns the module's id."""
+    """Skip a module value and return the module's ID."""
     module_id = source.length()
     _module_data(source)
     return module_id

@@ -1,16 +1,15 @@
-"""Blocks in which the same bytes come again and again: each stretch is taken apart once.
+"""Fast parsing of highly repetitive listpacks and ziplists (*blocks*).
 
-A compressed block of 60 kB can hold five million bytes, two for each entry. Redis keeps it as it
-is; here its entries become objects, and a Python step for each of them would hold up the server.
-But whatever shrinks that much repeats itself: nothing in LZF but copies of what was written just
-before takes so little room. So a dict remembers what stretches of 64 bytes have been read as,
-and a stretch that is known costs one look-up. The entries are shared, too, so they take
-a pointer each.
+A compressed block of 60 kB can expand to five million bytes, at two bytes per entry. Redis keeps
+the block as it is. Here its entries become objects, and parsing each one in Python would stall the
+server. However, LZF reaches such ratios only by copying recent output, so the data must be
+repetitive. A dict therefore caches the parsed entries of each 64-byte range, and a range that
+recurs costs one lookup. The entry objects are shared too, so each takes only a pointer.
 
-For other blocks this would only be in the way: ``Source.block`` knows which is which.
+The cache would slow down ordinary blocks; ``Source.block`` tells the two cases apart.
 
-In a set nothing may come twice, nor a field in a hash. So a stretch that is known and has a field
-in it, at the same place between values, shows a block that is wrong before it has swollen.
+Set members and hash fields must be unique. A recurring range that contains a member or field, at
+the same alignment, therefore proves that the block is corrupt before it is fully expanded.
 """
 
 from __future__ import annotations
@@ -21,35 +20,37 @@ from typing import Final, NamedTuple, TypeVar
 
 Entry = TypeVar("Entry")
 Read = Callable[[bytes, int, int, int], tuple[list[Entry], int, int]]
-"""Reads the entries that begin between two places; the last number is that of the entry before.
+"""``read(data, start, stop, previous)``: parse the entries that begin between two offsets.
 
-Returns them, where they end, and the number that the next entry is to be told.
+``previous`` is the size of the preceding entry, which only ziplists need. The result is (entries,
+end offset, ``previous`` for the next call).
 """
 
 _STRETCH_BYTES: Final = 64
-_BEGIN_BYTES: Final = 48  # entries that begin later are left to the next stretch
+_BEGIN_BYTES: Final = 48  # entries that begin later are left to the next range
 _KNOWN_MAX: Final = 1 << 14  # LZF copies from 8192 bytes back at most
 
 
 class Layout(NamedTuple):
-    """How the entries of a block belong together."""
+    """How the entries of a listpack or ziplist are grouped, for detecting duplicate names."""
 
     width: int = 0
-    """Each so many of them begin with a name that may be there only once; 0 for a list."""
+    """Entries per group; each group starts with a unique field or member. 0 for a list."""
     compact_max: int = -1
-    """With no more names than that a second one is tolerated."""
+    """Duplicate names are tolerated in a block with at most this many groups."""
 
 
 LOOSE: Final = Layout(1, 1 << 62)
-"""Names may come as often as they like, but the entries are wanted as a list."""
+"""A layout that allows any duplicates but still returns the entries as a list, not a deque."""
 
 
 def read_repeated(
     data: bytes, pos: int, last: int, read: Read[Entry], layout: Layout
 ) -> tuple[Sequence[Entry], int, int]:
-    """The same as ``read(data, pos, last, 0)``; the entries of a list as a deque.
+    """Parse entries like ``read(data, pos, last, 0)``, caching repeated byte ranges.
 
-    Raises ValueError for a name that is there twice, if it is seen here.
+    If ``layout.width`` is 0, the entries are returned as a deque. Raises ValueError if a repetition
+    reveals a duplicate name; other duplicates are not detected.
     """
     width, compact_max = layout
     entries: MutableSequence[Entry] = [] if width else deque()

@@ -1,30 +1,29 @@
-"""A stream as a value in the RDB format: nodes, then what it remembers, then its groups.
+"""The RDB encoding of a stream: its nodes, its metadata, and its consumer groups.
 
     number of nodes, then for each: ID of its first entry (a string of 16 bytes), a listpack
-    length; last ID; from version 2 on: first ID, greatest deleted ID, entries ever added
+    length; last ID; since version 2: first ID, greatest deleted ID, entries ever added
     number of groups, then for each:
-        name; last ID; from version 2 on: entries read (-1 as 2**64 - 1)
-        number of pending entries, then for each: ID (16 bytes), delivery time, count
+        name; last ID; since version 2: entries read (-1 as 2**64 - 1)
+        number of pending entries, then for each: ID (16 bytes), delivery time, delivery count
         number of consumers, then for each:
-            name; time seen; from version 3 on: time active
+            name; seen time; since version 3: active time
             number of its pending entries, then their IDs
-        from version 5 on: the same for entries that were given back (XNACK)
-    from version 4 on: producers and the IDs by which their entries are known again, which
-    are not kept
+        since version 5: number of entries released with XNACK, then their IDs
+    since version 4: idempotent producers and their deduplication IDs (discarded on loading)
 
-Entries that were given back are pending, but nobody's. Here they belong to a consumer without a
-name, so that XPENDING shows them and XAUTOCLAIM finds them.
+Entries released with XNACK are pending but have no owner. Here they are assigned to a consumer with
+an empty name, so that XPENDING shows them and XAUTOCLAIM finds them.
 
-IDs are two lengths unless said otherwise; times are Unix times in ms in 8 bytes.
+Unless stated otherwise, an ID is encoded as two lengths. Times are 8-byte Unix times in ms.
 
-A node's listpack starts with the *master entry*: the numbers of entries and of deleted
-ones, the number of field names, the names, and 0. An entry is
+A node's listpack starts with the *master entry*: the counts of live and deleted entries, the number
+of field names, the names, and 0. Each stream entry is then stored as:
 
-    flags, ID less the node's in two numbers, [number of fields,] content, entries to go back
+    flags, ID as two deltas from the node's ID, [number of fields,] content, element count
 
-With SAME_FIELDS the names are the master entry's and only values are there. A deleted
-entry stays where it is, with a flag. Here it is gone, so nodes are written without; of nodes
-read, the deleted entries still count for when the node is full.
+With the SAME_FIELDS flag, the entry uses the master entry's field names and stores only values.
+Redis leaves a deleted entry in place and flags it. This server removes it, so nodes are written
+without deleted entries. In a loaded node, they still count toward the node's size limit.
 """
 
 from __future__ import annotations
@@ -43,16 +42,16 @@ from pyredis.types.streams import Fields, Node, Stream
 _ID_BYTES: Final = 16
 _DELETED: Final = 1
 _SAME_FIELDS: Final = 2
-_FREE: Final = b"whose consumer is still to come"  # distinguished from names by its identity
+_FREE: Final = b"whose consumer is still to come"  # marks an unowned entry; compared by identity
 _PENDING_BYTES: Final = _ID_BYTES + 8 + 1
 _ITEMS_MAX: Final = 1 << 20  # no command has more arguments
-_NODE_ENTRIES: Final = 100  # as Redis fills nodes
+_NODE_ENTRIES: Final = 100  # Redis' default stream-node-max-entries
 _NOBODY: Final = b""
 _INT64_SIGN: Final = 1 << 63
 
 
 def encode_stream(stream: Stream, encoder: Encoder, version: int) -> Iterator[bytes]:
-    """The body of a stream, of version 1 to 3, in pieces."""
+    """Yield the RDB body of a stream in chunks, in stream encoding ``version`` 1, 2 or 3."""
     nodes = [node for node in stream.nodes if node.ids]
     yield encode_length(len(nodes))
     for node in nodes:
@@ -92,7 +91,7 @@ def _time(time_ms: int) -> bytes:
 
 
 def _node(node: Node) -> bytes:
-    """The listpack of a node without the entries that were deleted."""
+    """Encode the live entries of a stream node as a listpack."""
     names = node.fields
     entries: list[listpack.Entry] = [len(node.ids), 0, len(names), *names, 0]
     first_ms, first_seq = node.first_id >> 64, node.first_id & SEQ_MAX
@@ -107,15 +106,15 @@ def _node(node: Node) -> bytes:
 
 
 def _difference(number: int, less: int) -> int:
-    """A difference of unsigned numbers as C keeps it in a signed one."""
+    """Return ``number - less`` wrapped to a signed 64-bit integer, as in C."""
     return (number - less + _INT64_SIGN & SEQ_MAX) - _INT64_SIGN
 
 
 def decode_stream(source: Source, version: int) -> Stream:
-    """The stream that is there. Raises ValueError for a damaged one.
+    """Read a stream in stream encoding ``version``. Raises ValueError if it is corrupt.
 
-    Redis looks at the entries only when somebody reads them, so what is beside them may have
-    been wrong for long. Here it is made to agree with them.
+    Redis parses the entries only when they are accessed, so the metadata may long have been
+    inconsistent with them. This function corrects the metadata to match the entries.
     """
     stream = Stream()
     in_order = True
@@ -142,7 +141,7 @@ def decode_stream(source: Source, version: int) -> Stream:
         source.remark("stream with entries behind its last one")
         stream.last_id = stream.top_id
     if version > 1:
-        _read_id(source)  # the first one, which the nodes show
+        _read_id(source)  # the first ID, which is derived from the nodes instead
         stream.max_deleted_id = _read_id(source)
         stream.entries_added = min(source.length(), COUNT_MAX)
     else:
@@ -158,7 +157,7 @@ def decode_stream(source: Source, version: int) -> Stream:
 
 
 def _decode_node(first_id: int, source: Source) -> tuple[Node, bool]:
-    """A node, and whether its entries are in order."""
+    """Read a stream node. Return it and whether its entries are in ID order."""
     data, repeats = source.block()
     try:
         entries = listpack.decode(data, LOOSE if repeats else None)
@@ -211,7 +210,7 @@ def _parse_node(
         if int(entries[stop]) != stop - at:
             source.flaw("stream node with an entry of another length than it says")
         if entry_id <= previous:
-            if repeats:  # a small payload could hold any number of them
+            if repeats:  # a small compressed payload could hold unboundedly many duplicates
                 raise ValueError("stream node with an ID twice")
             is_sorted = False
         if flags & _DELETED:
@@ -227,7 +226,7 @@ def _parse_node(
 
 
 def _sorted(nodes: list[Node]) -> list[Node]:
-    """The same entries in nodes that follow each other."""
+    """Rebuild the nodes with their entries sorted by ID, dropping duplicate IDs."""
     first_ids = sorted(node.first_id for node in nodes)
     if any(map(int.__eq__, first_ids, first_ids[1:])):
         raise ValueError("stream with two nodes of the same ID")
@@ -279,13 +278,13 @@ def _decode_group(source: Source, stream: Stream, version: int) -> Group:
 
 
 def _read_pending(source: Source) -> list[int]:
-    """IDs of pending entries."""
+    """Read a count and that many 16-byte IDs of pending entries."""
     count = source.count(_ID_BYTES)
     return [int.from_bytes(source.take(_ID_BYTES), "big") for _ in range(count)]
 
 
 def _give(group: Group, consumer: Consumer, ids: list[int]) -> None:
-    """Make pending entries those of a consumer. They must be free, and are not any more."""
+    """Assign pending entries to a consumer. Raises ValueError if one is owned or not pending."""
     for entry_id in ids:
         nack = group.pending.get(entry_id)
         if nack is None or nack.consumer is not _FREE:
@@ -295,17 +294,17 @@ def _give(group: Group, consumer: Consumer, ids: list[int]) -> None:
 
 
 def _pass_producers(source: Source) -> None:
-    """Pass over what makes XADD with IDMP know an entry again (Redis 8.6): there is none here."""
-    source.length()  # for how many seconds
-    source.length()  # how many for each producer
+    """Skip the deduplication state of XADD IDMP (Redis 8.6), which this server does not support."""
+    source.length()  # retention time in seconds
+    source.length()  # maximum IDs per producer
     producers = source.count(2)
     for _ in range(producers):
         source.string()
         for _ in range(source.count(3)):
             source.string()
             _read_id(source)
-    source.length()  # how many there have been
-    source.length()  # how many were known again
+    source.length()  # total IDs added
+    source.length()  # total duplicates detected
     if producers:
         source.remark("IDs of producers, which are not kept")
 

@@ -1,15 +1,16 @@
-"""One value in the RDB format: a type number and a body. It is what DUMP and RESTORE pass on.
+"""The RDB encoding of one value: a type number and a body. DUMP and RESTORE use it too.
 
-Small collections are written as the one block that Redis keeps them in, so that they come
-back in the same encoding; others element by element. The other way round, all types of all
-versions are read. A value that was read gets the encoding that Redis 7.2 would give it: a
-block stays one while it has few enough elements, element by element it is built anew.
+Small collections are written as the listpack or intset (*block*) that Redis keeps in memory, so
+that they are restored with the same encoding. Other collections are written element by element. The
+types of all RDB versions can be read. A loaded value gets the encoding that Redis 7.2 would give
+it: a block stays compact if it has few enough elements, and a collection stored element by element
+is rebuilt according to the configured limits.
 
-Every block is taken apart, so data that cannot be understood raise an error and never become
-part of a value. What can be understood though it contradicts itself is another matter. Old
-servers have left such data: a count that is wrong, a field that is there twice. Redis looks for
-that in small blocks only if sanitize-dump-payload says so (``strict`` here), and finds it always
-where a block becomes a table. So does this; and what is taken is put right.
+Every block is fully parsed, so invalid data raises an error and never becomes part of a value. Data
+that is inconsistent but unambiguous, such as a wrong count or a duplicate field written by an old
+server, is treated as in Redis. In a small block it is an error only with sanitize-dump-payload
+(``strict`` here), and is otherwise corrected. In a block that must be converted to a hash table, a
+duplicate is always an error.
 """
 
 from __future__ import annotations
@@ -47,11 +48,11 @@ VERSION_MIN: Final = 9
 VERSION_MAX: Final = 12
 """The newest version that can be written (Redis 7.4). See ``dialects`` for what can be read."""
 VERSION_DEFAULT: Final = 10
-"""What Redis 7.0 writes."""
+"""The version that Redis 7.0 writes."""
 VERSION_LISTPACK: Final = 10
-"""From here on there are blocks of today's kind, and functions."""
+"""The first version with listpack-encoded collections and function libraries."""
 VERSION_FIELD_TTLS: Final = 12
-"""From here on hashes can contain the TTLs of fields."""
+"""The first version with hash field TTLs."""
 
 STRING: Final = 0
 LIST: Final = 1
@@ -101,7 +102,7 @@ _BLOCKS: Final = {
     SET_LISTPACK: "Set listpack",
     HASH_TTLS_LISTPACK_EARLY: "Hash listpack",
     HASH_TTLS_LISTPACK: "Hash listpack",
-}  # as Redis' log has it
+}  # the names used in Redis' "integrity check failed" messages
 
 _PLAIN, _PACKED = 1, 2  # the two kinds of nodes in LIST_OF_NODES
 _NODE_BYTES: Final = 8192
@@ -112,17 +113,17 @@ _INTSET_MAX: Final = 1 << 30
 _SCORE_BYTES_MAX: Final = 127  # no server writes longer ones
 _MEMBER: Final = "sorted set with a member"
 _BATCH: Final = 512
-_FEW: Final = 512  # so many elements are written in one piece
+_FEW: Final = 512  # the largest collection that is written in one chunk
 
 
 # Writing
 
 
 def value_type(value: Value, version: int) -> int:
-    """The type number under which a value is written in that version of the format.
+    """Return the RDB type number with which ``value`` is written in the given RDB version.
 
-    A hash whose fields have TTLs gets the type of version 12 whatever the version: otherwise the
-    TTLs would be lost. Readers of older versions refuse it.
+    A hash with field TTLs always gets a version 12 type, because the TTLs would otherwise be lost.
+    Servers that only read older versions refuse it.
     """
     blocks = version >= VERSION_LISTPACK
     kind = type(value)
@@ -132,7 +133,7 @@ def value_type(value: Value, version: int) -> int:
         if field_ttls.has_deadlines(value):
             return HASH_TTLS if value.hashtable else HASH_TTLS_LISTPACK
         if version >= version_of(HASH_TTLS_LISTPACK) and field_ttls.is_listpackex(value):
-            return HASH_TTLS_LISTPACK  # only the encoding needs it, so older formats do without
+            return HASH_TTLS_LISTPACK  # only preserves the encoding, so older versions skip it
         return HASH_LISTPACK if blocks and not value.hashtable else HASH
     if kind is List:
         return LIST_OF_NODES if blocks else LIST
@@ -148,9 +149,9 @@ def value_type(value: Value, version: int) -> int:
 
 
 def plain_type(value: Value, version: int) -> int:
-    """The type under which a small collection is written element by element, or 0.
+    """Return the RDB type for writing a small collection element by element, or 0 if unsuitable.
 
-    It is 0 for all that has no such form, and where a reader would make something else of it.
+    The result is 0 if the value has no such form, or would be loaded with a different encoding.
     """
     kind = type(value)
     if kind is Hash:
@@ -161,19 +162,19 @@ def plain_type(value: Value, version: int) -> int:
     if kind is List:
         return LIST if type(value.items) is list and len(value.items) <= _FEW else 0
     if kind is Set and value.form != INTSET and len(value.members) <= _FEW:
-        # A block of integers stays one, while integers one by one become an intset.
+        # A listpack of integers loads as a listpack, but separate integers load as an intset.
         block = value.form == LISTPACK and version >= 11
         return 0 if block and is_integer(next(iter(value.members))) else SET
     return 0
 
 
 def version_of(kind: int) -> int:
-    """The version from which on a type can be read, as far as it matters to the writer."""
+    """Return the minimum RDB version for writing a type: 12 for field TTLs, otherwise 9."""
     return VERSION_FIELD_TTLS if kind in (HASH_TTLS, HASH_TTLS_LISTPACK) else VERSION_MIN
 
 
 def encode_value(value: Value, kind: int, encoder: Encoder) -> Iterable[bytes]:
-    """The body of a value of that type, in pieces of moderate size where there are many."""
+    """Encode the body of ``value`` as RDB type ``kind``, in several chunks if it is large."""
     if kind == STRING:
         if type(value) is int:
             return (encode_integer(value),)
@@ -285,10 +286,10 @@ _ENCODERS: Final[dict[int, Callable[[Any, Encoder], Iterable[bytes]]]] = {
 
 Decoder = Callable[[Source, Limits], Value | None]
 Decode = Callable[[int, Source, Limits], Value | None]
-"""Gives the value of that type that is there; None for an empty collection, which is no value.
+"""``decode(kind, source, limits)``: read a value of an RDB type; None for an empty collection.
 
-Raises Short if the data end before the value does, ValueError if they are damaged, Unknown for a
-type that cannot be read. Then nothing of it is left behind.
+Raises Short if the data ends before the value does, ValueError if it is corrupt, and Unknown for
+an unsupported type. A failure leaves no partial value behind.
 """
 
 
@@ -321,7 +322,7 @@ def _decode_list_node(source: Source) -> Sequence[bytes]:
 def _join(
     source: Source, count: int, read: Callable[[Source], Sequence[bytes]], limits: Limits
 ) -> List | None:
-    """The list of all entries of so many nodes; one of several is large by that alone."""
+    """Read ``count`` quicklist nodes into one list. Several non-empty nodes make it a quicklist."""
     if count == 1:
         return _list_of(read(source), limits)
     values: deque[bytes] = deque()
@@ -350,7 +351,7 @@ def _decode_set(source: Source, limits: Limits) -> Set | None:
 
 def _decode_intset(source: Source, limits: Limits) -> Set | None:
     data, repeats = source.block()
-    if repeats:  # different numbers cannot be compressed that well
+    if repeats:  # distinct integers cannot be compressed that well
         raise ValueError("intset with a number twice")
     numbers = decode_intset(data)
     fits = len(numbers) <= limits.set_max_intset_entries
@@ -404,7 +405,7 @@ def _decode_hash_listpack(source: Source, limits: Limits) -> Hash | None:
 
 
 def _hash_of(found: Sequence[bytes], source: Source, compact_max: int) -> Hash | None:
-    """The hash of fields and values in turn, a table if there are more than so many fields."""
+    """Build a hash from alternating fields and values; a hashtable above ``compact_max`` fields."""
     made = Hash()
     turns = iter(found)
     made.fields = dict(zip(turns, turns, strict=False))
@@ -451,11 +452,11 @@ def _zset_of_entries(
 ) -> ZSet | None:
     if len(found) % 2:
         raise ValueError(f"{_MEMBER} that has no score")
-    # A block stays one whatever is in it, as long as it is short enough.
+    # A listpack keeps its encoding regardless of member size, if it has few enough entries.
     skiplist = len(found) > 2 * limits.zset_max_listpack_entries
     members, entries = listpack.texts(found[0::2]), found[1::2]
     if skiplist and len(set(members)) != len(members):
-        raise ValueError(f"{_MEMBER} twice")  # before the scores are read: they may be many
+        raise ValueError(f"{_MEMBER} twice")  # fail before parsing the many scores
     if bytes in map(type, entries):
         spelled = listpack.texts(entries)
         if max(map(len, spelled)) > _SCORE_BYTES_MAX:
@@ -523,7 +524,7 @@ DECODERS: Final[dict[int, Decoder]] = {
 
 
 def decoding(decoders: Mapping[int, Decoder], names: Mapping[int, str]) -> Decode:
-    """What reads values of these types. ``names`` say what others are that cannot be read."""
+    """Build a ``Decode`` function from per-type decoders. ``names`` describes unsupported types."""
 
     def decode(kind: int, source: Source, limits: Limits) -> Value | None:
         if kind == STRING:

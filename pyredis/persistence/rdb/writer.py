@@ -1,13 +1,14 @@
-"""Writing RDB files: an iterator of chunks, without I/O.
+"""The RDB file writer: an iterator of chunks, without I/O.
 
-Most keys are plain strings without expiry, so a thousand keys are taken at a time; if all of
-them are such strings, and short, the heads of their records come from tables by way of
-``map``, and no Python code runs for a single key. Other keys cost about a microsecond each and
-a tenth of one an element, compression apart. Large collections come in pieces.
+Most keys are plain strings without a TTL, so keys are processed in batches of 1024. If a batch has
+only short strings of that kind, the record headers are looked up in tables with ``map``, and no
+Python code runs per key. Other keys cost about a microsecond each, plus a tenth of that per
+element, excluding compression. Large collections are written in several chunks.
 
-Small collections are written element by element, not as the block in which Redis keeps them:
-that takes a fraction of the time, and whoever reads them builds the block anew. What this
-would change is written as a block: a small set of integers that is no intset, fields with TTLs.
+Differs from Redis: small collections are written element by element, not as listpacks. That takes a
+fraction of the time, and the loading server rebuilds the listpack. A listpack is still written
+where the value would otherwise change: for a small set of integers that is not an intset, and for a
+hash with field TTLs.
 """
 
 from __future__ import annotations
@@ -60,14 +61,14 @@ _CHUNK_BYTES: Final = 1 << 16
 _STRING_HEADS: Final = tuple(b"\0" + head for head in HEADS)
 _SHORT_HEADS: Final = HEADS[:COMPRESSIBLE_BYTES]
 _PLAIN_TYPES: Final = {bytes}
-_NUMBER_BYTES: Final = 12  # longer strings are never kept as numbers in a file
+_NUMBER_BYTES: Final = 12  # longer strings are never integer-encoded
 _TEXTS_MAX: Final = 4096
 _score: Final = itemgetter(0)
 _member: Final = itemgetter(1)
 
 
 class Marks(Enum):
-    """What is written of the use of keys: what the eviction policy goes by."""
+    """Which eviction metadata is saved with each key: none, LRU idle time or LFU counter."""
 
     NONE = "none"
     IDLE = "idle"
@@ -75,7 +76,7 @@ class Marks(Enum):
 
 
 class Options(NamedTuple):
-    """How to write a file."""
+    """The settings for writing an RDB file: version, compression, checksum and LRU/LFU data."""
 
     version: int = VERSION_DEFAULT
     compresses: bool = True
@@ -87,7 +88,7 @@ _DEFAULTS: Final = Options()
 
 
 class _Once:
-    """Hands on the first word and no other."""
+    """A callback wrapper that forwards only the first call."""
 
     def __init__(self, report: Callable[[str], None]) -> None:
         self._report = report
@@ -105,11 +106,12 @@ def write(
     on_keys: Callable[[int], None] = lambda count: None,
     on_newer: Callable[[str], None] = lambda what: None,
 ) -> Iterator[bytes]:
-    """A file with this data, in chunks. The data must not change until the last is taken.
+    """Yield an RDB file in chunks. The data must not change until the iterator is exhausted.
 
-    ``on_keys`` gets how many more keys are done. ``on_newer`` is called, once, with
-    something that servers of the wanted version cannot read. It is written all the same: a file
-    that some servers refuse is better than one from which data are missing.
+    ``on_keys`` receives the number of keys written since its last call. ``on_newer`` is called at
+    most once, with a description of content that the requested RDB version does not support. That
+    content is written anyway: a file that some servers refuse is better than one with missing data.
+    Raises ValueError if the version cannot be written.
     """
     if not VERSION_MIN <= options.version <= VERSION_MAX:
         raise ValueError(f"cannot write RDB version {options.version}")
@@ -158,7 +160,7 @@ def _keys(
     on_keys: Callable[[int], None],
     on_newer: Callable[[str], None],
 ) -> Iterator[bytes]:
-    """The keys of a database, a thousand at a time."""
+    """Yield the key records of one database, processing 1024 keys at a time."""
     every_plain = options.marks is Marks.NONE
     expires = db.expires.keys()
     names, values = iter(db.data), iter(db.data.values())
@@ -175,7 +177,7 @@ def _keys(
 
 
 def _plain_strings(names: list[bytes], values: list[bytes]) -> bytes | None:
-    """The records of short strings that are no numbers; None if there are others among them."""
+    """Encode a batch of short, non-numeric string keys. Return None if any does not qualify."""
     if any(map(bytes.isdigit, values)) or any(map(bytes.isdigit, names)):
         return None
     parts: list[bytes] = [b""] * (4 * len(names))
@@ -197,10 +199,11 @@ def _records_of(
     options: Options,
     on_newer: Callable[[str], None],
 ) -> Iterator[bytes]:
-    """The records of any keys.
+    """Yield the records of a batch of keys of any type.
 
-    They are collected as strings, each with what leads to it: opcodes, types, counts, scores,
-    whatever comes after the string before. So a thousand strings cost a few calls.
+    The output is collected as strings (``texts``), each with a *lead*: the bytes between it and the
+    previous string, such as opcodes, types, counts and scores. This allows a thousand strings to be
+    encoded with a few calls.
     """
     expires, marks, version = db.expires, options.marks, options.version
     texts: list[bytes] = []
@@ -251,20 +254,21 @@ def _records_of(
 
 
 def _mark(db: Database, name: bytes, marks: Marks) -> bytes:
-    """What is written of the use of a key, in front of it."""
+    """Encode the LRU idle time or LFU counter that precedes a key."""
     if marks is Marks.IDLE:
         return bytes((IDLE,)) + encode_length(db.idle_seconds(name))
     return bytes((FREQUENCY, db.frequency(name)))
 
 
 def _add_elements(value: Any, texts: list[bytes], leads: list[bytes]) -> bytes:
-    """Add the elements of a collection, but for the lead of the first, which is there.
+    """Append a collection's elements to ``texts``, and the bytes before each to ``leads``.
 
-    Returns what leads to the string that comes next.
+    The caller has already appended the first element's lead. Return the bytes that follow the last
+    element, which begin the next lead.
     """
     kind = type(value)
     if kind is ZSet:
-        order = list(value)[::-1]  # from the last: so Redis inserts each at the head
+        order = list(value)[::-1]  # descending, so that Redis inserts each at the skiplist head
         texts += map(_member, order)
         scores = list(map(encode_double, map(_score, order)))
         last = scores.pop()
