@@ -217,7 +217,7 @@ class Simulation:
                 f"{client}; they are on {where}"
                 for where, count in found.unavailable.items()
             )
-            if found.unavailable:
+            if found.unavailable and not self._has_primary(self.clients[client]):
                 outcome.remarks.append(self._outage(self.clients[client], bool(found.lost)))
             if found.split:
                 outcome.remarks.append(
@@ -234,6 +234,11 @@ class Simulation:
             "split-writes": sum(found.split for found in findings.values()),
             "events": self.trace.count,
         }
+
+    def _has_primary(self, client: Client) -> bool:
+        copies = self.checkers.judge.copies.of.values()
+        primaries = (copy.node for copy in copies if copy.is_ready and copy.is_primary)
+        return any(self._succession.serves(node, client) for node in primaries)
 
     def _outage(self, client: Client, has_lost: bool) -> str:
         """Why and for how long a client with acknowledged writes has had no primary."""
