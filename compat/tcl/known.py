@@ -31,4 +31,9 @@ KNOWN: Final[tuple[Known, ...]] = (
         "expects exactly the 72 commands of 7.0; Redis 7.4 has 73, and pyredis adds SENTINEL WHY "
         "and the PRIMARY aliases",
     ),
+    Known(
+        "integration/replication",
+        "replica can handle EINTR if use diskless load",
+        "waits for the log line of Redis' software watchdog, a debugging aid that pyredis lacks",
+    ),
 )

@@ -424,6 +424,10 @@ class Server:
         for connection in writable:
             if connection.session.wire is connection:
                 engine.attend(connection.session, self._send_rest, connection)
+        # As in Redis, a killed connection is closed by the time CLIENT KILL replies.
+        for session in engine.doomed.copy():
+            if session.closing == "now" and session.wire is not None and session is not running:
+                engine.attend(session, self._drop, session.wire)
         writes = sent = 0
         for session in engine.take_output():
             if session.wire is None or session.closing == "now":

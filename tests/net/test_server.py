@@ -454,3 +454,13 @@ def test_whatever_goes_wrong_while_loading_ends_the_server(
     assert made.engine.exit_status == 1
     assert "=== BUG REPORT: loading failed" in said
     assert "ready" not in said
+
+
+def test_a_killed_client_is_closed_before_the_reply_to_client_kill(node: Node) -> None:
+    killer = node.client()
+    for _ in range(50):
+        victim = node.client()
+        assert killer("CLIENT", "KILL", "ID", victim("CLIENT", "ID")) == 1
+        victim.socket.setblocking(False)
+        assert victim.socket.recv(1) == b""
+        victim.close()
