@@ -1,1 +1,1 @@
-"""Sentinel: watches groups of servers, and gives a group a new primary when it has lost its own."""
+"""Sentinel: monitors primaries and their replicas, and promotes a replica when a primary fails."""

@@ -1,10 +1,10 @@
-"""What Sentinel asks its driver to do, beyond the links of ``pyredis.ports.machine``.
+"""The actions that Sentinel asks its driver to perform, and the events that answer them.
 
-The order is a contract, and ``Persist`` is why: a vote must be on disk before the voter tells it,
-or a restart could vote a second time in the same epoch. So whoever performs a ``Persist`` returns
-from it only when the file is safe, and the replies of a command leave after its actions.
+Actions and events for network links are in ``pyredis.ports.machine``.
 
-``Outbox`` collects the actions of one step and numbers the links.
+The driver must perform actions in order. A vote must be on disk before it is sent, or a restarted
+Sentinel could vote twice in one epoch. So the driver completes a ``Persist`` durably before it
+continues, and sends the reply to a command only after that command's actions.
 """
 
 from __future__ import annotations
@@ -20,25 +20,25 @@ if TYPE_CHECKING:
 
 
 class Log(NamedTuple):
-    """A line for the log."""
+    """An action: write a line to the log."""
 
     level: str
     text: str
 
 
 class Publish(NamedTuple):
-    """A message for the clients of this Sentinel that have subscribed to the channel."""
+    """An action: publish a message to this Sentinel's clients that subscribe to the channel."""
 
     channel: str
     message: str
 
 
 class Persist(NamedTuple):
-    """Rewrite the configuration file now, and say in the log what has come of it.
+    """An action: rewrite the configuration file now, and log the result.
 
-    ``lines`` are all of Sentinel's own, each with the option that it stands for (``sentinel
-    monitor``). A line takes the place of an old one of its option; there is none left of those that
-    are not among them.
+    ``lines`` holds all of Sentinel's own lines as ``(option, line)`` pairs; an option is, for
+    example, ``sentinel monitor``. Each line replaces an old line of the same option, and the
+    remaining old Sentinel lines are removed. Redis: ``sentinelFlushConfig``.
     """
 
     lines: Sequence[tuple[str, str]]
@@ -58,33 +58,33 @@ class Resolved(NamedTuple):
 
 
 class RunScript(NamedTuple):
-    """Start a program. Answered by ``ScriptStarted`` and ``ScriptEnded``."""
+    """An action: start a script. Answered by ``ScriptStarted`` and ``ScriptEnded``."""
 
     job: int
     argv: tuple[str, ...]
 
 
 class KillScript(NamedTuple):
-    """End a program that has run for too long, by SIGKILL."""
+    """An action: send SIGKILL to a script that has run for too long."""
 
     job: int
 
 
 class Exit(NamedTuple):
-    """End the process at once, as a crash would: SENTINEL SIMULATE-FAILURE."""
+    """An action: exit at once, as in a crash. Used by SENTINEL SIMULATE-FAILURE."""
 
     status: int
 
 
 class ScriptStarted(NamedTuple):
-    """An event: the program runs, with this process id."""
+    """An event: a script has started with this process ID."""
 
     job: int
     pid: int
 
 
 class ScriptEnded(NamedTuple):
-    """An event: the program has ended, by itself or by a signal; or could not be started."""
+    """An event: a script has exited, was killed by a signal, or could not be started."""
 
     job: int
     status: int
@@ -95,32 +95,36 @@ Action = LinkAction | Log | Publish | Persist | Resolve | RunScript | KillScript
 
 
 class Outbox:
-    """The actions of the present step, and the connections that are in use."""
+    """The queue of pending actions, and the connections in use by their numbers."""
 
     def __init__(self, tls: bool = False) -> None:
-        """``tls`` says whether connections are encrypted."""
+        """Create an empty outbox. With ``tls``, its connections use TLS."""
         self._tls = tls
         self.actions: list[Action] = []
         self.connections: dict[int, Connection] = {}
         self._count = 0
-        self._sends: dict[int, int] = {}  # where the last row of Sends has that of a connection
-        self._sends_end = -1  # where that row ends
+        self._sends: dict[int, int] = {}  # connection -> index of its Send in the last run of Sends
+        self._sends_end = -1  # the index at which that run ends
 
     def take(self) -> list[Action]:
-        """What is to be done, in that order; it is forgotten here."""
+        """Remove and return the pending actions, in order."""
         actions, self.actions = self.actions, []
         self._sends_end = -1
         return actions
 
     def connect(self, connection: Connection, host: str, port: int) -> int:
-        """Ask for a connection; returns its number."""
+        """Queue a ``Connect``, and return the number that identifies the new connection."""
         self._count += 1
         self.connections[self._count] = connection
         self.actions.append(Connect(self._count, host, port, self._tls))
         return self._count
 
     def send(self, number: int, data: bytes) -> None:
-        """Send bytes, together with what is sent there already if only such actions follow that."""
+        """Queue bytes for a connection.
+
+        They are merged into an earlier ``Send`` for that connection if only other ``Send`` actions
+        lie between, so they never overtake a ``Persist``.
+        """
         actions = self.actions
         if self._sends_end != len(actions):
             self._sends.clear()
@@ -132,6 +136,6 @@ class Outbox:
         self._sends_end = len(actions)
 
     def close(self, number: int) -> None:
-        """End a connection; nothing is heard of it any more."""
+        """Queue a ``Close`` for a connection. Later events for it are ignored."""
         if self.connections.pop(number, None) is not None:
             self.actions.append(Close(number))

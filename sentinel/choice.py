@@ -1,34 +1,41 @@
-"""Which replica becomes the primary.
+"""Replica selection: which replica the leader promotes.
 
-A replica is eligible if
+The basis is "Replica selection and priority" in the Sentinel documentation (Redis:
+``sentinelSelectSlave``). A replica is eligible if
 
-1. it is not down, and its command link is open;
+1. it is not SDOWN, and its command link is open;
 2. it has answered a PING within the last five ping periods;
-3. its INFO comes from the current connection, and is fresh: five ping periods if the primary is
-   down, else three INFO periods;
+3. its INFO comes from the current connection, and is no older than five ping periods if the primary
+   is down, or three INFO periods otherwise;
 4. its priority is not 0, which means *never*, and no other server has taken over its address;
 5. it is not empty or foreign (``lineage.py``) while a server with the data may be alive;
-6. it has been connected to the primary, or the primary has been silent for all of down-after. With
-   ``fast-fail``, a replica that starts before its primary would otherwise win with older data;
-7. it has not been without its primary for much longer than we have: ten times down-after more.
+6. it has been connected to the primary, or the primary has been silent for the whole of
+   ``down-after-milliseconds``. With ``fast-fail``, a replica that starts before its primary would
+   otherwise win with older data;
+7. it lost its link to the primary at most ten times ``down-after-milliseconds`` before the primary
+   failed.
 
 If no replica is eligible, SENTINEL FAILOVER waives rules 6 and 7 for a primary that is down, and
-rule 5 if no server with the data answers. A stranded primary (``health.py``) is a candidate too.
+rule 5 if no server with the data answers. A stranded primary (``health.is_stranded``) is a
+candidate too.
 
-Of the eligible servers, the best has the smallest key:
+The eligible servers are sorted by these criteria, the most important first:
 
-1. one that has taken over already: it reports the primary role, and our primary follows it, or we
-   saw its promotion while our primary was down, or it had more data than any replica has. An
-   operator did that, or a failover that lost its leader;
+1. a server that has already taken over, through an operator or a failover whose leader died: it
+   reports the primary role, and our primary follows it, or we saw its promotion while our primary
+   was down, or it had more data than any replica has;
 2. the best evidence that it has the group's data (``lineage.py``);
-3. a replica. Any other server that reports the primary role has writes of its own;
-4. one that is not known to be out of date (``_is_stale``);
-5. the lowest priority;
-6. the largest offset, so that as little as possible is lost;
-7. the smallest run ID, so that all Sentinels would choose the same.
+3. a replica before any other server that reports the primary role, whose data may have diverged;
+4. a server that is not known to be out of date (``_is_stale``);
+5. the lowest priority number;
+6. the largest replication offset, so that as few writes as possible are lost;
+7. the smallest run ID, so that every Sentinel would select the same replica.
 
-INFO is asked as soon as the primary is down, and the choice waits for the answers for a moment
-(``is_informed``): an offset that is ten seconds old would choose by accident.
+INFO is requested as soon as the primary is SDOWN, and the selection waits briefly for the replies
+(``is_informed``), because offsets that are ten seconds old do not show which replica is ahead.
+
+Differs from Redis: it has no eligibility rules 5 and 6, and sorts by criteria 5 to 7 only
+(``compareSlavesForPromotion``). It can therefore promote a replica without the group's data.
 """
 
 from __future__ import annotations
@@ -50,7 +57,7 @@ from sentinel.lineage import (
 if TYPE_CHECKING:
     from sentinel.group import Group
 
-INFO_WAIT_MS: Final = 200  # a replica that needs longer for an INFO is judged by the last one
+INFO_WAIT_MS: Final = 200  # longest wait for a fresh INFO; after that, the previous one is used
 
 
 def objection(group: Group, now_ms: int, replica: Node, is_forced: bool = False) -> str | None:
@@ -71,6 +78,7 @@ def objection(group: Group, now_ms: int, replica: Node, is_forced: bool = False)
         return "an unrelated server seems to have its address"
     if replica is not primary and primary.report.is_primary and replica.is_same(primary):
         return "it is the primary under another name"
+    # Differs from Redis: every other server would copy this replica, and lose the group's data.
     if not has_data(group, replica) and (keeper := _keeper(group, now_ms, replica, is_forced)):
         what = "is empty" if standing(group, replica) is Standing.EMPTY else "has foreign data"
         return f"it {what}, and {keeper.name} may have the group's data"
@@ -83,7 +91,10 @@ def is_lost(group: Group, now_ms: int, node: Node) -> bool:
 
 
 def _has_reported(node: Node, since_ms: int) -> bool:
-    """Return whether an INFO has come since then. An older connection may be to another process."""
+    """Return whether an INFO has arrived since ``since_ms``, on the current connection.
+
+    An earlier connection may have led to another process.
+    """
     return node.info_ms is not None and node.info_ms >= max(since_ms, node.link.commands.since_ms)
 
 
@@ -111,20 +122,21 @@ def _outdated(group: Group, now_ms: int, replica: Node) -> str | None:
         lost_ms = min(lost_ms, primary.role_since_ms - group.shared.periods.info_ms)
     if primary.is_rebooting:
         lost_ms = min(lost_ms, primary.link.pong_ms)
+    # Redis' limit. The time since the primary failed is not the replica's fault, so it is added.
     if report.link_down_ms > now_ms - lost_ms + 10 * down_after_ms:
         return f"it has been without its primary for {report.link_down_ms // 1000} seconds"
     return None
 
 
 def has_taken_over(group: Group, replica: Node) -> bool:
-    """Whether a replica is the primary by now, though no failover that we know of made it so."""
+    """Return whether a replica has become the primary without a failover that we know of."""
     if not replica.report.is_primary or not has_data(group, replica):
         return False
     return replica is group.successor or replica.has_risen or _had_most(group, replica)
 
 
 def _had_most(group: Group, promoted: Node) -> bool:
-    """Whether it had the data of all other replicas when it became a primary, and more."""
+    """Return whether a server was ahead of all replicas, in one history, at its promotion."""
     replid, offset = promoted.report.copied
     others = [each.report.copied for each in _rivals(group) if not each.report.is_primary]
     return bool(others) and all(its_id == replid and end < offset for its_id, end in others)
@@ -146,7 +158,7 @@ def _is_stale(group: Group, replica: Node) -> bool:
 
 
 def sort_key(group: Group, replica: Node) -> tuple[int | str, ...]:
-    """Return the key by which the smallest candidate is the best; a missing run ID comes last."""
+    """Return a candidate's sort key; the smallest is the best. A missing run ID sorts last."""
     report = replica.report
     return (
         not has_taken_over(group, replica),
@@ -177,7 +189,9 @@ def candidates(
 
 
 def ranking(group: Group, now_ms: int, eligible: list[Node]) -> list[str]:
-    """Describe the ``eligible`` servers in their order, and why the other replicas are not."""
+    """Return lines for SENTINEL WHY: the ``eligible`` servers in order, then the others with
+    reasons.
+    """
     lines = []
     for rank, node in enumerate(eligible, 1):
         report = node.report
@@ -196,7 +210,7 @@ def ranking(group: Group, now_ms: int, eligible: list[Node]) -> list[str]:
 
 
 def is_informed(group: Group, now_ms: int, since_ms: int) -> bool:
-    """Whether all replicas that can answer have sent an INFO since that instant."""
+    """Return whether every responsive replica has sent an INFO since ``since_ms``."""
     return all(
         _has_reported(replica, since_ms)
         for replica in group.replicas.values()

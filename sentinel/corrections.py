@@ -1,22 +1,21 @@
-"""Outside a failover: servers that are not what the group's configuration says.
+"""Reconfiguration of servers that contradict the group's configuration, outside a failover.
 
-    a replica says that it is a primary              --> follow ours      +convert-to-slave
-    a replica follows another than our primary       --> follow ours      +fix-slave-config
+    a replica reports the primary role    --> SLAVEOF our primary    +convert-to-slave
+    a replica follows a different server  --> SLAVEOF our primary    +fix-slave-config
 
-It may be us who are wrong: a later election may have decided otherwise, and we will hear of it by a
-hello soon. So this has to last: for four hello periods in the first case, for
-``failover-timeout`` in the second, during which some other leader may be at work. And our primary
-must look sane: up, a primary by its own word, with a fresh INFO.
+Our own configuration may be the stale one: a later election may have changed it, and its hello
+message may be on the way. So the mismatch must persist: for four hello periods in the first case,
+and for ``failover-timeout`` in the second, because another leader may still be reconfiguring
+replicas. Our primary must also look healthy (``is_sane``). Redis applies these rules in
+``sentinelRefreshInstanceInfo``; see "Sentinel reconfiguration of instances outside the failover
+procedure" in the Sentinel documentation.
 
-There is no such doubt about servers that are out of date: a former primary that has not been a
-replica since, or a replica that has come back and looks for a former one. What they believe was
-true before the election that we know of. Each write that such a primary takes is lost, so it gets
-its order at once. Only one Sentinel need do that, and each time clients are disconnected: the first
-in the order does it, the others look again a moment later (``election.place``).
-
-This requires that we are in touch with a majority of the Sentinels (``is_current``).
-
-Differs from Redis: it waits in that case too, for about ten seconds.
+Differs from Redis: there is no wait for a server whose state predates the last failover
+(``is_outdated``), provided that we are in contact with a majority of the Sentinels
+(``is_current``). That is a former primary that has not been a replica since, or a returning replica
+that still follows a former primary. Every write that such a primary accepts is lost, and Redis lets
+that go on for about ten seconds. Each SLAVEOF disconnects clients, so only the first-ranked
+Sentinel (``election.place``) acts at once; the others check again shortly after.
 """
 
 from __future__ import annotations
@@ -35,7 +34,11 @@ if TYPE_CHECKING:
 
 
 def correct(group: Group, now_ms: int) -> int:
-    """Put right whoever has been wrong for long enough; returns when the next will have."""
+    """Send SLAVEOF to each server that has been misconfigured for long enough.
+
+    Return the next deadline.
+    """
+    # Never point servers at a primary that is being replaced, or that may have been.
     if group.failover.is_active or not is_sane(group, now_ms):
         return NEVER
     next_ms = NEVER
@@ -51,7 +54,7 @@ def correct(group: Group, now_ms: int) -> int:
             continue
         known_ms = max(group.switched_ms, node.corrected_ms, node.link.commands.since_ms)
         if node.is_down or node.info_ms is None or node.info_ms <= known_ms:
-            continue  # what it was then is no news
+            continue  # its last INFO may be out of date
         if node.report.is_primary:
             since_ms, wait_ms = node.role_since_ms, 4 * group.shared.periods.hello_ms
             event = "+convert-to-slave"
@@ -60,6 +63,7 @@ def correct(group: Group, now_ms: int) -> int:
             event = "+fix-slave-config"
         else:
             continue
+        # Differs from Redis: we know the failover that explains the mismatch, so we need not wait.
         if is_outdated(group, node) and is_current(group, now_ms):
             wait_ms = TURN_MS * place(group, now_ms)
         at_ms = max(since_ms, node.up_since_ms) + wait_ms
@@ -82,7 +86,10 @@ def _awaits_lookup(group: Group, node: Node) -> bool:
 
 
 def is_sane(group: Group, now_ms: int) -> bool:
-    """Whether the primary is what we take it for."""
+    """Return whether the primary is up and has recently reported the primary role.
+
+    Redis: ``sentinelMasterLooksSane``.
+    """
     primary = group.primary
     return (
         primary.report.is_primary
@@ -94,9 +101,10 @@ def is_sane(group: Group, now_ms: int) -> bool:
 
 
 def is_current(group: Group, now_ms: int) -> bool:
-    """Return whether we would know of a later election: a majority has just sent its hellos.
+    """Return whether a majority of the Sentinels, counting this one, has recently sent a hello.
 
-    A Sentinel that was cut off may have missed the promotion of the server that it calls outdated.
+    If so, we would know of a later election. A Sentinel that was cut off may have missed the
+    promotion of the very server that it considers outdated.
     """
     since_ms = now_ms - group.shared.periods.hello_ms * 5 // 4
     heard = 1 + sum(peer.heard_ms >= since_ms for peer in group.peers.values())
@@ -104,7 +112,11 @@ def is_current(group: Group, now_ms: int) -> bool:
 
 
 def is_outdated(group: Group, node: Node) -> bool:
-    """Whether what a replica believes was true before the last switch, and no leader is at work."""
+    """Return whether a server's role, or the primary that it follows, predates the last failover.
+
+    A replica qualifies only if it has come back since the switch. The others are left to the
+    leader.
+    """
     if node.report.is_primary:
         return node.is_deposed
     followed = group.find(*node.report.primary)

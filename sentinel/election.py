@@ -1,26 +1,29 @@
-"""Who leads the failover: one Sentinel in an epoch, chosen by the others.
+"""Leader election: the Sentinels choose at most one of them per epoch to run the failover.
 
-    the primary is objectively down
-        --our turn--> a new epoch, our own vote, a request to every peer (failover.py: wait_start)
-        --a majority, and the quorum--> leader
-        --another has it, or nobody can have it any more--> not elected
+    the primary is ODOWN
+        --election delay--> new epoch, vote for ourselves, ask every peer (failover.py: wait_start)
+        --votes from a majority, and at least ``quorum``--> leader
+        --another candidate wins, or none can win any more--> not elected
 
-**Turns.** All Sentinels see a crash in the same millisecond. If all asked for votes at once, each
-would have voted for itself, and nobody would win. So those that are alive are ordered by their ids,
-and the place in this order is the delay: the first starts at once, the second some 50 ms later if
-no request has come by then. The order moves on by one with each epoch, so that nobody who is stuck
-stays the first. Redis' Sentinels do not know this order, and have no place in it. If two ask at the
-same time all the same (their views may differ), the third decides; and if the votes are split for
-good, which shows as soon as the last answer is in, the next epoch begins after a random time that
-doubles with each split.
+``votes.py`` lists when a vote is refused; ``votes_needed`` explains why a majority is required.
 
-**Patience.** A voter leaves the failover to the leader for as long as that leader is at work, and
-for twice ``failover-timeout`` at most. It asks the leader with SENTINEL MASTER, which Redis'
-Sentinels answer too. So an attempt that has failed, or whose leader is down, delays no later one.
-No Sentinel starts while too few are alive to elect a leader: that would only use up epochs.
+**Election delay.** All Sentinels detect a crash at almost the same instant. If all became
+candidates at once, each would vote for itself and none would win. Raft avoids this with random
+timeouts. Here the responsive Sentinels are ranked by ID, and the rank sets the delay: the first
+starts at once, the second 50 ms later unless it has received a vote request by then, and so on. The
+ranking rotates with each epoch, so a stuck Sentinel does not stay first. Redis' Sentinels do not
+know this scheme and are not ranked. Views can differ, so two candidates may still start together;
+the other voters then decide. A split vote is detected as soon as the last reply arrives, and the
+next election starts after a random backoff whose range doubles with each split.
 
-Differs from Redis: it starts at its next tick, waits for the election timeout after a split vote
-(10 s), and then for twice ``failover-timeout`` (6 minutes), however the attempt has ended.
+**Waiting for the leader.** After granting a vote, a Sentinel starts no failover of its own while
+the leader's is in progress, for at most twice ``failover-timeout``. It polls the leader with
+SENTINEL MASTER, which Redis' Sentinels answer too. So an attempt that has failed, or whose leader
+is down, does not delay the next one.
+
+Differs from Redis: a Redis Sentinel starts at its next timer tick. After a split vote it waits for
+the election timeout (10 s). However an attempt has failed, it starts the next one only after twice
+``failover-timeout`` (6 minutes by default).
 """
 
 from __future__ import annotations
@@ -40,23 +43,31 @@ from sentinel.votes import Ballot, Record, may_grant
 if TYPE_CHECKING:
     from sentinel.group import Group
 
-TURN_MS: Final = 50  # enough for a vote to be written to disk and sent
-SPLITS_MAX: Final = 5  # ... the random part of the delay grows no more after so many
+TURN_MS: Final = 50  # election delay per rank: enough to save a vote and send the request
+SPLITS_MAX: Final = 5  # doublings of the random backoff after split votes
 FAILURES_MAX: Final = 20  # doublings of the backoff after failed promotions
 PROBE_DELAY_MS: Final = 50  # most failovers end before their leader is asked about them
 SETTLE_MS: Final = 200  # lets a primary answer again after a failed switch has paused it
-FORCED_STEPS: Final = 1000
-TWIN_STEPS: Final = 1 << 20
-DESYNC_MS: Final = 1000  # Redis' random part of the time until the next attempt
+FORCED_STEPS: Final = 1000  # a forced failover without a majority skips at least this many epochs
+TWIN_STEPS: Final = 1 << 20  # range of the random epoch increment; see ``epoch_step``
+DESYNC_MS: Final = 1000  # jitter on the wait for a leader (Redis: SENTINEL_MAX_DESYNC)
 
 
 def living(group: Group, now_ms: int) -> list[Peer]:
-    """The peers that can vote."""
+    """Return the peers that are responsive, and so can be expected to vote."""
     return [peer for peer in group.peers.values() if responds(group, now_ms, peer)]
 
 
 def votes_needed(group: Group) -> int:
-    """How many votes make a leader. All known Sentinels count as voters, dead or alive."""
+    """Return how many votes elect a leader: a majority of all known Sentinels, at least ``quorum``.
+
+    The quorum only decides when the primary is ODOWN. Even with a quorum of 1, the leader needs a
+    majority: any two majorities share a voter, and that voter votes once per epoch, so an epoch has
+    at most one leader. Otherwise both sides of a network partition could promote a replica.
+
+    Unreachable Sentinels count too; if they did not, each side would be a majority of itself.
+    Redis: ``sentinelGetLeader``.
+    """
     return max(majority(len(group.peers) + 1), group.settings.quorum)
 
 
@@ -70,7 +81,10 @@ def epoch_of(group: Group) -> int:
 
 
 def place(group: Group, now_ms: int) -> int:
-    """Our place in the order for the next epoch; 0 is the first."""
+    """Return this Sentinel's rank for the next election; rank 0 starts first.
+
+    Only responsive pyredis Sentinels are ranked. The order is by ID, rotated by the epoch.
+    """
     my_id = group.shared.settings.my_id
     others = [peer.run_id for peer in living(group, now_ms) if peer.link.is_ours]
     row = sorted([my_id, *others])
@@ -81,7 +95,10 @@ def place(group: Group, now_ms: int) -> int:
 
 
 def wait_for(group: Group, now_ms: int, leader: str) -> None:
-    """Leave the failover to the Sentinel with that ID."""
+    """Start no failover while the Sentinel with the ID ``leader`` is running its own.
+
+    The wait is limited to twice ``failover-timeout`` plus jitter, which is how long Redis waits.
+    """
     turn = group.turn
     turn.leader, turn.voted_ms, turn.probed_ms = leader, now_ms, now_ms + PROBE_DELAY_MS
     turn.free_ms = now_ms + 2 * group.settings.failover_timeout_ms
@@ -89,7 +106,10 @@ def wait_for(group: Group, now_ms: int, leader: str) -> None:
 
 
 def watch_leader(group: Group, now_ms: int) -> int:
-    """Ask the awaited leader whether it is still at work; return when to look again."""
+    """Poll the leader that we wait for, and stop waiting if it is down. Return the next deadline.
+
+    Differs from Redis: its voters wait for the full time, whatever happens to the leader.
+    """
     turn, periods = group.turn, group.shared.periods
     if not turn.leader:
         return NEVER
@@ -99,7 +119,7 @@ def watch_leader(group: Group, now_ms: int) -> int:
     else:
         end_ms = now_ms if peer.is_down else turn.free_ms
     if end_ms <= now_ms:
-        if peer is not None and peer.is_down:  # it cannot end a pause that it has ordered
+        if peer is not None and peer.is_down:  # it cannot lift its own CLIENT PAUSE any more
             orders.resume_writes(group.primary)
         _stop_waiting(group, now_ms, now_ms)
         return NEVER
@@ -120,7 +140,11 @@ def _probed(group: Group, voted_ms: int, now_ms: int, reply: Reply) -> None:
 
 
 def is_idle(group: Group, reply: Any) -> bool:
-    """Return whether a reply to SENTINEL MASTER shows no failover, and no result that we lack."""
+    """Return whether a peer's reply to SENTINEL MASTER shows that waiting for it is pointless.
+
+    That is so if the peer does not monitor the group, or if it has no failover in progress and no
+    config epoch newer than ours.
+    """
     if isinstance(reply, Failure):
         return "No such" in reply
     if not isinstance(reply, list) or not all(isinstance(each, bytes) for each in reply):
@@ -142,7 +166,7 @@ def _stop_waiting(group: Group, now_ms: int, free_ms: int) -> None:
 
 
 def draw_turn(group: Group, now_ms: int) -> None:
-    """Take our place in the order; after a split vote, with a random delay."""
+    """Set our election delay: ``TURN_MS`` per rank, plus a random backoff after split votes."""
     splits = group.turn.splits
     delay_ms = group.shared.rng.randrange(TURN_MS << min(splits, SPLITS_MAX)) if splits else 0
     group.turn.start_ms = now_ms + place(group, now_ms) * TURN_MS + delay_ms
@@ -157,14 +181,21 @@ def back_off(group: Group, now_ms: int) -> None:
 
 
 def start_failover(group: Group, now_ms: int) -> int:
-    """Start a failover when it is our turn; returns when to look again."""
+    """Start a failover if the primary is ODOWN and all delays have passed. Return the next
+    deadline.
+
+    Redis: ``sentinelStartFailoverIfNeeded``.
+    """
     turn = group.turn
     if not group.primary.is_down:
         turn.forget_outage()
     if group.odown_since_ms is None or group.failover.is_active:
         return NEVER
+    # Differs from Redis: an election that cannot be won is not started. It would only use up
+    # epochs.
     if 1 + len(living(group, now_ms)) < votes_needed(group):
         return NEVER  # a peer that returns wakes the group
+    # The last attempt found no replica to promote; another would end the same way.
     if turn.waits_for_replica and not candidates(group, now_ms):
         turn.start_ms = 0
         return NEVER  # an INFO that changes this wakes the group
@@ -172,7 +203,7 @@ def start_failover(group: Group, now_ms: int) -> int:
     if free_ms > now_ms:
         _log_delay(group, now_ms, free_ms)
         return free_ms
-    if turn.start_ms < free_ms:
+    if turn.start_ms < free_ms:  # no election delay has been set for this attempt yet
         draw_turn(group, now_ms)
     if turn.start_ms > now_ms:
         return turn.start_ms
@@ -189,9 +220,10 @@ def _log_delay(group: Group, now_ms: int, free_ms: int) -> None:
 
 
 def is_first_candidate(group: Group) -> bool:
-    """Whether, of those who have votes in the epoch of our failover, we have the smallest id.
+    """Return whether our ID is the smallest among the candidates with votes in our failover's
+    epoch.
 
-    A forced failover needs no majority; this tells which of two goes on.
+    A forced failover needs no majority, so this breaks the tie between two simultaneous ones.
     """
     return all(group.shared.settings.my_id <= leader for leader in _votes(group))
 
@@ -207,11 +239,13 @@ def epoch_step(group: Group) -> int:
 
 
 def forced_epoch(group: Group) -> int:
-    """The epoch for a forced failover that has no majority.
+    """Return an epoch for a forced failover that has not won a majority.
 
-    It is far ahead, as others may be voting in the next ones. Divided by the number of Sentinels it
-    leaves our place among their ids, so two that know the same Sentinels never take the same one.
-    For those that do not, the step is random.
+    Without a majority, nothing reserves an epoch for one leader, so the choice must avoid
+    collisions. The epoch is far ahead, because other Sentinels may be voting in the next ones.
+    Modulo the number of Sentinels it equals the index of our ID, so two Sentinels that know the
+    same peers never choose the same epoch. A random offset makes a collision unlikely for those
+    that do not.
     """
     shared = group.shared
     ids = sorted([shared.settings.my_id, *group.peers])
@@ -219,11 +253,18 @@ def forced_epoch(group: Group) -> int:
     return epoch + (ids.index(shared.settings.my_id) - epoch) % len(ids)
 
 
-# Asking
+# Requesting opinions and votes
 
 
 def ask(group: Group, now_ms: int) -> int:
-    """Ask the peers whether the primary is down, and for their votes; returns when to go on."""
+    """Send SENTINEL IS-MASTER-DOWN-BY-ADDR to the peers that are due. Return the next deadline.
+
+    The command asks whether the peer sees the primary as SDOWN. During our own failover it also
+    requests the peer's vote. Redis: ``sentinelAskMasterStateToOtherSentinels``.
+
+    Differs from Redis: it repeats the request once a second. Here the interval starts short and
+    backs off to that period.
+    """
     since_ms = group.primary.down_since_ms
     if since_ms is None:
         if not group.failover.is_active:
@@ -255,6 +296,7 @@ def _ask(group: Group, now_ms: int, peer: Peer) -> None:
         group.host_of(primary),
         str(primary.port),
         str(epoch if is_request else shared.epoch),
+        # An ID requests a vote; "*" asks only whether the primary is down.
         shared.settings.my_id if is_request else "*",
         on_reply=partial(_answered, group, peer, primary, epoch if is_request else 0),
     )
@@ -263,9 +305,13 @@ def _ask(group: Group, now_ms: int, peer: Peer) -> None:
 def _answered(
     group: Group, peer: Peer, primary: object, epoch: int, now_ms: int, reply: Any
 ) -> None:
-    """A peer has said how it sees the primary, and whom it has given its last vote."""
+    """Record a peer's reply: ``[is_down, ID that it last voted for or "*", epoch of that vote]``.
+
+    ``epoch`` is the epoch in which we requested a vote, or 0 if we requested none. Redis:
+    ``sentinelReceiveIsMasterDownReply``.
+    """
     if primary is not group.primary or not _is_answer(reply):
-        return  # it was about another, or says nothing
+        return  # the reply is about a former primary, or is malformed
     is_down, leader, leader_epoch = reply
     peer.answered_ms = now_ms
     peer.says_down = is_down == 1
@@ -285,18 +331,26 @@ def _is_answer(reply: Reply) -> bool:
     return isinstance(reply, list) and list(map(type, reply)) == [int, bytes, int]
 
 
-# Being asked
+# Answering requests
 
 
 def vote(group: Group, now_ms: int, epoch: int, candidate: str) -> Ballot:
-    """Answer a request for our vote: by that vote, or by the one given before."""
+    """Handle a vote request. Return the new vote if it is granted, otherwise the previous one.
+
+    ``votes.py`` lists the reasons for a refusal. Redis: ``sentinelVoteLeader``.
+    """
     shared = group.shared
+    # Differs from Redis: a huge epoch is refused, because it would leave none for later elections.
     if not shared.admits_epoch(epoch):
         return group.ballot
+    # As with a term in Raft, a greater epoch is adopted whether or not the vote is granted.
     is_news = shared.adopt_epoch(epoch)
+    # One vote per epoch, first come, first served.
+    # Differs from Redis: an active leader grants no vote; a second leader could undo its work.
     is_granted = may_grant(group.ballot, epoch_of(group), epoch) and not group.failover.is_leading
     if is_granted:
         cast_vote(group, candidate, epoch)
+        # A failover of our own would now only compete with the candidate's.
         wait_for(group, now_ms, candidate)
     if is_news:
         shared.save()
@@ -304,6 +358,7 @@ def vote(group: Group, now_ms: int, epoch: int, candidate: str) -> Ballot:
     if is_granted:
         group.tell("warning", "+vote-for-leader", f"{candidate} {epoch}")
         if group.failover.is_active:
+            # We were a candidate in an earlier epoch, which this election supersedes.
             group.failover.not_elected(now_ms)
     group.record(Record(shared.settings.my_id, candidate, epoch, group.ballot))
     group.wake()
@@ -330,10 +385,11 @@ def withdraw_vote(group: Group) -> None:
 
 
 def ask_again(group: Group, now_ms: int) -> None:
-    """A peer has asked about the primary, so it sees it down as well: ask again what it thinks.
+    """Make our requests to the peers due now, because a peer has just asked about the primary.
 
-    The time between two questions grows with the time that the matter has lasted, so two Sentinels
-    that agree with each other but are too few do not ask each other for ever.
+    A peer normally asks because it sees the primary as SDOWN, so a new round may reach the quorum.
+    The minimum interval grows with the duration of the outage. Otherwise two Sentinels that agree,
+    but are fewer than the quorum, would trigger each other's requests without pause.
     """
     since_ms = group.primary.down_since_ms
     if since_ms is None or group.odown_since_ms is not None:
@@ -354,13 +410,15 @@ def _votes(group: Group) -> list[str]:
 
 
 def count(group: Group, now_ms: int) -> str | None:
-    """The leader in the epoch of our failover.
+    """Count the votes in the epoch of our failover (Redis: ``sentinelGetLeader``).
 
-    Returns its id, None while that is open, and "" if there can be none any more.
+    Return the winner's ID, None while the election is undecided, or "" for a split vote, in which
+    no candidate can win any more.
     """
     epoch, votes, needed = group.failover.epoch, _votes(group), votes_needed(group)
     leader = winner(votes, needed)
     if leader is None:
+        # Differs from Redis: a split is detected from the replies, not by the election timeout.
         outstanding = sum(peer.answered_epoch < epoch for peer in living(group, now_ms))
         return "" if is_split(votes, outstanding, needed) else None
     return leader

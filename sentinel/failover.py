@@ -1,35 +1,37 @@
-"""The failover, as its leader goes through it.
+"""The failover state machine, which a candidate and then the elected leader runs.
 
-The table ``TRANSITIONS`` has all moves there are, and ``Failover._move`` is the only one to change
-the state; ``diagram`` draws the table for the README. The values of ``State`` are what SENTINEL
-MASTER shows as ``failover-state``.
+``TRANSITIONS`` lists every transition, and only ``Failover._move`` changes the state. The values of
+``State`` are what SENTINEL MASTER shows as ``failover-state``. Redis:
+``sentinelFailoverStateMachine``.
 
-    wait_start            ask for votes, until one Sentinel has a majority (election.py)
-    select_slave          wait for a fresh INFO of the replicas, then choose (choice.py)
-    send_slaveof_noone    order the chosen one to be a primary
-    wait_promotion        ask it for INFO until it says that it is one
-    reconf_slaves         have the others follow it, ``parallel-syncs`` at a time
+    wait_start            request votes until one candidate has a majority (election.py)
+    select_slave          wait for a fresh INFO from the replicas, then select one (choice.py)
+    send_slaveof_noone    send SLAVEOF NO ONE to the selected replica, the *target*
+    wait_promotion        poll the target with INFO until it reports the primary role
+    reconf_slaves         point the other replicas at it, ``parallel-syncs`` at a time
 
-The new primary counts from the moment it says so: its address and the epoch of the election go to
-disk, then to everybody as a hello; nothing can undo it but a later election. Before that moment a
-replica that is lost, restarts or rejects the order is replaced by the next best, and any other
-trouble ends the attempt.
+The failover commits when the target reports the primary role. Its address and the epoch of the
+election are saved, then announced in hello messages; only a later election can undo that. Before
+this point, a target that is lost, restarts or rejects the command is replaced by the next best
+replica, and any other problem aborts the attempt.
 
-**Coordinated** (SENTINEL FAILOVER name COORDINATED): the old primary is well and hands over by its
-own FAILOVER command. It holds writes back until the replica has everything, so none is lost. If it
-refuses or does not come to its end in time, it stays the primary; if it dies on the way, the
-failover goes on as an ordinary one. Once it follows the replica, the switch is complete, even if
-that replica has died since: an ordinary failover then replaces the replica.
+There are two manual variants. On a first reading, skip the branches for ``is_coordinated`` and
+``is_forced``.
 
-**Forced** (SENTINEL FAILOVER name): it takes place though there is no majority for it. Votes are
-asked for all the same, since two operators may ask two Sentinels at once, and an epoch must belong
-to one of them. Without a majority the epoch is one that no other would take (``forced_epoch``).
-If the old primary is well it holds writes back until the replica has caught up.
+**Coordinated** (SENTINEL FAILOVER name COORDINATED): the old primary is healthy and hands over with
+its own FAILOVER command. It pauses writes until the target has caught up, so none is lost. If it
+refuses or times out, it stays the primary; if it dies meanwhile, the failover continues as an
+ordinary one. Once it follows the target, the switch is complete, even if the target has died since:
+an ordinary failover then replaces the target.
 
-Departures from Redis: the switch is published as soon as it is a fact, not when the last replica
-follows (its full sync may take minutes); the old primary is ordered at once to follow the new one,
-even if it does not answer. One that is frozen reads that first when it wakes, before it takes
-writes.
+**Forced** (SENTINEL FAILOVER name): proceeds even without a majority. Votes are still requested,
+because two operators may ask two Sentinels at once, and an epoch must have only one leader. Without
+a majority it takes an epoch that no other Sentinel would (``election.forced_epoch``). A healthy old
+primary pauses writes until the target has caught up.
+
+Differs from Redis: ``+switch-master`` is published at the promotion, not after the last replica has
+been reconfigured, whose full synchronization may take minutes. The old primary is sent SLAVEOF at
+once, even if it does not answer, so that a frozen one reads it on waking, before it accepts writes.
 """
 
 from __future__ import annotations
@@ -50,15 +52,15 @@ from sentinel.reports import Report, read
 if TYPE_CHECKING:
     from sentinel.group import Group
 
-HAND_OVER_MS: Final = 5000  # clients cannot write meanwhile
-HELLO_MS: Final = 200  # so long others may take to learn of the new primary
-FORCED_MS: Final = 200  # so long a forced failover waits for votes that it can do without
-HOLD_MS: Final = 1000  # so long an old primary that is well holds writes back, at the most
-CRASH_STATUS: Final = 99
+HAND_OVER_MS: Final = 5000  # timeout of a coordinated hand-over, during which writes are paused
+HELLO_MS: Final = 200  # longest wait for the peers to acknowledge the new primary
+FORCED_MS: Final = 200  # how long a forced failover waits for votes before it proceeds without them
+HOLD_MS: Final = 1000  # longest pause of writes in a forced failover
+CRASH_STATUS: Final = 99  # exit status for SENTINEL SIMULATE-FAILURE
 
 
 class State(Enum):
-    """How far it is."""
+    """The state of a failover; ``NONE`` if none is in progress."""
 
     NONE = "none"
     WAIT_START = "wait_start"
@@ -87,11 +89,11 @@ TRANSITIONS: Final[dict[State, dict[str, State]]] = {
     },
     State.RECONF_SLAVES: {"all follow": State.NONE},
 }
-"""What may happen in a state, and where it leads. ``given up`` leads from any to NONE."""
+"""For each state, the next state by event. ``given up`` also leads from any state to NONE."""
 
 
 def diagram() -> str:
-    """The table as a Mermaid diagram."""
+    """Return ``TRANSITIONS`` as the Mermaid diagram that the README shows."""
     lines = ["stateDiagram-v2"]
     for state, moves in TRANSITIONS.items():
         lines += [f"    {state.value} --> {after.value}: {what}" for what, after in moves.items()]
@@ -100,7 +102,7 @@ def diagram() -> str:
 
 @dataclass
 class _Order:
-    """The last order to promote the target, or to hand over to it."""
+    """The state of the last promotion command: SLAVEOF NO ONE, or FAILOVER if coordinated."""
 
     run_id: str = ""  # of the target when it was chosen
     connected_ms: int = 0  # when the connection that carried it was opened
@@ -114,7 +116,7 @@ class _Order:
 
 
 class Failover:
-    """The failover of one group, as far as we lead it or want to."""
+    """This Sentinel's failover attempt for one group, as a candidate or as the leader."""
 
     def __init__(self, group: Group) -> None:
         self.state = State.NONE
@@ -122,24 +124,24 @@ class Failover:
         self.started_ms = 0
         self.is_forced = False
         self.is_coordinated = False
-        self.target: Node | None = None  # the replica that is to be the primary
+        self.target: Node | None = None  # the replica selected for promotion
         self.ranking: list[str] = []  # of the replicas at our last choice, for SENTINEL WHY
         self._group = group
-        self.state_ms = 0  # since when the state is what it is
+        self.state_ms = 0  # when the current state was entered
         self._end_offset: int | None = None  # of the old primary's stream, once that is known
         self.outcome = ""  # how our last attempt ended, for SENTINEL WHY
         self._rejected: dict[Node, str] = {}  # replicas that this attempt failed to promote: why
         self._order = _Order()
-        self._has_clients_to_send = False  # of the old primary: others must know the new one first
+        self._has_clients_to_send = False  # the old primary's clients are yet to be disconnected
 
     @property
     def is_active(self) -> bool:
-        """Whether one is going on."""
+        """Whether an attempt is in progress, including its election."""
         return self.state is not State.NONE
 
     @property
     def is_leading(self) -> bool:
-        """Whether we have been elected, and are at work."""
+        """Whether this Sentinel has won the election and has not finished the failover yet."""
         return self.state not in (State.NONE, State.WAIT_START)
 
     def _move(self, now_ms: int, what: str) -> None:
@@ -158,12 +160,12 @@ class Failover:
         self._group.wake()
 
     def _send_clients(self, now_ms: int) -> None:
-        """Disconnect the clients of the old primary, which ask for the new one then."""
+        """Disconnect the old primary's clients, so that they ask Sentinel for the new address."""
         group = self._group
         if not self._has_clients_to_send or group.former is None:
             return
         self._has_clients_to_send = False
-        if self.is_coordinated:  # it follows already
+        if self.is_coordinated:  # its FAILOVER command has already made it a replica
             orders.send_clients_away(group.former)
             orders.rewrite_config(group.primary)
         else:
@@ -177,7 +179,10 @@ class Failover:
     # Beginning and end
 
     def start(self, now_ms: int, is_forced: bool = False, is_coordinated: bool = False) -> None:
-        """Stand for election in a new epoch, or, if forced, begin without one."""
+        """Become a candidate: start a new epoch, vote for ourselves and make the vote requests due.
+
+        Redis: ``sentinelStartFailover``.
+        """
         group = self._group
         self.started_ms = now_ms
         self.is_forced, self.is_coordinated = is_forced, is_coordinated
@@ -193,7 +198,7 @@ class Failover:
             peer.asked_ms = 0
 
     def _advance_epoch(self, steps: int) -> None:
-        """Have a new epoch, and our own vote in it."""
+        """Advance the current epoch by ``steps``, and vote for ourselves in the new epoch."""
         group, shared = self._group, self._group.shared
         shared.epoch += steps
         self.epoch = shared.epoch
@@ -205,11 +210,11 @@ class Failover:
         group.tell("warning", "+vote-for-leader", f"{group.ballot.leader} {group.ballot.epoch}")
 
     def not_elected(self, now_ms: int) -> None:
-        """Somebody else leads, or nobody."""
+        """Abort the attempt, because another candidate has won or the election has no winner."""
         self._abort(now_ms, "not elected", "not-elected", "this Sentinel was not elected")
 
     def give_up(self, now_ms: int) -> None:
-        """A later election has decided otherwise, or the group was reset."""
+        """Abandon any attempt in progress, because a later election or a reset supersedes it."""
         if self.is_active:
             if self.state is not State.RECONF_SLAVES:
                 self._conclude("was given up for a later election")
@@ -247,10 +252,12 @@ class Failover:
         old = group.former or group.primary
         group.tell(level, name, group.describe(node or old, under=old))
 
-    # The states, one function each; they return when they want the next turn
+    # One method per state. Each returns its next deadline, or NEVER.
 
     def wait_start(self, now_ms: int) -> int:
-        """Count the votes."""
+        """Count the votes, and continue as the leader or abort (Redis:
+        ``sentinelFailoverWaitStart``).
+        """
         group, shared = self._group, self._group.shared
         leader = election.count(group, now_ms)
         limit_ms = min(shared.periods.election_ms, group.settings.failover_timeout_ms)
@@ -260,6 +267,7 @@ class Failover:
         if leader == shared.settings.my_id:
             self._elected(now_ms)
         elif self.is_forced and not leader and election.is_first_candidate(group):
+            # The operator's command needs no majority, but it needs an epoch of its own.
             self._advance_epoch(election.forced_epoch(group) - shared.epoch)
             self._tell_vote()
             self._elected(now_ms)
@@ -280,19 +288,21 @@ class Failover:
         if group.shared.crash_after_election:
             group.shared.outbox.actions.append(Exit(CRASH_STATUS))
         group.event("warning", "+failover-state-select-slave", primary)
-        if not primary.is_down:  # else INFO has been asked already
+        if not primary.is_down:  # otherwise INFO was requested when it became SDOWN
+            # Differs from Redis: pause writes, which would be lost from the promotion on.
             if self.is_forced and primary.link.is_open:
                 orders.hold_writes(primary, HOLD_MS, self._held)
             for node in group.nodes():
                 node.expect_change(now_ms)
 
     def select_slave(self, now_ms: int) -> int:
-        """Choose the replica to promote."""
+        """Select the replica to promote, or abort (Redis: ``sentinelFailoverSelectSlave``)."""
         group = self._group
         since_ms = group.primary.down_since_ms
         if since_ms is None:
             since_ms = self.started_ms
         end_ms = self.state_ms + INFO_WAIT_MS
+        # Offsets from before the failure do not show which replica has the most data.
         if now_ms < end_ms and not is_informed(group, now_ms, since_ms):
             return end_ms
         if group.odown_since_ms is not None:
@@ -302,7 +312,7 @@ class Failover:
         if group.primary.holds_writes and eligible and now_ms < end_ms:
             end_offset = self._end_offset
             if end_offset is None or eligible[0].report.offset < end_offset:
-                return end_ms  # the rest is on its way
+                return end_ms  # the best replica is still catching up with the paused primary
         self.ranking = ranking(group, now_ms, eligible)
         if not eligible and self._rejected:
             reasons = [f"{node.name} {why}" for node, why in self._rejected.items()]
@@ -320,13 +330,17 @@ class Failover:
         return NEVER
 
     def send_slaveof_noone(self, now_ms: int) -> int:
-        """Have the replica promoted: by itself, or by the old primary."""
+        """Send SLAVEOF NO ONE to the target or, if coordinated, FAILOVER TO to the old primary.
+
+        Redis: ``sentinelFailoverSendSlaveOfNoOne``.
+        """
         group, target = self._group, self.target
         assert target is not None
         if self.is_coordinated and group.odown_since_ms is not None:
             return self._choose_again(now_ms, "old primary lost")
         if self._is_gone(now_ms, target):
             return self._choose_again(now_ms, "replica lost")
+        # The command needs an open link; as in Redis, wait for one up to failover-timeout.
         asked = group.primary if self.is_coordinated else target
         end_ms = self.state_ms + group.settings.failover_timeout_ms
         if not asked.link.is_open:
@@ -347,9 +361,17 @@ class Failover:
         return NEVER
 
     def wait_promotion(self, now_ms: int) -> int:
-        """Wait until the replica says that it is a primary."""
+        """Wait until the target's INFO reports the primary role.
+
+        Redis detects this in ``sentinelRefreshInstanceInfo``.
+
+        Differs from Redis: it waits for ``failover-timeout`` and then aborts. Here a target that is
+        lost or rejects the command is replaced by the next best replica at once.
+        """
         group, target, order = self._group, self.target, self._order
         assert target is not None
+        # The run ID must be unchanged: a replica that restarts may report the primary role too,
+        # without the data for which it was selected.
         is_fresh = (target.info_ms or 0) >= self.state_ms and target.run_id == order.run_id
         if (is_fresh and target.report.is_primary) or self._has_handed_over(target):
             self._promoted(now_ms, target)
@@ -358,11 +380,13 @@ class Failover:
             return self._wait_hand_over(now_ms, target)
         if self._is_gone(now_ms, target):
             return self._choose_again(now_ms, "replica lost")
-        if order.has_result(target):
+        if order.has_result(target):  # it has processed the command, and is still a replica
             why = f"replied: {target.refusal}" if target.refusal else "is still a replica"
             self._rejected[target] = why
             return self._choose_again(now_ms, "replica lost")
         timeout_ms, connected_ms = group.settings.failover_timeout_ms, target.link.commands.since_ms
+        # An INFO on a newer connection still shows a replica: the command was lost with the old
+        # one.
         is_order_lost = target.link.is_open and order.connected_ms < connected_ms < (
             target.info_ms or 0
         )
@@ -401,12 +425,18 @@ class Failover:
         return self._fail(now_ms, "too late", f"{target.name} {why}")
 
     def reconf_slaves(self, now_ms: int) -> int:
-        """Have the other replicas follow the new primary, so many at a time as may sync at once."""
+        """Point the other replicas at the new primary, at most ``parallel-syncs`` at a time.
+
+        A replica that synchronizes may be unable to serve reads, so the limit keeps the others
+        available. Redis: ``sentinelFailoverReconfNextSlave`` and ``sentinelFailoverDetectEnd``.
+        """
         group, periods = self._group, self._group.shared.periods
-        if group.odown_since_ms is not None:  # the new one is lost as well: begin anew
+        if group.odown_since_ms is not None:  # the new primary has failed too: allow a new failover
             self._move(now_ms, "given up")
             return NEVER
         if self._has_clients_to_send:
+            # Disconnected clients may ask any Sentinel, so the peers must know the new address
+            # first.
             late_ms = self.state_ms + HELLO_MS
             others = election.living(group, now_ms)
             if now_ms < late_ms and any(peer.acknowledged_epoch < self.epoch for peer in others):
@@ -427,7 +457,7 @@ class Failover:
         for node in left:
             if node.reconf is Reconf.SENT:
                 late_ms = node.reconf_ms + periods.reconf_timeout_ms
-                if late_ms <= now_ms:  # corrections.py will see to it
+                if late_ms <= now_ms:  # free its place; corrections.py reconfigures it later
                     node.reconf = Reconf.DONE
                     self.report("notice", "-slave-reconf-sent-timeout", node)
                     group.wake()
@@ -438,10 +468,10 @@ class Failover:
             self._redirect(now_ms, node, "+slave-reconf-sent")
         return next_ms
 
-    # What they have in common
+    # Helpers of the states
 
     def _held(self, now_ms: int, reply: Any) -> None:
-        """The old primary has reported where its stream ends, now that writes wait."""
+        """Record the old primary's final offset, from the INFO that follows the pause."""
         if isinstance(reply, bytes):
             self._end_offset = read(reply).offset
             self._group.wake()
@@ -488,7 +518,7 @@ class Failover:
         return NEVER
 
     def _promoted(self, now_ms: int, target: Node) -> None:
-        """There is a new primary."""
+        """Commit the failover: the target becomes the primary, and our epoch the config epoch."""
         group, old = self._group, self._group.primary
         self._report_target("warning", "+promoted-slave", target)
         self._order = _Order()
@@ -503,6 +533,7 @@ class Failover:
         self._move(now_ms, "it is a primary")
         target.is_promoted = False
         group.event("warning", "+failover-state-reconf-slaves", group.primary)
+        # Differs from Redis: +switch-master is published now, not after reconf_slaves.
         group.switch(now_ms, target.host, target.port, self.epoch)
         if group.shared.crash_after_promotion:
             group.shared.outbox.actions.append(Exit(CRASH_STATUS))
@@ -512,7 +543,7 @@ class Failover:
             self._send_clients(now_ms)
 
     def _redirect(self, now_ms: int, node: Node, event: str) -> None:
-        """Have a server follow the new primary."""
+        """Point a connected member at the new primary with SLAVEOF, and publish ``event``."""
         group = self._group
         if not node.link.is_open or not is_own_replica(group, node):
             return
@@ -543,6 +574,6 @@ _STEPS: Final = {
 
 
 def advance(group: Group, now_ms: int) -> int:
-    """Do what the present state asks for; returns when to go on."""
+    """Run the current state of the group's failover, if there is one. Return the next deadline."""
     failover = group.failover
     return _STEPS[failover.state](failover, now_ms) if failover.is_active else NEVER

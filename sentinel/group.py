@@ -1,15 +1,15 @@
-"""A group: one primary with its replicas, and the Sentinels that watch it with us.
+"""A group: one primary, its replicas, and the other Sentinels that monitor it.
 
-The group owns its members and what has been agreed about them. What follows from it is decided by
-the rules in the other files; each is a function of the group and the time:
+Redis calls this a *master* and identifies it by the master name. ``Group`` holds the state; the
+decisions are made by the rules in other modules, each a function of the group and the time:
 
-    upkeep.py       keep the links alive, ask INFO, say hello
-    health.py       who is down in our view, and whether enough others agree
-    election.py     ask the others, start a failover, count the votes
-    failover.py     promote a replica, and have the others follow it
-    corrections.py  put right whoever follows somebody else
+    upkeep.py       keep the links open; send PING, INFO and hello messages
+    health.py       detect SDOWN and ODOWN
+    election.py     query the peers, start a failover, count the votes
+    failover.py     promote a replica and reconfigure the others
+    corrections.py  reconfigure servers that have the wrong role or follow the wrong primary
 
-``rules.py`` runs them until nothing is due any more.
+``rules.py`` runs them until no work is due.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ if TYPE_CHECKING:
 
 RECORDS_MAX = 64
 HELLO_DELAY_MS = 200
-"""See ``hello.py``."""
+"""Delay before a new primary is announced to Redis' Sentinels; ``hello.py`` gives the reason."""
 
 
 class Group:
-    """What is known of one monitored primary and those around it."""
+    """The state of one monitored primary, its replicas and its other Sentinels."""
 
     def __init__(
         self,
@@ -51,51 +51,54 @@ class Group:
         self.settings = settings
         self.primary = self._node(now_ms, host, port)
         self.primary.report = self.primary.report._replace(is_primary=True)
-        self.primary.expect_change(now_ms)  # its replicas may come one after the other
+        self.primary.expect_change(now_ms)  # poll INFO often: its replicas may still be connecting
         self.replicas: dict[str, Node] = {}  # by ``node_name``
         self.peers: dict[str, Peer] = {}  # by id
-        self.probes: dict[tuple[str, int], tuple[Link, int]] = {}  # see identity.py; with its end
+        self.probes: dict[tuple[str, int], tuple[Link, int]] = {}  # (link, deadline); identity.py
         self.deferred: dict[str, Hello] = {}  # by sender: hello messages that wait for a lookup
         self.names_version = shared.names.version  # the lookups that the members reflect
         self.saved_lines: tuple[object, list[tuple[str, str]]] = (None, [])  # see configuration.py
-        self.config_epoch = 0  # the election that made the present primary
-        self.former: Node | None = None  # the primary before that, as far as we have seen
-        self.switched_ms = 0  # when we learned of the present one
-        self.hello_waits_until_ms = 0  # until when Redis' Sentinels get no hello of it
-        self.odown_since_ms: int | None = None  # enough Sentinels agree that the primary is down
+        self.config_epoch = 0  # epoch of the election that produced the current primary
+        self.former: Node | None = None  # the previous primary, if we saw the switch
+        self.switched_ms = 0  # when we learned of the current primary
+        self.hello_waits_until_ms = 0  # end of ``HELLO_DELAY_MS`` after a switch
+        self.odown_since_ms: int | None = None  # None unless the primary is ODOWN
         self.ballot = Ballot()  # our own last vote
         self.turn = Turn()  # when we may start a failover
         self.replids: list[str] = []  # replication IDs of its primaries, the latest last
         self.failover = Failover(self)
         self.records: list[Record] = []  # the last votes, for SENTINEL WHY
         self.next_ping_ms = 0
-        self.is_awake = False  # the rules have to be looked at
-        self.tend_ms = 0  # when they want to be looked at again
+        self.is_awake = False  # the rules must run in this step
+        self.tend_ms = 0  # the next deadline of the rules
 
     # Members
 
     def nodes(self) -> list[Node]:
-        """All servers with data, the primary first."""
+        """Return all data nodes, the primary first."""
         return [self.primary, *self.replicas.values()]
 
     def members(self) -> list[Instance]:
-        """All servers and Sentinels but ourselves."""
+        """Return all data nodes and all other Sentinels."""
         return [self.primary, *self.replicas.values(), *self.peers.values()]
 
     def find(self, host: str, port: int) -> Node | None:
-        """The replica at that address."""
+        """Return the replica at that address, or None."""
         found = (node for node in self.replicas.values() if node.is_at(host, port))
         return self.replicas.get(node_name(host, port)) or next(found, None)
 
     @property
     def successor(self) -> Node | None:
-        """Whom our primary follows, if that one says that it is a primary now."""
+        """The replica that our primary now follows, if it reports the primary role; else None."""
         report = self.primary.report
         found = None if report.is_primary else self.find(*report.primary)
         return found if found is not None and found.report.is_primary else None
 
     def add_replica(self, now_ms: int, host: str, port: int) -> Node | None:
-        """Watch a replica; None if we do so already. The caller has that saved."""
+        """Start monitoring a replica and return it, or return None if the address is already known.
+
+        The caller must have the configuration saved.
+        """
         if self.find(host, port) is not None or self.primary.is_at(host, port):
             return None
         node = self._node(now_ms, host, port)
@@ -138,14 +141,14 @@ class Group:
         return link
 
     def add_peer(self, now_ms: int, run_id: str, host: str, port: int) -> Peer:
-        """Know of another Sentinel. Groups that we both watch share the link to it."""
+        """Add another Sentinel and return it. All groups that it monitors share one link to it."""
         peer = Peer(now_ms, run_id, self.shared.peer_link(now_ms, run_id, host, port))
         peer.link.users.append(self)
         self.peers[run_id] = peer
         return peer
 
     def drop(self, instance: Instance) -> None:
-        """Forget a replica or a peer."""
+        """Remove a member, and close its link unless another group uses it."""
         (self.peers if isinstance(instance, Peer) else self.replicas).pop(instance.name, None)
         instance.link.users.remove(self)
         if not instance.link.users:
@@ -153,7 +156,7 @@ class Group:
             self.shared.peer_links.pop((instance.name, instance.host, instance.port), None)
 
     def forget(self, now_ms: int) -> None:
-        """Let go of everybody: the group is not watched any more."""
+        """Stop monitoring the group: abandon any failover and release all links."""
         self.failover.give_up(now_ms)
         for instance in self.members():
             self.drop(instance)
@@ -161,10 +164,13 @@ class Group:
             link.close()
 
     def switch(self, now_ms: int, host: str, port: int, config_epoch: int) -> None:
-        """Have the server at that address as the primary, as an election has decided.
+        """Make the server at that address the primary, as decided in the epoch ``config_epoch``.
 
-        The old primary becomes a replica; connections and beliefs stay. What others have said of
-        the old one says nothing of the new.
+        The old primary becomes a replica. The change is saved, published as ``+switch-master`` and
+        announced in hello messages.
+
+        Differs from Redis: ``sentinelResetMasterAndChangeAddress`` recreates the instances. Here
+        they keep their connections and their last INFO.
         """
         old, new = self.primary, self.find(host, port)
         if new is None:
@@ -175,9 +181,10 @@ class Group:
         self.former, self.switched_ms = old, now_ms
         if old.is_down and not all(peer.link.is_ours for peer in self.peers.values()):
             self.hello_waits_until_ms = now_ms + HELLO_DELAY_MS
+        # The new primary gets a full down-after-milliseconds before it can be SDOWN.
         if new.link.silent_since_ms is not None:
             new.link.silent_since_ms = now_ms
-        for node in (old, new):  # judged anew, in their new roles
+        for node in (old, new):  # failure detection starts afresh in the new roles
             node.down_since_ms = node.rebooted_ms = None
             node.role_since_ms = node.follows_since_ms = now_ms
             node.was_primary = node.is_deposed = node is old
@@ -185,7 +192,7 @@ class Group:
         for node in self.nodes():
             node.expect_change(now_ms)
             node.has_risen = False
-        for peer in self.peers.values():
+        for peer in self.peers.values():  # their SDOWN reports were about the old primary
             peer.says_down = False
             peer.asked_ms = 0
         self.odown_since_ms = None
@@ -197,13 +204,17 @@ class Group:
         self.greet()
 
     def greet(self) -> None:
-        """Say hello to everybody, at once."""
+        """Make a hello message to every member due now (Redis:
+        ``sentinelForceHelloUpdateForMaster``).
+        """
         for instance in self.members():
             instance.greeted_ms = 0
         self.wake()
 
     def reset(self, now_ms: int) -> None:
-        """SENTINEL RESET: forget replicas, peers and what was going on; ask the primary anew."""
+        """Handle SENTINEL RESET: forget replicas, peers and any failover, and reconnect to the
+        primary.
+        """
         self.failover.give_up(now_ms)
         for instance in [*self.replicas.values(), *self.peers.values()]:
             self.drop(instance)
@@ -222,18 +233,22 @@ class Group:
         self.event("warning", "+reset-master", primary)
         self.wake()
 
-    # Telling
+    # Events and addresses
 
     def where(self, instance: Instance) -> str:
-        """Address and port as clients get them."""
+        """Return ``"host port"`` for an instance, as it appears in events."""
         return f"{self.host_of(instance)} {instance.port}"
 
     def host_of(self, instance: Instance) -> str:
-        """Its name or its number, as ``announce-hostnames`` wants it."""
+        """Return an instance's host name if ``announce-hostnames`` is on, else its IP address."""
         return instance.host if self.shared.settings.announce_hostnames else instance.ip
 
     def describe(self, instance: Instance, under: Node | None = None) -> str:
-        """Return its name in events. ``under`` replaces the current primary in that name."""
+        """Return an instance's description in events: ``<type> <name> <ip> <port> @ <primary>``.
+
+        A primary is just ``master <name> <ip> <port>``. ``under`` stands in for the current
+        primary.
+        """
         under = under or self.primary
         primary = f"{self.name} {self.where(under)}"
         if instance is under:
@@ -242,18 +257,21 @@ class Group:
         return f"{kind} {instance.name} {self.where(instance)} @ {primary}"
 
     def event(self, level: str, name: str, instance: Instance, tail: str = "") -> None:
-        """Publish what has happened to a member; a warning also goes to the notification script."""
+        """Log and publish the event ``name`` about a member, followed by ``tail``; see ``tell``."""
         text = self.describe(instance) + (f" {tail}" if tail else "")
         self.tell(level, name, text)
 
     def tell(self, level: str, name: str, text: str) -> None:
-        """The same in words of its own."""
+        """Log and publish the event ``name`` with the payload ``text`` (Redis: ``sentinelEvent``).
+
+        An event of level "warning" also runs the group's notification script.
+        """
         self.shared.publish(level, name, text)
         if level == "warning" and self.settings.notification_script:
             self.shared.scripts.schedule(self.settings.notification_script, name, text)
 
     def run_reconfig_script(self, role: str, old: Node, new: Node) -> None:
-        """Run the program that reconfigures clients with the address of the primary."""
+        """Schedule the ``client-reconfig-script``, if any. ``role`` is "leader" or "observer"."""
         if self.settings.client_reconfig_script:
             addresses = f"{self.where(old)} {self.where(new)}".split(" ")
             self.shared.scripts.schedule(
@@ -261,7 +279,7 @@ class Group:
             )
 
     def record(self, record: Record) -> None:
-        """Remember a vote; the same answer to the same question counts once."""
+        """Add a vote to the history for SENTINEL WHY, unless an identical record is there."""
         if record in self.records:
             return
         self.records.append(record)
@@ -270,7 +288,7 @@ class Group:
     # Time
 
     def wake(self) -> None:
-        """Have the rules looked at before this step ends."""
+        """Schedule this group's rules to run before the current step ends."""
         if not self.is_awake:
             self.is_awake = True
             self.shared.awake.append(self)

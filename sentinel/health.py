@@ -1,21 +1,25 @@
-"""Who is down: in our own view, and by agreement.
+"""Failure detection: SDOWN (this Sentinel's own view) and ODOWN (agreed by a quorum).
 
-**Subjectively** (SDOWN): each reason names the instant from which on it holds, and an instance is
-down from the earliest of them on.
+An instance is **subjectively down** (SDOWN) as soon as one of these conditions holds (Redis:
+``sentinelCheckSubjectivelyDown``):
 
-1. It has owed us a good answer for ``down-after-milliseconds``.
+1. It has given no valid reply to PING for ``down-after-milliseconds``.
 2. With ``fast-fail``: its port has refused several connections in a row, for longer than the grace
-   time. The machine is there, the process is not, and waiting gains nothing. This applies only to a
-   server that has answered before; any other may still be starting.
-3. It should be the primary but has said that it is a replica, for so long that a switch in progress
-   does not explain it. If another one is the primary by both their words, the switch is over, and
-   its leader would have told us by a hello. If it follows a dead member (``is_stranded``), the
-   switch has failed.
-4. It should be the primary, has restarted, and has not been ready for the time that is allowed.
-5. It should be the primary, has restarted empty with ``startup-guard``, and a replica has the data.
+   time. The host is up and the process is not, so waiting gains nothing. This applies only to a
+   data node that has answered before; any other may still be starting.
+3. It is the group's primary, but has reported the replica role for longer than a switch in progress
+   explains. The limit is shorter if the server that it follows reports the primary role: the switch
+   is over, and its leader should have announced it in a hello message. It is also shorter if the
+   primary follows a dead member (``is_stranded``): the switch has failed.
+4. It is the primary, has restarted, and has not answered PONG within
+   ``master-reboot-down-after-period``.
+5. It is the primary, has restarted empty with ``startup-guard``, and a replica has the data.
 
-**Objectively** (ODOWN): that many Sentinels as ``quorum`` says see the primary down, ourselves
-included. Answers of others count for five ask periods, and only if they were about this primary.
+A primary is **objectively down** (ODOWN) when at least ``quorum`` Sentinels, including this one,
+see it as SDOWN. ODOWN only allows an election to start; winning it takes a majority
+(``election.votes_needed``). Replicas and Sentinels are never ODOWN.
+
+Differs from Redis: it has neither conditions 2 and 5 nor the shorter limits in condition 3.
 """
 
 from __future__ import annotations
@@ -30,21 +34,24 @@ if TYPE_CHECKING:
     from sentinel.group import Group
 
 REFUSALS_MIN: Final = 3
-"""One refused connection may be a backlog that was full for a moment."""
+"""Refused connections that ``fast-fail`` requires. One may only mean a full listen backlog."""
 
 
 def down_at_ms(group: Group, instance: Instance) -> int:
-    """The instant from which on an instance is down; ``NEVER`` if there is no reason."""
+    """Return the time at which an instance is SDOWN unless its state changes, or ``NEVER``."""
     settings, link = group.settings, instance.link
     at_ms = NEVER if link.silent_since_ms is None else link.silent_since_ms + settings.down_after_ms
     if isinstance(instance, Node):
+        # Differs from Redis: with fast-fail, a closed port shows that the process is gone.
         if settings.fast_fail and link.refusals >= REFUSALS_MIN and instance.info_ms is not None:
             at_ms = min(at_ms, link.refused_since_ms + settings.fast_fail_grace_ms)
         if instance is group.primary:
             if not instance.report.is_primary:
+                # It answers PING, but as a replica it accepts no writes.
                 at_ms = min(at_ms, _demoted_at_ms(group))
             if instance.rebooted_ms is not None and instance.is_rebooting:
                 at_ms = min(at_ms, instance.rebooted_ms + settings.reboot_down_after_ms)
+            # Differs from Redis: fail over before the replicas copy the empty dataset.
             if has_lost_data(group):
                 at_ms = min(at_ms, instance.info_ms or 0)
     return at_ms
@@ -57,6 +64,7 @@ def _demoted_at_ms(group: Group) -> int:
     if is_stranded(group):
         followed = group.find(*group.primary.report.primary)
         return since_ms if followed and followed.is_down else since_ms + down_after_ms
+    # Redis' limit. It leaves time to learn of a failover that another Sentinel has led.
     at_ms = since_ms + down_after_ms + 2 * periods.info_ms
     if group.successor is not None:
         at_ms = min(at_ms, since_ms + 4 * periods.hello_ms)
@@ -85,13 +93,19 @@ def has_lost_data(group: Group) -> bool:
 
 
 def responds(group: Group, now_ms: int, instance: Instance) -> bool:
-    """Whether an answer can be expected: it is connected, and not silent for half of down-after."""
+    """Return whether an instance is responsive, so that a reply can be expected.
+
+    It must be connected, and silent for no more than half of ``down-after-milliseconds``.
+    """
     link = instance.link
     return link.is_open and link.silence_ms(now_ms) <= group.settings.down_after_ms // 2
 
 
 def judge(group: Group, now_ms: int) -> int:
-    """Declare down who is, and up who is again; returns when the next would be down."""
+    """Update the SDOWN state of every member, then the primary's ODOWN state.
+
+    Return the next time at which either may change without a new event.
+    """
     next_ms = NEVER
     for instance in group.members():
         at_ms = down_at_ms(group, instance)
@@ -114,7 +128,7 @@ def _mark_down(group: Group, now_ms: int, instance: Instance) -> None:
         text = f"{group.describe(instance)} is there, but answers PING with: {error}"
         group.shared.log("warning", text)
     if instance is group.primary:
-        for replica in group.replicas.values():  # a choice between them may be near
+        for replica in group.replicas.values():  # replica selection will need fresh offsets
             replica.expect_change(now_ms)
     group.wake()
 
@@ -132,7 +146,10 @@ def _mark_up(group: Group, now_ms: int, instance: Instance) -> None:
 
 
 def _kill_script(node: Node) -> None:
-    """A script keeps a server from answering for so long that it counts as down: end the script."""
+    """Send SCRIPT KILL or FUNCTION KILL, once, to a server that is SDOWN and replies BUSY.
+
+    If the script has not written yet, this brings the server back without a failover.
+    """
     if not node.is_down:
         node.is_killing_script = False
     elif node.link.ping_error.startswith("BUSY") and not node.is_killing_script:
@@ -142,7 +159,10 @@ def _kill_script(node: Node) -> None:
 
 
 def agrees(group: Group, now_ms: int, peer: Peer) -> bool:
-    """Whether another Sentinel sees the primary down, by an answer that still counts."""
+    """Return whether a peer has recently replied that it sees the primary as SDOWN.
+
+    As in Redis, a reply expires after five ask periods (5 s by default).
+    """
     return peer.says_down and now_ms < _expiry_ms(group, peer)
 
 
@@ -151,9 +171,12 @@ def _expiry_ms(group: Group, peer: Peer) -> int:
 
 
 def agree(group: Group, now_ms: int) -> int:
-    """Count those who see the primary down; returns when the first of their answers is too old."""
+    """Set or clear ODOWN by counting the Sentinels that see the primary as SDOWN.
+
+    Return when the first of the counted replies expires. Redis: ``sentinelCheckObjectivelyDown``.
+    """
     votes, next_ms = 0, NEVER
-    if group.primary.is_down:
+    if group.primary.is_down:  # the peers' opinions count only if we share them
         votes = 1
         for peer in group.peers.values():
             if agrees(group, now_ms, peer):

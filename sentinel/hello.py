@@ -1,21 +1,24 @@
-"""Hello: how Sentinels find each other, and how the result of a failover spreads.
+"""Hello messages: how Sentinels discover each other, and how the result of a failover spreads.
 
-Every Sentinel publishes, on the hello channel of each server and to each peer directly:
+Every two seconds, each Sentinel publishes this on the ``__sentinel__:hello`` channel of each data
+node, and directly to each peer:
 
-    its own address and id, the current epoch,
-    the name of a group, the address of its primary, the epoch of the election that made it primary
+    its own address and ID, its current epoch,
+    the group's name, the primary's address, the config epoch
 
-Whoever hears it learns of a new Sentinel, of a later epoch, and of a newer primary. The greater
-config epoch wins: there was one leader in that epoch, so all agree in the end, in whatever order
-the messages come. An equal or smaller one says nothing new.
+A receiver can learn of a new Sentinel, a later epoch and a newer primary. The greater config epoch
+wins. An epoch has at most one leader, and so at most one new primary; all Sentinels therefore
+converge, in whatever order the messages arrive. See "Configuration propagation" in the Sentinel
+documentation.
 
-A Sentinel that has moved (same id, other address) is followed there. One that has taken the address
-of another (restarted without its file) replaces it.
+A peer that announces a known ID from a new address has moved, and its entry is updated. A new ID at
+a known address (a Sentinel that restarted without its file) replaces the old entry.
 
-Redis' own Sentinels in the group hear of a new primary a moment later than ours. They connect to a
-new address no earlier than a second after their last attempt at the old one. If that was just now,
-and ``down-after-milliseconds`` is a second, too, the new primary seems down to them; and since they
-still count what others have said of the old one, they would begin another failover.
+Differs from Redis: a new primary is announced to Redis' Sentinels 200 ms later than to ours. They
+connect to a new address no earlier than a second after their last attempt at the old one. If that
+attempt was just now, and ``down-after-milliseconds`` is also a second, they see the new primary as
+SDOWN. They still count their peers' reports about the old one, so they would start another
+failover.
 """
 
 from __future__ import annotations
@@ -40,11 +43,11 @@ _SEPARATOR = ","
 _FIELDS = 8
 DEFERRED_MAX: Final = 64  # for each group; a message that is dropped is repeated by its sender
 _WORD: Final = re.compile(r"[!-~]{1,255}")
-"""What an id or a host may look like. They come from others, and go into a file made of lines."""
+"""A valid ID or host. These are untrusted input, and are written to the configuration file."""
 
 
 class Hello(NamedTuple):
-    """One message, its fields in the order of the wire."""
+    """A hello message, with its fields in wire order."""
 
     host: str
     port: int
@@ -56,9 +59,9 @@ class Hello(NamedTuple):
     config_epoch: int
 
 
-@lru_cache(maxsize=256)  # the same one comes by every server of the group
+@lru_cache(maxsize=256)  # the same message arrives through every server of the group
 def parse(payload: bytes) -> Hello | None:
-    """The message; None if it is none."""
+    """Parse the comma-separated payload of a hello message. Return None if it is malformed."""
     fields = decode(payload).split(_SEPARATOR)
     if len(fields) != _FIELDS:
         return None
@@ -83,7 +86,10 @@ def parse(payload: bytes) -> Hello | None:
 
 
 def greeting(group: Group, link: Link) -> bytes:
-    """What we say by that link; without ``announce-ip`` our address is the link's own end."""
+    """Return the payload of our hello message for ``link`` (Redis: ``sentinelSendHello``).
+
+    Without ``announce-ip``, the announced address is the local address of that link.
+    """
     shared, settings = group.shared, group.shared.settings
     message = Hello(
         settings.announce_ip or link.local_ip,
@@ -111,7 +117,11 @@ def check_own(shared: Shared, hello: Hello) -> None:
 
 
 def receive(group: Group, now_ms: int, hello: Hello) -> None:
-    """Learn from a message that names this group."""
+    """Process another Sentinel's hello message for this group.
+
+    Add or update the sender, and adopt a later epoch and a newer configuration. A message with a
+    host name that must be resolved first is deferred. Redis: ``sentinelProcessHelloMessage``.
+    """
     if not group.shared.admits_epoch(max(hello.epoch, hello.config_epoch)):
         return
     is_primary_admitted = identity.admits(group, now_ms, hello.primary_host)
@@ -131,8 +141,11 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
         group.shared.save()
         group.tell("warning", "+new-epoch", str(group.shared.epoch))
     if is_newer(group, hello):
+        # No agreement is needed here: the election in that epoch has already provided it.
         _adopt(group, now_ms, hello, peer)
     elif is_primary_admitted and hello.config_epoch == group.config_epoch:
+        # Differs from Redis: one config epoch has one primary, so an unknown address may be an
+        # alias of ours, or its new address. A probe finds out.
         address = hello.primary_host, hello.primary_port
         if group.find(*address) is None:
             if group.primary.is_down and not identity.is_dialed(group, *address):
@@ -143,7 +156,7 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
 
 
 def is_newer(group: Group, hello: Hello) -> bool:
-    """Whether a later election than the one that we know has made that primary."""
+    """Return whether the message's configuration comes from a later election than ours."""
     return hello.config_epoch > group.config_epoch
 
 
@@ -158,7 +171,7 @@ def _has_moved(group: Group, now_ms: int, peer: Peer) -> bool:
 
 
 def _meet(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> Peer:
-    """A Sentinel that is new, or has moved."""
+    """Add and return the sender of a hello message. ``known`` is its old entry if it has moved."""
     if known is not None:
         group.drop(known)
         where = f"ip {hello.host} port {hello.port} for {hello.run_id}"
@@ -167,7 +180,8 @@ def _meet(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> Peer:
         if peer.is_at(hello.host, hello.port):
             group.event("notice", "+sentinel-invalid-addr", peer)
             group.drop(peer)
-            # Both are known, so both are voters. Port 0 keeps the one from answering for the other.
+            # The displaced Sentinel still counts toward the majority. Port 0 marks its address as
+            # unknown, so that the sender's replies are not counted for both.
             if known is not None:
                 group.add_peer(now_ms, peer.run_id, peer.host, 0)
     peer = group.add_peer(now_ms, hello.run_id, hello.host, hello.port)
@@ -181,13 +195,13 @@ def _meet(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> Peer:
 
 
 def _adopt(group: Group, now_ms: int, hello: Hello, peer: Peer) -> None:
-    """Have the primary that a later election has made."""
+    """Adopt a hello message's newer configuration, and abandon a failover that it supersedes."""
     if group.primary.is_at(hello.primary_host, hello.primary_port):
         group.config_epoch = hello.config_epoch
         group.primary.expect_change(now_ms)  # it may have been promoted again
         group.wake()
         group.shared.save()
-        if group.failover.epoch <= hello.config_epoch:  # its result would be the older one
+        if group.failover.epoch <= hello.config_epoch:  # our result would not be newer
             group.failover.give_up(now_ms)
         return
     group.event("warning", "+config-update-from", peer)

@@ -78,10 +78,11 @@ def is_descendant(group: Group, node: Node) -> bool:
 
 
 def is_stranger(group: Group, node: Node) -> bool:
-    """Return whether an unrelated server seems to have taken over the address of a replica.
+    """Return whether an unrelated server (a *stranger*) seems to have taken over a replica's
+    address.
 
-    Nothing links the process to this group, and either the name that led to its address is gone,
-    or its history is that of another group.
+    That is so if nothing links the process to this group, and either the host name that led to its
+    address no longer resolves, or its replication ID belongs to another group.
 
     Differs from Redis: it makes any server at a known address a replica, which erases its data.
     """
@@ -97,9 +98,10 @@ def is_stranger(group: Group, node: Node) -> bool:
 
 
 def carries_hellos(group: Group, node: Node) -> bool:
-    """Return whether a server's hello channel may be used.
+    """Return whether hello messages may be sent and received through this server.
 
-    The Sentinels of a stranger may use the same group name; one group would then erase the other.
+    An unrelated server's Sentinels may use the same group name. If hello messages were exchanged
+    with them, both groups would adopt one primary, and the other's data would be erased.
     """
     is_unchecked = node.whole_info_ms < node.link.commands.since_ms
     if is_unchecked and group.shared.names.has_failed(node.host):
@@ -124,7 +126,11 @@ def follows_outsider(group: Group, node: Node) -> bool:
 
 
 def useful_offset(group: Group, node: Node) -> int:
-    """Return a server's offset, without what it has beyond the fork of the primary's history."""
+    """Return a server's replication offset, not counting writes that the primary never received.
+
+    A server that is still on the primary's previous replication ID is credited only up to the
+    offset at which the primary was promoted.
+    """
     replid, fork = group.primary.report.copied
     report = node.report
     if group.primary.report.is_primary and report.replids[:1] == (replid,):

@@ -1,17 +1,20 @@
-"""Sentinel without I/O: joins the groups, and is what a driver drives.
+"""The Sentinel state machine: events in, actions out, no I/O.
+
+A driver (``service.py`` in a real process, or the simulator) runs it like this:
 
     sentinel = Sentinel(Settings(port=26379), clock, rng, surroundings)
     sentinel.load(now_ms, config.sentinel_lines)
     perform(sentinel.start(now_ms))
     while True:
-        event = next_event(until=sentinel.deadline())       # or Tick() when that has come
+        event = next_event(until=sentinel.deadline())       # Tick() if the deadline comes first
         perform(sentinel.step(now_ms, event))
 
-``now_ms`` is a steady clock. What clients ask for are methods, here and in ``changes.py``; they may
-cause actions as well, so the driver performs ``take()`` after each command, before its reply
-leaves.
+``now_ms`` comes from a monotonic clock. Client commands are calls of methods here and of functions
+in ``changes.py``. They can queue actions too, so the driver performs ``take()`` before it sends
+their replies.
 
-Each step applies the rules of those groups that something has happened to, or whose time has come.
+Each step runs the rules (``rules.py``) of the groups that an event has affected or whose deadline
+has passed.
 """
 
 from __future__ import annotations
@@ -36,7 +39,7 @@ if TYPE_CHECKING:
     from pyredis.config.config import SentinelLine
     from pyredis.ports.system import Clock, Rng
 
-LATE_MS = 20  # a busy machine is late by so much all the time
+LATE_MS = 20  # delays up to this are normal on a busy host, and are ignored
 SAVE_DELAY_MS = 200  # minimum time between two writes that only record discovered members
 SAVE_RETRY_MS = 5000  # time from a failed write to the next attempt
 
@@ -44,10 +47,12 @@ Event = LinkEvent | Resolved | ScriptStarted | ScriptEnded
 
 
 class Sentinel:
-    """One Sentinel and all that it watches."""
+    """The state machine of one Sentinel, with all the groups that it monitors."""
 
     def __init__(self, settings: Settings, clock: Clock, rng: Rng, around: Surroundings) -> None:
-        """``clock`` is asked for the calendar only: whether that has jumped (``tilt.py``)."""
+        """Create the state machine. ``clock`` is read only to detect wall clock jumps
+        (``tilt.py``).
+        """
         self.settings = settings
         if not settings.my_id:
             settings.my_id = f"{rng.getrandbits(160):040x}"
@@ -55,38 +60,38 @@ class Sentinel:
         self.groups: dict[str, Group] = {}
         self._clock = clock
         self.tilt = Tilt(self.shared)
-        self._agenda: list[tuple[int, int, Group]] = []  # when the rules want a turn
+        self._agenda: list[tuple[int, int, Group]] = []  # heap of (deadline, sequence, group)
         self._turns = 0
         self._save_ms = 0  # the earliest time for a write that ``save_soon`` has asked for
         self._tended_ms = 0  # the time of the last call of ``tend``
         self._turn_ms = NEVER  # when the event loop should next complete a turn; see ``polled``
         self._read_ms = NEVER  # when all links should next have been read
         self._forgiven_ms = 0  # time up to this instant has been taken off the links' silence
-        self._due_ms: int | None = None  # what ``deadline`` has said last
+        self._due_ms: int | None = None  # the last result of ``deadline``
 
-    # Life
+    # Driver interface
 
     def load(self, now_ms: int, lines: Iterable[SentinelLine]) -> None:
-        """Take over the ``sentinel`` lines of a file. Raises LineError."""
+        """Apply the ``sentinel`` lines of a configuration file. Raise LineError for a bad one."""
         configuration.read(self, now_ms, lines)
 
     def configuration(self) -> list[tuple[str, str]]:
-        """The lines of the file as they should be now."""
+        """Return the current state as lines of the configuration file: ``(option, line)`` pairs."""
         return configuration.write(self)
 
     def start(self, now_ms: int) -> list[Action]:
-        """Begin to watch; returns what to do."""
+        """Start monitoring. Return the actions to perform."""
         self.begin(now_ms)
         return self.take()
 
     def step(self, now_ms: int, event: Event) -> list[Action]:
-        """Take what has happened; returns what to do about it, in that order."""
+        """Process one event. Return the actions to perform, in order."""
         self.hear(now_ms, event)
         return self.take()
 
     def begin(self, now_ms: int) -> None:
-        """As ``start``; what is to be done waits for ``take``."""
-        self.shared.save()  # a new id must not change any more
+        """Start monitoring, and leave the resulting actions queued for ``take``."""
+        self.shared.save()  # a newly generated ID must survive a restart
         self.shared.log("warning", f"Sentinel ID is {self.settings.my_id}")
         for group in self.groups.values():
             tail = f"quorum {group.settings.quorum}"
@@ -94,12 +99,12 @@ class Sentinel:
         self.tend(now_ms)
 
     def hear(self, now_ms: int, event: Event) -> None:
-        """As ``step``; what is to be done waits for ``take``."""
+        """Process one event, and leave the resulting actions queued for ``take``."""
         self.look_at_clock(now_ms)
         if isinstance(event, (Received, Connected, Lost)):
             connection = self.shared.outbox.connections.get(event.link)
             if connection is None:
-                pass  # closed a moment ago
+                pass  # we have already closed this connection
             elif type(event) is Received:
                 connection.link.received(now_ms, connection, event.data)
             elif type(event) is Connected:
@@ -118,7 +123,7 @@ class Sentinel:
         self.tend(now_ms)
 
     def deadline(self) -> int | None:
-        """When the next ``Tick`` is wanted; None if there is nothing to watch."""
+        """Return when the driver must deliver the next ``Tick``, or None if no timer is pending."""
         agenda = self._agenda
         while agenda and not self._is_valid(agenda[0]):
             heapq.heappop(agenda)
@@ -140,9 +145,10 @@ class Sentinel:
         return actions
 
     def saved(self, error: str = "") -> bool:
-        """Take the result of a ``Persist``. Return whether votes had to be withdrawn.
+        """Process the result of a ``Persist``. Return whether votes had to be withdrawn.
 
-        In that case the driver must drop the replies to vote requests that it has not sent yet.
+        ``error`` is empty on success. If votes were withdrawn, the driver must drop the replies to
+        vote requests that it has not sent yet.
         """
         shared = self.shared
         groups, shared.unsaved_votes = shared.unsaved_votes, []
@@ -154,10 +160,10 @@ class Sentinel:
             election.withdraw_vote(group)
         return bool(error and groups)
 
-    # For the parts
+    # Groups and timers
 
     def add_group(self, now_ms: int, name: str, host: str, port: int, quorum: int) -> Group:
-        """Watch a primary."""
+        """Start monitoring the primary at ``host:port`` under ``name``. Return the new group."""
         periods = self.shared.periods
         settings = GroupSettings(quorum, periods.down_after_ms, periods.failover_timeout_ms)
         group = self.groups[name] = Group(now_ms, self.shared, name, host, port, settings)
@@ -165,11 +171,12 @@ class Sentinel:
         return group
 
     def polled(self, now_ms: int, period_ms: int, has_read_all: bool) -> None:
-        """Note a turn of the event loop; the next one is due in ``period_ms``.
+        """Record an iteration of the event loop; the next one is due in ``period_ms``.
 
-        Deadlines are also met while the process is so busy that replies wait unread in the sockets.
-        That time does not count as silence. A single long turn also causes TILT. A backlog over
-        many turns does not, because the failure of many primaries at once produces one.
+        An overloaded process can meet its deadlines while replies wait unread in its sockets
+        (``has_read_all`` is false). That time does not count as silence of the servers. A single
+        long iteration also causes TILT. A backlog over many iterations does not, because the
+        simultaneous failure of many primaries produces one.
         """
         self.look_at_clock(now_ms)
         self._turn_ms = now_ms + period_ms
@@ -177,7 +184,14 @@ class Sentinel:
             self._read_ms = self._turn_ms
 
     def look_at_clock(self, now_ms: int) -> None:
-        """Notice lost time, before anything is judged by it."""
+        """Detect time in which this process did not run or read its links, before any timeout is
+        checked.
+
+        A long gap starts TILT mode (``tilt.py``).
+
+        Differs from Redis: the gap is also subtracted from each server's silence, so that a short
+        stall of Sentinel itself causes no SDOWN.
+        """
         due_ms = self._due_ms if self.groups else None
         if due_ms is not None:
             due_ms = min(due_ms, self._turn_ms)
@@ -198,7 +212,9 @@ class Sentinel:
                 link.forgive_silence(now_ms, late_ms if link.refusals else max(late_ms, unread_ms))
 
     def tend(self, now_ms: int) -> None:
-        """Apply the rules where something has happened or time has come."""
+        """Run the rules of every group that was woken or is due, then due scripts and delayed
+        saves.
+        """
         agenda, awake = self._agenda, self.shared.awake
         self._tended_ms = now_ms
         while agenda and agenda[0][0] <= now_ms:
@@ -220,10 +236,15 @@ class Sentinel:
         at_ms, _, group = entry
         return group.tend_ms == at_ms and self.groups.get(group.name) is group
 
-    # What other Sentinels say and ask
+    # Messages from other Sentinels
 
     def hello(self, now_ms: int, payload: bytes) -> None:
-        """A hello has come, from a peer directly or by the channel, where our own come back."""
+        """Process a hello message, received from a peer directly or through a server's hello
+        channel.
+
+        The channel also delivers our own messages. Malformed messages and unknown groups are
+        ignored.
+        """
         message = hello.parse(payload)
         if message is None or (group := self.groups.get(message.group)) is None:
             return
@@ -235,19 +256,21 @@ class Sentinel:
     def is_master_down(
         self, now_ms: int, host: str, port: int, epoch: int, candidate: str
     ) -> tuple[bool, str, int]:
-        """SENTINEL IS-MASTER-DOWN-BY-ADDR.
+        """Handle SENTINEL IS-MASTER-DOWN-BY-ADDR. Return ``(is_down, leader, leader_epoch)``.
 
-        Returns whether we see the primary at that address down, and, if somebody asks for our vote,
-        whom we have given it and in which epoch.
+        ``is_down`` says whether the primary at that address is SDOWN. If ``candidate`` is an ID
+        rather than "*", the call is also a vote request, and the other two values are our latest
+        vote (``election.vote``). Otherwise they are "" and 0.
         """
         self.look_at_clock(now_ms)
-        self.tend(now_ms)  # who is down since this very millisecond is down
+        self.tend(now_ms)  # include an SDOWN that is due in this very millisecond
         for group in self.groups.values():
             if group.primary.is_at(host, port):
                 break
         else:
             self.shared.names.request(now_ms, host, age_ms=RETRY_MS)  # the peer will ask again
             return False, "", 0
+        # In TILT our timers are unreliable, so we confirm no failure. As in Redis, we still vote.
         is_down = group.primary.is_down and not self.shared.in_tilt
         ballot = ("", 0)
         # A request with our own ID has come from ourselves, through an entry with a stale address.

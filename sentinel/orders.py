@@ -1,8 +1,9 @@
-"""The orders that Sentinel sends to servers. Each is one transaction.
+"""The commands with which Sentinel reconfigures data nodes, called *orders* in this package.
 
-The new role is also written to the server's configuration file, and its clients are disconnected:
-they have to ask Sentinel again where the primary is. A reply may be lost, so the result of an order
-is read from INFO, which is requested right behind it. An error reply is kept in ``Node.refusal``.
+A role change is one MULTI/EXEC transaction, as in Redis' ``sentinelSendSlaveOf``: SLAVEOF, then
+CONFIG REWRITE so that the role survives a restart, then CLIENT KILL so that clients ask Sentinel
+for the primary again. A reply can be lost, so the result is read from the INFO that is requested
+right afterwards. An error reply is kept in ``Node.refusal``.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ OnDone = Callable[[], None]
 
 
 def follow(now_ms: int, node: Node, host: str, port: int) -> None:
-    """Be a replica of that server."""
+    """Make a server a replica of ``host:port``, and lift our pause of its writes, if any."""
     _change_role(node, ("SLAVEOF", host, str(port)))
     if node.holds_writes:
         resume_writes(node)
@@ -29,15 +30,16 @@ def follow(now_ms: int, node: Node, host: str, port: int) -> None:
 
 
 def promote(now_ms: int, node: Node, on_done: OnDone) -> None:
-    """Be a primary."""
+    """Make a server a primary with SLAVEOF NO ONE. Call ``on_done`` when it has replied."""
     _change_role(node, ("SLAVEOF", "NO", "ONE"), on_done)
     node.expect_change(now_ms)
 
 
 def hold_writes(primary: Node, limit_ms: int, on_info: OnReply) -> None:
-    """Let writes wait, so that replicas can catch up, until ``resume_writes`` or the limit.
+    """Pause writes on the primary, so that its replicas can catch up.
 
-    ``on_info`` gets the INFO replication of that moment.
+    The pause lasts until ``resume_writes``, or ``limit_ms`` at most. ``on_info`` receives the reply
+    to an INFO replication that follows the pause, and so has the final offset.
     """
     primary.link.request("CLIENT", "PAUSE", str(limit_ms), "WRITE")
     primary.link.request("INFO", "replication", on_reply=on_info)
@@ -45,16 +47,16 @@ def hold_writes(primary: Node, limit_ms: int, on_info: OnReply) -> None:
 
 
 def resume_writes(node: Node) -> None:
-    """Let writes wait no more."""
+    """Lift a pause of writes with CLIENT UNPAUSE."""
     node.link.request("CLIENT", "UNPAUSE")
     node.holds_writes = False
 
 
 def hand_over(primary: Node, target: Node, timeout_ms: int, on_done: OnDone) -> None:
-    """Have a primary hand over to a replica.
+    """Tell a primary to hand its role over to ``target`` with FAILOVER TO.
 
-    Writes wait from now on, and go on waiting when it is done, until ``send_clients_away``:
-    otherwise they would be refused by a server that is a replica by then.
+    Writes are paused from now until ``send_clients_away``, beyond the end of the hand-over.
+    Otherwise the waiting writes would run on what is by then a replica, and fail with READONLY.
     """
     host, port = primary.address_of(target)
     _transaction(
@@ -67,21 +69,22 @@ def hand_over(primary: Node, target: Node, timeout_ms: int, on_done: OnDone) -> 
 
 
 def send_clients_away(node: Node) -> None:
-    """End what ``hand_over`` has begun: the clients go, and ask where the primary is.
+    """Finish a ``hand_over``: disconnect the old primary's clients, and lift the pause.
 
-    They do not wait for the disk: the server writes its role to its file when they are gone.
+    The clients then ask Sentinel for the new primary. CONFIG REWRITE comes afterwards, so that they
+    do not wait for the disk.
     """
     _transaction(node, *_DISCONNECT, on_done=lambda: rewrite_config(node))
     resume_writes(node)
 
 
 def rewrite_config(node: Node) -> None:
-    """Have a server write its role to its file."""
+    """Send CONFIG REWRITE, so that the server's role survives a restart."""
     node.link.request("CONFIG", "REWRITE")
 
 
 def abort_hand_over(primary: Node, on_reply: OnReply | None = None) -> None:
-    """Have a primary give up an unfinished hand-over. Writes wait until ``resume_writes``."""
+    """Send FAILOVER ABORT to a primary. Writes stay paused until ``resume_writes``."""
     primary.link.request("FAILOVER", "ABORT", on_reply=on_reply)
 
 

@@ -1,7 +1,11 @@
-"""All rules for a group, in the order in which they are applied.
+"""The rules that drive a group, in the order in which they run.
 
-A rule does what is due and returns when it wants to be called again. If one of them changes what
-another has looked at already, it wakes the group, and all are asked once more.
+A rule is a function of the group and the current time. It does the work that is due and returns its
+next deadline, or ``NEVER``. A rule that changes state on which other rules depend calls
+``Group.wake``, and all rules run again.
+
+Differs from Redis: it runs the corresponding steps (``sentinelHandleRedisInstance``) from a timer,
+about ten times a second. Here they run after an event and at their deadlines.
 """
 
 from __future__ import annotations
@@ -19,7 +23,7 @@ from sentinel.upkeep import keep_identities, keep_links, listen
 Rule = Callable[[Group, int], int]
 
 ALWAYS: Final[tuple[Rule, ...]] = (keep_identities, keep_links, listen)
-"""What goes on even in TILT: looking and listening."""
+"""The monitoring rules. They also run in TILT mode, which suspends all others."""
 
 RULES: Final[tuple[Rule, ...]] = (
     judge,
@@ -35,7 +39,7 @@ _ROUNDS_MAX: Final = 100
 
 
 def tend(group: Group, now_ms: int) -> None:
-    """Apply the rules until none is due; ``group.tend_ms`` is when to come again."""
+    """Run the rules until none is due, and store the next deadline in ``group.tend_ms``."""
     rules = ALWAYS if group.shared.in_tilt else RULES
     for _ in range(_ROUNDS_MAX):
         group.is_awake = False

@@ -1,7 +1,7 @@
-"""What all groups of one Sentinel have in common.
+"""The state that all groups of one Sentinel share (Redis: ``sentinelState``).
 
-The *current epoch* is the largest number of an election that we know of, whatever group it was for.
-It only grows, and it is written to disk before anybody hears of it.
+The *current epoch* is the largest epoch that this Sentinel has seen, in any group. Like Raft's
+``currentTerm`` it never decreases, and it is saved before a vote in it is sent.
 """
 
 from __future__ import annotations
@@ -23,31 +23,31 @@ if TYPE_CHECKING:
 
 
 class Surroundings(Protocol):
-    """What the machine may not find out for itself."""
+    """The queries about the host that the driver answers, because the state machine does no I/O."""
 
     def can_run(self, path: str) -> bool:
-        """Whether that is a program that we may start."""
+        """Return whether ``path`` is an executable file."""
 
 
 class Owner(Protocol):
-    """The Sentinel as a whole, for what concerns more than one group."""
+    """The interface of the Sentinel state machine that ``Shared`` needs."""
 
     groups: dict[str, Group]
 
     def hello(self, now_ms: int, payload: bytes) -> object:
-        """Take a hello, whichever group it is about."""
+        """Process a hello message for any group."""
 
 
 class Shared:
-    """Passed to every group."""
+    """The settings, current epoch, outbox and peer links that all groups of a Sentinel share."""
 
     def __init__(self, sentinel: Owner, settings: Settings, rng: Rng, around: Surroundings) -> None:
         self.settings = settings
         self.periods = Periods()
         self.rng = rng
         self.around = around
-        self.epoch = 0
-        self.in_tilt = False  # we mistrust our own judgement: see tilt.py
+        self.epoch = 0  # the current epoch
+        self.in_tilt = False  # see tilt.py
         self.outbox = Outbox(settings.tls)
         self.names = Names(self.outbox)
         self.announced: set[tuple[str, int]] = set()  # our own addresses, as sent in hello messages
@@ -55,7 +55,7 @@ class Shared:
         self.save_at: int | None = None  # index in ``outbox.actions`` before which to save the file
         self.has_unsaved = False  # a change waits for the next save
         self.scripts = Scripts(self.outbox, self.periods, self.publish)
-        self.awake: list[Group] = []  # those whose rules have to be looked at
+        self.awake: list[Group] = []  # groups whose rules must run in this step
         self.peer_links: dict[tuple[str, str, int], Link] = {}  # by id, host and port
         self._sentinel = sentinel
         self.unsaved_votes: list[Group] = []  # groups whose last vote is not on disk yet
@@ -65,7 +65,7 @@ class Shared:
 
     @property
     def client_name(self) -> str:
-        """What our links are called in CLIENT LIST of other servers, up to the last word."""
+        """The prefix of our connections' names in CLIENT LIST; ``-cmd`` or ``-pubsub`` follows."""
         return f"sentinel-{self.settings.my_id[:8]}"
 
     @property
@@ -84,7 +84,7 @@ class Shared:
             self.outbox.actions.append(Publish(event, payload))
 
     def adopt_epoch(self, epoch: int) -> bool:
-        """Know of an election; returns whether it was news. The caller has it saved."""
+        """Raise the current epoch to ``epoch``; return whether it changed. The caller saves it."""
         if epoch <= self.epoch:
             return False
         self.epoch = epoch
@@ -113,11 +113,11 @@ class Shared:
         self.has_unsaved = True
 
     def hear(self, now_ms: int, payload: bytes) -> None:
-        """Something was said on a hello channel."""
+        """Pass a message from a hello channel to the state machine."""
         self._sentinel.hello(now_ms, payload)
 
     def peer_link(self, now_ms: int, run_id: str, host: str, port: int) -> Link:
-        """The link to another Sentinel: one for all groups."""
+        """Return the link to another Sentinel, creating it if necessary. All groups share it."""
         key = (run_id, normal_ip(host) or host, port)
         link = self.peer_links.get(key)
         if link is None:

@@ -1,21 +1,22 @@
-"""TILT: we mistrust our own judgement, because time has been lost.
+"""TILT mode: Sentinel stops acting when its own timing is unreliable.
 
-All we know of others is how long they have been silent. If this process did not run for a while
-(frozen, swapped out, a paused virtual machine), everybody seems to have been silent, though it was
-us who did not listen. So after such a gap we go on listening, but judge nobody and start nothing
-for 30 seconds; asked whether a primary is down, we say no.
+Failure detection measures how long a server has been silent. If this process did not run for a
+while (stopped, swapped out, a paused virtual machine), every server seems to have been silent. So
+after such a gap Sentinel keeps monitoring, but for 30 seconds it marks no instance as down, starts
+no failover, and answers "no" when asked whether a primary is down. See "TILT mode" in the Sentinel
+documentation (Redis: ``sentinelCheckTiltCondition``).
 
-A shorter gap than ``TILT-TRIGGER`` is simply taken off everybody's silence (``lost_ms``). Redis'
-Sentinel does not do so: with a short ``down-after-milliseconds`` it then takes everybody for dead.
+TILT begins when one of these exceeds ``TILT-TRIGGER`` (2 s by default):
 
-Two signs:
+1. The time by which a deadline was missed, or that one iteration of the event loop took, for
+   example because of a slow disk.
+2. A jump of the wall clock, in either direction, relative to the monotonic clock. Timeouts use the
+   monotonic clock, so setting the wall clock is harmless in itself. But it looks the same as a
+   suspended host, whose monotonic clock stands still. Redis' Sentinel, which measures time with the
+   wall clock, also enters TILT on such a jump.
 
-1. A deadline is long past, or one turn of the event loop has taken that long, for example because
-   of a slow disk.
-2. The calendar has moved further than the steady clock, or back. Time is measured by the steady
-   clock here, so a calendar that was set harms nothing by itself; but it is also what a suspended
-   machine looks like, whose steady clock stands still while the others go on, and the two cannot be
-   told apart. Redis' Sentinel, which measures by the calendar, does the same.
+Differs from Redis: a shorter gap (``lost_ms``) is subtracted from every server's silence. With a
+short ``down-after-milliseconds``, Redis marks all servers as SDOWN after such a gap.
 """
 
 from __future__ import annotations
@@ -27,20 +28,21 @@ if TYPE_CHECKING:
 
 
 class Tilt:
-    """Watches how time passes."""
+    """The detector of stalls and clock jumps, which starts and ends TILT mode."""
 
     def __init__(self, shared: Shared) -> None:
-        self.since_ms = 0  # when the last sign was seen
-        self.cause = ""  # what it was, for people
+        self.since_ms = 0  # when the last stall or clock jump was detected
+        self.cause = ""  # a human-readable description of it
         self.count = 0  # how often TILT has begun
         self.lost_ms = 0  # how much time was lost before the present step
         self._shared = shared
-        self._last: tuple[int, int] | None = None  # steady and calendar time of the last step
+        self._last: tuple[int, int] | None = None  # (monotonic, wall clock) time of the last step
 
     def watch(self, now_ms: int, calendar_ms: int, due_ms: int | None) -> bool:
-        """Compare the clocks at the beginning of a step; returns whether TILT has begun or ended.
+        """Check both clocks at the start of a step. Return whether TILT has just begun or ended.
 
-        ``due_ms`` is when the step was wanted at the latest; None if there is nobody to watch.
+        ``now_ms`` is monotonic time and ``calendar_ms`` wall clock time. ``due_ms`` is the deadline
+        by which this step should have run, or None if nothing is monitored.
         """
         shared, last = self._shared, self._last
         self._last = (now_ms, calendar_ms)
@@ -69,5 +71,5 @@ class Tilt:
 
     @property
     def ends_ms(self) -> int:
-        """When it is over, if nothing new happens."""
+        """The time at which TILT ends, unless another stall or clock jump extends it."""
         return self.since_ms + self._shared.periods.tilt_ms

@@ -1,16 +1,22 @@
-"""The vote: one Sentinel's word on who may lead a failover.
+"""The voting rule: when a Sentinel grants its vote to a candidate for failover leader.
 
-    granted if   the voter has not voted for this group in that epoch or a later one
-          and    it knows of no later election for that group
-    otherwise    the answer is the vote given before, which the candidate counts for somebody else,
-                 or not at all
+An epoch numbers an election, like a term in Raft. Each Sentinel has one vote per group and epoch,
+and gives it to the first candidate that asks (Redis: ``sentinelVoteLeader``). A vote is refused if
 
-A vote does not require that the voter sees the primary down. It is on disk before it is sent: a
-voter that forgot it in a crash could vote twice in one epoch, and there could be two leaders. If
-the file cannot be written, the vote is withdrawn (``election.withdraw_vote``).
+1. the voter has already voted for this group in the requested epoch or a later one (``may_grant``);
+2. the group's configuration comes from a later epoch, so the candidate is behind (``may_grant``);
+3. the voter is itself leading a failover of the group (``election.vote``);
+4. the epoch is implausibly large (``epoch_limit``);
+5. the vote cannot be written to disk (``election.withdraw_vote``).
 
-Differs from Redis: a leader at work replies with its own vote and grants no other until it is done,
-because a second leader could undo its work.
+There is no explicit "no". The reply carries the voter's previous vote, if any, which the candidate
+counts for the Sentinel named in it, or ignores if it belongs to another epoch.
+
+A voter need not see the primary as down. The vote is saved before it is sent: a voter that forgot
+it in a crash could vote twice in one epoch, and that epoch could have two leaders.
+
+Differs from Redis: it has no rules 3 to 5, and in rule 2 it uses the current epoch, which all
+groups share.
 """
 
 from __future__ import annotations
@@ -23,30 +29,33 @@ EPOCH_LEAP_MAX: Final = 1 << 32
 
 
 class Ballot(NamedTuple):
-    """A vote: whose id is on it, and in which epoch it was given."""
+    """A vote: the ID of the chosen Sentinel (empty if none), and the epoch of the election."""
 
     leader: str = ""
     epoch: int = 0
 
 
 class Record(NamedTuple):
-    """An entry in the history of votes: what SENTINEL WHY shows."""
+    """A vote request and its answer, as listed by SENTINEL WHY."""
 
     voter: str
     asked_by: str
-    epoch: int  # the one that was asked for
+    epoch: int  # the requested epoch
     ballot: Ballot  # the answer
 
 
 @dataclass
 class Turn:
-    """What decides when this Sentinel may start a failover. Times are on the monotonic clock."""
+    """The timers and backoff state that decide when this Sentinel may start a failover.
+
+    Times are on the monotonic clock.
+    """
 
     leader: str = ""  # ID of the Sentinel whose failover we wait for; empty if there is none
     voted_ms: int = 0  # when that wait began
-    probed_ms: int = 0  # when we last asked the leader whether it is still at work
-    free_ms: int = 0  # when that wait ends, or ended
-    start_ms: int = 0  # when our place in the order comes up
+    probed_ms: int = 0  # when we last asked the leader whether its failover is in progress
+    free_ms: int = 0  # when the wait for the leader ends, or ended
+    start_ms: int = 0  # when our election delay ends
     logged_ms: int = 0  # the end of the last delay that was logged
     # The rest describes our own attempts during the current outage.
     splits: int = 0  # consecutive elections without a winner
@@ -71,5 +80,11 @@ def epoch_limit(epoch_current: int) -> int:
 
 
 def may_grant(last: Ballot, epoch_current: int, epoch_asked: int) -> bool:
-    """Whether a voter whose last vote this is may give a new one."""
+    """Return whether a voter may grant a vote in ``epoch_asked``.
+
+    ``last`` is its previous vote for the group, and ``epoch_current`` the group's latest known
+    epoch. The first condition allows one vote per epoch; the second rejects a candidate that has
+    missed a later election. Redis' ``sentinelVoteLeader`` and Raft's RequestVote make the same two
+    checks.
+    """
     return last.epoch < epoch_asked and epoch_current <= epoch_asked
