@@ -1,10 +1,11 @@
-"""One client's socket: bytes in for its session, the session's output out.
+"""A client's socket: reads input for its session and writes the session's output.
 
-Shell. Sockets never block. ``flush`` hands over what the engine left in ``session.out``;
-what the kernel does not take stays in ``unsent`` until there is room, and until then nothing
-is tried: a subscriber that never reads costs no more than the queueing of its messages. TLS
-is the same connection with OpenSSL between: its memory buffers neither know nor need a socket.
-A peer that ends its side of TLS (``close_notify``) is treated like one that half closes TCP.
+Sockets are non-blocking. ``flush`` writes what the engine has put in ``session.out``. Output that
+the kernel does not accept stays in ``unsent``, and no write is attempted until the socket is
+writable again, so a subscriber that never reads costs only the queueing of its messages.
+
+TLS connections run OpenSSL on memory buffers, independently of the socket. A TLS ``close_notify``
+from the peer is treated like a TCP half-close.
 """
 
 from __future__ import annotations
@@ -25,21 +26,21 @@ _WRITE_MAX_BYTES = 1 << 20
 
 
 class Connection:
-    """A plain TCP or Unix connection."""
+    """A client connection over TCP or a Unix socket, without TLS."""
 
     def __init__(self, sock: socket.socket, session: Session) -> None:
         self.sock = sock
         self.fd = sock.fileno()
         self.session = session
-        self.want_write = False  # the poller will tell when there is room
+        self.want_write = False  # the poller is watching for writability
         self.broken = False
-        self.full_bytes = READ_BYTES  # a read that brings less has left nothing behind
+        self.full_bytes = READ_BYTES  # a shorter read has emptied the socket
         self.unsent: deque[bytes | memoryview] = deque()
         self._recv = sock.recv
         self._send = sock.send
 
     def read(self) -> bytes | None:
-        """What has arrived; b"" when the peer has closed, None when there is nothing."""
+        """Return the available input: b"" if the connection has ended, None if there is none."""
         try:
             if self.session.held and self.session.wanted_bytes > READ_BYTES:
                 return self._recv(min(self.session.wanted_bytes, READ_MAX_BYTES))
@@ -50,11 +51,11 @@ class Connection:
             return b""
 
     def flush(self, writable: bool = False) -> int:
-        """Send what can be sent now; returns the number of bytes.
+        """Write as much output as possible without blocking, and return the number of bytes.
 
-        Output waits behind what was not sent before until ``writable`` says that there is
-        room. Afterwards ``session.unsent_bytes`` says what is left and ``broken`` whether the
-        connection turned out to be dead.
+        While earlier output is waiting for the socket, new output is only queued, unless
+        ``writable`` is true. Afterwards ``session.unsent_bytes`` is the amount left, and ``broken``
+        is true if the write failed.
         """
         out = self.session.out
         if not self.unsent:
@@ -107,7 +108,7 @@ class Connection:
 
     @property
     def drained(self) -> bool:
-        """Whether all output is with the kernel."""
+        """Whether all output has been written to the socket."""
         return not self.unsent and not self.session.out
 
     def close(self) -> None:
@@ -117,7 +118,7 @@ class Connection:
 
 
 class TLSConnection(Connection):
-    """A connection with TLS on it."""
+    """A client connection that is encrypted with TLS."""
 
     def __init__(self, sock: socket.socket, session: Session, context: ssl.SSLContext) -> None:
         super().__init__(sock, session)
@@ -126,10 +127,13 @@ class TLSConnection(Connection):
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._ready = False
         self.error = ""
-        self.full_bytes = 0  # what is decrypted does not tell how much was read
+        self.full_bytes = 0  # the decrypted size does not show whether the socket is empty
 
     def read(self) -> bytes | None:
-        """Decrypted input; b"" at the end and after a failure, which ``error`` explains."""
+        """Return decrypted input, or None if there is none yet.
+
+        Return b"" if the connection has ended or TLS has failed; ``error`` describes a failure.
+        """
         data = super().read()
         if data is None:
             return None
@@ -162,7 +166,7 @@ class TLSConnection(Connection):
         return None if data else b""
 
     def flush(self, writable: bool = False) -> int:
-        """Encrypt and send what can be sent now."""
+        """Encrypt the output, write as much as possible, and return the bytes written."""
         out = self.session.out
         if out and self._ready:
             data = b"".join(out)
@@ -176,7 +180,7 @@ class TLSConnection(Connection):
         return self._push(writable)
 
     def close(self) -> None:
-        """Close the socket, and TLS before it unless output is lost."""
+        """Close the socket, after sending TLS ``close_notify`` unless output is being discarded."""
         if self._ready and not self.unsent:
             with contextlib.suppress(OSError):
                 self._send(close_notify(self._tls, self._outgoing))
@@ -192,29 +196,29 @@ class TLSConnection(Connection):
 
 
 def end_input(sock: socket.socket) -> None:
-    """The peer has ended its side of TLS: let the socket say so, as after a half close of TCP.
+    """Shut down the read side of a socket after the peer's TLS ``close_notify``.
 
-    It becomes readable and reads as ended, so that whoever watches it learns of the end after
-    what came before it has been dealt with.
+    The socket becomes readable and returns EOF, as after a TCP half-close. The server therefore
+    sees the end only after it has processed the preceding input.
     """
     with contextlib.suppress(OSError):
         sock.shutdown(socket.SHUT_RD)
 
 
 def close_notify(tls: ssl.SSLObject, outgoing: ssl.MemoryBIO) -> bytes:
-    """What ends our side of TLS: by this the peer knows that nothing was cut off."""
+    """Return the TLS ``close_notify`` alert, which tells the peer that no data was truncated."""
     with contextlib.suppress(ssl.SSLError):  # the peer's own may be missing
         tls.unwrap()
     return outgoing.read()
 
 
 def joined(host: str, port: int) -> str:
-    """An address as CLIENT LIST has it."""
+    """Return ``host:port`` as CLIENT LIST shows it, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def keep_alive(sock: socket.socket, interval_s: int) -> None:
-    """Probe a silent peer after ``interval_s`` and give it up after about twice that."""
+    """Enable TCP keepalive: probe after ``interval_s`` idle, give up after about twice that."""
     if not interval_s:
         return
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

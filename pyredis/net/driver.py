@@ -1,26 +1,27 @@
-"""Links to other nodes: performs what the machines ask for, on real sockets.
+"""Links to other nodes: performs the network actions of the state machines on real sockets.
 
-Shell. A machine asks with ``Connect``, ``Send``, ``Hold``, ``Resume`` and ``Close`` and hears
-``Connected``, ``Received`` and ``Lost`` (``machine.py`` is the contract). Each of these is
-delivered in a batch of its own, from a callback of the loop: never from inside ``perform``, which
-runs at the end of a batch and must not begin another.
+A state machine (replication, Sentinel or cluster) requests ``Connect``, ``Send``, ``Hold``,
+``Resume`` and ``Close``, and receives the events ``Connected``, ``Received`` and ``Lost``;
+``pyredis/ports/machine.py`` defines the contract. Each event is delivered in its own batch, from an
+event loop callback. It is never delivered from inside ``perform``, which runs at the end of a batch
+and must not start another.
 
-Names are resolved in the background (``resolver.py``), anew for each link, and all addresses of a
-name are tried in turn. A lookup outlives its link: when a machine gives up an attempt because the
-resolver is slow, the next attempt has the answer. Older answers are never used, even if a lookup
-fails: another server may have the address by then, and a replica would copy that server's data.
+Host names are resolved in the background (``resolver.py``), again for each link, and all addresses
+of a name are tried in turn. A lookup outlives its link: if an attempt times out because DNS is
+slow, the next attempt uses the answer. Older answers are never used, even if a lookup fails:
+another server may have the address by then, and a replica would copy that server's data.
 
-What the kernel does not take at once is kept, without limit: links carry requests and
-acknowledgements, and the machine that sends too much has itself to blame.
+Output that the kernel does not accept at once is buffered without limit. Links carry requests and
+acknowledgements, and each state machine is responsible for limiting what it sends.
 
-Links are watched as clients are, by a poller of our own: uvloop's readers are never called again
-when the other side resets a connection while data are still to be read.
+Links are watched with ``poller.py``, as clients are, because uvloop stops calling a reader if the
+peer resets the connection while unread data remains.
 
-With TLS, OpenSSL works on memory buffers between the socket and the machine, and ``Connected``
-is delivered when the handshake is over.
+With TLS, OpenSSL works on memory buffers between the socket and the state machine, and
+``Connected`` is delivered after the handshake.
 
-A machine that others open links to has its driver ``listen``. Such links are numbered -1, -2, -3
-and so on, and ``Connected`` reports them as the others.
+``Driver.listen`` accepts inbound links. They are numbered -1, -2, -3 and so on, and are also
+reported with ``Connected``.
 """
 
 from __future__ import annotations
@@ -58,16 +59,16 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import LogFn
 
 READ_BYTES: Final = 28 << 10
-"""A read, with the beginning of a request kept from the last one, fits the engine's fast path."""
+"""The read size: together with a partial request from the last read, it fits the fast path."""
 
 ACCEPTS_MAX: Final = 100
-"""So many links are taken in one turn of the loop."""
+"""The maximum number of links accepted in one event loop iteration."""
 
 LATE_ANSWER_S: Final = 2.0
 """How long the answer of a lookup that has outlived its link waits for the next attempt."""
 
 _LOG_AGAIN_S: Final = 60
-"""What keeps links from being taken is met in each turn of the loop, and logged so often."""
+"""The minimum interval between logs of an accept error, which recurs in every loop iteration."""
 
 _CLOSED: Final = "Connection closed by the other side"
 
@@ -76,7 +77,7 @@ AddressInfo = tuple[Any, ...]
 
 
 class Driver:
-    """Holds the sockets of all links of one server."""
+    """The owner of the sockets of one state machine's links to other nodes."""
 
     def __init__(
         self,
@@ -85,7 +86,7 @@ class Driver:
         deliver: Callable[[Event], None],
         log: LogFn,
     ) -> None:
-        """``deliver`` gets each event, outside of any batch."""
+        """Create a driver that passes each link event to ``deliver``, outside of any batch."""
         self.config = config
         self.loop = loop
         self.deliver = deliver
@@ -99,10 +100,10 @@ class Driver:
         self._is_drained = True  # the last batch had room for all links that were ready
         self._unserved = 0  # events to serve until every link has had a turn; see ``has_caught_up``
         self._accepted = 0
-        self._log_again_s = 0.0  # when it may be logged again that links cannot be taken
+        self._log_again_s = 0.0  # when an accept error may be logged again
 
     def listen(self, listeners: Iterable[Listener]) -> None:
-        """Take the links that others open there; the sockets are closed with the driver."""
+        """Accept inbound links on these listeners. The driver closes them when it is closed."""
         for listener in listeners:
             self._listeners.append(listener)
             self.loop.add_reader(listener.sock.fileno(), self._accept, listener)
@@ -118,7 +119,7 @@ class Driver:
                 return
             self._accepted -= 1
             action = Connect(self._accepted, "", 0, listener.tls)
-            try:  # the settings are read anew for each, so a new certificate counts at once
+            try:  # a new context for each link, so that a new certificate applies at once
                 context = server_context(self.config, for_nodes=True) if listener.tls else None
             except TLSError as error:
                 self._not_accepted(str(error))
@@ -135,7 +136,7 @@ class Driver:
             self.log("warning", f"Error accepting a link of another node: {reason}")
 
     def perform(self, actions: Iterable[Action]) -> None:
-        """Do what a machine asks for. Raises nothing: what fails is reported later, as ``Lost``."""
+        """Perform a state machine's network actions. Failures are reported later, as ``Lost``."""
         for action in actions:
             try:
                 self._perform(action)
@@ -157,12 +158,12 @@ class Driver:
                 link.resume()
 
     def sockets(self) -> list[int]:
-        """The descriptors of all links: what a child gives back."""
+        """Return the descriptors of all listeners and links, for a forked child to close."""
         listeners = [each.sock.fileno() for each in self._listeners]
         return [*listeners, *(link.fd for link in self._links.values() if link.fd >= 0)]
 
     def unsent_bytes(self, number: int) -> int:
-        """How much waits to be sent by a link: what the kernel has not taken yet."""
+        """Return the number of bytes of a link's output that the kernel has not accepted yet."""
         link = self._links.get(number)
         return 0 if link is None else link.unsent_bytes
 
@@ -177,12 +178,12 @@ class Driver:
         return True
 
     def give_up(self, number: int, reason: str) -> None:
-        """End a link from our side; the machine hears of it as of any other loss."""
+        """Close a link locally, and report it to the state machine as ``Lost``."""
         if (link := self._links.get(number)) is not None:
             link.lose(reason)
 
     def close(self) -> None:
-        """End all links; without events."""
+        """Close all listeners and links, without delivering events."""
         for listener in self._listeners:
             self.loop.remove_reader(listener.sock.fileno())
             listener.sock.close()
@@ -191,25 +192,25 @@ class Driver:
             self._links.popitem()[1].close()
         self._poller.close()
 
-    # What the links ask for
+    # Called by the links
 
     def watch(self, link: Link) -> None:
-        """Call ``on_ready`` of the link whenever its socket has something to say."""
+        """Call ``link.on_ready`` whenever the link's socket is readable."""
         self._watched[link.fd] = link
         self._poller.add(link.fd)
 
     def want_write(self, link: Link, wanted: bool) -> None:
-        """The same for when there is room to write; or not any more."""
+        """Start or stop calling ``link.on_ready`` when the link's socket is writable."""
         self._poller.want_write(link.fd, wanted)
 
     def unwatch(self, link: Link) -> None:
-        """Call it no more. Does nothing if it is not watched."""
+        """Stop watching a link's socket. Does nothing if it is not watched."""
         if self._watched.get(link.fd) is link:
             del self._watched[link.fd]
             self._poller.remove(link.fd)
 
     def _on_ready(self, ready: Ready) -> bool:
-        """Serve the links that are ready. Returns False: small batches let clients in between."""
+        """Serve the ready links. Return False: small batches let clients run in between."""
         self._is_drained = len(ready) < SMALL_BATCH
         self._unserved -= len(ready)
         for link, events in [(self._watched.get(fd), events) for fd, events in ready]:
@@ -222,12 +223,12 @@ class Driver:
         return False
 
     def _failed(self, number: int, error: Exception) -> None:
-        """A defect of ours costs the link that it was met at."""
+        """Log an internal error, and report the link on which it occurred as ``Lost``."""
         self.loop.call_exception_handler({"message": "Link to another node", "exception": error})
         self.loop.call_soon(self.report, Lost(number, "internal error, see the log"))
 
     def report(self, event: Event) -> None:
-        """Something has happened to a link that the machine has not closed."""
+        """Deliver an event to the state machine, unless it has already closed that link."""
         if event.link in self._links:  # type: ignore[union-attr]
             if isinstance(event, Lost):
                 self._links.pop(event.link).close()
@@ -246,7 +247,7 @@ class Driver:
 
 
 class Link:
-    """One connection: resolving, connecting, open, or closed."""
+    """A non-blocking TCP connection to another node: resolving, connecting, open or closed."""
 
     def __init__(self, driver: Driver, action: Connect) -> None:
         self.number = action.link
@@ -268,7 +269,7 @@ class Link:
     # Opening
 
     def open(self) -> None:
-        """Begin to connect."""
+        """Start connecting, after resolving the host name if necessary."""
         if self._add_address(self._host):
             self._try_next()
             return
@@ -279,7 +280,7 @@ class Link:
             self._driver.resolver.look_up(self._host, self._resolved)
 
     def _add_address(self, host: str) -> bool:
-        """Queue an IP address for connecting. Returns False for a name; never waits."""
+        """Queue an IP address for connecting. Return False for a host name; never block."""
         try:
             self._addresses += socket.getaddrinfo(
                 host, self._port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
@@ -299,7 +300,7 @@ class Link:
             self._loop.call_later(LATE_ANSWER_S, self._driver.late_answers.pop, self._host, ())
 
     def _try_next(self, reason: str = "the host has no address", is_refused: bool = False) -> None:
-        """Connect to the next address; ``reason`` is what the last one failed with."""
+        """Connect to the next address, or report the link lost with ``reason`` if none is left."""
         while self._addresses:
             family, kind, protocol, _, address = self._addresses.popleft()
             try:
@@ -311,7 +312,7 @@ class Link:
         self.lose(reason, is_refused)
 
     def _begin(self, sock: socket.socket, address: Any) -> None:
-        """Raises OSError."""
+        """Start a non-blocking connect on ``sock``. Raises OSError."""
         self._sock = sock
         sock.setblocking(False)
         if source := self._driver.config.bind_source_addr:
@@ -325,22 +326,22 @@ class Link:
         self._driver.want_write(self, True)
 
     def take(self, sock: socket.socket) -> None:
-        """Be a link that the other side has opened."""
+        """Adopt the accepted socket of an inbound link."""
         self._sock, self.fd = sock, sock.fileno()
         sock.setblocking(False)
         self._driver.watch(self)
         try:
             self._connected()
-        except OSError as error:  # it is gone again
+        except OSError as error:  # the peer has already disconnected
             self.lose(_reason(error))
 
     @property
     def unsent_bytes(self) -> int:
-        """What waits for room with the kernel."""
+        """The number of bytes of output that the kernel has not accepted yet."""
         return sum(map(len, self._unsent))
 
     def on_ready(self, events: int) -> None:
-        """The socket has something to say."""
+        """Handle poller events: complete the connect, or write and read."""
         if not self._is_connected:
             self._connected()
             return
@@ -350,7 +351,7 @@ class Link:
             self._on_readable()
 
     def _connected(self) -> None:
-        """The attempt has come to its end, one way or the other."""
+        """Check the result of the connect: set up the socket, or try the next address."""
         assert self._sock is not None
         code = self._sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if code:
@@ -364,7 +365,7 @@ class Link:
         self._begin_talk()
 
     def _begin_talk(self) -> None:
-        """Bytes can flow now."""
+        """Continue once TCP is connected. ``TLSLink`` overrides this to start its handshake."""
         self._opened()
 
     def _opened(self) -> None:
@@ -372,7 +373,7 @@ class Link:
         self._is_open = True
         try:
             peer, local = self._sock.getpeername(), self._sock.getsockname()
-        except OSError as error:  # ended before it was looked at
+        except OSError as error:  # the peer has already disconnected
             self.lose(_reason(error))
             return
         ends = Address(joined(*peer[:2]), joined(*local[:2]), self.fd)
@@ -401,7 +402,7 @@ class Link:
         self.lose(_CLOSED)
 
     def send(self, data: bytes) -> None:
-        """Send bytes, now or as soon as there is room."""
+        """Send bytes if the link is open, buffering what the kernel does not accept at once."""
         if self._is_open:
             self._write(data)
 
@@ -425,7 +426,7 @@ class Link:
         except (BlockingIOError, InterruptedError):
             pass
         except OSError:
-            # The link is dead. What came before it died is read first; then the reader reports it.
+            # The link is dead. Pending input is read first; the read side then reports the loss.
             unsent.clear()
             self._is_deaf = True
         if bool(unsent) != self._waits_for_room:
@@ -434,13 +435,13 @@ class Link:
                 self._driver.want_write(self, self._waits_for_room)
 
     def hold(self) -> None:
-        """Leave what comes with the kernel, and in the end with the other side."""
+        """Stop reading from the socket, so that TCP flow control holds back the peer."""
         if self._is_open and not self._is_lost and not self._is_held:
             self._is_held = True
             self._driver.unwatch(self)
 
     def resume(self) -> None:
-        """Read again; if the link was lost meanwhile, that is reported now."""
+        """Resume reading after ``hold``. A loss of the link in the meantime is reported now."""
         if self._is_held and not self._is_lost:
             self._is_held = False
             self._driver.watch(self)
@@ -449,14 +450,14 @@ class Link:
     # Ending
 
     def lose(self, reason: str, is_refused: bool = False) -> None:
-        """Report that the link is gone, in a callback of its own."""
+        """Report the link as ``Lost``, once, from a separate event loop callback."""
         if not self._is_lost:
             self._is_lost = True
             self._stop_watching()
             self._loop.call_soon(self._driver.report, Lost(self.number, reason, is_refused))
 
     def close(self) -> None:
-        """End the link: what the kernel has taken goes out, the rest does not."""
+        """Close the socket. Output that the kernel has not accepted yet is discarded."""
         self._is_resolving = False
         self._forget_socket()
 
@@ -473,7 +474,7 @@ class Link:
 
 
 class TLSLink(Link):
-    """A connection with TLS on it."""
+    """A link to another node that is encrypted with TLS."""
 
     def __init__(
         self, driver: Driver, action: Connect, context: ssl.SSLContext, is_server: bool = False
@@ -520,7 +521,7 @@ class TLSLink(Link):
             super()._received(b"".join(pieces))
 
     def send(self, data: bytes) -> None:
-        """Encrypt and send."""
+        """Encrypt and send bytes. Ignored before the handshake is complete."""
         if not self._is_open or self._is_lost:
             return
         try:
@@ -531,7 +532,7 @@ class TLSLink(Link):
         self._push()
 
     def close(self) -> None:
-        """End the link, and TLS before it unless output is lost."""
+        """Close the link, after sending TLS ``close_notify`` unless output is being discarded."""
         if self._is_open and self._sock is not None and not self._unsent:
             with contextlib.suppress(OSError):
                 self._sock.send(close_notify(self._tls, self._outgoing))

@@ -1,4 +1,4 @@
-"""Listening sockets: TCP on several addresses, TLS, Unix. Shell."""
+"""Opens listening sockets: TCP or TLS on several addresses, and Unix sockets."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ _NO_PROTOCOL = (
     errno.EAFNOSUPPORT,
 )
 _UNIX_PATH_BYTES = 108 if sys.platform == "linux" else 104
-"""Room for the path in the address of a Unix socket, with the NUL at its end."""
+"""The maximum size of a Unix socket path, including the terminating NUL."""
 
 
 class ListenError(Exception):
-    """An address cannot be listened on; the text is for the log.
+    """A listening socket could not be opened. The message is meant for the log.
 
-    ``port`` names the port that it failed for, as ``6379 (tcp)``; it is empty for other causes.
+    ``port`` names the port that failed, as in ``6379 (tcp)``. It is empty for other causes.
     """
 
     def __init__(self, text: str, port: str = "") -> None:
@@ -71,12 +71,11 @@ def listen_tcp(
     mark: int = 0,
     on_skipped: Callable[[str], None] = lambda reason: None,
 ) -> list[Listener]:
-    """Listen on every host. One with a leading ``-`` may be missing on this machine.
+    """Open a listener on each host. Raises ListenError, after closing those already opened.
 
-    So may any of a protocol that the machine has not got. ``on_skipped`` gets the reason.
-    ``mark`` is for the routing and packet filters of Linux; setting one takes a privilege.
-
-    All or nothing: raises ListenError, with the sockets opened so far closed again.
+    A host is skipped, and ``on_skipped`` is called with the reason, if its protocol is unsupported,
+    or if it has a leading ``-`` and the address is unavailable. ``mark`` is the Linux ``SO_MARK``
+    for routing and packet filters; setting it requires a privilege.
     """
     found: list[Listener] = []
     for host in hosts:
@@ -98,7 +97,7 @@ def listen_tcp(
 
 
 def listen_unix(path: str, permissions: int, backlog: int) -> Listener:
-    """Listen on a Unix socket. What else is at that place goes, unless it is a directory."""
+    """Listen on a Unix socket, replacing any file at ``path``. Raises ListenError."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         with contextlib.suppress(OSError):

@@ -1,21 +1,21 @@
-"""Readiness of many sockets, delivered to the event loop as one callback.
+"""Polls many sockets, and reports all ready ones in a single event loop callback.
 
-Shell. The loop (uvloop, or asyncio's own) knows a single descriptor: an epoll object that holds all
-client sockets. When it becomes readable the server takes what is ready as one batch: read all,
-execute all, then write all, which is how Redis' own event loop proceeds. It also spares the loop's
-machinery for each socket, a fifth of the cost of a small pipelined request.
+The event loop (uvloop or asyncio) watches one descriptor: an epoll object that holds all client
+sockets. When it becomes readable, the server handles the ready sockets as one batch: it reads and
+executes all requests, then writes all replies, as Redis' event loop does. This also avoids the
+loop's per-socket overhead, which is a fifth of the cost of a small pipelined request.
 
-Three things keep the longest waits short under load:
+Three measures keep tail latency low under load:
 
-- Input is reported once, when it comes (edge-triggered), so clients are served in the order of
-  their requests. Whoever may have left some of it unread has to say so: ``again``.
-- A batch is small, unless the server says that its clients share a cost. A request that has just
-  missed a batch waits for all of it, and then for all of its own.
-- After a batch of several clients more are likely to come at once. So the poller looks for some
-  microseconds before the process sleeps; the loop has its turn after a millisecond.
+- Input is edge-triggered, so clients are served in the order of their requests. A caller that may
+  have left input unread must call ``again``.
+- Batches are small, unless the server reports that its clients share a per-batch cost. A request
+  that just misses a batch waits for that whole batch, and then for its own.
+- After a batch of several clients, more input is likely to arrive at once. The poller therefore
+  busy-polls for some microseconds before sleeping, and returns to the loop after a millisecond.
 
-Without epoll, each socket is given to the loop and the ready ones are collected until its next
-turn.
+Without epoll, each socket is registered with the event loop, and the ready ones are collected until
+its next iteration.
 """
 
 from __future__ import annotations
@@ -42,35 +42,35 @@ _STAY_NS: Final = 1_000_000
 
 
 class Poller(Protocol):
-    """A set of descriptors to watch."""
+    """A set of file descriptors that are watched for readiness."""
 
     def add(self, fd: int) -> None:
-        """Watch for input."""
+        """Start watching a descriptor for input."""
 
     def again(self, fd: int) -> None:
-        """Report input once more, if some is left."""
+        """Report the descriptor again if it still has unread input."""
 
     def want_write(self, fd: int, wanted: bool) -> None:
-        """Watch for room to write as well, or stop doing so."""
+        """Start or stop watching a descriptor for writability as well."""
 
     def remove(self, fd: int) -> None:
-        """Stop watching, before the descriptor is closed."""
+        """Stop watching a descriptor. Call this before closing it."""
 
     def ready(self) -> Ready:
-        """What is ready now, for one who cannot wait for the loop."""
+        """Return the descriptors that are ready now, without waiting for the event loop."""
 
     def close(self) -> None:
-        """Give everything back."""
+        """Release the poller's resources."""
 
 
 class EpollPoller:
-    """Linux: an epoll object inside the loop's own."""
+    """The poller for Linux: an edge-triggered epoll object that the event loop watches."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_ready: OnReady) -> None:
         self._loop = loop
         self._epoll = select.epoll()
         self._on_ready = on_ready
-        # A read stops before the end of a connection, and before urgent data: hear of both.
+        # A read stops short of EOF and of urgent data, so both need their own events.
         self._input = select.EPOLLIN | select.EPOLLPRI | select.EPOLLRDHUP | select.EPOLLET
         self._masks: dict[int, int] = {}  # by descriptor
         self._batch: Ready = []
@@ -95,27 +95,30 @@ class EpollPoller:
                 pass
 
     def add(self, fd: int) -> None:
-        """Watch for input."""
+        """Start watching a descriptor for input."""
         self._epoll.register(fd, self._input)
         self._masks[fd] = self._input
 
     def again(self, fd: int) -> None:
-        """Report input once more, if some is left."""
+        """Re-arm a descriptor, so that it is reported again if it still has unread input."""
         if fd in self._masks:
             self._epoll.modify(fd, self._masks[fd])
 
     def want_write(self, fd: int, wanted: bool) -> None:
-        """Watch for room to write as well, which is reported as long as there is any; or stop."""
+        """Start or stop watching for writability as well (level-triggered while it is on)."""
         self._masks[fd] = select.EPOLLIN | select.EPOLLOUT if wanted else self._input
         self.again(fd)
 
     def remove(self, fd: int) -> None:
-        """Stop watching, before the descriptor is closed."""
+        """Stop watching a descriptor. Call this before closing it."""
         del self._masks[fd]
         self._epoll.unregister(fd)
 
     def ready(self) -> Ready:
-        """What is ready now, also of the batch being served. All of it stays to be reported."""
+        """Return the descriptors that are ready now, including those of the current batch.
+
+        They are re-armed, so the event loop will still report them.
+        """
         self._repeat(self._batch)
         ready = self._epoll.poll(0)
         self._repeat(ready)
@@ -126,14 +129,14 @@ class EpollPoller:
             self.again(fd)
 
     def close(self) -> None:
-        """Give everything back."""
+        """Remove the epoll object from the event loop and close it."""
         self._loop.remove_reader(self._epoll.fileno())
         self._epoll.close()
         self._masks.clear()
 
 
 class LoopPoller:
-    """Anywhere: the loop watches each socket, one batch a turn."""
+    """The portable poller: the event loop watches each socket, with one batch per iteration."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_ready: OnReady) -> None:
         self._loop = loop
@@ -152,15 +155,15 @@ class LoopPoller:
         self._on_ready(list(ready.items()))
 
     def add(self, fd: int) -> None:
-        """Watch for input."""
+        """Start watching a descriptor for input."""
         self._readers.add(fd)
         self._loop.add_reader(fd, self._mark, fd, READABLE)
 
     def again(self, fd: int) -> None:
-        """Nothing: the loop reports input as long as there is any."""
+        """Do nothing: the event loop reports a descriptor as long as it has unread input."""
 
     def want_write(self, fd: int, wanted: bool) -> None:
-        """Watch for room to write as well, or stop doing so."""
+        """Start or stop watching a descriptor for writability as well."""
         if wanted:
             self._writers.add(fd)
             self._loop.add_writer(fd, self._mark, fd, WRITABLE)
@@ -169,14 +172,14 @@ class LoopPoller:
             self._loop.remove_writer(fd)
 
     def remove(self, fd: int) -> None:
-        """Stop watching, before the descriptor is closed."""
+        """Stop watching a descriptor. Call this before closing it."""
         self._readers.discard(fd)
         self._loop.remove_reader(fd)
         self.want_write(fd, False)
         self._ready.pop(fd, None)
 
     def ready(self) -> Ready:
-        """What is ready now. O(n): the loop's own way to know is not for the asking."""
+        """Return the ready descriptors. Uses ``select``, O(n), as the loop cannot be queried."""
         readable, writable, _ = select.select(self._readers, self._writers, (), 0)
         found = dict.fromkeys(readable, READABLE)
         for fd in writable:
@@ -184,11 +187,11 @@ class LoopPoller:
         return list(found.items())
 
     def close(self) -> None:
-        """Give everything back."""
+        """Do nothing: this poller has no resources of its own."""
 
 
 def best_poller(loop: asyncio.AbstractEventLoop, on_ready: OnReady) -> Poller:
-    """The fastest poller of this platform."""
+    """Return the fastest poller available on this platform."""
     if hasattr(select, "epoll"):
         return EpollPoller(loop, on_ready)
     return LoopPoller(loop, on_ready)

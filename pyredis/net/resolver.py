@@ -1,4 +1,4 @@
-"""DNS lookups in background threads, so that a slow resolver never stops the event loop. Shell.
+"""DNS lookups in background threads, so that a slow resolver never stops the event loop.
 
 The loop's own ``getaddrinfo`` has four to six threads. A few names whose servers do not answer
 occupy all of them, and the process waits for them when it exits. Here each lookup has a daemon
@@ -22,7 +22,7 @@ OnAnswer = Callable[[tuple[str, ...], str], None]
 
 
 class Resolver:
-    """The lookups of one event loop."""
+    """An asynchronous DNS resolver for one event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop

@@ -1,11 +1,11 @@
-"""The thin shell around the engine: sockets, timers, and the order of a batch.
+"""The network layer around the engine: sockets, timers, and the order of work in a batch.
 
-Theory of operation. The poller says which sockets are ready. For all of them together:
-fix the time, read and feed each, finish what the batch brought about, send what every
-session is owed, close who has to go. Between batches two timers run: the cron, ``hz``
-times a second, and one for the next deadline the engine knows of.
+The poller reports the ready sockets, which are served together as one *batch*: read the clock, read
+and execute each client's input, run the end-of-batch work (such as the AOF write), send all
+replies, and close the clients marked for closing. Two timers run between batches: the cron, ``hz``
+times a second, and one for the engine's next deadline.
 
-Shell. Nothing here knows a command.
+This module does I/O only; it knows nothing about individual commands.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _PROTECTED = (
 
 
 class Server:
-    """Connects a node to the network. Use ``start``, then run the loop."""
+    """The listeners, client connections and timers of a node. Call ``start``, then run the loop."""
 
     def __init__(
         self,
@@ -64,13 +64,13 @@ class Server:
         self.on_exit = on_exit
         self.connections: dict[int, Connection] = {}
         self._poller = best_poller(loop, self._on_ready)
-        # Each part counts its links by itself, so each has a driver of its own.
+        # Each component numbers its links independently, so each has its own driver.
         self._drivers = [
             (user, Driver(config, loop, partial(self._on_event, user), log))
             for user in node.link_users
         ]
         self._listeners: list[Listener] = []
-        self._tcp_bound: tuple[tuple[str, ...], int] | None = None  # what they were opened for
+        self._tcp_bound: tuple[tuple[str, ...], int] | None = None  # (bind, port) of the listeners
         self._tls: ssl.SSLContext | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms: int | None = None
@@ -79,7 +79,7 @@ class Server:
         self._closed = False
         self._goes_on = False  # a batch is due in the loop's next turn
 
-    # Life
+    # Startup and shutdown
 
     def start(self) -> None:
         """Listen as configured. Raises ListenError or TLSError, leaving nothing open."""
@@ -118,7 +118,7 @@ class Server:
         self.engine.bundle_output = bundle_output
 
     def close(self) -> None:
-        """Close everything; clients get what could still be sent at once."""
+        """Close all sockets and timers, after one last non-blocking write of pending replies."""
         if self._closed:
             return
         self._closed = True
@@ -135,7 +135,7 @@ class Server:
         self._poller.close()
 
     def sockets(self) -> list[int]:
-        """The descriptors of all sockets: what a child gives back."""
+        """Return the descriptors of all sockets, for a forked child to close."""
         return [
             *(each.sock.fileno() for each in self._listeners),
             *self.connections,
@@ -143,16 +143,16 @@ class Server:
         ]
 
     def listens_by(self) -> list[str]:
-        """By what clients can come: tcp, tls, unix."""
+        """Return the kinds of listeners that are open: "tcp", "tls" and "unix"."""
         kinds = ("unix" if each.path else "tls" if each.tls else "tcp" for each in self._listeners)
         return list(dict.fromkeys(kinds))
 
     def driver_of(self, user: LinkUser) -> Driver:
-        """What holds the links of a part."""
+        """Return the driver that owns a component's links to other nodes."""
         return next(driver for each, driver in self._drivers if each is user)
 
     def wake(self) -> None:
-        """Run the end of a batch soon, though no client has sent anything."""
+        """Schedule the end-of-batch work (output, link actions, timers) without client input."""
         self.loop.call_soon(self._finish)
 
     def _open_tcp(self, port: int, tls: bool = False) -> list[Listener]:
@@ -182,15 +182,16 @@ class Server:
                     os.unlink(listener.path)
 
     def _relisten_tcp(self, problem: str) -> None:
-        """CONFIG SET port or bind: the new sockets first, then the old ones go.
+        """Reopen the TCP listeners after CONFIG SET ``port`` or ``bind``, new ones first.
 
-        Raises ConfigError with ``problem``; the old sockets may be closed then.
+        Raises ConfigError with the text ``problem``. If the port is unchanged, the old listeners
+        have already been closed by then.
         """
         from pyredis.config.config import ConfigError
 
         config = self.config
         if self._tcp_bound == (config.bind, config.port):
-            return  # the change was refused: what is open is what is wanted again
+            return  # a failed CONFIG SET was rolled back; the listeners already match
         fresh: list[Listener] = []
         if any(
             each.sock.getsockname()[1] == config.port
@@ -211,7 +212,7 @@ class Server:
         self._tcp_bound = (config.bind, config.port)
 
     def _relisten_tls(self) -> None:
-        """CONFIG SET tls-...: a new context, and new sockets if the port is another one."""
+        """Rebuild the TLS context after CONFIG SET ``tls-*``; reopen listeners on a new port."""
         from pyredis.config.config import ConfigError
 
         config = self.config
@@ -277,7 +278,7 @@ class Server:
         self._poller.add(connection.fd)
 
     def _refuse(self, sock: socket.socket, why: bytes) -> None:
-        """Close at once. With TLS ``why`` is empty: before the handshake nothing can be said."""
+        """Reject a new connection with the error ``why`` (empty for TLS, before a handshake)."""
         self.engine.stats.rejected_connections += 1
         try:
             sock.send(why)
@@ -298,10 +299,10 @@ class Server:
     # The batch
 
     def _on_ready(self, ready: Ready) -> bool:
-        """Serve a batch. Returns whether its clients shared a cost.
+        """Serve a batch of ready sockets. Return whether a larger batch would be cheaper.
 
-        That is a write to the log, to replicas or to other clients, or work of which each batch
-        does a slice.
+        That is so if the clients shared a per-batch cost: a write to the AOF, to replicas or to
+        other clients, or a slice of incremental work such as active expiration.
         """
         engine = self.engine
         stats = engine.stats
@@ -321,7 +322,10 @@ class Server:
         return has_slices or engine.ks.has_feeds or stats.writes - writes > len(ready)
 
     def _inputs(self, ready: Ready, writable: list[Connection]) -> Iterator[tuple[Session, bytes]]:
-        """Read the clients, each when it is asked for. Those with room are put in ``writable``."""
+        """Read the ready clients lazily, and yield (session, data) for each.
+
+        Connections that have become writable are appended to ``writable``.
+        """
         connections = self.connections
         reads = received = 0
         for fd, events in ready:
@@ -330,7 +334,7 @@ class Server:
                 continue
             session = connection.session
             try:
-                if events != READABLE or session.waits_turn:  # an end may be behind the input
+                if events != READABLE or session.waits_turn:  # EOF may follow the input
                     self._poller.again(fd)
                     if events & WRITABLE:
                         writable.append(connection)
@@ -357,20 +361,20 @@ class Server:
         self.engine.work.failed(session, "serving a client")
 
     def _on_event(self, user: LinkUser, event: Event) -> None:
-        """Something has happened to a link to another node."""
+        """Deliver a link event to the component that owns the link, in a batch of its own."""
         self.batch(partial(user.deliver, event))
 
     def batch(self, what: Callable[[], None]) -> None:
-        """Do something as a batch of its own."""
+        """Call ``what`` in a batch of its own, then send the resulting output."""
         self.engine.begin_batch()
         self.engine.run(what)
         self._finish()
 
     def _serve_while_busy(self) -> None:
-        """Look after all clients but the one whose script has been running for too long.
+        """Serve the other clients while one client's script is running for too long.
 
-        Called from inside the command of that client, so the batch it belongs to goes on
-        afterwards, and nothing here ends it.
+        This is called from inside that client's command. Its batch continues afterwards, so nothing
+        here may end the batch.
         """
         engine = self.engine
         running = engine.running
@@ -380,11 +384,11 @@ class Server:
         own = running.wire.fd if running is not None and running.wire is not None else -1
         others = [(fd, events) for fd, events in self._poller.ready() if fd != own]
         serve(engine, self._inputs(others, writable), self._failed)
-        engine.run(self.node.flush)  # replies of the batch that goes on later leave now
+        engine.run(self.node.flush)  # the interrupted batch's replies are about to be sent
         self._send_all(writable, running)
 
     def _hung_up(self, connection: Connection) -> None:
-        """The client sends no more. What it is owed for requests that had waited leaves first."""
+        """Handle EOF from a client: close the connection, after sending any queued replies."""
         error = getattr(connection, "error", "")
         if connection.session.queued and not error:
             self.engine.close(connection.session)
@@ -394,16 +398,16 @@ class Server:
         self._drop(connection)
 
     def _finish(self, writable: Iterable[Connection] = ()) -> None:
-        """The end of a batch: what it caused, then all output, then goodbyes.
+        """End a batch: run the end-of-batch work, send output, perform link actions, set the timer.
 
-        Nothing is sent before, for only now is in the log what the replies confirm. ``writable``
-        are the connections that have room again.
+        No reply is sent earlier, because the writes that the replies confirm reach the AOF only
+        now. ``writable`` holds the connections that have become writable again.
         """
         engine = self.engine
         engine.end_batch()
         self._send_all(writable)
         if engine.has_output and not self._goes_on:
-            self._goes_on = True  # a file is being sent: its next piece, after the others' turn
+            self._goes_on = True  # a file is being sent: continue after other clients have run
             self.loop.call_soon(self._go_on)
         for user, driver in self._drivers:
             if actions := user.take_actions():
@@ -417,10 +421,10 @@ class Server:
             self._set_timer(deadline_ms)
 
     def _send_all(self, writable: Iterable[Connection], running: Session | None = None) -> None:
-        """Send what is owed and close who has to go, but for the one whose script is running."""
+        """Send pending output, and close the clients marked for closing except ``running``."""
         engine = self.engine
         if engine.exit_status is not None:
-            self._stop_listening()  # before anybody sees us go
+            self._stop_listening()  # before any client sees its connection close
         for connection in writable:
             if connection.session.wire is connection:
                 engine.attend(connection.session, self._send_rest, connection)
@@ -431,7 +435,7 @@ class Server:
         writes = sent = 0
         for session in engine.take_output():
             if session.wire is None or session.closing == "now":
-                continue  # what is in ``out`` may have lost its beginning
+                continue  # the start of ``out`` may have been discarded
             connection = session.wire
             try:
                 sent += connection.flush()
@@ -458,14 +462,14 @@ class Server:
         self._finish()
 
     def _send_rest(self, connection: Connection) -> None:
-        """A connection has room again."""
+        """Send the remaining output of a connection that has become writable."""
         if connection.session.closing != "now":
             self.engine.stats.output_bytes += connection.flush(writable=True)
             self.engine.stats.writes += 1
             self._after_sending(connection)
 
     def _after_sending(self, connection: Connection) -> None:
-        """Wait for room, fetch more to send, or close the connection, as its state asks for."""
+        """After a write, watch for writability, fetch more output, or close the connection."""
         session = connection.session
         if connection.broken:
             self._drop(connection)
@@ -509,7 +513,7 @@ class Server:
         self._finish()
 
     def _sweep_clients(self) -> None:
-        """Look after a share of the clients, so that each gets its turn about once a second."""
+        """Check output limits and idle timeouts of some clients; each gets a turn once a second."""
         if not self._sweep:
             self._sweep = list(self.connections.values())
         share = max(5, len(self.connections) // self.config.hz)
@@ -519,7 +523,7 @@ class Server:
                 self.engine.attend(session, self._look_after, session)
 
     def _look_after(self, session: Session) -> None:
-        """Close a client that does not read what it is sent, or has been idle for too long."""
+        """Close a client that exceeds its output buffer limit or the idle ``timeout``."""
         engine, timeout_ms = self.engine, self.config.timeout * 1000
         if session.unsent_bytes:
             check_output(engine, session)
@@ -534,19 +538,19 @@ class Server:
 
 
 def _may_time_out(session: Session) -> bool:
-    # A replica may be silent for as long as its copy takes, and has a timeout of its own.
+    # A replica may be silent during a full synchronization, and has its own timeout.
     return session.kind == "normal" and not session.monitor
 
 
 def config_names(config: Config) -> list[str]:
-    """All directive names."""
+    """Return the names of all configuration directives."""
     from pyredis.config.config import TABLE
 
     return [row.name for row in TABLE]
 
 
 def bundle_output(session: Session) -> None:
-    """Let the kernel wait for more before it sends little: fewer packets, some delay."""
+    """Enable Nagle's algorithm on a session's TCP socket: fewer packets, but more latency."""
     if session.wire is not None and not session.address.unix:
         session.wire.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 0)
 

@@ -1,6 +1,6 @@
-"""Loading the data at the start, in turns with the loop's other work: clients get LOADING.
+"""Loads the dataset at startup in slices, so that the event loop keeps running.
 
-Shell. The sockets listen already, so that clients and tools can see how far it has come.
+The server is already listening: clients get LOADING, and tools can follow the progress in INFO.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ def load_data(
     log: LogFn,
     on_ready: Callable[[], None],
 ) -> None:
-    """Load the file there is, if there is one, then call ``on_ready``; or end the server."""
+    """Schedule loading of the AOF or RDB file, if any, followed by ``on_ready``.
+
+    If loading fails, the server exits with status 1.
+    """
     engine, saver = node.engine, node.saver
 
     def begin() -> None:
@@ -54,7 +57,7 @@ def load_data(
         server.wake()
         if pause_s is None:
             gc.collect(1)
-            gc.freeze()  # what was loaded is left out of collections
+            gc.freeze()  # exclude the loaded data from garbage collection
             on_ready()
         elif pause_s:
             loop.call_later(pause_s, go_on)
@@ -62,7 +65,7 @@ def load_data(
             loop.call_soon(go_on)
 
     def fail(error: Exception) -> None:
-        """Whatever it was: a server without its data must not look like an empty one."""
+        """Log the error and exit: a server that cannot load its data must not start empty."""
         lines = str(error).split("\n")
         if not isinstance(error, LoadError):
             hidden = engine.config.hide_user_data_from_log

@@ -1,4 +1,4 @@
-"""The TLS settings as an ``ssl.SSLContext``, for each end. Shell: reads certificate files."""
+"""Builds server and client ``ssl.SSLContext`` objects from the ``tls-*`` settings and files."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ _VERSIONS = {
     "tlsv1.2": (ssl.TLSVersion.TLSv1_2, ssl.OP_NO_TLSv1_2),
     "tlsv1.3": (ssl.TLSVersion.TLSv1_3, ssl.OP_NO_TLSv1_3),
 }
-"""What ``tls-protocols`` names, with the option that leaves it out."""
+"""The values of ``tls-protocols``, each with its version and the option that disables it."""
 
 _DH_GROUP = str(Path(__file__).with_name("ffdhe2048.pem"))
 """The group of RFC 7919 for DHE suites. Python cannot ask OpenSSL to choose one."""
 
 
 class TLSError(Exception):
-    """The TLS settings cannot be used; the text says why."""
+    """The TLS settings are invalid. The message gives the reason."""
 
 
 _CA_MISSING = (
@@ -36,10 +36,10 @@ _CA_MISSING = (
 
 
 def server_context(config: Config, for_nodes: bool = False) -> ssl.SSLContext:
-    """The context for ``tls-port``. Raises TLSError naming the setting that is at fault.
+    """Return the TLS context for incoming connections. Raises TLSError for invalid settings.
 
-    ``for_nodes`` is for the bus of a cluster. That has no passwords, so a certificate is required
-    there whatever ``tls-auth-clients`` says.
+    ``for_nodes`` selects the cluster bus. The bus has no passwords, so it always requires a client
+    certificate, regardless of ``tls-auth-clients``.
     """
     if not config.tls_cert_file:
         raise TLSError("No tls-cert-file configured!")
@@ -67,11 +67,11 @@ def server_context(config: Config, for_nodes: bool = False) -> ssl.SSLContext:
 
 
 def client_context(config: Config) -> ssl.SSLContext:
-    """The context for links to other nodes. Raises TLSError naming the setting at fault.
+    """Return the TLS context for links to other nodes. Raises TLSError for invalid settings.
 
-    The other side must have a certificate of our authority; what name is in it is not
-    looked at, for nodes are addressed by whatever address they have at the moment. We show
-    the client certificate if there is one, otherwise that of the server.
+    The peer's certificate must be signed by the configured CA. Its host name is not verified,
+    because nodes are reached at whatever address they currently have. This node presents its client
+    certificate if one is configured, otherwise its server certificate.
     """
     if not (config.tls_ca_cert_file or config.tls_ca_cert_dir):
         raise TLSError(_CA_MISSING)
@@ -101,7 +101,7 @@ def wrap_client(config: Config, connection: socket.socket) -> ssl.SSLSocket:
 
 
 def _restrict(context: ssl.SSLContext, config: Config) -> None:
-    """Only the versions and ciphers that are wanted."""
+    """Apply ``tls-protocols``, ``tls-ciphers`` and ``tls-ciphersuites`` to a context."""
     wanted = config.tls_protocols.lower().split() or ["tlsv1.2", "tlsv1.3"]
     if any(word not in _VERSIONS for word in wanted):
         raise TLSError(f"Invalid tls-protocols specified: {config.tls_protocols}")
@@ -122,7 +122,7 @@ def _restrict(context: ssl.SSLContext, config: Config) -> None:
 
 @contextlib.contextmanager
 def _blaming(config: Config) -> Iterator[None]:
-    """Turn what OpenSSL raises into a TLSError that names a missing file."""
+    """Convert OpenSSL and file errors to a TLSError, naming the missing file if there is one."""
     try:
         yield
     except (OSError, ssl.SSLError, ValueError) as error:

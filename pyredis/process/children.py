@@ -1,19 +1,18 @@
-"""Children: the data at one instant, in a process of their own.
+"""Forked child processes, which write point-in-time snapshots for RDB, AOF and replication.
 
-Shell. ``fork`` gives the child a copy of all memory in the time it takes to copy the page
-tables (about 10 ms for a million keys); pages are copied only when one of the two writes to
-them. CPython writes to every object that it looks at (reference counts), so a child that
-saves comes to copy most of the data. ``gc.freeze`` before the fork keeps the collectors of
-both sides from adding to that.
+``fork`` gives the child a copy-on-write view of all memory, in the time it takes to copy the page
+tables (about 10 ms for a million keys). CPython updates the reference count of every object that it
+reads, so a saving child ends up copying most of the data. ``gc.freeze`` before the fork keeps the
+garbage collectors of both processes from adding to that.
 
-The child reports its progress and its private memory by records in a pipe, once a
-second, and at its end; its exit status says whether all went well. It ignores INT and TERM,
-which are meant for the server, and ends when the server is gone, whatever took it away.
-A child with something to send (a snapshot for replicas, without a disk) has a second pipe. Its
-size bounds what is under way: the child waits in ``write`` until the server has read, and
-fails there once the server has closed its end.
-``on_child`` is called in it first, to give back what it must not keep (a socket whose other
-owner closes it stays open while the child holds it).
+The child reports its progress and private memory through a pipe, once a second and when it ends;
+its exit status indicates success. It ignores SIGINT and SIGTERM, which are meant for the server,
+and exits if the server dies. A child for diskless replication has a second pipe for the snapshot.
+That pipe provides backpressure: the child blocks in ``write`` until the server has read, and fails
+once the server has closed its end.
+
+``on_child`` is called first in the child, to close inherited sockets. Otherwise a connection that
+the server closes would stay open until the child exits.
 """
 
 from __future__ import annotations
@@ -37,22 +36,22 @@ _MEMORY_SHARE: Final = 100  # at most a hundredth of the time goes into measurin
 _SMAPS: Final = "/proc/self/smaps_rollup"
 _READ_BYTES: Final = 1 << 16
 _MEGABYTE: Final = 1 << 20
-_STREAM_BYTES: Final = 1 << 20  # what a pipe with a stream holds, where that can be chosen
+_STREAM_BYTES: Final = 1 << 20  # the buffer size of the snapshot pipe, where it can be set
 
 Watch = Callable[[int, Callable[[], None] | None], None]
-"""Has a callback called whenever a descriptor is readable, or (None) no more."""
+"""Registers a callback for when a descriptor is readable; None removes it."""
 
 
 class ServerGone(Exception):
-    """The process that the child works for has ended."""
+    """Raised in a child process when its parent, the server, has exited."""
 
 
 class NobodyReads(Exception):
-    """The server has closed its end of the stream."""
+    """Raised in a child process when the server has closed its end of the snapshot pipe."""
 
 
 class ForkedChildren:
-    """A ``Children`` of real processes."""
+    """The ``Children`` implementation that forks real processes, one at a time."""
 
     def __init__(
         self,
@@ -61,9 +60,10 @@ class ForkedChildren:
         watch: Watch = lambda fd, on_readable: None,
         hides: Callable[[], bool] = lambda: False,
     ) -> None:
-        """``on_child`` gets the title that process lists are to show; ``watch`` is the loop's.
+        """Store the callbacks.
 
-        ``hides`` says whether the log is to be free of user data.
+        ``on_child`` is called in each new child, with its process title. ``watch`` registers a
+        descriptor with the event loop. ``hides`` returns whether user data is hidden from the log.
         """
         self._hides = hides
         self._log = log
@@ -78,15 +78,15 @@ class ForkedChildren:
 
     @property
     def report(self) -> ChildReport:
-        """What the child has reported last."""
+        """The child's latest progress report."""
         return self._report
 
     def start(self, title: str, job: Job) -> int:
-        """Fork; returns the child's process id. Raises OSError."""
+        """Fork a child that runs ``job``, and return its process ID. Raises OSError."""
         assert not self._process_id, "one child at a time"
         server = os.getpid()
         reading, writing = os.pipe()
-        gc.collect(1)  # garbage that is frozen stays for good
+        gc.collect(1)  # frozen garbage would never be collected
         gc.freeze()
         was_enabled = gc.isenabled()
         gc.disable()
@@ -111,13 +111,13 @@ class ForkedChildren:
         return process_id
 
     def poll(self) -> ChildEnd | None:
-        """The end of the child once it has come."""
+        """Read the child's progress. Return how it ended if it has just exited, otherwise None."""
         if not self._process_id:
             return None
         try:
             process_id, status = os.waitpid(self._process_id, os.WNOHANG)
         except ChildProcessError:
-            process_id, status = self._process_id, 1 << 8  # somebody else has waited for it
+            process_id, status = self._process_id, 1 << 8  # already reaped: count it as a failure
         self._read()
         if not process_id:
             return None
@@ -127,13 +127,13 @@ class ForkedChildren:
         return ChildEnd(0, -code, -code == signal.SIGUSR1) if code < 0 else ChildEnd(code)
 
     def kill(self) -> None:
-        """Order the child to end at once."""
+        """Terminate the child, if there is one, with SIGUSR1."""
         if self._process_id:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self._process_id, signal.SIGUSR1)
 
     def start_stream(self, title: str, job: StreamJob) -> int:
-        """Fork, with a pipe for what the job writes. Raises OSError."""
+        """Fork a child that writes its output to a pipe, and return its PID. Raises OSError."""
         self.close_stream()
         reading, writing = os.pipe()
 
@@ -154,7 +154,7 @@ class ForkedChildren:
         return process_id
 
     def read_stream(self, size: int) -> bytes | None:
-        """The next bytes of the child; b"" at the end, None if none are there now."""
+        """Return up to ``size`` bytes of the child's output: b"" at EOF, None if none are ready."""
         if self._stream < 0:
             return b""
         try:
@@ -163,20 +163,20 @@ class ForkedChildren:
             return None
 
     def watch_stream(self, on_readable: Callable[[], None] | None) -> None:
-        """Have that called whenever there is something to read, or stop it."""
+        """Call ``on_readable`` whenever the child's output pipe is readable; None stops this."""
         if self._stream >= 0 and on_readable != self._on_stream:
             self._on_stream = on_readable
             self._watch(self._stream, on_readable)
 
     def close_stream(self) -> None:
-        """No more is read."""
+        """Close the server's end of the child's output pipe."""
         if self._stream >= 0:
             self.watch_stream(None)
             os.close(self._stream)
             self._stream = -1
 
     def _read(self) -> None:
-        """Take the newest record out of the pipe."""
+        """Drain the progress pipe, and keep the newest complete record."""
         with contextlib.suppress(BlockingIOError):
             while data := os.read(self._pipe, _READ_BYTES):
                 self._unread += data
@@ -187,14 +187,14 @@ class ForkedChildren:
 
 
 def _widen(pipe: int) -> None:
-    """Let the pipe hold more, so that the two sides need to take turns less often."""
+    """Enlarge a pipe's buffer where possible, to reduce context switches."""
     if hasattr(fcntl, "F_SETPIPE_SZ"):
-        with contextlib.suppress(OSError):  # the user's pipes may hold too much already
+        with contextlib.suppress(OSError):  # the per-user pipe limit may be reached
             fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, _STREAM_BYTES)
 
 
 def _writer(pipe: int) -> Write:
-    """The child's end of a stream."""
+    """Return the function with which the child writes to its output pipe."""
 
     def write(data: bytes) -> None:
         left = memoryview(data)
@@ -208,7 +208,7 @@ def _writer(pipe: int) -> Write:
 
 
 class _Reporter:
-    """The child's side of the pipe. Called with the number of keys done."""
+    """The child's end of the progress pipe. It is called with the number of keys processed."""
 
     def __init__(self, server: int, pipe: int, log: Callable[[str, str], None]) -> None:
         self._server = server
@@ -220,7 +220,7 @@ class _Reporter:
         self._measure_next = 0.0
 
     def __call__(self, keys: int) -> None:
-        """Raises ServerGone when nobody is left to report to."""
+        """Report progress, at most once a second. Raises ServerGone if the server has exited."""
         self._keys = keys
         if os.getppid() != self._server:
             raise ServerGone
@@ -234,7 +234,7 @@ class _Reporter:
             self._send()
 
     def finish(self, kind: str) -> None:
-        """The last report, and a line for the log."""
+        """Send the final report, and log the copy-on-write statistics."""
         self._measure()
         self._send()
         current, peak, average = (
@@ -259,7 +259,7 @@ class _Reporter:
 
 
 def private_bytes() -> int:
-    """Memory that this process has changed and shares with nobody, 0 where that is unknown."""
+    """Return this process's private dirty memory in bytes, or 0 if it is unavailable."""
     try:
         with open(_SMAPS, "rb") as file:
             for line in file:
@@ -271,7 +271,7 @@ def private_bytes() -> int:
 
 
 def _give_way() -> None:
-    """Never take the core from the server in the middle of its work, where they share one."""
+    """Switch the child to SCHED_BATCH, so that it does not preempt the server when it wakes."""
     if hasattr(os, "SCHED_BATCH"):
         with contextlib.suppress(OSError):
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
@@ -285,7 +285,7 @@ def _run(
     log: Callable[[str, str], None],
     hides: bool,
 ) -> NoReturn:
-    """All of the child's life."""
+    """Run ``job`` in the child process, and exit with status 0 on success or 1 on failure."""
     status = 1
     try:
         signal.set_wakeup_fd(-1)

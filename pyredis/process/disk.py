@@ -1,10 +1,10 @@
-"""The server's folder on a real file system: the process's working directory.
+"""The ``Disk`` implementation for a real file system, based on the working directory.
 
-Shell. ``dir`` is applied by changing the working directory, as Redis does, so names stay
-relative and a child keeps the folder it was started in.
+``dir`` is applied by changing the working directory, as in Redis, so file names stay relative and a
+child process keeps the directory that it was started in.
 
-A sync in the background is a thread of its own for as long as it takes, a second apart at
-most. It holds a duplicate of the descriptor, so the file may be closed meanwhile.
+Each background fsync runs in its own short-lived thread, typically one per second. The thread holds
+a duplicate of the descriptor, so the file may be closed meanwhile.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _LARGE_BYTES: Final = 1 << 26
 
 
 class FileOutput:
-    """A file being written, unbuffered: it comes in large pieces anyway."""
+    """A file open for writing. It is unbuffered, because callers write large chunks."""
 
     def __init__(self, name: str, append: bool = False) -> None:
         flags = os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_APPEND
@@ -28,7 +28,7 @@ class FileOutput:
         self.sync_error: OSError | None = None
 
     def write(self, data: bytes) -> None:
-        """Append all of the data. Raises OSError; ``size`` shows how much of it is there."""
+        """Append all of ``data``. Raises OSError; ``size`` then includes any partial write."""
         written = os.write(self._fd, data)
         self.size += written
         if written == len(data):
@@ -40,11 +40,14 @@ class FileOutput:
             left = left[written:]
 
     def sync(self) -> None:
-        """Return when everything written is on the medium. Raises OSError."""
+        """Flush the file to disk with a blocking fsync. Raises OSError."""
         os.fsync(self._fd)
 
     def sync_later(self) -> None:
-        """Have a thread see to it. Raises OSError if there cannot be one."""
+        """Start an fsync in a background thread. Raises OSError if the thread cannot start.
+
+        ``syncing`` is true until it ends, and ``sync_error`` then holds its error or None.
+        """
         assert not self.syncing
         fd = os.dup(self._fd)
         self.syncing = True
@@ -66,34 +69,34 @@ class FileOutput:
             self.syncing = False
 
     def truncate(self, size: int) -> None:
-        """Cut the file to so many bytes. Raises OSError."""
+        """Truncate the file to ``size`` bytes. Raises OSError."""
         os.ftruncate(self._fd, size)
         self.size = size
 
     def close(self) -> None:
-        """Raises OSError where the file system reports failures only now."""
+        """Close the file. Raises OSError if the file system reports a delayed write error."""
         os.close(self._fd)
 
 
 class FileInput:
-    """A file being read."""
+    """A file open for reading."""
 
     def __init__(self, name: str) -> None:
         self._file = open(name, "rb", buffering=0)  # noqa: SIM115  closed by ``close``
         self.size = os.fstat(self._file.fileno()).st_size
 
     def read(self, size: int) -> bytes:
-        """The next bytes, none at the end. Raises OSError."""
+        """Return up to ``size`` bytes, or b"" at the end of the file. Raises OSError."""
         return self._file.read(size) or b""
 
     def close(self) -> None:
-        """No more is read. Cannot fail."""
+        """Close the file, ignoring errors."""
         with contextlib.suppress(OSError):
             self._file.close()
 
 
 class WorkingDirectory:
-    """A ``Disk``: the working directory, or a folder in it. Every method raises OSError."""
+    """The working directory or a subdirectory of it, as a ``Disk``. Methods may raise OSError."""
 
     def __init__(self, inside: str = "") -> None:
         self._inside = inside
@@ -107,18 +110,18 @@ class WorkingDirectory:
         return os.path.join(os.getcwd(), self._inside) if self._inside else os.getcwd()
 
     def sub(self, name: str) -> WorkingDirectory:
-        """A folder inside."""
+        """Return the subdirectory ``name``, without creating it."""
         return WorkingDirectory(self._path(name))
 
     def fixed(self) -> WorkingDirectory:
-        """The same folder by its full path. Cannot fail."""
+        """Return this directory by absolute path, unaffected by CONFIG SET dir. Never raises."""
         try:
             return WorkingDirectory(self.folder)
-        except OSError:  # it was deleted: whoever uses it notices
+        except OSError:  # the directory was deleted: later operations will fail
             return self
 
     def make(self) -> None:
-        """Have the folder be there."""
+        """Create the directory if it does not exist."""
         if self._inside and not os.path.isdir(self._inside):
             try:
                 os.mkdir(self._inside, 0o755)
@@ -126,38 +129,38 @@ class WorkingDirectory:
                 raise NotADirectoryError(20, os.strerror(20)) from error
 
     def names(self) -> list[str]:
-        """The names of all files and folders in it."""
+        """Return the sorted names of the directory's entries; empty if it does not exist."""
         try:
             return sorted(os.listdir(self._inside or "."))
         except FileNotFoundError:
             return []
 
     def exists(self, name: str) -> bool:
-        """Whether there is a file or a folder of that name."""
+        """Return whether a file or directory of that name exists."""
         return os.path.exists(self._path(name))
 
     def size(self, name: str) -> int:
-        """How many bytes a file has."""
+        """Return the size of a file in bytes."""
         return os.stat(self._path(name)).st_size
 
     def create(self, name: str) -> FileOutput:
-        """A new file, or an old one emptied."""
+        """Open a file for writing, creating or truncating it."""
         return FileOutput(self._path(name))
 
     def append(self, name: str) -> FileOutput:
-        """A file to be written at its end."""
+        """Open a file for appending, creating it if necessary."""
         return FileOutput(self._path(name), append=True)
 
     def open(self, name: str) -> FileInput:
-        """A file to be read."""
+        """Open a file for reading."""
         return FileInput(self._path(name))
 
     def rename(self, old: str, new: str) -> None:
-        """At one instant in place of what had the name."""
+        """Rename a file, atomically replacing any file named ``new``."""
         os.rename(self._path(old), self._path(new))
 
     def remove(self, name: str) -> None:
-        """Take a file away. Freeing a large one takes time, so a thread closes it last."""
+        """Delete a file. Freeing a large one is slow, so a thread does its last close."""
         path = self._path(name)
         if os.stat(path).st_size < _LARGE_BYTES:
             os.unlink(path)
@@ -174,7 +177,7 @@ class WorkingDirectory:
             os.close(fd)
 
     def sync_folder(self) -> None:
-        """Have the names themselves written to the medium."""
+        """Fsync the directory, so that file creations, renames and deletions are durable."""
         fd = os.open(self._inside or ".", os.O_RDONLY | os.O_CLOEXEC)
         try:
             os.fsync(fd)

@@ -1,9 +1,9 @@
-"""The host of a server that is a Unix process.
+"""The ``Host`` implementation for a real Unix process: resource use, connections, restarts.
 
-Shell. Memory comes from ``/proc/self/statm`` where there is such a file. There, *resident*
-counts all pages in memory and *shared* those backed by files (the interpreter's code), so
-their difference is what the server itself holds. Elsewhere only the peak of the resident
-size is to be had, which then stands for all of them.
+Memory use is read from ``/proc/self/statm`` where it exists. There, *resident* counts all pages in
+memory and *shared* those backed by files (the interpreter's code), so their difference is the
+server's own memory. Other systems provide only the peak resident size, which is then used for both
+figures.
 """
 
 from __future__ import annotations
@@ -29,10 +29,11 @@ _STEP_BYTES = 1 << 16
 
 
 class TcpLine:
-    """A blocking connection to another server.
+    """A blocking, line-oriented connection to another server.
 
-    Nobody else is served meanwhile, so the other side has to get on: it has ``step_s`` to take each
-    64 KB, and as long for each whole line. A byte now and then is not enough.
+    No client is served while it blocks, so the peer must make steady progress: it has ``step_s``
+    seconds to accept each 64 KB, and as long to send each complete line. A trickle of bytes does
+    not extend the timeout.
     """
 
     def __init__(self, connection: socket.socket, step_s: float) -> None:
@@ -41,16 +42,16 @@ class TcpLine:
         self._buffer = bytearray()
 
     def send(self, data: bytes) -> None:
-        """Send all of it; raises OSError, also when a step takes too long."""
+        """Send all of ``data``. Raises OSError, including on a timeout."""
         self._connection.settimeout(self._step_s)
         with memoryview(data) as view:
             for start in range(0, len(view), _STEP_BYTES):
                 self._connection.sendall(view[start : start + _STEP_BYTES])
 
     def read_line(self) -> bytes:
-        """What comes next, up to CRLF and without it.
+        """Return the next line, without its CRLF.
 
-        Raises OSError: at the end, when it takes too long, and when it is no line.
+        Raises OSError on EOF, on a timeout, or if the line exceeds 64 KB.
         """
         end_s = time.monotonic() + self._step_s
         while (end := self._buffer.find(b"\r\n")) < 0:
@@ -67,15 +68,15 @@ class TcpLine:
         return line
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         self._connection.close()
 
 
 class UnixHost(Host):
-    """The running process. ``log`` gets what is said on the way down.
+    """The running Unix process, as a ``Host``. ``log`` receives crash and restart messages.
 
-    ``home`` is the directory that the process was started in. ``secure`` performs the client's
-    TLS handshake on a connected socket, and raises OSError if that fails.
+    ``home`` is the directory that the process was started in. ``secure`` performs the client's TLS
+    handshake on a connected socket, and raises OSError if that fails.
     """
 
     def __init__(
@@ -107,7 +108,7 @@ class UnixHost(Host):
         self.restart_delay_ms: int | None = None
 
     def memory(self) -> MemoryUse:
-        """What the process takes now."""
+        """Return the current memory use of the process."""
         try:
             with open(_STATM, "rb") as file:
                 _, resident, shared, *_ = map(int, file.read().split())
@@ -118,7 +119,7 @@ class UnixHost(Host):
         return MemoryUse(resident * self._page_bytes, (resident - shared) * self._page_bytes)
 
     def cpu(self) -> CpuUse:
-        """What the process has used so far."""
+        """Return the CPU seconds used by the process, its children and the calling thread."""
         own = resource.getrusage(resource.RUSAGE_SELF)
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
         thread = own
@@ -134,12 +135,12 @@ class UnixHost(Host):
         )
 
     def release_memory(self) -> None:
-        """Have the C library return free pages. Without a glibc nothing happens."""
+        """Return free heap pages to the system with ``malloc_trim``. Does nothing without glibc."""
         with contextlib.suppress(OSError, AttributeError):
             ctypes.CDLL(None).malloc_trim(0)
 
     def tell_supervisor(self, state: str) -> None:
-        """Tell systemd, if it has started the process."""
+        """Send a state notification to systemd, if it supervises the process."""
         self._tell_supervisor(state)
 
     def show(self, text: str) -> None:
@@ -149,7 +150,7 @@ class UnixHost(Host):
             os.write(1, text.encode("utf-8", "surrogateescape"))
 
     def sleep(self, duration_s: float) -> None:
-        """Stop the whole process; a signal handler runs only afterwards."""
+        """Block the server for ``duration_s`` seconds."""
         time.sleep(max(0.0, duration_s))
 
     def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> TcpLine:
@@ -170,7 +171,11 @@ class UnixHost(Host):
             return TcpLine(self._secure(connection), step_s)
 
     def crash(self, how: str) -> None:
-        """Write a report and die by a signal, or exit with 1 where the configuration wants that."""
+        """Log a crash report and terminate. ``how`` is "segfault", "panic", "assert" or "oom".
+
+        The process dies by SIGSEGV or SIGABRT. With ``use-exit-on-panic`` it exits with status 1
+        instead of SIGABRT.
+        """
         self._log("warning", "=== REDIS BUG REPORT START: Cut & paste starting from here ===")
         if how == "segfault":
             self._log("warning", f"Redis {REDIS_VERSION} crashed by signal: {signal.SIGSEGV:d}")
@@ -190,14 +195,17 @@ class UnixHost(Host):
         os.kill(os.getpid(), signal_number)  # the fault handler adds the stacks
 
     def restart(self, delay_ms: int, orderly: bool) -> None:
-        """Note the wish, or replace the process at once. Sockets close when it is replaced."""
+        """Request a restart after ``delay_ms``: following shutdown if ``orderly``, else directly.
+
+        Sockets are closed when the process image is replaced.
+        """
         self.restart_delay_ms = delay_ms
         if not orderly:
             self._log("warning", "Restarting without an orderly shutdown...")
             self.begin_anew()
 
     def begin_anew(self) -> None:
-        """Run the program again in this process; does not return."""
+        """Wait for the restart delay, then re-execute the program. Does not return."""
         time.sleep((self.restart_delay_ms or 0) / 1000)
         sys.stdout.flush()
         sys.stderr.flush()

@@ -1,12 +1,13 @@
-"""The server's log, in the format that scripts already parse.
+r"""The server log, in Redis' format so that existing scripts can parse it.
 
     12345:M 21 Nov 2026 10:00:00.123 * Ready to accept connections
 
-Shell. Process id, role (M primary, S replica, X Sentinel, C child), local time, level
-mark, text. An entry is one line: what clients have put into a text cannot look like another
-entry, nor command the terminal that shows it, for control characters are written as ``\\n`` or
-``\\x1b``. Goes to standard output, or to the file named by ``logfile``, opened for each
-line so that it can be rotated away at any time; to syslog as well when asked.
+The fields are process ID, role (M primary, S replica, X Sentinel, C child), local time, level mark
+and text. Each entry is one line. Control characters are escaped (``\n``, ``\x1b``), so text from
+clients can neither forge an entry nor control a terminal.
+
+The log goes to standard output or to ``logfile``, and optionally to syslog as well. The file is
+reopened for each line, so it can be rotated at any time.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _ESCAPED: Final = {
 
 
 class Log:
-    """Where log lines go. ``level`` and ``path`` may be changed at any time."""
+    """The server's logger, called with a level and a text. ``level`` and ``path`` may change."""
 
     def __init__(self, level: str = "notice", path: str = "") -> None:
         self.level = level
@@ -45,7 +46,7 @@ class Log:
         self.syslog = True
 
     def __call__(self, level: str, text: str) -> None:
-        """Write a line if its level is wanted. A full disk or a bad path is no reason to fail."""
+        """Write a log line if its level is enabled. Write errors are ignored."""
         if LEVELS.index(level) < LEVELS.index(self.level):
             return
         now_ms = time.time_ns() // 1_000_000
@@ -61,7 +62,7 @@ class Log:
             self.raw(f"{os.getpid()}:signal-handler ({int(time.time())}) {text}\n")
 
     def raw(self, text: str) -> None:
-        """Write text as it is, unbuffered."""
+        """Write text to the log unformatted and unbuffered. Write errors are ignored."""
         data = text.encode("utf-8", "surrogateescape")
         try:
             if self.path:

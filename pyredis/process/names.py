@@ -1,11 +1,11 @@
-"""Names of files are bytes, whatever the locale.
+"""Makes file names independent of the locale.
 
-Settings, manifests and clients name files by bytes, which the code holds as UTF-8 text with escapes
-for what is none. Python turns a text into a name by the encoding of the locale; where that is
-another one, the server would look for other files, find none, and start empty. Python's UTF-8 mode
-leaves the locale out of it, but has to be on when the interpreter starts.
+Settings, manifests and clients give file names as bytes, which the code holds as UTF-8 text with
+surrogate escapes. Python encodes file names with the locale's encoding. In a locale other than
+UTF-8, the server would look for the wrong files, find none, and start empty. Python's UTF-8 mode
+ignores the locale, but must be enabled when the interpreter starts.
 
-Next to nothing is imported here: it runs first.
+This module runs first, so it imports almost nothing.
 """
 
 from __future__ import annotations
@@ -15,6 +15,6 @@ import sys
 
 
 def ignore_locale() -> None:
-    """Run the program again in UTF-8 mode, in the same process, if the locale is another one."""
+    """Re-execute the program in UTF-8 mode if the file system encoding is not UTF-8."""
     if sys.getfilesystemencoding() != "utf-8" and sys.executable:
         os.execv(sys.executable, [sys.executable, "-X", "utf8", *sys.orig_argv[1:]])

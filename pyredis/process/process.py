@@ -1,7 +1,7 @@
-"""What surrounds the server as a Unix process: signals, pid file, limits, daemon, supervisor.
+"""Unix process setup: daemonizing, PID file, resource limits, supervision and crash reports.
 
-Shell. The server must pass for redis-server with init scripts, systemd units and test
-tools, so the texts that these look for are Redis' own.
+The server must be able to replace redis-server in init scripts, systemd units and test tools, so
+the messages that these look for are the same as in Redis.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ _PR_SET_THP_DISABLE = 41
 _OOM_SCORE = "/proc/self/oom_score_adj"
 
 _SUPERVISORS = {"upstart": "UPSTART_JOB", "systemd": "NOTIFY_SOCKET"}
-"""Who may have started us, with the variable by which they say so."""
+"""The supported supervisors, each with the environment variable that it sets."""
 
 _RESERVED_FDS = 32
 """Descriptors kept for files, listeners and the loop itself."""
 
 
 def daemonize() -> None:
-    """Detach from the terminal: the parent ends, the child goes on in a session of its own."""
+    """Detach from the terminal: fork, exit the parent, and start a new session in the child."""
     if os.fork():
         os._exit(0)
     os.setsid()
@@ -51,10 +51,10 @@ def daemonize() -> None:
 
 
 class PidFile:
-    """The file that ``pidfile`` names; a daemon always has one. A failure is only logged."""
+    """The file named by ``pidfile``; a daemon always has one. A write error is only logged."""
 
     def __init__(self, config: Config, log: Log) -> None:
-        """Writes our process id."""
+        """Write the process ID to the file, if one is configured or the server is a daemon."""
         self._log = log
         self._path = config.pidfile or ("/var/run/redis.pid" if config.daemonize else "")
         if not self._path:
@@ -66,7 +66,7 @@ class PidFile:
             log("warning", f"Failed to write PID file: {error.strerror}")
 
     def remove(self) -> None:
-        """The process ends."""
+        """Delete the PID file, at exit."""
         if self._path:
             self._log("notice", "Removing the pid file.")
             with contextlib.suppress(OSError):
@@ -74,7 +74,7 @@ class PidFile:
 
 
 def room_for_clients(wanted: int) -> int:
-    """How many clients the limit on open files leaves room for, raised as far as it may be."""
+    """Raise the open files limit for ``wanted`` clients if possible; return how many fit."""
     files = wanted + _RESERVED_FDS
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft >= files:
@@ -88,7 +88,7 @@ def room_for_clients(wanted: int) -> int:
 
 
 def raise_open_files_limit(config: Config, log: Log) -> None:
-    """Make room for ``maxclients`` descriptors, or lower ``maxclients`` to what there is."""
+    """Raise the open files limit for ``maxclients``, or else lower ``maxclients`` to fit it."""
     wanted = config.maxclients
     room = room_for_clients(wanted)
     if room < wanted:
@@ -102,7 +102,7 @@ def raise_open_files_limit(config: Config, log: Log) -> None:
 
 
 def check_maxclients(config: Config) -> None:
-    """CONFIG SET maxclients. Raises ConfigError when there is no room for so many."""
+    """Raise the open files limit for CONFIG SET maxclients. Raises ConfigError if it cannot."""
     room = room_for_clients(config.maxclients)
     if room < config.maxclients:
         raise ConfigError(
@@ -112,10 +112,10 @@ def check_maxclients(config: Config) -> None:
 
 
 class Supervisor:
-    """systemd or upstart, if ``supervised`` names one of them and it has started us."""
+    """The interface to systemd or upstart, according to the ``supervised`` setting."""
 
     def __init__(self, wanted: str, log: Log) -> None:
-        """``kind`` is who it is from now on: systemd, upstart or no."""
+        """Detect the supervisor, and set ``kind`` to "systemd", "upstart" or "no"."""
         if wanted == "auto":
             found = [each for each, name in _SUPERVISORS.items() if name in os.environ]
             wanted = found[0] if found else "no"
@@ -137,14 +137,14 @@ class Supervisor:
             log("notice", "Supervised by upstart, will stop to signal readiness.")
 
     def notify_ready(self) -> None:
-        """Clients are served."""
+        """Tell the supervisor that the server is ready to accept connections."""
         self.notify("STATUS=Ready to accept connections\n")
         self.notify("READY=1\n")
         if self.kind == "upstart":
-            os.kill(os.getpid(), signal.SIGSTOP)  # upstart continues us once it has seen that
+            os.kill(os.getpid(), signal.SIGSTOP)  # upstart takes this as readiness, and resumes us
 
     def notify(self, state: str) -> None:
-        """Tell systemd, by a datagram to the socket that it has named; a failure is ignored."""
+        """Send a state to systemd's ``NOTIFY_SOCKET``, if supervised by it. Errors are ignored."""
         if self.kind != "systemd":
             return
         path = os.environ["NOTIFY_SOCKET"]
@@ -159,7 +159,7 @@ class Supervisor:
 
 
 def prepare(config: Config, log: Log) -> None:
-    """What the process needs before it serves anybody: room for files, reports of crashes."""
+    """Set up the process: open files limit, crash reports, allocator and huge pages."""
     raise_open_files_limit(config, log)
     config.subscribe(("maxclients",), lambda: check_maxclients(config))
     report_crashes(config.crash_log_enabled, log)
@@ -171,7 +171,7 @@ def prepare(config: Config, log: Log) -> None:
 
 
 def report_crashes(wanted: bool, log: Log) -> None:
-    """Have the interpreter write the stacks of all threads on a fatal signal, into the log."""
+    """Enable or disable logging the stack traces of all threads on a fatal signal."""
     if not wanted:
         faulthandler.disable()
         return
@@ -184,7 +184,7 @@ def report_crashes(wanted: bool, log: Log) -> None:
 
 
 def show_stacks_on_alarm(log: Log) -> None:
-    """Have SIGALRM write the stacks of all threads into the log; the server goes on."""
+    """Install a SIGALRM handler that logs the stack traces of all threads without exiting."""
 
     def on_alarm(number: int, frame: object) -> None:
         log.from_signal("Received SIGALRM")
@@ -199,12 +199,12 @@ def show_stacks_on_alarm(log: Log) -> None:
 
 
 def fix_allocator_thresholds() -> None:
-    """Have glibc give large tables back to the system when they are freed. Elsewhere nothing.
+    """Fix glibc's mmap and trim thresholds, so that freed large tables return to the system.
 
-    By itself it raises the size from which it maps a block apart, up to 32 MB, and then keeps the
-    tables that a dict has outgrown: 30 MB with a million keys. A mapped block costs a fault for
-    each page, so the size stays above that of usual values; with 256 kB, those of 1 MB took twice
-    the time.
+    By default glibc raises its mmap threshold up to 32 MB, and then retains the tables that a dict
+    has outgrown: 30 MB with a million keys. A mapped block costs one fault per page, so the
+    threshold stays above the size of typical values; at 256 kB, values of 1 MB took twice as long.
+    Does nothing without glibc.
     """
     if sys.platform == "linux" and hasattr(libc := ctypes.CDLL(None), "mallopt"):
         libc.mallopt(_M_MMAP_THRESHOLD, _MAPPED_BYTES_MIN)
@@ -212,31 +212,32 @@ def fix_allocator_thresholds() -> None:
 
 
 def disable_huge_pages() -> None:
-    """disable-thp: huge pages make a fork's copies huge, too. Linux only."""
+    """Disable transparent huge pages, which inflate copy-on-write after a fork. Linux only."""
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_THP_DISABLE, 1, 0, 0, 0)
 
 
 class OomScore:
-    """oom-score-adj: how readily the kernel ends us when memory runs out.
+    """The ``oom-score-adj`` setting: how readily the kernel's OOM killer picks this process.
 
-    The values are for a primary, a replica, and a child. Relative ones are added to what stood
-    there when the directive was switched on, which comes back when it is switched off.
+    There is one value each for a primary, a replica and a child process. Relative values are added
+    to the score that the process had when the setting was enabled. That score is restored when the
+    setting is disabled.
     """
 
     PRIMARY, REPLICA, CHILD = 0, 1, 2
 
     def __init__(self, config: Config, log: LogFn, path: str = _OOM_SCORE) -> None:
-        """Sets nothing yet; follows CONFIG SET from now on."""
+        """Subscribe to changes of the settings, without writing a score yet."""
         self._config = config
         self._log = log
         self._path = path
-        self._base: int | None = None  # None while the score is not ours
+        self._base: int | None = None  # the original score; None while the setting is off
         self._part = self.PRIMARY
         config.subscribe(("oom-score-adj", "oom-score-adj-values"), self._follow)
 
     def apply(self, part: int) -> bool:
-        """Set the score for that part, from now on; whether that could be done. Logs if not."""
+        """Set the score for PRIMARY, REPLICA or CHILD. On failure, log it and return False."""
         config = self._config
         self._part = part
         try:
@@ -260,6 +261,6 @@ class OomScore:
             file.write(str(score))
 
     def _follow(self) -> None:
-        """CONFIG SET. Raises ConfigError."""
+        """Reapply the score after CONFIG SET. Raises ConfigError."""
         if not self.apply(self._part):
             raise ConfigError("Failed to set current oom_score_adj. Check server logs.")

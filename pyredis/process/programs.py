@@ -1,6 +1,6 @@
-"""Programs that the server starts beside itself, and whose end it notices. Shell.
+"""Runs external programs, such as Sentinel's notification scripts, and reports their exit.
 
-Looked at ten times a second while one runs: nobody waits for the end of a program.
+Running programs are polled ten times a second, so the server never blocks on one.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from typing import Final
 _LOOK_S: Final = 0.1
 
 OnEnd = Callable[[int, int, int], None]
-"""Gets the job, and the exit status or the signal that has ended the program; the other is 0."""
+"""Called with (job, exit status, signal). Of the last two, the one that does not apply is 0."""
 
 
 class Programs:
-    """All that run now, by the numbers of their jobs."""
+    """The external programs that are running, by job number."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_end: OnEnd) -> None:
         self._loop = loop
@@ -25,7 +25,10 @@ class Programs:
         self._running: dict[int, subprocess.Popen[bytes]] = {}
 
     def start(self, job: int, argv: Sequence[str]) -> int:
-        """Start a program with our environment and output; returns its id. Raises OSError."""
+        """Start a program with the server's environment and output; return its PID.
+
+        Raises OSError.
+        """
         process = subprocess.Popen(argv, stdin=subprocess.DEVNULL)
         if not self._running:
             self._loop.call_later(_LOOK_S, self._look)
@@ -33,7 +36,7 @@ class Programs:
         return process.pid
 
     def kill(self, job: int) -> None:
-        """End a program by SIGKILL, if it runs."""
+        """Kill a job's program with SIGKILL, if it is running."""
         if job in self._running:
             self._running[job].kill()
 

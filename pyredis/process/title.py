@@ -1,10 +1,9 @@
-"""The title under which process lists show the server: ``pyredis-server *:6379``.
+"""The process title that ``ps`` shows for the server, such as ``pyredis-server *:6379``.
 
-Shell. On Linux the title of a process is whatever is in the memory that its arguments
-were handed over in; ``/proc/self/stat`` says where that is. Writing there changes what
-``ps`` prints, up to the length of the arguments; longer titles are cut. The short name,
-which ``pgrep`` and ``killall`` go by, is set by a call of its own. Elsewhere nothing
-happens. (The idea is that of BSD's setproctitle; Redis uses it, too.)
+On Linux the title is the memory that holds the process's arguments; ``/proc/self/stat`` gives its
+address. Overwriting it changes what ``ps`` prints. A title longer than the original arguments is
+truncated. The short name that ``pgrep`` and ``killall`` match is set separately, with ``prctl``. On
+other systems nothing happens. (This is the technique of ``setproctitle``, which Redis also uses.)
 """
 
 from __future__ import annotations
@@ -24,9 +23,9 @@ _ARG_END = 46
 
 
 def title(config: Config, program: str, mode: str, config_file: str) -> str:
-    """The text of ``proc-title-template`` with its variables filled in; ``{{`` is a brace.
+    """Return ``proc-title-template`` with its variables expanded; ``{{`` is a literal brace.
 
-    ``mode`` is the server's: standalone, sentinel or cluster.
+    ``mode`` is the server mode: standalone, sentinel or cluster.
     """
     port = config.port or config.tls_port
     host = config.bind[0].removeprefix("-") if config.bind else "*"
@@ -48,7 +47,7 @@ def title(config: Config, program: str, mode: str, config_file: str) -> str:
 
 
 def show(text: str) -> None:
-    """Have process lists show this text. Failing to is no failure."""
+    """Set the process title on Linux. Failures are ignored."""
     if sys.platform != "linux":
         return
     data = text.encode("utf-8", "surrogateescape")

@@ -1,7 +1,7 @@
-"""A data node as a process: the composition root.
+"""The process of a data node (a primary or replica): its composition root.
 
-The parts are made, connected, and given to the event loop; when the loop ends, so does the
-process. What each part does is in its own file. This one only says who needs whom.
+This module creates the components, wires them together and attaches them to the event loop. The
+process exits when the loop ends.
 """
 
 from __future__ import annotations
@@ -24,22 +24,22 @@ from pyredis.specs.registry import Table
 
 
 class DataServer(Program):
-    """A server with data."""
+    """The server process that holds a dataset, as a primary or a replica."""
 
     node: DataNode
 
     @classmethod
     def letter(cls, config: Config) -> str:
-        """M for a primary, S for a replica."""
+        """Return the role letter for log lines: M for a primary, S for a replica."""
         return "M" if config.replicaof is None else "S"
 
     @staticmethod
     def table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-        """All commands of a data node."""
+        """Return the command table of a data node, with ``rename-command`` applied."""
         return command_table(renamed)
 
     def make_node(self) -> DataNode:
-        """The data and all that belongs to them."""
+        """Create the data node's components around the engine."""
         return DataNode(self.engine)
 
     def use_config_file(self, path: str) -> None:
@@ -54,7 +54,7 @@ class DataServer(Program):
         )
 
     def connect(self) -> None:
-        """Give the node files and children."""
+        """Connect the node to the file system and to ``fork``, and set its initial role."""
         node, config = self.node, self.config
         self.log("notice", "Server initialized")
         node.child.connect(
@@ -71,11 +71,11 @@ class DataServer(Program):
         node.memory.begin()
 
     def begin(self) -> None:
-        """Load the data."""
+        """Start loading the dataset; ``ready`` is called when that is done."""
         load_data(self.loop, self.server, self.node, self.log, self.ready)
 
     def ready(self) -> None:
-        """The data are there: serve."""
+        """Announce readiness and start replication, once the dataset is loaded."""
         for kind in self.server.listens_by():
             self.log("notice", f"Ready to accept connections {kind}")
         super().ready()
@@ -83,7 +83,7 @@ class DataServer(Program):
         self.server.wake()
 
     def drop_temporary(self) -> None:
-        """Remove the snapshot that is being written."""
+        """Remove the temporary file of a snapshot that is being written."""
         self.node.saver.drop_temporary()
 
     def _watch(self, fd: int, on_readable: Callable[[], None] | None) -> None:
@@ -93,7 +93,7 @@ class DataServer(Program):
             self.loop.add_reader(fd, self.server.batch, on_readable)
 
     def _on_child(self, title: str) -> None:
-        """In a new child: give back what belongs to the server."""
+        """Set up a forked child: close inherited sockets; set its log role, title and OOM score."""
         for fd in self.server.sockets():
             os.close(fd)
         self.log.role = "C"
@@ -107,11 +107,12 @@ class DataServer(Program):
 
 
 def _tame_garbage_collector() -> None:
-    """Values hold no reference cycles, so reference counts free them at once.
+    """Tune the cyclic garbage collector so that it does not stall clients.
 
-    A full collection would walk every container in the data and stall all clients. What was
-    made at start is left out of collections for ever, and the oldest generation is never due. The
-    middle one is kept small, since clients wait for its collections, and so does each fork.
+    Values contain no reference cycles, so reference counting frees them. A full collection would
+    walk every container in the dataset. Objects created at startup are therefore frozen, and the
+    oldest generation is practically never collected. The middle generation is kept small, because
+    clients and each fork wait for its collection.
     """
     gc.collect()
     gc.freeze()

@@ -1,8 +1,8 @@
-"""From the arguments of the process to a running server.
+"""Starts a server from its command-line arguments.
 
-Here is what every server does first, whatever it serves: read the configuration, open the log,
-detach from the terminal, make room for its files. What it consists of is the affair of its
-``Program`` (``program.py``).
+These steps are common to all kinds of server: read the configuration, open the log, daemonize, and
+raise the open files limit. The components of each kind are defined by its ``Program``
+(``program.py``).
 """
 
 from __future__ import annotations
@@ -56,9 +56,9 @@ def launch(
     program: type[Program],
     choose: Callable[[Config], type[Program]] | None = None,
 ) -> int:
-    """Do what the arguments ask for; returns the exit status of the process.
+    """Run ``program`` with these command-line arguments, and return the exit status.
 
-    ``choose`` names another program where the configuration asks for one.
+    ``choose``, if given, selects the program to run once the configuration is loaded.
     """
     flag = arguments[0] if arguments else ""
     if flag in ("-v", "--version"):
@@ -83,7 +83,7 @@ def launch(
 
 
 def version_line() -> str:
-    """What ``--version`` prints; tools read the part after ``v=``."""
+    """Return the output of ``--version``. Tools parse the part after ``v=``."""
     bits = 64 if sys.maxsize > 2**32 else 32
     return (
         f"Redis server v={REDIS_VERSION} sha=00000000:0 malloc=libc bits={bits} "
@@ -95,7 +95,7 @@ def version_line() -> str:
 
 
 def load_config(arguments: Sequence[str], program: type[Program]) -> tuple[Config, str | None]:
-    """The configuration and the absolute path of its file. Raises FatalConfigError."""
+    """Return the configuration and its file's absolute path, if any. Raises FatalConfigError."""
     warnings: list[str] = []
     config = Config(os.getcwd(), resolve_dir, warnings.append)
     program.set_defaults(config)
@@ -134,8 +134,8 @@ def _refuse_module(words: tuple[str, ...]) -> None:
 def serve(
     program: type[Program], config: Config, path: str | None, arguments: Sequence[str]
 ) -> int:
-    """Run a server until it is told to stop; returns the exit status."""
-    home = os.getcwd()  # where a restart has to begin
+    """Run a server until it shuts down, and return the exit status."""
+    home = os.getcwd()  # a restart must begin in the original directory
     log = open_log(config)
     log.role = program.starting_letter
     if objection := program.objection(path):
@@ -172,7 +172,7 @@ def serve(
 
 
 def open_log(config: Config) -> Log:
-    """The log that the configuration wants, in the working directory that it wants."""
+    """Change to the configured working directory, and return the configured log."""
     os.chdir(config.dir)
     config.subscribe(("dir",), lambda: os.chdir(config.dir))
     log = Log(config.loglevel, config.logfile)
@@ -183,7 +183,7 @@ def open_log(config: Config) -> Log:
 
 
 def start_up_text(mode: str, config: Config, log: Log) -> None:
-    """Say which kind of server this is: in a line, or to people at a terminal in a few."""
+    """Log the mode and port, as a banner on a terminal or with ``always-show-logo``."""
     port = config.port or config.tls_port
     to_terminal = not (config.logfile or config.syslog_enabled) and sys.stdout.isatty()
     if not (config.always_show_logo or to_terminal):

@@ -1,6 +1,7 @@
-"""A server as a process, whatever it serves: the event loop, the users, signals, the end.
+"""The base class of a server process: event loop, ACL users, signals and shutdown.
 
-Each kind of server is a ``Program`` of its own: a data node, a Sentinel. ``launch.py`` runs one.
+Each kind of server, such as a data node or a Sentinel, is a subclass of ``Program``. ``launch.py``
+runs one.
 """
 
 from __future__ import annotations
@@ -32,14 +33,14 @@ from pyredis.specs.registry import Table
 
 
 class Program:
-    """The parts that every server has. ``run`` serves until the end."""
+    """The components that every server process has. ``run`` serves until shutdown."""
 
     mode: ClassVar[str] = "standalone"
     product: ClassVar[str] = "Redis"  # what the log calls it
-    starting_letter: ClassVar[str] = "C"  # for the lines of the log before it serves
+    starting_letter: ClassVar[str] = "C"  # the role letter in log lines during startup
 
     def __init__(self, config: Config, log: Log, supervisor: Supervisor, home: str) -> None:
-        """``home`` is the directory that the process was started in."""
+        """Create the components. ``home`` is the directory that the process was started in."""
         self.config = config
         self.log = log
         self.supervisor = supervisor
@@ -68,62 +69,62 @@ class Program:
         self.oom_score = OomScore(config, log)
         self.status = 0
 
-    # What differs
+    # Hooks for subclasses
 
     @staticmethod
     def set_defaults(config: Config) -> None:
-        """Put in place what is not the same for all servers, before any file is read."""
+        """Set the defaults specific to this kind of server, before the configuration is read."""
 
     @classmethod
     def letter(cls, config: Config) -> str:
-        """What stands for this kind of server in the lines of the log."""
+        """Return the role letter that this server shows in log lines."""
         return cls.starting_letter
 
     @staticmethod
     def table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-        """The commands. Raises ValueError for a bad renaming."""
+        """Return the command table. Raises ValueError for an invalid ``rename-command``."""
         raise NotImplementedError
 
     def make_node(self) -> Node:
-        """The parts around ``engine``."""
+        """Create this server's components around ``engine``."""
         raise NotImplementedError
 
     @staticmethod
     def check(config: Config) -> None:
-        """Look at the lines that only this kind of server understands. Raises LineError."""
+        """Validate configuration lines specific to this kind of server. Raises LineError."""
 
     @staticmethod
     def objection(path: str | None) -> str:
-        """Why it cannot start with that configuration file; empty if it can."""
+        """Return why the server cannot start with the configuration file ``path``, or ""."""
         return ""
 
     def use_config_file(self, path: str) -> None:
-        """Let the server write this file."""
+        """Set the configuration file that the server rewrites."""
 
     def connect(self) -> None:
-        """Give the engine what lies outside of it."""
+        """Connect the node to external resources, such as files and child processes."""
 
     def begin(self) -> None:
-        """The sockets listen, and the loop is about to run. Then ``ready`` is to be called."""
+        """Start the server's work, first in the event loop. An override must lead to ``ready``."""
         self.ready()
 
     def ready(self) -> None:
-        """Clients are served."""
+        """Tell the supervisor that the server is ready to accept connections."""
         self.supervisor.notify_ready()
 
     def drop_temporary(self) -> None:
-        """Remove files that are being written: the process ends here and now."""
+        """Remove temporary files, just before the process exits without an orderly shutdown."""
 
-    # Life
+    # Running
 
     def run(self, name: str) -> int:
-        """Serve until told to stop; returns the exit status. ``name`` is for process lists."""
+        """Serve until shutdown, and return the exit status. ``name`` is for the process title."""
         self.oom_score.apply(OomScore.PRIMARY)
         self._show_title(name)
         if not self._open():
             return 1
         self.connect()
-        # The loop acts when it runs: by then signals find their handler.
+        # ``begin`` runs once the loop has started, after the signal handlers are installed.
         self.loop.call_soon(self.begin)
         self._handle_signals()
         pid_file = process.PidFile(self.config, self.log)
@@ -138,7 +139,7 @@ class Program:
         return self.status
 
     def _open(self) -> bool:
-        """Read the users and listen; False if one cannot be done, which the log explains."""
+        """Load the ACL users and open the listeners. On failure, log why and return False."""
         log = self.log
         try:
             self.node.guard.start(DiskFiles())
@@ -168,7 +169,7 @@ class Program:
         self.loop.stop()
 
     def _handle_signals(self) -> None:
-        """TERM and INT ask for an orderly end; a second INT does not wait for it."""
+        """Install the handlers: SIGTERM and SIGINT start a shutdown; a further SIGINT exits now."""
         asked = False
         engine, shutdown = self.engine, self.node.shutdown
         config, log = self.config, self.log
@@ -186,10 +187,10 @@ class Program:
             self.server.wake()
 
         def on_signal(number: int, frame: object) -> None:
-            """Runs between two instructions, even while a command keeps the loop busy."""
+            """Schedule a shutdown. This runs between bytecodes, even during a long command."""
             nonlocal asked
             if self.loop.is_closed():
-                os._exit(self.status)  # all is done; at most it was to start again after a while
+                os._exit(self.status)  # shutdown is complete; only a restart may be pending
             if (asked or shutdown.waiting) and number == signal.SIGINT:
                 log.from_signal("You insist... exiting now.")
                 self.drop_temporary()
@@ -207,7 +208,7 @@ class Program:
         signal.signal(signal.SIGPIPE, signal.SIG_IGN)
 
     def _report_defect(self, context: dict[str, Any]) -> None:
-        """What a callback of the loop failed with goes into the log, as a crash would."""
+        """Log an unhandled exception from an event loop callback as a bug report."""
         message, error = context.get("message", ""), context.get("exception")
         if isinstance(error, Exception):
             self.engine.work.defects.report("a callback of the loop", f": {message}", error)
@@ -216,7 +217,7 @@ class Program:
 
 
 def _new_loop() -> asyncio.AbstractEventLoop:
-    """uvloop's event loop where there is one."""
+    """Return a new event loop: uvloop's if it is installed, otherwise asyncio's."""
     try:
         import uvloop
     except ImportError:

@@ -1,1 +1,1 @@
-"""Replication: one primary's data, kept the same on replicas."""
+"""Replication: keeps the data of replicas identical to that of their primary."""

@@ -1,12 +1,12 @@
-"""The last part of the replication stream, for replicas that come back.
+"""The replication backlog: the end of the stream, kept for partial resynchronizations.
 
-The pieces are the very bytes that went to the replicas and to the AOF, so a piece costs a
-reference, not a copy. They are in a deque; those that are wholly outside the window of
-``size`` bytes leave it. The window may exceed its size by part of a piece. When that would be as
-much again (a long transaction or pipeline came in one piece), the piece is cut.
+The backlog is a deque of the same ``bytes`` objects that were sent to the replicas and the AOF, so
+a chunk costs a reference, not a copy. Chunks entirely outside the window of ``size`` bytes are
+dropped, so the backlog may exceed ``size`` by part of one chunk. If the excess is larger than
+``size`` (a long transaction or pipeline came as one chunk), that chunk is truncated.
 
-Offsets count from 1: ``first`` is the offset of the oldest byte that is here, and the next
-byte to come has the offset ``first + length``.
+Offsets count from 1: ``first`` is the offset of the oldest byte held, and the next byte appended
+has the offset ``first + length``.
 """
 
 from __future__ import annotations
@@ -15,46 +15,46 @@ from collections import deque
 
 
 class Backlog:
-    """A window over the end of the stream. ``append`` is O(1), amortized.
+    """A sliding window over the end of the replication stream. ``append`` is amortized O(1).
 
-    Bytes can be *pinned* because somebody has to get them anyway: then they stay, however many
-    they are, and whoever comes back may have them as well.
+    Bytes that are buffered for a synchronizing replica anyway can be *pinned*. They then stay
+    regardless of ``size``, and are available for partial resyncs of other replicas too.
     """
 
     __slots__ = ("_pieces", "_pinned", "first", "length", "size")
 
     def __init__(self, size: int, offset: int) -> None:
-        """Empty, behind the byte at ``offset``."""
+        """Create an empty backlog whose first byte will have the offset ``offset + 1``."""
         self.size = size
         self.first = offset + 1
         self.length = 0
         self._pieces: deque[bytes] = deque()
-        self._pinned: int | None = None  # the offset from which on all has to stay
+        self._pinned: int | None = None  # bytes from this offset on are never dropped
 
     def append(self, data: bytes) -> None:
-        """The stream has grown."""
+        """Append bytes of the stream, and drop chunks that have left the window."""
         self._pieces.append(data)
         self.length += len(data)
         if self.length > self.size:
             self._trim()
 
     def resize(self, size: int) -> None:
-        """Keep more or less from now on."""
+        """Set the size of the window, in bytes."""
         self.size = size
         self._trim()
 
     def pin(self, offset: int | None) -> None:
-        """Keep all from that byte on, as far as it is here; with None as much as the size says."""
+        """Keep all bytes from ``offset`` on, regardless of the size. None removes the pin."""
         if offset != self._pinned:
             self._pinned = offset
             self._trim()
 
     def holds(self, offset: int) -> bool:
-        """Whether the stream can be continued at that byte."""
+        """Return whether a partial resync can start with the byte at ``offset``."""
         return self.first <= offset <= self.first + self.length
 
     def since(self, offset: int) -> bytes:
-        """The stream from that byte on, which the window must hold. O(result)."""
+        """Return the stream from ``offset`` on. Requires ``holds(offset)``. O(result)."""
         wanted = self.first + self.length - offset
         found: list[bytes] = []
         for piece in reversed(self._pieces):
@@ -78,7 +78,7 @@ class Backlog:
 
     @property
     def _wanted(self) -> int:
-        """How many bytes have to be here, once there have been so many."""
+        """The number of bytes to retain: ``size``, or more if bytes are pinned."""
         if self._pinned is None:
             return self.size
         return max(self.size, self.first + self.length - self._pinned)

@@ -1,8 +1,9 @@
-"""Snapshots that go straight to the replicas, without a file: *diskless*.
+"""Diskless replication: sends a snapshot straight to the replicas, without an RDB file.
 
-A child writes the snapshot to a pipe, and the server passes on what comes out of it, as fast as
-the slowest replica takes it. There is a mark before and after it, as nobody knows the length. The
-stream starts with the replica's first acknowledgement: only that shows that it has seen the end.
+A child process writes the snapshot to a pipe, and the server forwards it at the speed of the
+slowest replica. The length is not known in advance, so a random marker precedes and follows the
+data. The replication stream starts only after the replica's first acknowledgement, which proves
+that the replica has seen the end marker.
 """
 
 from __future__ import annotations
@@ -22,25 +23,28 @@ _MARK_BYTES: Final = 20
 
 
 class Diskless:
-    """The snapshot that is streamed, if there is one: to all replicas that wait for its end."""
+    """The diskless transfer of a primary: at most one at a time, shared by several replicas."""
 
     def __init__(self, primary: Primary, saver: Saver) -> None:
         self._primary = primary
         self._engine = primary.engine
         self._saver = saver
         self._child = saver.child
-        self.running = False  # a child writes into the pipe, or not all of it is passed on
+        self.running = False  # the child is running, or the pipe is not yet drained
         self._pipe_ended = False
-        self._succeeded: bool | None = None  # how that child has ended
+        self._succeeded: bool | None = None  # the child's result; None while it runs
         self._began_ms: int | None = None  # when the last such snapshot began
 
     def was_lately(self) -> bool:
-        """Whether the last streamed snapshot began less than repl-diskless-sync-period ago."""
+        """Return whether a diskless snapshot began within ``repl-diskless-sync-period``."""
         period_ms = self._engine.config.repl_diskless_sync_period * 1000
         return self._began_ms is not None and self._engine.steady_ms - self._began_ms < period_ms
 
     def start(self, waiting: list[AttachedReplica]) -> bool:
-        """Begin a snapshot for these, who want the same; False if there can be no child."""
+        """Start a snapshot for the ``waiting`` replicas. Return False if the fork fails.
+
+        The replicas must all request the same content.
+        """
         engine = self._engine
         mark = f"{engine.rng.getrandbits(8 * _MARK_BYTES):0{2 * _MARK_BYTES}x}".encode()
         saver, parts = self._saver, waiting[0].wants
@@ -71,14 +75,14 @@ class Diskless:
         ]
 
     def pump(self) -> None:
-        """Pass on what comes out of the pipe, once all replicas have taken what came before."""
+        """Forward data from the pipe to the replicas while all their output buffers are empty."""
         child = self._child
         while self.running and not self._pipe_ended:
             takers = self._takers()
             if not takers:
                 return
             if any(each.session.out or each.session.unsent_bytes for each in takers):
-                child.watch_stream(None)  # whoever is last to send it will call again
+                child.watch_stream(None)  # each session calls pump once it is drained
                 return
             data = child.read_stream(CHUNK_BYTES)
             if data is None:
@@ -95,13 +99,13 @@ class Diskless:
                 break
             self._primary.sent_bytes += len(data) * len(takers)
             for each in takers:
-                each.acked_ms = self._engine.steady_ms  # it has taken all that came before
+                each.acked_ms = self._engine.steady_ms  # progress restarts its timeout
                 each.session.out.append(data)
                 self._engine.queue_output(each.session)
         self._finish()
 
     def _child_ended(self, end: ChildEnd) -> None:
-        """The child that wrote into the pipe is gone; what it wrote may not all be read yet."""
+        """Handle the exit of the child process. The pipe may still hold unread data."""
         self._succeeded = end.succeeded
         self._saver.child_over()
         if end.succeeded:
@@ -116,7 +120,7 @@ class Diskless:
         self._finish()
 
     def _finish(self) -> None:
-        """Once both the pipe and the child are over, so is the snapshot."""
+        """Complete the transfer if the child process has exited and the pipe is drained."""
         if not self.running or self._succeeded is None:
             return
         if not self._pipe_ended and self._takers():
@@ -140,7 +144,7 @@ class Diskless:
         self._primary.serve_waiting()
 
     def lost_one(self) -> None:
-        """A replica that took part is gone. The child ends with the last of them."""
+        """Handle the loss of a replica in the transfer. Kill the child if it was the last one."""
         if not self.running:
             return
         if self._takers():

@@ -57,7 +57,9 @@ class Divergence:
             self.is_found = True
 
     def begin_repair(self, now_ms: int) -> bool:
-        """Whether a full sync is due; if so, the next one is scheduled."""
+        """Return whether a full sync is due. If it is, mark it as requested and advance the
+        backoff.
+        """
         if not self.is_found or self._repair_ms is None or now_ms < self._repair_ms:
             return False
         if now_ms >= self._repair_ms + BACKOFF_MAX_MS:
@@ -72,6 +74,6 @@ class Divergence:
         self.is_repairing, self._repair_ms = False, None
 
     def clear(self) -> None:
-        """The data are those of a new history: a snapshot was loaded, or this server promoted."""
+        """Reset the divergence, after a snapshot was loaded or this server was promoted."""
         self.is_found = self.is_repairing = False
         self._repair_ms = self._repair_ms or 0

@@ -1,15 +1,14 @@
-"""A replica of ours, as we see it: how far it has come, and what it has said of itself.
+"""The state that a primary keeps for each of its replicas.
 
-These are the phases that a session goes through once it has asked to be a replica:
+After PSYNC or SYNC, a replica goes through these phases, driven by ``primary.py``:
 
-    WAIT_START   it needs a full copy, and no snapshot that it could use has begun
-    WAIT_END     its snapshot is being made; its history begins at the offset of that instant
-    SEND         the file is being sent (a snapshot to disk); streamed ones have gone already
-    ONLINE       it gets the stream
+    WAIT_START   it needs a full synchronization, and no suitable snapshot has started
+    WAIT_END     its snapshot is being created; its stream starts at the snapshot's offset
+    SEND         the RDB file is being sent (a diskless snapshot is sent during WAIT_END)
+    ONLINE       it receives the replication stream
 
-What the stream brings between the snapshot's instant and ONLINE is *held* for it: a list of
-the same bytes objects that are in the backlog, so it costs references. ``primary.py`` moves it
-from phase to phase.
+Writes between the snapshot and ONLINE are buffered in ``held``. That list shares its ``bytes``
+objects with the backlog, so it costs only references.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class Phase(enum.Enum):
-    """How far a replica has come; the values are for INFO."""
+    """The synchronization phase of a replica, as seen by its primary."""
 
     NONE = ""
     WAIT_START = "wait_bgsave (start)"
@@ -34,12 +33,12 @@ class Phase(enum.Enum):
 
     @property
     def shown(self) -> str:
-        """Redis' word for it."""
+        """Redis' name for the phase, as shown in the ``state`` field of INFO replication."""
         return self.value.partition(" ")[0]
 
 
 class AttachedReplica:
-    """What a session is as a replica of ours."""
+    """The state of a client session that is a replica of this server."""
 
     __slots__ = (
         "acked_ms",
@@ -65,13 +64,13 @@ class AttachedReplica:
     def __init__(self, session: Session, steady_ms: int) -> None:
         self.session = session
         self.phase = Phase.NONE
-        self.port = 0  # that it listens on
+        self.port = 0  # its listening port
         self.announced_host = ""
         self.capabilities: set[str] = set()
-        self.old = False  # it said SYNC, so it knows no offsets and never acknowledges
+        self.old = False  # it sent SYNC, so it has no offsets and never acknowledges
         self.rdb_only = False  # a tool that wants the snapshot and no more
-        self.wants = ALL  # parts of it
-        self.by_stream = False  # its snapshot comes through the pipe
+        self.wants = ALL  # the parts of the snapshot that it requested
+        self.by_stream = False  # its snapshot is diskless
         self.acked_offset = 0
         self.fsynced_offset = 0
         self.has_aof = False  # its last ACK had an FACK
@@ -84,25 +83,25 @@ class AttachedReplica:
 
     @property
     def online(self) -> bool:
-        """Whether it gets the stream."""
+        """Whether the replica has finished synchronizing and is in the phase ONLINE."""
         return self.phase is Phase.ONLINE
 
     @property
     def attached(self) -> bool:
-        """Whether it has asked to be a replica."""
+        """Whether the session was accepted as a replica, after PSYNC or SYNC."""
         return self.phase is not Phase.NONE
 
     @property
     def host(self) -> str:
-        """Where it can be reached: what it has announced, or where it comes from."""
+        """The replica's announced address, or else the source address of its connection."""
         host = self.announced_host or self.session.address.peer.rpartition(":")[0]
         return host.strip("[]")
 
     @property
     def name(self) -> str:
-        """For the log."""
+        """The replica's ``host:port``, for log messages."""
         return f"{self.host}:{self.port or '<unknown-replica-port>'}"
 
     def lag_s(self, steady_ms: int) -> int:
-        """Seconds since it has last acknowledged something."""
+        """Return the seconds since the replica's last acknowledgement."""
         return max(0, steady_ms // 1000 - self.acked_ms // 1000)

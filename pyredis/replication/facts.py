@@ -1,4 +1,4 @@
-"""What the machine of ``replica.py`` wants to know of its server: settings, and how far it is."""
+"""The settings and offsets that the replica state machine (``replica.py``) reads."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class Facts:
-    """What the machine wants to know of its server."""
+    """A read-only view of the server's settings and offsets, for the replica state machine."""
 
     def __init__(self, node: Replication) -> None:
         self._node = node
@@ -20,50 +20,53 @@ class Facts:
 
     @property
     def masteruser(self) -> str:
-        """The user to authenticate as."""
+        """The user name with which the replica authenticates to its primary."""
         return self._config.masteruser
 
     @property
     def masterauth(self) -> str:
-        """The password."""
+        """The password with which the replica authenticates to its primary."""
         return self._config.masterauth
 
     @property
     def replica_announce_ip(self) -> str:
-        """The address to announce to others."""
+        """The address to announce to the primary; empty if not configured."""
         return self._config.replica_announce_ip
 
     @property
     def replica_announce_port(self) -> int:
-        """The port to announce to others."""
+        """The port to announce to the primary; 0 if not configured."""
         return self._config.replica_announce_port
 
     @property
     def port(self) -> int:
-        """Where this server listens."""
+        """The listening port of this server (the TLS port with ``tls-replication``)."""
         config = self._config
         return config.tls_port if config.tls_replication else config.port
 
     @property
     def tls_replication(self) -> bool:
-        """Whether links to other servers are encrypted."""
+        """Whether the link to the primary uses TLS."""
         return self._config.tls_replication
 
     @property
     def repl_timeout(self) -> int:
-        """Seconds of silence after which the link counts as dead."""
+        """The seconds without data from the primary after which the link is closed."""
         return self._config.repl_timeout
 
     @property
     def loads_directly(self) -> bool:
-        """Whether a snapshot would be read as it comes."""
+        """Whether a snapshot would be parsed from the socket, without a temporary file."""
         return loads_directly(self._node.saver)
 
     def psync_request(self) -> tuple[str, int]:
-        """The history we hold, and the byte that we miss first."""
+        """Return the arguments of PSYNC: the replication ID and the offset of the next byte needed.
+
+        ("?", -1) requests a full synchronization.
+        """
         node, history = self._node, self._node.history
         if node.own_writes.look() and self._config.replica_read_only:
-            return "?", NO_OFFSET  # it is to be like its primary
+            return "?", NO_OFFSET  # a full sync discards the local writes
         if node.divergence.is_repairing and node.has_history:
             # No backlog holds byte 0. Unlike "?", the ID tells the primary's startup guard
             # (guard.py) that this replica has data.
@@ -71,9 +74,9 @@ class Facts:
         return (history.replid, history.offset + 1) if node.has_history else ("?", NO_OFFSET)
 
     def ack_offset(self) -> int:
-        """How much of the stream is applied."""
+        """Return the replication offset that this replica has applied."""
         return self._node.history.offset
 
     def fsynced_offset(self) -> int | None:
-        """How much of it is on our disk; None without an append-only file."""
+        """Return the replication offset that is fsynced to the AOF; None without an AOF."""
         return self._node.fsynced_offset()

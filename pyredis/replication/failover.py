@@ -1,15 +1,15 @@
-"""FAILOVER: a primary hands its role over to a replica, and nothing is lost.
+"""The FAILOVER command: a primary hands its role to a replica without losing writes.
 
-    none --FAILOVER--> waiting-for-sync --a replica has all of the stream--> failover-in-progress
-    waiting-for-sync --timeout, FORCE--> failover-in-progress
+    none --FAILOVER--> waiting-for-sync --a replica has caught up--> failover-in-progress
+    waiting-for-sync --timeout with FORCE--> failover-in-progress
     waiting-for-sync --timeout, ABORT--> none
-    failover-in-progress --it has taken over--> none, as its replica
-    failover-in-progress --it refuses, ABORT--> none, as the primary again
+    failover-in-progress --the target has taken over--> none, as its replica
+    failover-in-progress --the target refuses, ABORT--> none, as the primary again
 
-Writes are held up from the start (the pause has the reason "failover"), so the stream comes to
-an end and the replica can reach it. Then this server follows the replica, with a PSYNC that
-orders it to be the primary first. The clients whose writes wait go on when that is done, and
-learn then who accepts them.
+Writes are paused from the start (with the pause reason "failover"), so the replication offset stops
+growing and the replica can catch up. This server then becomes a replica of the target, and sends a
+PSYNC with the FAILOVER option, which orders the target to promote itself. Paused clients resume
+afterwards, and find that this server is a replica.
 
 Source: redis.io, "FAILOVER"; Redis' ``failoverCommand`` and ``checkClientPauseTimeout``.
 """
@@ -27,22 +27,22 @@ if TYPE_CHECKING:
 
 PAUSE: Final = "failover"
 _FOREVER_MS: Final = 1 << 62
-_PATIENCE_S: Final = 60  # what is announced to clients where there is no limit
+_PATIENCE_S: Final = 60  # the pause announced to clients if FAILOVER has no timeout
 
 
 class State(enum.Enum):
-    """How far it is; the values are INFO's master_failover_state."""
+    """The state of a FAILOVER. The values are those of ``master_failover_state`` in INFO."""
 
     NONE = "no-failover"
     WAITING = "waiting-for-sync"
     HANDING_OVER = "failover-in-progress"
 
 
-_NONE: Final = State.NONE  # read in every batch; by its name it costs a quarter of a microsecond
+_NONE: Final = State.NONE  # read in every batch; the enum lookup would cost 0.25 microseconds
 
 
 class Failover:
-    """One server's failover."""
+    """The state machine of the FAILOVER command on the (former) primary."""
 
     def __init__(self, node: Replication) -> None:
         self._node = node
@@ -53,15 +53,18 @@ class Failover:
 
     @property
     def active(self) -> bool:
-        """Whether one is going on."""
+        """Whether a failover is in progress."""
         return self.state is not _NONE
 
     def deadline(self) -> int | None:
-        """When waiting ends."""
+        """Return the monotonic time at which waiting for the replica times out, or None."""
         return self._end_ms if self.state is State.WAITING else None
 
     def start(self, target: tuple[str, int] | None, force: bool, timeout_ms: int | None) -> None:
-        """Begin. Raises Error if there is nobody to hand over to."""
+        """Pause writes and start a failover to ``target``, or to any replica if it is None.
+
+        Raises Error if the state or the arguments do not allow a failover.
+        """
         node = self._node
         engine = node.engine
         if self.active:
@@ -91,13 +94,13 @@ class Failover:
         node.want_acks(urgent=True)
 
     def abort(self) -> None:
-        """FAILOVER ABORT. Raises Error if there is none."""
+        """Handle FAILOVER ABORT. Raises Error if no failover is in progress."""
         if not self.active:
             raise Error("ERR No failover in progress.")
         self._give_up("Failover manually aborted")
 
     def check(self) -> None:
-        """Hand over if a replica has all of the stream, or the time is over."""
+        """Hand over if a replica has caught up. On timeout, hand over with FORCE or else abort."""
         if self.state is not State.WAITING:
             return
         node = self._node
@@ -120,12 +123,12 @@ class Failover:
                 self._give_up("Replica never caught up before timeout")
 
     def refused(self, reason: str) -> None:
-        """The target does not take over."""
+        """Abort the failover because the target has rejected the PSYNC."""
         if self.state is State.HANDING_OVER:
             self._give_up(f"Failover target rejected psync request: {reason}")
 
     def done(self) -> None:
-        """Our link to the new primary works."""
+        """Complete a failover in progress, once the new primary has accepted the PSYNC."""
         if self.state is State.HANDING_OVER and self._target is not None:
             target = self._target
             self._clear()
@@ -143,7 +146,7 @@ class Failover:
         )
 
     def _ready(self) -> AttachedReplica | None:
-        """A replica (the one asked for, if any) that has acknowledged the whole stream."""
+        """Return the target (any replica, if none was given) once it has caught up, else None."""
         node = self._node
         if self._target is not None:
             found = self._find(self._target)

@@ -1,26 +1,25 @@
-"""The start-up guard: an empty primary does not empty its replicas.
+"""The startup guard: prevents a primary that restarts empty from wiping its replicas.
 
-A replica makes itself equal to its primary. So when a primary without persistence is restarted
-(by a supervisor, faster than anybody notices), it comes back empty, its replicas synchronise
-with it, and the last copies of the data are gone. The same happens when its files are missing.
+A primary without persistence, or whose files are missing, restarts empty. If a supervisor restarts
+it before a failover happens, its replicas synchronize with it, and the last copies of the data are
+lost.
 
-With ``startup-guard yes`` a node that *started empty* refuses full syncs that would cost a
-replica its data, as long as nothing was written here. The replica is asked to try later, which it
-does every second, and keeps what it has; meanwhile somebody, or a failover, can make it the
-primary. The guard ends by itself with the first write (whoever writes here means to begin
-anew), or by ``CONFIG SET startup-guard no``.
+With ``startup-guard yes``, a node that *started empty* refuses any full synchronization that would
+destroy a replica's data. The replica keeps its data and retries every second; meanwhile an operator
+or a failover can promote it. The guard ends with the first write, which is taken as the intent to
+start afresh, or with ``CONFIG SET startup-guard no``.
 
-Which replica has data? One that asks to go on from a history has. One that asks for
-everything may be new, or may have lost track of its history. It is let through unless it is
-known that this node had replicas before it started: with the guard on, the first replica makes
-it leave a file, ``replicas-known``, in its folder.
+A replica that sends a replication ID in PSYNC has data. One that sends "?" may be new, or may have
+lost its ID. It is accepted unless this node had replicas before it started. To remember that, a
+node with the guard on creates the file ``replicas-known`` in its directory when the first replica
+attaches.
 
 While the guard protects known replicas, INFO shows ``startup_guard:holding``, and a pyredis
 Sentinel fails over at once. Clients reconnect sooner than Sentinels, and their first write would
 end the guard. So a node that had replicas rejects writes for ``WRITE_DELAY_MS`` after such a start.
 
-With the guard off nothing is refused, but the log warns: when a replica attaches while
-persistence is off, and when a replica with data is about to become empty.
+With the guard off nothing is refused, but a warning is logged when a replica attaches while
+persistence is off, and when a replica with data is about to be emptied.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ REFUSAL: Final = (
     "NOMASTERLINK startup-guard: this node started empty, your data would be lost. Write to it or "
     "set startup-guard to no if that is meant."
 )
-"""The error for the replica. By its first word Redis' replicas know to ask again later."""
+"""The error for a refused replica. Redis replicas retry later after NOMASTERLINK."""
 
 WRITE_DELAY_MS: Final = 5000  # Sentinels reconnect within a second, and need a few round trips
 WRITE_REFUSAL: Final = (
@@ -49,10 +48,10 @@ WRITE_REFUSAL: Final = (
 
 
 class StartupGuard:
-    """Decides about full syncs of one node.
+    """The check that refuses full synchronizations from a node that started empty.
 
-    ``holds_data`` returns whether there are any keys; ``changes`` is the count of changes by
-    clients and primaries since the start.
+    ``holds_data`` returns whether there are any keys. ``changes`` returns the number of changes
+    made by clients and primaries since startup.
     """
 
     def __init__(
@@ -67,7 +66,7 @@ class StartupGuard:
         self._holds_data = holds_data
         self._changes = changes
         self._disk: Disk | None = None
-        self._empty = False  # started so, and nothing has happened since
+        self._empty = False  # started empty, and no write since
         self._replicas_before = False
         self._replicas_now = False
         self._marked = False
@@ -76,7 +75,7 @@ class StartupGuard:
         config.subscribe(("startup-guard",), self._mark)
 
     def started(self, disk: Disk | None) -> None:
-        """Say that the node has loaded its data, or found none. Looks for the marker."""
+        """Record whether the node is empty after loading, and whether the marker file exists."""
         self._disk = disk
         self._empty = not self._holds_data() and not self._changes()
         self._replicas_before = self._marked = self._has_marker()
@@ -97,7 +96,7 @@ class StartupGuard:
         return self._config.startup_guard and has_replicas and self._is_empty()
 
     def note_replica(self) -> None:
-        """Say that a replica has attached. Warns once if persistence is off."""
+        """Record that a replica has attached. Warn once if persistence is off."""
         if self._replicas_now:
             return
         self._replicas_now = True
@@ -111,9 +110,9 @@ class StartupGuard:
         self._mark()
 
     def may_full_sync(self, has_history: bool = True) -> str | None:
-        """None if a replica may be synchronised from scratch, else the error to reply.
+        """Return None if a full synchronization is allowed, otherwise the error to reply with.
 
-        ``has_history``: it asked to go on from a replication history, so it has data.
+        ``has_history`` means that the replica sent a replication ID, so it has data.
         """
         if not self._is_empty() or not (has_history or self._replicas_before):
             return None
@@ -136,12 +135,13 @@ class StartupGuard:
         return self._empty
 
     def _warn_of_loss(self, text: str) -> None:
-        """Once: replicas ask every second."""
+        """Log the warning only once, because replicas retry every second."""
         if not self._warned_of_loss:
             self._warned_of_loss = True
             self._log("warning", text)
 
     def _has_marker(self) -> bool:
+        """Return whether the marker file exists."""
         if self._disk is None:
             return False
         try:
@@ -151,7 +151,7 @@ class StartupGuard:
         return True
 
     def _mark(self) -> None:
-        """Leave the marker, if it is needed and not there yet."""
+        """Create the marker file if the guard is on and a replica has attached."""
         self._warned_of_loss = False
         if self._marked or not self._replicas_now or not self._config.startup_guard:
             return

@@ -1,16 +1,15 @@
-"""The name and the length of a dataset's history, and whether two histories agree.
+"""Replication IDs and offsets, and the rule that decides whether a partial resync is possible.
 
-Every change of the data is a piece of one endless stream of bytes. A *replid* names the
-stream, the *offset* counts its bytes; whoever holds (replid, offset) holds the data that the
-first ``offset`` bytes make. A primary begins a stream. Its replicas hold the same name and
-follow. When a replica is promoted, the stream forks: up to that point it is the old one,
-so the old name stays valid as *replid2* up to ``second_offset``, and what comes from then
-on has a new name. So the other replicas of the old primary, and the old primary itself, can
-go on with the promoted one without copying all data again.
+All writes form one byte stream, the replication stream. A replication ID (*replid*) identifies the
+stream and the *offset* counts its bytes. The pair is called a *history*: it identifies the dataset
+that the first ``offset`` bytes produce. A primary starts a stream, and its replicas adopt its ID.
+When a replica is promoted, the stream forks: the replica takes a new ID, and the old one stays
+valid as *replid2* up to ``second_offset``. The other replicas, and the old primary itself, can
+therefore follow the promoted replica without a full synchronization.
 
-PSYNC asks "I have (replid, offset - 1); may I go on with the byte at offset?". The answer is
-arithmetic, see ``refusal``: the name must be one of the two, and the backlog (the last part
-of the stream, kept in memory) must still hold every byte from there on.
+``PSYNC replid offset`` asks to continue that stream with the byte at ``offset``. The request is
+accepted if the ID is one of the two and the backlog (the end of the stream, kept in memory) still
+holds every byte from there on; see ``History.refusal``.
 
 Source: redis.io, "Replication", section "Replication ID explained"; Redis'
 ``masterTryPartialResynchronization`` and ``shiftReplicationId``.
@@ -29,51 +28,53 @@ NO_OFFSET: Final = -1
 
 
 def new_replid(rng: Rng) -> str:
-    """A name nobody else has: 160 random bits in hex."""
+    """Return a new replication ID: 160 random bits as 40 hex digits."""
     return f"{rng.getrandbits(160):040x}"
 
 
 class History:
-    """Which stream a server's data are made of, and how much of it."""
+    """The replication IDs and the replication offset of a server."""
 
     __slots__ = ("offset", "replid", "replid2", "rng", "second_offset")
 
     def __init__(self, rng: Rng) -> None:
         self.rng = rng
         self.replid = new_replid(rng)
-        self.offset = 0  # bytes of the stream that the data hold
+        self.offset = 0  # bytes of the stream that the dataset reflects
         self.replid2 = NO_REPLID  # the stream this one has forked from
-        self.second_offset = NO_OFFSET  # its first byte that is not ours too
+        self.second_offset = NO_OFFSET  # the first byte in which the two streams differ
 
     def begin(self) -> None:
-        """Start a stream that has nothing in common with any other."""
+        """Start a new history: take a new replication ID and clear the secondary one."""
         self.replid = new_replid(self.rng)
         self.forget_second()
 
     def forget_second(self) -> None:
-        """The stream's origin is of no use any more."""
+        """Clear the secondary replication ID and its offset."""
         self.replid2, self.second_offset = NO_REPLID, NO_OFFSET
 
     def fork(self) -> None:
-        """Go on under a name of our own: what a promotion does."""
+        """Take a new replication ID and keep the old one as the secondary ID, as on a promotion."""
         self.rename(new_replid(self.rng))
 
     def rename(self, replid: str) -> None:
-        """Go on under that name; up to here the old one stays valid, too."""
+        """Switch to ``replid``. The old ID stays valid as the secondary ID up to this offset."""
         self.replid2, self.second_offset = self.replid, self.offset + 1
         self.replid = replid
 
     def adopt(self, replid: str, offset: int) -> None:
-        """Hold another's data: a copy of all of them has come."""
+        """Take over the replication ID and offset of a loaded snapshot; clear the secondary ID."""
         self.replid, self.offset = replid, offset
         self.forget_second()
 
     def refusal(self, backlog: Backlog | None, replid: str, offset: int) -> str:
-        """Why the stream cannot go on at byte ``offset`` for one who has ``replid``; "" if it can.
+        """Return why ``PSYNC replid offset`` cannot be a partial resync, or "" if it can.
 
-        1. The name is ours, or it is the one we have forked from and the byte asked for comes
-           no later than the first that is not common.
-        2. The backlog holds the stream from that byte to its end; the end itself may be next.
+        Both conditions must hold:
+
+        1. ``replid`` is the current ID, or it is the secondary ID and ``offset`` is not past the
+           point where the two streams forked.
+        2. The backlog holds the stream from ``offset`` to its end (which may be zero bytes).
         """
         name = replid.lower()
         if name != self.replid and (name != self.replid2 or offset > self.second_offset):

@@ -1,16 +1,17 @@
-"""A snapshot on its way from the primary into this server.
+"""Receives and loads the primary's snapshot on a replica, during a full synchronization.
 
-Three ways, chosen when the first byte is announced (``repl-diskless-load``):
+``repl-diskless-load`` selects one of three modes when the transfer starts:
 
-    to disk      the file is received, synced and loaded as at a start (clients get LOADING while
-                 that lasts); when it has been found right it takes the place of the RDB file
-    directly     what comes is read at once (``on-empty-db``, if there are no keys); LOADING, too
-    aside        the same (``swapdb``). If the new data continue the history of the old ones, those
-                 are served until the new ones are whole; otherwise LOADING, here too
+    to disk    The snapshot is written to a temporary file, fsynced and loaded as at startup
+               (clients get LOADING meanwhile). If it is valid, it replaces the RDB file.
+    directly   ``on-empty-db``, if there are no keys: it is parsed as it arrives. Clients get
+               LOADING.
+    aside      ``swapdb``: it is parsed as it arrives. If the replication ID is unchanged, the old
+               dataset is served until the new one is complete; otherwise clients get LOADING.
 
-In all three the data are built aside and put in place by a few assignments once the end and the
-checksum are right. So whatever cuts the transfer, there are old data or new ones, never half.
-(Redis empties itself before the first two. To clients that is the same: they get LOADING.)
+In every mode the new dataset is built separately, and swapped in once its end and checksum are
+verified. An interrupted transfer therefore never leaves a partial dataset. (Redis flushes its data
+before loading in the first two modes. Clients see no difference: they get LOADING.)
 """
 
 from __future__ import annotations
@@ -30,7 +31,10 @@ _SYNC_INTERVAL_BYTES: Final = 8 << 20
 
 
 class IntakeError(Exception):
-    """The snapshot cannot be had; the text is fit for the log. For the rest see LoadError."""
+    """A snapshot could not be received or loaded. The message is meant for the log.
+
+    ``content`` and ``lasting`` are copied from the ``LoadError`` that caused it, if any.
+    """
 
     def __init__(self, text: str, cause: LoadError | None = None) -> None:
         super().__init__(text)
@@ -39,35 +43,38 @@ class IntakeError(Exception):
 
 
 def loads_directly(saver: Saver) -> bool:
-    """Whether a snapshot that begins now would be read as it comes."""
+    """Return whether a snapshot starting now would be parsed from the socket, without a file."""
     mode = saver.engine.config.repl_diskless_load
     empty = not any(db.data for db in saver.engine.ks.dbs)
     return mode == "swapdb" or (mode == "on-empty-db" and empty) or saver.disk is None
 
 
 class IncomingSnapshot:
-    """One snapshot. ``take`` its bytes, say ``end``, then ``step`` until there is a dataset."""
+    """A snapshot that is being received from the primary.
+
+    Pass its bytes to ``take``, call ``end``, then call ``step`` until it returns the dataset.
+    """
 
     def __init__(self, saver: Saver, size: int, same_history: bool) -> None:
-        """``same_history``: the old data are an earlier state of those that come.
+        """Prepare to receive ``size`` bytes. Raises IntakeError.
 
-        Raises IntakeError.
+        ``same_history`` means that the current dataset is an earlier state of the incoming one.
         """
         engine = self._engine = saver.engine
         self._saver = saver
         self.size = size  # -1 if the primary does not know
         self.received_bytes = 0
         self.aside = engine.config.repl_diskless_load == "swapdb"
-        self.serves_old = self.aside and same_history  # meanwhile (INFO's async_loading)
+        self.serves_old = self.aside and same_history  # async_loading in INFO
         self.direct = loads_directly(saver)
         self.loading: Loading | None = None
         self._output: Output | None = None
-        self._disk: Disk | None = None  # the folder of the file
-        self._kept: RdbFile | None = None  # the file in its place
+        self._disk: Disk | None = None  # the directory of the temporary file
+        self._kept: RdbFile | None = None  # the file, once it has been renamed
         self._name = ""
         self._unsynced_bytes = 0
         self._whole = False
-        self._next_ms = 0  # when to load on
+        self._next_ms = 0  # when the next loading step is due
         if self.direct:
             self._begin_direct()
         else:
@@ -95,7 +102,7 @@ class IncomingSnapshot:
             ) from error
 
     def take(self, data: bytes) -> None:
-        """The next bytes. Raises IntakeError."""
+        """Parse the next bytes, or append them to the temporary file. Raises IntakeError."""
         self.received_bytes += len(data)
         if self.loading is not None:
             self._read(self.loading, data)
@@ -114,7 +121,7 @@ class IncomingSnapshot:
             ) from error
 
     def _read(self, loading: Loading, data: bytes) -> None:
-        """Take what is read as it comes. With key-load-delay, everything stands still for it."""
+        """Parse bytes as they arrive. ``key-load-delay`` blocks the whole server here."""
         keys = loading.keys
         try:
             loading.take(data)
@@ -126,7 +133,7 @@ class IncomingSnapshot:
             self._engine.host.sleep((loading.keys - keys) * each_us / 1e6)
 
     def end(self) -> None:
-        """All bytes are there. Raises IntakeError."""
+        """End the transfer: fsync the temporary file, if any, and open it. Raises IntakeError."""
         self._whole = True
         if self.loading is not None:
             return
@@ -138,7 +145,7 @@ class IncomingSnapshot:
             output, self._output = self._output, None
             with contextlib.closing(output):
                 output.sync()
-            if output.sync_error is not None:  # in the background; reported only once
+            if output.sync_error is not None:  # of a background fsync; reported only once
                 raise output.sync_error
             file = self._disk.open(self._name)
         except OSError as error:
@@ -151,7 +158,10 @@ class IncomingSnapshot:
         saver.loading_is(self.loading)
 
     def step(self) -> Dataset | None:
-        """Load for some milliseconds; the dataset, in place, once it is. Raises IntakeError."""
+        """Load for a few milliseconds. Return the dataset once it is installed, otherwise None.
+
+        Raises IntakeError.
+        """
         loading = self.loading
         if loading is None or not self._whole:
             return None
@@ -173,7 +183,7 @@ class IncomingSnapshot:
             ) from error
 
     def _keep_file(self) -> None:
-        """What was received is right: it takes the place of the RDB file. Raises IntakeError."""
+        """Rename the verified temporary file to the RDB file. Raises IntakeError."""
         disk, name = self._disk, self._engine.config.dbfilename
         assert disk is not None
         try:
@@ -189,11 +199,11 @@ class IncomingSnapshot:
 
     @property
     def next_ms(self) -> int | None:
-        """When ``step`` is to be called, None before the end."""
+        """The monotonic time at which ``step`` is due; None until the transfer has ended."""
         return self._next_ms if self._whole else None
 
     def close(self) -> None:
-        """It is over, well or not: what it has left is taken away."""
+        """Release the loader and remove temporary files, after success or failure."""
         saver = self._saver
         if self.loading is not None and saver.loading is self.loading:
             saver.loading_is(None)

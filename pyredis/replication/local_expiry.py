@@ -1,15 +1,14 @@
-"""Keys with a time to live that were made on a writable replica: they expire here.
+"""Active expiration of keys whose TTL was set by a client of a writable replica.
 
-A replica leaves expiry to its primary, which knows nothing of what clients write to a writable
-replica (``replica-read-only no``). Such keys would stay for ever, hidden but there. So the replica
-remembers which TTLs were given here and not by its primary, and deletes these keys itself when
-their time has come. What the primary does to a key of the same name meanwhile is seen then: only
-what is expired goes.
+A replica normally leaves expiration to its primary. The primary does not know about writes to a
+writable replica (``replica-read-only no``), so such keys would stay in memory forever, although
+hidden from clients. The replica therefore tracks the TTLs that were set locally, and deletes those
+keys itself. It checks the current TTL first, because the primary may have changed the key.
 
-A due key costs O(log n), and a turn of the cron handles a bounded number of them.
+Each due key costs O(log n), and one cron run handles a bounded number of keys.
 
-Model: Redis' ``rememberSlaveKeyWithExpire`` and ``expireSlaveKeys``. It looks at a random sample of
-the keys again and again; a queue ordered by time finds them without looking.
+Model: Redis' ``rememberSlaveKeyWithExpire`` and ``expireSlaveKeys``. Redis samples the keys at
+random; here a queue ordered by expiry time yields them directly.
 """
 
 from __future__ import annotations
@@ -22,11 +21,11 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.keyspace.database import Database
 
-_TURN_MAX: Final = 200  # keys of a database deleted in one turn
+_TURN_MAX: Final = 200  # keys deleted per database in one cron run
 
 
 class LocalExpiry:
-    """The TTLs given here while this server is a writable replica."""
+    """The keys whose TTL was set locally while this server is a writable replica."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -35,23 +34,23 @@ class LocalExpiry:
         engine.cron_jobs.append(self._turn)
 
     def __len__(self) -> int:
-        """How many keys are remembered: INFO's slave_expires_tracked_keys."""
+        """Return the number of tracked keys (``slave_expires_tracked_keys`` in INFO)."""
         return sum(map(len, self._queues.values()))
 
     def apply_settings(self) -> None:
-        """Apply what has changed: the role of this server, or its settings."""
+        """Start or stop tracking TTLs, after a change of role or of ``replica-read-only``."""
         engine = self._engine
         writable = engine.role == "replica" and not engine.config.replica_read_only
         engine.ks.on_expiry = self._remember if writable else None
         if engine.role == "master":
-            self.forget()  # all keys expire here now
+            self.forget()  # a primary expires all keys itself
 
     def forget(self) -> None:
-        """The keys are gone, or are seen to otherwise."""
+        """Clear the tracked keys, after the dataset was replaced or the server became a primary."""
         self._queues.clear()
 
     def _turn(self) -> None:
-        """Delete the keys whose time has come."""
+        """Delete tracked keys that have expired, up to ``_TURN_MAX`` per database."""
         engine = self._engine
         if not self._queues or not engine.expire.enabled or engine.pause.active:
             return

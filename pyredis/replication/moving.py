@@ -1,21 +1,21 @@
-"""Clients hear where to go before this node refuses them.
+"""Maintenance notifications: redirect clients to the new primary during a FAILOVER.
 
-A client that says CLIENT MAINT_NOTIFICATIONS ON hears of a hand-over as it happens, by pushes:
+A RESP3 client that has sent CLIENT MAINT_NOTIFICATIONS ON receives these push messages:
 
-    FAILING_OVER seq seconds        writes wait: be patient for so long
-    MOVING seq seconds host:port    the primary is there now: connect to it
-    FAILED_OVER seq                 nothing has come of it
+    FAILING_OVER seq seconds        writes are paused, for at most this long
+    MOVING seq seconds host:port    connect to the new primary at this address
+    FAILED_OVER seq                 the pause is over, and the client is not redirected
 
-Behind MOVING the connection is closed as soon as the client wants to write. Its library connects to
-the new primary and sends the write again, so nobody who calls the library sees an error. Clients
-that know only our address come back later; their first write gets the same answer, as long as we
-are a replica.
+After MOVING, the connection is closed at the client's next write. The client library connects to
+the new primary and resends the write, so the application sees no error. Clients that later connect
+to the old address get MOVING on their first write, as long as this node is a replica.
 
-Libraries differ. redis-py takes only the host, and keeps its port; so MOVING is sent where the new
-primary has the port that the client has used, and others are refused as ever. redis-py also forgets
-the new host after the time given, and a program that ends waits for that; so the time is short.
+Two rules accommodate redis-py. It takes only the host from MOVING and keeps its port, so MOVING is
+sent only if the new primary has the port that the client connected to; other clients get READONLY
+as usual. It also forgets the new host after the given time, and an exiting program waits for that
+timer, so the time is short.
 
-Source: the names and forms of the notices are those that the client libraries know.
+Source: the names and formats of the notifications are those that client libraries expect.
 """
 
 from __future__ import annotations
@@ -35,41 +35,46 @@ _LOOPBACK: Final = ("127.", "::1", "localhost")
 
 
 class Moving:
-    """Notifies the clients of one node."""
+    """The sender of a node's maintenance notifications (CLIENT MAINT_NOTIFICATIONS)."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._count = 0  # of notices
-        self._target: tuple[str, int] | None = None  # to whom we have handed over
+        self._count = 0  # the sequence number of the last notification
+        self._target: tuple[str, int] | None = None  # the new primary, after a FAILOVER
 
     def listen(self, session: Session, wanted: bool) -> None:
-        """A client wants notifications, or no more."""
+        """Turn maintenance notifications on or off for a client."""
         session.wants_notices = wanted
         session.moved = self._tell_and_end if wanted and self._address_for(session) else None
         self._engine.refresh(session)
 
     def expect(self, duration_s: int) -> None:
-        """Writes wait, for so long at the most."""
+        """Push FAILING_OVER to subscribed clients: writes are paused for at most ``duration_s``."""
         self._push_all(b"FAILING_OVER", duration_s)
 
     def stay(self) -> None:
-        """Everything is as it was."""
+        """Push FAILED_OVER to subscribed clients, after an aborted failover."""
         self._push_all(b"FAILED_OVER")
 
     def keeps(self, session: Session) -> bool:
-        """Whether a client that waits for a key goes on waiting, now for the end of a hand-over.
+        """Postpone a subscribed client's blocking write, such as BLPOP, until the failover ends.
 
-        It will be sent away then as one who writes, and wait there.
+        Return whether it is postponed. The client is then redirected like any other writer, and
+        blocks again on the new primary.
         """
         state = session.blocked
         if state is None or not _listens(session) or "write" not in state.entry.spec.flags:
             return False
         if not session.postponed:
-            self._engine.serving.retry(session)  # the pause of the hand-over puts it off
+            self._engine.serving.retry(session)  # the failover's write pause postpones it
         return session.postponed
 
     def go(self, host: str, port: int) -> None:
-        """There is another primary: send those there who can be sent, with what they wait for."""
+        """Redirect subscribed clients to the new primary with MOVING, and resume postponed
+        commands.
+
+        Clients that cannot use the new address get FAILED_OVER instead.
+        """
         engine, self._target = self._engine, (host, port)
         self._count += 1
         for session in list(engine.sessions.values()):
@@ -89,7 +94,7 @@ class Moving:
                     engine.attend(session, engine.execute, session, state.argv)
 
     def primary_changed(self, address: tuple[str, int] | None) -> None:
-        """The node has another primary, or is one itself again: then nobody is sent away."""
+        """Update the address that clients are redirected to. None ends the redirection."""
         if self._target is None:
             return
         self._target = address
@@ -97,10 +102,10 @@ class Moving:
             if session.wants_notices:
                 self.listen(session, True)
 
-    # As gates
+    # Checks that run before a client's commands
 
     def _end(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-        """A write has to be sent elsewhere; the client knows where."""
+        """Close the connection on a write from a client that has already received MOVING."""
         if not session.resp3 or "write" not in flags_of(engine, session, entry, argv):
             return None
         engine.close(session)
@@ -109,7 +114,7 @@ class Moving:
     def _tell_and_end(
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
     ) -> Any:
-        """The same for one who has come since."""
+        """Send MOVING and close the connection on a write from a client that subscribed later."""
         address = self._address_for(session)
         is_write = "write" in flags_of(engine, session, entry, argv)
         if address is not None and session.resp3 and is_write:
@@ -117,10 +122,10 @@ class Moving:
             session.out.append(_wire(b"MOVING", self._count, MOVE_S, address))
         return self._end(engine, session, entry, argv)
 
-    # Telling
+    # Sending notifications
 
     def _address_for(self, session: Session) -> bytes | None:
-        """Where that client can find the new primary; None if that is unknown."""
+        """Return the new primary's ``host:port`` if this client can use it, otherwise None."""
         if self._target is None or session.address.unix:
             return None
         host, port = self._target
@@ -141,7 +146,7 @@ class Moving:
 
 
 def _listens(session: Session) -> bool:
-    """Whether it wants notifications, and can get them: RESP2 has no pushes."""
+    """Return whether a client has enabled notifications and uses RESP3, which pushes require."""
     return session.wants_notices and session.resp3
 
 

@@ -1,13 +1,12 @@
-"""What a replica's link to its primary brings about, as values.
+"""The outputs of the replica state machine (``replica.py``).
 
-The machine of the link (``replica.py``) owns no data. It says what has come of the
-conversation with the primary, in these words, and whoever drives it carries that out in the
-order given:
+The state machine does not own the dataset. It reports the progress of its link to the primary with
+these values, and its caller applies them in order:
 
-    FullSync, SnapshotStart, SnapshotData..., SnapshotEnd    a copy of everything
-    Continue                                                 or what was missed only
-    Stream...                                                then every change
-    Failed                                                   at any point: from the beginning
+    FullSync, SnapshotStart, SnapshotData..., SnapshotEnd    a full synchronization
+    Continue                                                 or a partial one
+    Stream...                                                then every write
+    Failed                                                   at any point: the link starts over
 """
 
 from __future__ import annotations
@@ -18,9 +17,9 @@ from pyredis.ports.machine import Action
 
 
 class FullSync(NamedTuple):
-    """The primary sends a snapshot: the data of history ``replid`` at ``offset``.
+    """The primary will send a snapshot of replication ID ``replid`` at ``offset``.
 
-    An old primary, or one that refuses PSYNC, names no history: ("", -1).
+    The values are ("", -1) if the primary is too old for PSYNC, or refuses it.
     """
 
     replid: str
@@ -28,16 +27,16 @@ class FullSync(NamedTuple):
 
 
 class Continue(NamedTuple):
-    """The primary goes on at our offset. ``replid`` is the history's name from now on.
+    """The primary has accepted a partial resync. ``replid`` is the replication ID from now on.
 
-    Empty if the primary did not say: then the name stays.
+    It is empty if the primary sent none; the ID then stays the same.
     """
 
     replid: str
 
 
 class SnapshotStart(NamedTuple):
-    """The snapshot begins; it has ``size`` bytes, -1 if the primary does not know yet."""
+    """The start of the snapshot. ``size`` is in bytes, or -1 in a diskless transfer."""
 
     size: int
 
@@ -49,11 +48,11 @@ class SnapshotData(NamedTuple):
 
 
 class SnapshotEnd(NamedTuple):
-    """The snapshot is here in full. ``Replica.loaded`` is to be called once it is in place."""
+    """The end of the snapshot. The caller must call ``Replica.loaded`` after loading it."""
 
 
 class Stream(NamedTuple):
-    """The next bytes of the replication stream, cut anywhere; they are to be applied."""
+    """The next bytes of the replication stream to apply. They may end within a command."""
 
     data: bytes
 
@@ -65,7 +64,7 @@ class FailoverRefused(NamedTuple):
 
 
 class Failed(NamedTuple):
-    """The link is gone, for ``reason``. A snapshot that has not come in full is worth nothing."""
+    """The link was closed for ``reason``. A partly received snapshot must be discarded."""
 
     reason: str
 
@@ -90,4 +89,4 @@ Effect = (
 )
 
 Outcome = Action | Effect
-"""What a step of the machine gives back: to be performed, or to be carried out."""
+"""An output of the state machine: a network action for the driver, or an effect on the server."""

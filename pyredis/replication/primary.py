@@ -1,15 +1,15 @@
-"""The primary's side: replicas come, get a copy or the missing bytes, and then the stream.
+"""The primary's side of replication: full and partial synchronization, then the stream.
 
-A replica is an ordinary session until it says PSYNC. Then it goes through the phases of
-``downstream.py``, until it gets the stream.
+A replica is an ordinary client session until it sends PSYNC. It then goes through the phases in
+``downstream.py`` until it is online and receives the replication stream.
 
-Replicas that ask together share one snapshot: one whose snapshot has begun with the same needs
-is joined, and a snapshot that goes straight to the replicas (*diskless*) is put off for
-``repl-diskless-sync-delay`` seconds to let others come: see ``diskless.py``.
+Replicas that ask at about the same time share one snapshot. A replica joins a running disk-based
+snapshot if their requirements match, and a diskless snapshot is delayed by
+``repl-diskless-sync-delay`` seconds so that more replicas can arrive (see ``diskless.py``).
 
-The stream is what the feeds get: commands in RESP, SELECT where the database changes, PING now
-and then. Every byte counts in the offset. Sub-replicas of a replica get what it got itself,
-unchanged; see ``pass_on``.
+The stream consists of the propagated commands in RESP, a SELECT wherever the database changes, and
+a periodic PING. Every byte counts in the replication offset. A replica forwards the stream to its
+own replicas unchanged; see ``Primary.pass_on``.
 
 Model: Redis' ``replication.c``, ``syncCommand`` to ``replicationCron``; log lines are Redis' own.
 """
@@ -42,7 +42,7 @@ _NEWLINE: Final = b"\n"
 
 
 class Primary:
-    """All replicas of this server. It is the feed that makes the stream."""
+    """The replicas of this server, and the producer of the replication stream that they receive."""
 
     kind = "replicas"
 
@@ -55,17 +55,17 @@ class Primary:
         self.replicas: dict[Session, AttachedReplica] = {}
         self.reset_stats()
         self.may_full_sync: Callable[[bool], str | None] = lambda has_history: None
-        self.hands_over: Callable[[], bool] = lambda: False  # the stream must come to its end
+        self.hands_over: Callable[[], bool] = lambda: False  # in FAILOVER: no PING is sent
         self.on_replica: Callable[[], None] = lambda: None
         self._selected = -1
         self._online: list[Session] = []
         self._holding: list[AttachedReplica] = []
-        self._saves = False  # the saver's child works for replicas only
+        self._saves = False  # the running BGSAVE was started only for replicas
         self._alone_since_ms = engine.steady_ms
         self._pinged_ms = engine.steady_ms
         self._period_ms = -PERIOD_MS
         self._diskless = Diskless(self, saver)
-        self._made_file: RdbFile | None = None  # it is there for replicas alone, perhaps
+        self._made_file: RdbFile | None = None  # for rdb-del-sync-files
         saver.ended.append(self._snapshot_ended)
         engine.cron_jobs.append(self.cron)
         engine.config.subscribe(("repl-backlog-size",), self._resize)
@@ -73,17 +73,17 @@ class Primary:
         engine.config.subscribe(("min-replicas-to-write", "min-replicas-max-lag"), self.count_good)
 
     def reset_stats(self) -> None:
-        """CONFIG RESETSTAT."""
+        """Reset the counters, for CONFIG RESETSTAT."""
         self.full_syncs = self.partial_syncs = self.partial_refusals = 0
         self.sent_bytes = 0
 
     # The stream
 
     def take(self, db_index: int, wire: bytes, head: bytes = b"") -> None:
-        """Commands of ours, for all replicas.
+        """Append propagated commands (``wire``, in RESP) to the stream, after a SELECT if needed.
 
-        Without a backlog there is no stream; the offset only counts, so that WAITAOF can say
-        what is on the medium.
+        ``head`` is written before that SELECT. Without a backlog there is no stream; the offset is
+        then only incremented, so that WAITAOF can tell which writes are fsynced.
         """
         if self.backlog is None:
             self.history.offset += 1
@@ -97,7 +97,7 @@ class Primary:
             writer.write_offset = self.history.offset
 
     def pass_on(self, wire: bytes) -> None:
-        """The stream has grown by these bytes."""
+        """Append bytes to the stream: advance the offset, and feed the backlog and the replicas."""
         self.history.offset += len(wire)
         if self.backlog is not None:
             self.backlog.append(wire)
@@ -112,7 +112,7 @@ class Primary:
             downstream.held_bytes += len(wire)
 
     def select_anew(self) -> None:
-        """Whoever joins knows no selected database, so the next command says it again."""
+        """Force a SELECT before the next command, because a new replica has not seen the last."""
         self._selected = -1
 
     @property
@@ -121,7 +121,7 @@ class Primary:
         return self._selected
 
     def ensure_backlog(self) -> None:
-        """Begin to keep the stream, and to make one where that is up to us."""
+        """Create the backlog if there is none. On a primary this also starts the stream."""
         if self.backlog is None:
             size = self.engine.config.repl_backlog_size
             self.backlog = Backlog(size, self.history.offset)
@@ -129,12 +129,12 @@ class Primary:
         self.subscribe()
 
     def drop_backlog(self) -> None:
-        """Keep nothing: what is to come belongs to another history."""
+        """Free the backlog, because further writes belong to another replication history."""
         self.backlog = None
         self.subscribe()
 
     def subscribe(self) -> None:
-        """Listen to the effects of commands, if they are to make a stream: not on a replica."""
+        """Subscribe to propagated commands on a primary with a backlog or AOF; else unsubscribe."""
         engine = self.engine
         wanted = engine.role == "master" and (self.backlog is not None or engine.config.appendonly)
         if wanted != (self in engine.feeds):
@@ -144,19 +144,20 @@ class Primary:
                 engine.feeds.remove(self)
             engine.observe()
 
-    # A replica comes
+    # Synchronization requests
 
     def downstream(self, session: Session) -> AttachedReplica:
-        """What is known of a session that talks like a replica."""
+        """Return the replica state of a session, creating it on first use."""
         known = session.replica
         if not isinstance(known, AttachedReplica):
             known = session.replica = AttachedReplica(session, self.engine.steady_ms)
         return known
 
     def psync(self, session: Session, replid: str, offset: int, old: bool = False) -> Any:
-        """PSYNC: go on from the backlog, or with a full copy. Replies are written by this.
+        """Handle PSYNC: start a partial resync from the backlog, or else a full synchronization.
 
-        ``old`` is for SYNC, which only ever asks for a copy. Raises Error.
+        Replies are written directly to the session, so this returns ``NO_REPLY``. ``old`` is true
+        for SYNC, which always gets a full synchronization. Raises Error if the request is refused.
         """
         downstream = self.downstream(session)
         if session in self.replicas:
@@ -222,8 +223,8 @@ class Primary:
         downstream.acked_ms = downstream.since_ms = self.engine.steady_ms
         for each in self.replicas.values():
             if each.port and (each.host, each.port) == (downstream.host, downstream.port):
-                # Probably the same one, back after its machine failed without a farewell: the
-                # old connection does not count until it speaks again. WAIT would count it twice.
+                # Probably the same replica, back after a host failure that left its connection
+                # open. Ignore the old connection until its next ACK, or WAIT would count both.
                 each.heard = False
         self.replicas[downstream.session] = downstream
         self._enter(downstream, phase)
@@ -249,13 +250,13 @@ class Primary:
         self._pin()
 
     def _pin(self) -> None:
-        """What is held for replicas that wait stays in the backlog: it costs nothing more."""
+        """Pin the bytes buffered for synchronizing replicas in the backlog, which shares them."""
         if self.backlog is not None:
             most = max((each.held_bytes for each in self._holding), default=None)
             self.backlog.pin(None if most is None else self.history.offset + 1 - most)
 
     def _find_snapshot(self, downstream: AttachedReplica) -> None:
-        """Join a snapshot that has begun, or begin one, or leave that to the cron."""
+        """Attach a replica to a running snapshot, start one, or leave it waiting for ``cron``."""
         config, log = self.engine.config, self.engine.log
         purpose = self._child.purpose
         if purpose == "rdb":
@@ -296,7 +297,7 @@ class Primary:
             self._start_snapshot([downstream])
 
     def _promise(self, downstream: AttachedReplica, offset: int) -> None:
-        """Announce to a replica which history the snapshot it will get belongs to."""
+        """Send +FULLRESYNC with the snapshot's ID and offset, and move the replica to WAIT_END."""
         if not downstream.old:
             line = f"+FULLRESYNC {self.history.replid} {offset}\r\n"
             downstream.session.out.append(line.encode())
@@ -306,7 +307,7 @@ class Primary:
     # Snapshots
 
     def _start_snapshot(self, waiting: list[AttachedReplica]) -> None:
-        """Begin the snapshot for all of these, who want the same."""
+        """Start one snapshot for the ``waiting`` replicas, which all request the same content."""
         engine, log = self.engine, self.engine.log
         streams = self._may_stream(waiting)
         target = "replicas sockets" if streams else "disk"
@@ -332,12 +333,15 @@ class Primary:
             self._diskless.pump()
 
     def _may_stream(self, waiting: list[AttachedReplica]) -> bool:
-        """Whether their snapshot goes through the pipe. A part of the data must not be the file."""
+        """Return whether these replicas get a diskless snapshot.
+
+        A filtered snapshot is always diskless, because it must not replace the RDB file.
+        """
         wanted = self.engine.config.repl_diskless_sync or waiting[0].wants != ALL
         return wanted and all("eof" in each.capabilities for each in waiting)
 
     def _snapshot_ended(self, made: RdbFile | None) -> None:
-        """The saver's child has ended: send the file to all who wait for it."""
+        """Send the finished RDB file to the waiting replicas. ``made`` is None on failure."""
         engine = self.engine
         self._saves = False
         for each in list(self.replicas.values()):
@@ -396,15 +400,15 @@ class Primary:
             file.close()
 
     def await_ack(self, downstream: AttachedReplica) -> None:
-        """It was sent all of a streamed snapshot; its first acknowledgement starts the stream."""
+        """Mark a replica's diskless transfer as complete. Its first ACK then starts the stream."""
         downstream.starts_on_ack = True
         downstream.acked_ms = self.engine.steady_ms
         self._enter(downstream, Phase.ONLINE)
-        if downstream.heard or downstream.rdb_only:  # before we knew that the child ended well
+        if downstream.heard or downstream.rdb_only:  # the ACK may precede the child's exit
             self._go_online(downstream)
 
     def _go_online(self, downstream: AttachedReplica) -> None:
-        """The copy is there: the stream follows, beginning with what was held."""
+        """Start the stream to a replica after its snapshot, beginning with the buffered writes."""
         session = downstream.session
         downstream.starts_on_ack = False
         if downstream.rdb_only:
@@ -421,10 +425,10 @@ class Primary:
         self.count_good()
         self.engine.log("notice", f"Synchronization with replica {downstream.name} succeeded")
 
-    # A replica speaks, or is gone
+    # Acknowledgements and disconnection
 
     def acknowledge(self, session: Session, offset: int, fsynced: int | None) -> None:
-        """REPLCONF ACK: it has applied so much of the stream, and synced so much to its AOF."""
+        """Handle REPLCONF ACK: record the offsets that a replica has applied and fsynced."""
         downstream = self.replicas.get(session)
         if downstream is None:
             return
@@ -442,7 +446,7 @@ class Primary:
         self.engine.serving.confirmed = True
 
     def forget(self, session: Session) -> None:
-        """The session is gone, and with it the replica."""
+        """Remove a disconnected replica, and stop a snapshot that is no longer needed."""
         downstream = self.replicas.pop(session, None)
         if downstream is None:
             return
@@ -464,7 +468,7 @@ class Primary:
         self.engine.serving.confirmed = True
 
     def tell_who_lags(self) -> None:
-        """Log, before the end, which replicas do not have all."""
+        """Log, at shutdown, which replicas have not acknowledged the whole stream."""
         log, offset = self.engine.log, self.history.offset
         in_sync = 0
         for each in self.replicas.values():
@@ -483,17 +487,17 @@ class Primary:
             )
 
     def disconnect_all(self) -> None:
-        """End all replicas' connections: they are to ask again, our history is another one now."""
+        """Disconnect all replicas, so that they resynchronize after a change of replication ID."""
         for session in list(self.replicas):
             self.engine.kill(session)
 
-    # What is known of them
+    # Counting replicas
 
     def count_acked(self, offset: int) -> int:
-        """How many have applied the stream up to that offset.
+        """Return the number of online replicas that have acknowledged ``offset``, for WAIT.
 
-        Who has not been heard of may still be loading its snapshot, also where the stream is
-        so young that the offset is 0 (Redis counts it then).
+        Differs from Redis: a replica that has sent no ACK yet does not count even if ``offset`` is
+        0, because it may still be loading its snapshot.
         """
         return sum(
             each.phase is Phase.ONLINE and each.heard and each.acked_offset >= offset
@@ -501,7 +505,7 @@ class Primary:
         )
 
     def count_fsynced(self, offset: int) -> int:
-        """How many have it on their disks."""
+        """Return the number of online replicas that have fsynced ``offset`` to their AOF."""
         return sum(
             each.phase is Phase.ONLINE and each.fsynced_offset >= offset
             for each in self.replicas.values()
@@ -509,7 +513,7 @@ class Primary:
 
     @property
     def good(self) -> int:
-        """How many are online and have acknowledged within min-replicas-max-lag."""
+        """The number of online replicas that have sent an ACK within ``min-replicas-max-lag``."""
         steady_ms, limit_s = self.engine.steady_ms, self.engine.config.min_replicas_max_lag
         return sum(
             each.phase is Phase.ONLINE and each.lag_s(steady_ms) <= limit_s
@@ -523,13 +527,16 @@ class Primary:
         lacking = bool(wanted) and engine.role == "master" and self.good < wanted
         engine.set_gate(Place.REPLICAS, few_replicas, lacking)
 
-    # Time
+    # Periodic tasks
 
     def cron(self) -> None:
-        """The chores of each second: pings, timeouts, snapshots that are due, the backlog's end."""
+        """Run periodic tasks: output limits, pings, timeouts, delayed snapshots, backlog expiry.
+
+        Output limits are checked on every call, the rest once a second.
+        """
         engine = self.engine
         for session in list(self.replicas):
-            check_output(engine, session)  # what is held for them included
+            check_output(engine, session)  # includes writes buffered during a full sync
         steady_ms = engine.steady_ms
         if steady_ms - self._period_ms < PERIOD_MS:
             return
@@ -541,7 +548,7 @@ class Primary:
         elif self.backlog is not None and engine.role == "master":
             ttl_s = engine.config.repl_backlog_ttl
             if ttl_s and steady_ms - self._alone_since_ms > ttl_s * 1000:
-                # Whatever comes after bytes that nobody keeps is another history.
+                # Without a backlog the offset no longer counts bytes, so the ID must change.
                 self.history.begin()
                 self.drop_backlog()
                 engine.log(
@@ -560,14 +567,14 @@ class Primary:
         engine = self.engine
         period_ms = engine.config.repl_ping_replica_period * 1000
         if engine.role == "master" and steady_ms - self._pinged_ms >= period_ms:
-            self._pinged_ms = steady_ms  # the beat goes on without replicas, as Redis' does
+            self._pinged_ms = steady_ms  # the timer also runs without replicas, as in Redis
             if self.replicas and not self.hands_over():
                 self.pass_on(PING)
         for each in self.replicas.values():
             if each.phase is Phase.WAIT_START or (
                 each.phase is Phase.WAIT_END and not each.by_stream
             ):
-                each.session.out.append(_NEWLINE)  # counts as life, not in the offset
+                each.session.out.append(_NEWLINE)  # a keep-alive; not counted in the offset
                 engine.queue_output(each.session)
 
     def _drop_silent(self, steady_ms: int) -> None:
@@ -578,14 +585,14 @@ class Primary:
             if each.phase is Phase.ONLINE:
                 kind = "streaming sync"
             elif each.phase is Phase.WAIT_END and each.by_stream and each.session.unsent_bytes:
-                kind = "full sync"  # it does not take what it is sent
+                kind = "full sync"  # the replica is not reading the snapshot
             else:
                 continue
             self.engine.log("warning", f"Disconnecting timedout replica ({kind}): {each.name}")
             self.engine.kill(each.session)
 
     def serve_waiting(self) -> None:
-        """Begin the snapshot that replicas wait for, if no child is at work."""
+        """Start a snapshot for waiting replicas, unless a child process runs or a delay applies."""
         engine, config = self.engine, self.engine.config
         waiting = [each for each in self.replicas.values() if each.phase is Phase.WAIT_START]
         if not waiting or self._child.purpose or self._diskless.running:
@@ -608,18 +615,18 @@ class Primary:
 
     @property
     def backlog_bytes(self) -> int:
-        """Size of the backlog."""
+        """The number of bytes in the backlog."""
         return self.backlog.length if self.backlog is not None else 0
 
     @property
     def buffer_bytes(self) -> int:
-        """What waits to be sent to replicas beyond what is held for them in the backlog."""
+        """The total size of the replicas' output buffers, in bytes, not counting the backlog."""
         return sum(
             each.session.output_bytes() + each.session.unsent_bytes
             for each in self.replicas.values()
         )
 
     def not_counted_bytes(self) -> int:
-        """What waits to be sent, also what makes the backlog longer than it is set to."""
+        """Return the bytes exempt from ``maxmemory``: replica buffers and the backlog's excess."""
         excess = self.backlog_bytes - self.engine.config.repl_backlog_size
         return self.buffer_bytes + max(0, excess)

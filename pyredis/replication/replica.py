@@ -1,34 +1,31 @@
-"""The replica's end of its link to the primary: a machine without sockets, clock and data.
+"""The state machine of a replica's link to its primary. It has no sockets, clock or dataset.
 
-    none ---follow---> connect ---a second after the last attempt at the earliest---> connecting
+    none ---follow---> connect ---at most one attempt per second---> connecting
     connecting --connected--> receive_ping_reply --> [receive_auth_reply] --> receive_port_reply
         --> [receive_ip_reply] --> receive_capa_reply --> receive_version_reply
         --> receive_psync_reply
     receive_psync_reply --+CONTINUE--> connected
-    receive_psync_reply --+FULLRESYNC--> transfer --all has come--> loading --loaded--> connected
-    any of them --lost, refused, timed out, dropped--> connect
-    any of them --unfollow--> none
+    receive_psync_reply --+FULLRESYNC--> transfer --all received--> loading --loaded--> connected
+    any state --lost, refused, timed out, dropped--> connect
+    any state --unfollow--> none
 
-Theory of operation. PING shows that somebody who speaks the protocol is there: one that
-wants a password may answer with an error. Authentication and the facts about us (port,
-announced address, capabilities) go out in one write, their answers are read in order, and only a
-refused password ends the attempt. PSYNC then asks for what is missing since our offset.
-If the primary can give it, the stream goes on; otherwise a snapshot comes first
-(``transfer.py`` takes it apart), and while whoever owns the data puts it in place, nothing more
-is read: the stream waits with the primary, whose limit for the output of replicas counts. A
-primary that does not know PSYNC is asked with SYNC; then there is no history, and nothing is
-acknowledged.
+The handshake starts with PING, which checks that the peer speaks RESP; an authentication error is
+an acceptable reply. AUTH and the REPLCONF commands (port, announced address, capabilities) are then
+pipelined, and only a rejected AUTH ends the attempt. PSYNC requests the stream from the replica's
+offset. If the primary cannot provide it, a snapshot comes first (``transfer.py`` parses its
+framing). The link is not read while the snapshot is loaded, so the stream accumulates on the
+primary, subject to its output buffer limit for replicas. If the primary does not support PSYNC, the
+replica falls back to SYNC, which has no offsets or acknowledgements.
 
-Both sides must notice silence. We send REPLCONF ACK with our offset once a second, newlines
-while a snapshot is put in place (neither counts in the offset), and give up after
-``repl-timeout`` without any byte. What fails is tried again by itself, at once if the last
-attempt is a second ago, otherwise when that second is over. Only a primary whose data cannot be
-read here is left alone (``rest``), since every attempt would cost it a snapshot.
+Both sides must detect a dead link. The replica sends REPLCONF ACK with its offset once a second, or
+a newline while it loads a snapshot (neither counts in the offset), and closes the link after
+``repl-timeout`` seconds without data. It reconnects automatically, at most once a second. The
+exception is a primary whose snapshot cannot be loaded here (see ``Replica.rest``), because every
+attempt would cost that primary another snapshot.
 
-Source: redis.io, "Replication", and the behaviour of redis-server 7. Departures: a lost link
-does not cost a snapshot that has come in full: it is put in place, and the rest is asked for.
-``loading`` has a name of its own (for Redis it is a part of the transfer). All times are those of a
-steady clock, as ``machine.py`` says.
+Source: redis.io, "Replication", and the behaviour of redis-server 7. Differs from Redis: a
+completely received snapshot is loaded even if the link is lost, and a partial resync follows;
+``loading`` is a separate state (in Redis it is part of the transfer). All times are monotonic.
 """
 
 from __future__ import annotations
@@ -70,13 +67,13 @@ if TYPE_CHECKING:
 _SECOND_MS: Final = 1000  # between attempts, acknowledgements and newlines
 _FULL_RESYNC: Final = re.compile(rb"\+FULLRESYNC ([0-9A-Za-z]{40}) (\d{1,18})\Z")
 _CONTINUE: Final = re.compile(rb"\+CONTINUE ([0-9A-Za-z]{40})\Z")
-_VALKEY_VERSION: Final = b"10.0.0"  # whose snapshots we read; Valkey asks before it sends them
+_VALKEY_VERSION: Final = b"10.0.0"  # Valkey selects the RDB format by the replica's version
 _LATER: Final = (b"-NOMASTERLINK", b"-LOADING")
 _ALIVE: Final = (b"+", b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted")
 
 
 class State(Enum):
-    """How far the link is. The names are Redis'."""
+    """The state of the link to the primary. The names follow Redis."""
 
     NONE = "none"
     CONNECT = "connect"
@@ -94,7 +91,7 @@ class State(Enum):
 
     @property
     def role_word(self) -> str:
-        """What ROLE calls it."""
+        """The name of this state in the reply to ROLE."""
         if self in HANDSHAKE:
             return "handshake"
         return "sync" if self in (State.TRANSFER, State.LOADING) else self.value
@@ -125,89 +122,89 @@ TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
     State.LOADING: (State.CONNECTED,),
     State.CONNECTED: (),
 }
-"""What follows a state when all goes well. CONNECT and NONE may follow any."""
+"""The normal successors of each state. In addition, CONNECT and NONE may follow any state."""
 
 
 class Facts(Protocol):
-    """What the machine has to know about its server, read whenever it is needed."""
+    """The settings and offsets of the server that the state machine reads on demand."""
 
     @property
     def masteruser(self) -> str:
-        """The user to authenticate as; the default one if empty."""
+        """The user name for AUTH; empty for the default user."""
 
     @property
     def masterauth(self) -> str:
-        """The password; no authentication if empty."""
+        """The password for AUTH; empty for no authentication."""
 
     @property
     def replica_announce_ip(self) -> str:
-        """The address to announce, empty for the one we come from."""
+        """The address to announce to the primary; empty for the link's source address."""
 
     @property
     def replica_announce_port(self) -> int:
-        """The port to announce, 0 for ``port``."""
+        """The port to announce to the primary; 0 for ``port``."""
 
     @property
     def port(self) -> int:
-        """Where this server listens (with tls-replication, the TLS port)."""
+        """The listening port of this server (the TLS port with ``tls-replication``)."""
 
     @property
     def tls_replication(self) -> bool:
-        """Whether the link is to be encrypted."""
+        """Whether the link to the primary uses TLS."""
 
     @property
     def repl_timeout(self) -> int:
-        """Seconds of silence after which a link counts as dead."""
+        """The seconds without data from the primary after which the link is closed."""
 
     @property
     def loads_directly(self) -> bool:
-        """Whether a snapshot that begins now is parsed as it comes; a word in the log."""
+        """Whether a snapshot would be parsed from the socket. Used only for a log message."""
 
     def psync_request(self) -> tuple[str, int]:
-        """The history we hold and the offset of the byte that we miss first; ("?", -1)."""
+        """Return the replication ID and next offset for PSYNC, or ("?", -1) for a full sync."""
 
     def ack_offset(self) -> int:
-        """How much of the stream is applied."""
+        """Return the replication offset that this replica has applied."""
 
     def fsynced_offset(self) -> int | None:
-        """How much of it is on our disk; None without an append-only file."""
+        """Return the replication offset that is fsynced to the AOF; None without an AOF."""
 
 
 class Replica:
-    """Follows a primary. Every method that may cause something returns it as a list."""
+    """The state machine of a replica's link. Its methods return outputs to apply in order."""
 
     def __init__(self, facts: Facts) -> None:
         self.facts = facts
         self.state = State.NONE
-        self.link_up = False  # the stream flows: the state is CONNECTED
+        self.link_up = False  # the state is CONNECTED
         self.resting = False  # in CONNECT, but nothing is tried before the next ``follow``
         self.host = ""
         self.port = 0
         self.transfer = Transfer()  # the full sync in progress, or the last one
         self.down_since_ms: int | None = None  # when an established link was last lost
-        self.address: Address | None = None  # of the link's ends, once it is open
-        self.last_io_ms = 0  # when the primary was last heard, or the attempt began
+        self.address: Address | None = None  # both endpoints of the link, once it is open
+        self.last_io_ms = 0  # when data last arrived, or the attempt began
         self._link: int | None = None
         self._next_link = 1
         self._attempt_ms: int | None = None
         self._sent_ms = 0  # the last acknowledgement or newline
         self._failover = False
-        self._numbered = True  # False if the primary knows no offsets
+        self._numbered = True  # False after SYNC, which has no offsets
         self._announced_ip = b""  # what this attempt has sent to the primary
-        self._line = b""  # the beginning of an answer
+        self._line = b""  # an incomplete reply line
         self._held: list[bytes] = []  # stream that came in one read with the snapshot's end
-        self._again = "Connecting to MASTER {}:{}"  # what the log says at the next attempt
+        self._again = "Connecting to MASTER {}:{}"  # the log message of the next attempt
         self._out: list[Outcome] = []
 
-    # What others may ask
+    # Queries
 
     @property
     def syncing(self) -> bool:
-        """Whether a full sync is going on."""
+        """Whether a full synchronization is in progress."""
         return self.state in (State.TRANSFER, State.LOADING)
 
     def deadline(self) -> int | None:
-        """When the next Tick is wanted; None if time changes nothing."""
+        """Return the monotonic time at which the next ``Tick`` is due, or None if no timer runs."""
         if self.link_up and self._numbered:
             ack_ms = self._sent_ms + _SECOND_MS
             silence_ends_ms = self.last_io_ms + self.facts.repl_timeout * 1000
@@ -224,17 +221,17 @@ class Replica:
         return self.last_io_ms + self.facts.repl_timeout * 1000
 
     def due(self, now_ms: int) -> bool:
-        """Whether a Tick is wanted now."""
+        """Return whether the deadline for the next ``Tick`` has been reached."""
         deadline_ms = self.deadline()
         return deadline_ms is not None and deadline_ms <= now_ms
 
-    # What others may do
+    # Commands and events
 
     def follow(self, now_ms: int, host: str, port: int, failover: bool = False) -> list[Outcome]:
-        """Be a replica of that server from now on; a link to another is given up.
+        """Start replicating from ``host:port``, closing any existing link.
 
-        With ``failover`` the server is ordered to become primary first: whether it does is
-        reported by ``FullSync`` or ``Continue``, or else ``FailoverRefused``.
+        With ``failover``, the PSYNC orders that server to become a primary first. ``FullSync`` or
+        ``Continue`` then reports success, and ``FailoverRefused`` failure.
         """
         if self.state is State.CONNECTED:
             self.down_since_ms = now_ms
@@ -247,7 +244,7 @@ class Replica:
         return self._take()
 
     def unfollow(self) -> list[Outcome]:
-        """Be nobody's replica."""
+        """Stop replicating and close the link."""
         self._give_up("the link is not wanted any more")
         self._become(State.NONE)
         self._failover = self.resting = False
@@ -255,9 +252,10 @@ class Replica:
         return self._take()
 
     def loaded(self, now_ms: int, ok: bool) -> list[Outcome]:
-        """The snapshot is in place; or not, which is known before its end sometimes.
+        """Report whether the snapshot was loaded. A failure may be reported during the transfer.
 
-        What of the stream has come already follows now.
+        On success, the result includes any bytes of the stream that have already arrived. On
+        failure, the link is closed and retried.
         """
         assert self.syncing, self.state
         if not ok:
@@ -277,13 +275,13 @@ class Replica:
         return self._take()
 
     def ack(self, now_ms: int) -> list[Outcome]:
-        """Send the primary our offset now: it has asked for it."""
+        """Send REPLCONF ACK now, in response to REPLCONF GETACK."""
         if self.state is State.CONNECTED:
             self._acknowledge(now_ms)
         return self._take()
 
     def drop(self, now_ms: int, reason: str) -> list[Outcome]:
-        """End the link, for what came by it cannot be used, and try again."""
+        """Close the link because its data cannot be used, and reconnect later."""
         if self.state is State.CONNECTED:
             self._lost_established(now_ms, reason)
         elif self.state not in (State.NONE, State.CONNECT):
@@ -291,12 +289,12 @@ class Replica:
         return self._take()
 
     def rest(self, now_ms: int, reason: str) -> list[Outcome]:
-        """End the link, and do not try again: what comes by it can never be used."""
+        """Close the link, and do not reconnect until the next call of ``follow``."""
         self.resting = True
         return self.drop(now_ms, reason)
 
     def step(self, now_ms: int, event: Event) -> list[Outcome]:
-        """Take what has happened; returns what to do about it, in that order."""
+        """Process a link event or a ``Tick``, and return the resulting outputs in order."""
         if type(event) is Received:
             if event.link == self._link:
                 self.last_io_ms = now_ms
@@ -365,13 +363,13 @@ class Replica:
         self._become(State.CONNECTING)
 
     def _lost(self, now_ms: int, reason: str) -> None:
-        """The link has ended by itself."""
+        """Handle a link that was closed by the peer or by a network error."""
         state = self.state
         if state is State.CONNECTED:
             self._lost_established(now_ms, reason)
             return
         if state is State.LOADING:
-            return  # the snapshot is here in full: the loss counts when it is in place
+            return  # the snapshot is complete: ``loaded`` handles the lost link
         if state is State.CONNECTING:
             self._say("warning", f"Error condition on socket for SYNC: {reason}")
         elif state is State.TRANSFER:
@@ -418,10 +416,10 @@ class Replica:
             argv += [b"FACK", b"%d" % fsynced]
         self._send(*argv)
 
-    # The conversation
+    # Handshake and transfer
 
     def _received(self, now_ms: int, data: bytes) -> None:
-        """Take input until the stream flows: line by line, then a snapshot."""
+        """Process input until the link is up: handshake replies line by line, then a snapshot."""
         while data and self._link is not None:
             if self.state is State.CONNECTED:
                 self._out.append(Stream(data))
@@ -443,7 +441,7 @@ class Replica:
                 self._answer(now_ms, line)
 
     def _receive_snapshot(self, now_ms: int, data: bytes) -> bytes:
-        """Returns what follows the snapshot."""
+        """Process bytes of the transfer, and return those that follow the snapshot."""
         try:
             pieces, rest = self.transfer.feed(data)
         except TransferError as error:
@@ -466,7 +464,7 @@ class Replica:
         self._say("notice", f"MASTER <-> REPLICA sync: receiving {what} to {target}")
 
     def _answer(self, now_ms: int, line: bytes) -> None:
-        """One line of the handshake has come."""
+        """Process one reply line of the handshake."""
         state = self.state
         if state is State.RECEIVE_PING_REPLY:
             self._answer_to_ping(line)
@@ -486,7 +484,7 @@ class Replica:
             self._tolerate(line, "capa")
             self._become(State.RECEIVE_VERSION_REPLY)
         elif state is State.RECEIVE_VERSION_REPLY:
-            self._ask()  # only Valkey knows what this is about
+            self._ask()  # the reply is ignored: only Valkey supports REPLCONF version
         else:
             assert state is State.RECEIVE_PSYNC_REPLY, state
             self._answer_to_psync(now_ms, line)
@@ -581,14 +579,14 @@ class Replica:
         self._become(State.TRANSFER)
 
     def _refuse(self, level: str, text: str) -> None:
-        """End the attempt because of what the primary said."""
+        """Log ``text`` and end the attempt, after an unacceptable reply from the primary."""
         self._say(level, text)
         self._fail(text)
 
-    # Small things
+    # Helpers
 
     def _become(self, state: State) -> None:
-        """The one place where the state changes."""
+        """Change the state, asserting that ``TRANSITIONS`` allows it."""
         assert state in TRANSITIONS[self.state] or state in (State.CONNECT, State.NONE), (
             self.state,
             state,

@@ -1,20 +1,20 @@
-"""A server's role in replication: whose replica it is, and who its replicas are.
+"""The replication role of a server: which primary it follows, and which replicas follow it.
 
-This joins the parts. ``history.py`` names the data, ``primary.py`` serves replicas, the machine in
-``replica.py`` talks to our own primary and says what comes of it; here that is carried out:
+``Replication`` connects the components. ``history.py`` holds the replication IDs and offset,
+``primary.py`` serves replicas, and the state machine in ``replica.py`` talks to this server's
+primary. The outputs of that state machine are applied here:
 
-    FullSync      what is being held for the old history is dropped; an ``IncomingSnapshot`` follows
-    Continue      the stream goes on, perhaps under another name
+    FullSync      the primary's session is closed; an ``IncomingSnapshot`` follows
+    Continue      the stream resumes, possibly under a new replication ID
     Stream        the bytes are fed to a session, as if a client had sent them
-    Failed        the session goes; the history stays, to be continued
+    Failed        the session is closed; ID and offset are kept for a partial resync
 
-The primary's session is one that may do everything, at once and in vain: no gate stops it,
-expired keys are there for it, and its replies are thrown away. The offset moves when a
-whole command, or a whole transaction, has been applied, by the number of its bytes; and
-those bytes go to our own replicas as they came. What has come only in part when the link is
-lost comes again.
+The primary's session is privileged: it bypasses ACLs and gates (the checks that can reject a
+command), it sees expired keys, and its replies are discarded. The offset advances only when a whole
+command or transaction has been applied, and its bytes are then forwarded unchanged to this server's
+own replicas. A command or transaction that is incomplete when the link is lost is requested again.
 
-A server changes its role here and nowhere else: ``follow`` and ``unfollow`` (``promote``).
+All role changes go through this module: see ``follow`` and ``unfollow``.
 
 Source: redis.io, "Replication"; Redis' ``replicationSetMaster``, ``replicationUnsetMaster``,
 ``replicationCacheMaster``, ``readSyncBulkPayload``.
@@ -68,17 +68,17 @@ if TYPE_CHECKING:
     from pyredis.replication.outcomes import Outcome
     from pyredis.specs.registry import Entry
 
-_PIECE_BYTES: Final = 16384  # what the hot path likes; the driver reads more at once
+_PIECE_BYTES: Final = 16384  # the best size for the fast path; the driver reads more at once
 UNBLOCKED: Final = (
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
 )
 
 
-_ANY_SIZE: Final = 1 << 62  # the last bulk may be cut, and so larger than all there is
+_ANY_SIZE: Final = 1 << 62  # no limit: a truncated last bulk declares more than is present
 
 
 class Replication(MachinePart):
-    """One server's replication."""
+    """The replication component of a server, in the role of either primary or replica."""
 
     def __init__(self, engine: Engine, saver: Saver) -> None:
         super().__init__(engine)
@@ -94,21 +94,21 @@ class Replication(MachinePart):
         self.own_writes = engine.own_writes
         self.divergence = Divergence(engine)
         self.address: tuple[str, int] | None = None  # of the primary that we follow
-        self.session: Session | None = None  # by which the primary's commands come
-        self.has_history = False  # a primary could go on where we are
+        self.session: Session | None = None  # executes the primary's commands
+        self.has_history = False  # the ID and offset are valid for a partial resync
         self.was_in_sync = False  # this process has received the stream of a primary
         self.received_bytes = 0
         self.on_role: Callable[[], None] = lambda: None
-        self.unapplied_bytes = 0  # have come, but make no whole command or transaction yet
-        self._pending: list[bytes] = []  # these bytes ...
-        self._held: list[bytes] = []  # ... or some that wait for the end of a pause
-        self._open_multi: object = None  # the transaction that they begin with
+        self.unapplied_bytes = 0  # received but not yet applied: the sum of the next two
+        self._pending: list[bytes] = []  # an incomplete command or transaction
+        self._held: list[bytes] = []  # received during a client pause
+        self._open_multi: object = None  # the open transaction at the start of _pending
         self._db_index = 0  # what the stream had selected when the link was lost
-        self._promised: tuple[str, int] | None = None  # the history of the snapshot on its way
+        self._promised: tuple[str, int] | None = None  # ID and offset from +FULLRESYNC
         self._intake: IncomingSnapshot | None = None
-        self._refused = ""  # what was wrong in the last snapshot
-        self._urgent = False  # whatever is held up
-        self._owes_ack = False  # our primary has asked us
+        self._refused = ""  # the content error of the last snapshot
+        self._urgent = False  # send GETACK even during a client pause
+        self._owes_ack = False  # the primary has sent GETACK
         self.primary.hands_over = lambda: self.failover.active
         self.guard = StartupGuard(
             engine.config,
@@ -129,7 +129,7 @@ class Replication(MachinePart):
         saver.restored.append(self._restore)
 
     def reset_stats(self) -> None:
-        """CONFIG RESETSTAT."""
+        """Reset the counters, for CONFIG RESETSTAT."""
         self.received_bytes = 0
         self.primary.reset_stats()
 
@@ -137,14 +137,17 @@ class Replication(MachinePart):
 
     @property
     def link_up(self) -> bool:
-        """Whether our primary's stream flows."""
+        """Whether the link to the primary is up (``master_link_status`` in INFO)."""
         return self.replica.link_up
 
     def follow(self, host: str, port: int, failover: bool = False) -> None:
-        """Be a replica of that server. Its data will replace ours, unless they are the same."""
+        """Become a replica of ``host:port``, as REPLICAOF does.
+
+        With ``failover``, the PSYNC also orders that server to become a primary (see FAILOVER).
+        """
         engine = self.engine
         if self.address is None:
-            # Our own history may be the one that our primary-to-be goes on with: ask for it.
+            # The new primary may be a promoted replica of this server: try a partial resync.
             self.has_history = True
             self._db_index = max(0, self.primary.selected)
             engine.log(
@@ -166,20 +169,23 @@ class Replication(MachinePart):
         self.apply_gates()
 
     def begin_as_replica(self, host: str, port: int) -> None:
-        """Be a replica from the start. What is loaded is not ours to delete; then ``begin``."""
+        """Take the replica role at startup, without connecting yet; ``begin`` connects.
+
+        Call this before loading the data, so that expired keys are kept for the primary to delete.
+        """
         self.address = host, port
         self.schedule()
         self._set_role("replica")
         self.apply_gates()
 
     def begin(self) -> None:
-        """What there was to load is loaded: a replica looks for its primary now."""
+        """Finish startup after loading: arm the startup guard and, on a replica, connect."""
         self.guard.started(self.saver.disk)
         if self.guard.is_holding and self.address is None:
             gate = partial(self._delay_write, self.engine.steady_ms + WRITE_DELAY_MS)
             self.engine.set_gate(Place.GUARD, gate, True)
         self.own_writes.forget()
-        self.primary.count_good()  # the settings may ask for more replicas than none
+        self.primary.count_good()  # min-replicas-to-write applies before any replica connects
         if self.address is not None and self.replica.state is State.NONE:
             self._do(self.replica.follow(self.engine.steady_ms, *self.address))
 
@@ -194,7 +200,10 @@ class Replication(MachinePart):
         return None
 
     def unfollow(self) -> None:
-        """Be a primary, with the data that are here. Our replicas have to ask again."""
+        """Become a primary and keep the data, as REPLICAOF NO ONE does.
+
+        This server's replicas are disconnected, so that they learn the new replication ID.
+        """
         if self.address is None:
             return
         engine, history = self.engine, self.history
@@ -220,7 +229,11 @@ class Replication(MachinePart):
         self.apply_gates()
 
     def break_history(self, reason: str) -> None:
-        """Nobody may go on from here: the data are not those that the stream has made."""
+        """Prevent partial resyncs, because the dataset no longer matches the replication stream.
+
+        A primary takes a new replication ID and disconnects its replicas. A replica only records
+        that it has local writes.
+        """
         if self.address is not None:
             self.own_writes.found = True
             return
@@ -230,14 +243,14 @@ class Replication(MachinePart):
         self.engine.log("notice", f"{reason}: all replicas need a full copy.")
 
     def _leave(self) -> None:
-        """This server ends: our primary is to hear nothing more of what we have."""
+        """Close the link at shutdown, so that no further acknowledgement reaches the primary."""
         self._drop_session()
         self._do(self.replica.unfollow())
 
     def _set_role(self, role: str) -> None:
         engine = self.engine
         unit = engine.ks.unit
-        if unit.commands:  # of a transaction that changes the role: they belong to the old one
+        if unit.commands:  # a transaction changes the role: propagate its earlier writes first
             unit.hand_out(engine.feeds)
         if role != engine.role:
             self.own_writes.forget()
@@ -250,20 +263,20 @@ class Replication(MachinePart):
         self.on_role()
 
     def _unblock_all(self) -> None:
-        """Whoever waits here waits in the wrong place: these clients are to find the right one."""
+        """Unblock and disconnect blocked clients on REPLICAOF, so that they find the primary."""
         engine = self.engine
         hands_over = engine.config.auto_failover_on_shutdown
         for session in list(engine.waiters.blocked):
             state = session.blocked
             if state is not None and state.block.freed:
-                engine.serving.unblock(session)  # what it asked for has been done
+                engine.serving.unblock(session)  # its operation has already completed
             elif hands_over and state is not None and state.entry.spec.name == "SHUTDOWN":
-                continue  # the role has changed for its sake, and it ends with the process
+                continue  # this SHUTDOWN caused the role change; it stays blocked until exit
             elif not self.moving.keeps(session) and engine.serving.unblock(session, UNBLOCKED):
                 engine.close(session)
 
     def apply_gates(self) -> None:
-        """Refuse what a replica does not do."""
+        """Enable or disable the READONLY, MASTERDOWN and LOADING checks for the current state."""
         engine, config = self.engine, self.engine.config
         is_replica = self.address is not None
         engine.set_gate(Place.ROLE, read_only, is_replica and config.replica_read_only)
@@ -275,7 +288,7 @@ class Replication(MachinePart):
     # The link to our primary
 
     def deliver(self, event: Event) -> None:
-        """Something has happened to it."""
+        """Pass a link event or a tick to the replica state machine, and apply its outputs."""
         replica = self.replica
         was_up = replica.link_up
         self._do(replica.step(self.engine.steady_ms, event))
@@ -283,7 +296,7 @@ class Replication(MachinePart):
             self.apply_gates()
 
     def deadline(self) -> int | None:
-        """When the link, a snapshot on its way or a failover has to be looked after next."""
+        """Return the monotonic time of the next link, loading or FAILOVER timer, or None."""
         own = self.replica.deadline()
         next_ms = self._intake.next_ms if self._intake is not None else None
         if next_ms is not None:
@@ -294,7 +307,7 @@ class Replication(MachinePart):
         return min((each for each in times if each is not None), default=None)
 
     def catch_up(self) -> None:
-        """Do what is due, as long as there are links or a failover to look after."""
+        """Run the work that is due: snapshot loading, link timers, FAILOVER and a requested ACK."""
         engine = self.engine
         next_ms = self._intake.next_ms if self._intake is not None else None
         if next_ms is not None and next_ms <= engine.steady_ms:
@@ -310,9 +323,9 @@ class Replication(MachinePart):
             self.schedule(False)
 
     def _ask_replicas(self) -> None:
-        """Ask the replicas how far they are.
+        """Send REPLCONF GETACK to the replicas.
 
-        Not while writes are held up: whoever does that wants the stream to come to its end.
+        During a client pause only an urgent request is sent, because the offset must stop growing.
         """
         if self._urgent or not self.engine.pause.active:
             self._urgent = False
@@ -345,7 +358,7 @@ class Replication(MachinePart):
                 self.failover.refused(each.reason)
 
     def _forgive_silence(self, duration_ms: int) -> None:
-        """A script has kept us from listening for so long: nobody has been silent meanwhile."""
+        """Postpone the replication timeouts by the time for which a script blocked the server."""
         self.replica.last_io_ms += max(0, duration_ms)
         for each in self.primary.replicas.values():
             each.acked_ms += max(0, duration_ms)
@@ -353,9 +366,9 @@ class Replication(MachinePart):
     # The stream
 
     def _apply(self, data: bytes) -> None:
-        """Run what the primary sends, unless it has to wait for the end of a pause."""
+        """Execute bytes from the primary, or buffer them during a client pause."""
         if self.session is None:
-            return  # ended by what came before in the same batch
+            return  # closed by an earlier output of the same batch
         self.received_bytes += len(data)
         if self.engine.pause.active or self._held:
             self._held.append(data)
@@ -364,7 +377,7 @@ class Replication(MachinePart):
             self._run(self.session, data)
 
     def _pause_over(self) -> None:
-        """Run what has come from the primary while nothing was to be written here."""
+        """Execute the part of the stream that was buffered during a client pause."""
         data = b"".join(self._held)
         if self.session is not None and data and not self.engine.pause.active:
             self._held.clear()
@@ -372,7 +385,7 @@ class Replication(MachinePart):
             self._run(self.session, data)
 
     def _run(self, session: Session, data: bytes) -> None:
-        """Run a piece of the stream, and pass it on when it is applied."""
+        """Execute a chunk of the stream, and forward what was fully applied to sub-replicas."""
         engine = self.engine
         errors = engine.stats.total_errors
         ks = engine.ks
@@ -389,14 +402,14 @@ class Replication(MachinePart):
         session.out.clear()
         if session.closing:
             if session is self.session:
-                self.has_history = False  # some of what came may be applied: nobody can go on
+                self.has_history = False  # the chunk may be partly applied: no partial resync
                 self._do(self.replica.drop(engine.steady_ms, "the stream is not understood"))
             return
         self._pending.append(data)
         self.unapplied_bytes += len(data)
         left, multi = session.reader.unfinished_bytes, session.multi
         if left == self.unapplied_bytes or (multi is not None and multi is self._open_multi):
-            return  # a transaction counts when it is there in full, and so does a command
+            return  # only complete commands and transactions advance the offset
         self._open_multi = multi
         whole = b"".join(self._pending)
         end = len(whole) - left if multi is None else _last_multi(whole)
@@ -411,7 +424,7 @@ class Replication(MachinePart):
             self.apply_gates()
 
     def _open_session(self) -> None:
-        """The stream begins, or goes on: make the session that it is fed to."""
+        """Create the session that executes the primary's commands."""
         engine = self.engine
         assert self.address is not None
         host, port = self.address
@@ -421,7 +434,7 @@ class Replication(MachinePart):
         session.user = None
         session.authenticated = True
         session.restricted = None
-        session.reader.takes_inline = False  # a line is a sign that we are not in step
+        session.reader.takes_inline = False  # an inline command means that framing was lost
         session.db = engine.ks.dbs[min(self._db_index, len(engine.ks.dbs) - 1)]
         self.session = session
         self.was_in_sync = True
@@ -440,7 +453,7 @@ class Replication(MachinePart):
             self.engine.disconnect(session)
 
     def _session_gone(self, session: Session) -> None:
-        """A replica has gone, or the primary's session was killed: the link goes with it."""
+        """Handle a closed session: remove the replica, or drop the link if it was the primary's."""
         if session.replica is not None:
             self.primary.forget(session)
         if session is self.session:
@@ -449,19 +462,19 @@ class Replication(MachinePart):
             self.apply_gates()
 
     def _go_on(self, replid: str) -> None:
-        """+CONTINUE: the primary has what we miss."""
+        """Handle +CONTINUE: resume the stream, under a new replication ID if one was sent."""
         history, engine = self.history, self.engine
         if replid and replid != history.replid:
             engine.log("notice", f"Master replication ID changed to {replid}")
             history.rename(replid)
-            self.primary.disconnect_all()  # they must learn the new name
+            self.primary.disconnect_all()  # they must learn the new ID
         self.has_history = True
         self.primary.ensure_backlog()
         self._open_session()
         self.failover.done()
 
     def _lost(self) -> None:
-        """The link is gone; our history is kept, to be continued."""
+        """Clean up after the link is lost. The ID and offset are kept for a partial resync."""
         self._drop_session()
         self._close_intake()
         self._promised = None
@@ -469,7 +482,7 @@ class Replication(MachinePart):
     # Snapshots
 
     def _expect(self, sync: FullSync) -> None:
-        """+FULLRESYNC: our data are going to be replaced."""
+        """Handle +FULLRESYNC: record the replication ID and offset of the coming snapshot."""
         self._promised = (sync.replid, sync.offset)
         self._drop_session()
         self.failover.done()
@@ -488,7 +501,7 @@ class Replication(MachinePart):
     def _take_in(self, data: bytes) -> None:
         self.received_bytes += len(data)
         if self._intake is None:
-            return  # what went wrong was logged
+            return  # the error has been logged
         try:
             self._intake.take(data)
         except IntakeError as error:
@@ -528,7 +541,7 @@ class Replication(MachinePart):
         self.apply_gates()
 
     def _install_history(self, dataset: Dataset) -> None:
-        """The data are the primary's at the instant of the snapshot; so is the history."""
+        """Adopt the loaded snapshot's replication ID and offset, and prepare for the stream."""
         engine = self.engine
         assert self._promised is not None
         replid, offset = self._promised
@@ -538,7 +551,7 @@ class Replication(MachinePart):
         self.primary.drop_backlog()
         if replid:
             self.history.adopt(replid, offset)
-        else:  # a primary of old: what follows cannot be continued after a cut
+        else:  # after SYNC there is no replication ID, so no partial resync is possible
             self.history.begin()
             self.history.offset = 0
         self.has_history = bool(replid)
@@ -553,7 +566,11 @@ class Replication(MachinePart):
         engine.data_replaced()
 
     def _spoiled(self, error: IntakeError) -> None:
-        """The snapshot is of no use. The same reason twice running will not go away, either."""
+        """Handle a snapshot that could not be received or loaded.
+
+        The sync is retried unless the error is permanent. The same content error twice in a row
+        counts as permanent.
+        """
         self._close_intake()
         self._promised = None
         lasting = error.lasting or (error.content != "" and error.content == self._refused)
@@ -580,37 +597,40 @@ class Replication(MachinePart):
 
     @property
     def loads_aside(self) -> Loading | None:
-        """The snapshot that is loaded while the old data are served, if there is one."""
+        """The load in progress while the old dataset is still served (``swapdb``), or None."""
         intake = self._intake
         return intake.loading if intake is not None and intake.serves_old else None
 
     @property
     def intake(self) -> IncomingSnapshot | None:
-        """The snapshot on its way, if one is."""
+        """The snapshot that is being received or loaded, or None."""
         return self._intake
 
     # Waiting for replicas
 
     def want_acks(self, urgent: bool = False) -> None:
-        """At the end of this batch, ask all replicas how far they are; at once if ``urgent``."""
+        """Send REPLCONF GETACK to all replicas at the end of this batch of commands.
+
+        With ``urgent`` it is sent even during a client pause.
+        """
         self.engine.last.set(Last.ACKS, self._ask_replicas, True)
         self._urgent = self._urgent or urgent
 
     def acknowledge(self) -> None:
-        """Our primary asks how far we are (REPLCONF GETACK).
+        """Handle REPLCONF GETACK from the primary.
 
-        We answer at the end of the batch: then what came before in the same read counts, too.
+        The ACK is sent at the end of the batch, so that it covers the commands from the same read.
         """
         self._owes_ack = True
 
     def fsynced_offset(self) -> int | None:
-        """How much of the stream is in the append-only file and on the medium."""
+        """Return the replication offset that is fsynced to the AOF; None without an AOF."""
         return self.saver.aof.synced_offset
 
-    # What is kept over a restart
+    # State kept across restarts
 
     def aux(self) -> dict[str, object]:
-        """What an RDB file says of the history, so that it can be continued after a restart."""
+        """Return the RDB auxiliary fields that allow a partial resync after a restart."""
         history = self.history
         if self.address is None:
             if self.primary.backlog is None:
@@ -627,7 +647,11 @@ class Replication(MachinePart):
         return SavedHistory(stream_db, history.replid, history.offset).aux()
 
     def _is_ahead_of_history(self) -> bool:
-        """Whether the data hold more than the history says: own writes, or a unit that is open."""
+        """Return whether the dataset differs from what the replication offset stands for.
+
+        A replica may have local writes or skipped commands. A primary may be in the middle of a
+        command or transaction that is not yet propagated.
+        """
         if self.address is not None:
             return self.own_writes.look() or self.divergence.is_found
         ks, unit = self.engine.ks, self.engine.ks.unit
@@ -635,11 +659,11 @@ class Replication(MachinePart):
         return running and bool(unit.depth or unit.commands or ks.dirty != unit.mark)
 
     def _restore(self, dataset: Dataset) -> None:
-        """Take up the history of the file that was loaded at the start.
+        """Restore the replication ID and offset from the file loaded at startup.
 
-        A replica goes on with it. A primary begins one of its own, forked from it: the
-        replicas that have all of it can go on. Keys of the file that had expired are not
-        in our data, so their deletion is the first that replicas have to hear of.
+        A replica adopts them. A primary keeps its new ID and uses the saved one as its secondary
+        ID, so that up-to-date replicas get a partial resync. Expired keys were skipped during
+        loading, so the primary's stream starts with their deletion.
         """
         saved = read(dataset.aux)
         if not saved.known:
@@ -657,7 +681,7 @@ class Replication(MachinePart):
         self.tell_expired(dataset.expired_keys)
 
     def tell_expired(self, keys: Iterable[tuple[int, bytes]]) -> None:
-        """Keys that were left out of what was loaded, as their time was over, are to be deleted."""
+        """Propagate the deletion of expired keys skipped during loading, as (db index, key)."""
         engine = self.engine
         for db_index, key in keys:
             engine.ks.propagate(db_index, engine.ks.expire_argv(key), implied=True)
@@ -665,7 +689,7 @@ class Replication(MachinePart):
                 engine.close_unit()
 
     def describe(self) -> list[object]:
-        """What ROLE replies."""
+        """Return the reply to ROLE."""
         if self.address is not None:
             host, port = self.address
             state = self.replica.state.role_word
@@ -680,7 +704,7 @@ class Replication(MachinePart):
 
 
 def _last_multi(stream: bytes) -> int:
-    """Where the last MULTI among whole requests begins. O(length)."""
+    """Return the byte position of the last complete MULTI command in ``stream``. O(length)."""
     reader = RequestReader()
     reader.receive(stream)
     begin = at = 0

@@ -1,9 +1,10 @@
-"""What an RDB file says of its data's history, so that it can be continued from there.
+"""The replication state stored in an RDB file, which allows a partial resync after a restart.
 
-Auxiliary fields, as Redis writes them: ``repl-stream-db`` is the database that the stream has
-selected, ``repl-id`` and ``repl-offset`` are the history. The latter two are left out where the
-data hold more than that history makes (``own_writes.py``), or more than has been propagated yet: a
-file that is written in the middle of a transaction.
+It is kept in the same auxiliary fields as in Redis: ``repl-stream-db`` is the database that the
+replication stream has selected, ``repl-id`` and ``repl-offset`` are the replication ID and offset.
+These two are omitted if the dataset holds writes that the offset does not cover: a replica's local
+writes (``pyredis/keyspace/own_writes.py``), or writes not yet propagated because the file is saved
+in the middle of a transaction.
 """
 
 from __future__ import annotations
@@ -19,20 +20,20 @@ _REPLID_CHARS = 40
 
 
 class SavedHistory(NamedTuple):
-    """The fields of a file."""
+    """The replication fields of an RDB file."""
 
     stream_db: int = 0
-    replid: str = ""  # empty if no history is named
+    replid: str = ""  # empty if the file has no replication ID
     offset: int = NO_OFFSET
-    is_told: bool = True  # False if the file says nothing of replication at all
+    is_told: bool = True  # False if the file has no replication fields at all
 
     @property
     def known(self) -> bool:
-        """Whether it names a history."""
+        """Whether the file has a valid replication ID and offset."""
         return len(self.replid) == _REPLID_CHARS and self.offset >= 0
 
     def aux(self) -> dict[str, object]:
-        """As auxiliary fields."""
+        """Return the values as RDB auxiliary fields, by field name."""
         fields: dict[str, object] = {"repl-stream-db": self.stream_db}
         if self.known:
             fields |= {"repl-id": self.replid, "repl-offset": self.offset}
@@ -40,7 +41,7 @@ class SavedHistory(NamedTuple):
 
 
 def read(aux: Mapping[bytes, bytes]) -> SavedHistory:
-    """What the auxiliary fields of a file say."""
+    """Return the replication state stored in the auxiliary fields of an RDB file."""
     return SavedHistory(
         max(0, _number(aux.get(b"repl-stream-db", b"0"))),
         aux.get(b"repl-id", b"").decode("latin-1"),

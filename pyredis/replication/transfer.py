@@ -1,20 +1,19 @@
-"""The framing of a full sync: where the snapshot begins and ends between other bytes.
+r"""The framing of a full synchronization: finds the start and end of the snapshot on the link.
 
-After +FULLRESYNC the primary sends one of two forms, without anything behind the data:
+After +FULLRESYNC the primary sends one of two forms, with no CRLF after the data:
 
-    $<length>\r\n<snapshot>                       it has the file, and knows its length
-    $EOF:<mark>\r\n<snapshot><mark>               it writes while it sends (diskless)
+    $<length>\r\n<snapshot>                       disk-based: the length is known
+    $EOF:<mark>\r\n<snapshot><mark>               diskless: sent while it is created
 
-The mark is 40 random characters, so they do not occur in the snapshot. Until the first
-byte of either form the primary may send bare newlines to show that it is still at work on
-the snapshot; instead of them a line with an error may come.
+The mark is 40 random characters, so it does not occur in the snapshot. While it prepares the
+snapshot, the primary may send bare newlines as keep-alives, or an error line.
 
-The mark may be cut anywhere by the network. The last 39 bytes are therefore held back until
-it is known that they do not begin it. Redis looks only whether what it has read so far ends
-with the mark, which would miss one that has stream behind it; here the first occurrence
-counts, so the outcome does not depend on the cuts.
+The mark may be split across reads, so the last 39 bytes are held back until more data arrives.
+Differs from Redis, which only checks whether the data read so far ends with the mark, and would
+miss a mark followed by stream bytes. Here the first occurrence counts, so the result does not
+depend on how the input is split.
 
-Complexity: O(bytes), one copy of each piece with a mark, none otherwise.
+Complexity: O(bytes). Each chunk is copied once in the diskless form, and not at all otherwise.
 """
 
 from __future__ import annotations
@@ -33,23 +32,23 @@ Piece = SnapshotStart | SnapshotData | SnapshotEnd
 
 
 class TransferError(Exception):
-    """What came is no snapshot; the text is for the log."""
+    """The primary sent an error or an invalid snapshot header. The message is for the log."""
 
 
 class Transfer:
-    """Takes one full sync apart. After ``SnapshotEnd`` it takes nothing more."""
+    """An incremental parser for the framing of one snapshot, up to ``SnapshotEnd``."""
 
     __slots__ = ("_begun", "_held", "_mark", "received_bytes", "size")
 
     def __init__(self) -> None:
         self.size = -1  # of the snapshot, if the primary has sent it
         self.received_bytes = 0  # of the snapshot
-        self._begun = False  # whether it is known where the snapshot begins
+        self._begun = False  # whether the header has been read
         self._mark = b""
         self._held = b""
 
     def feed(self, data: bytes) -> tuple[list[Piece], bytes]:
-        """Take the next bytes; returns what they are, and those behind the snapshot.
+        """Parse the next bytes. Return the snapshot events, and any bytes after the snapshot's end.
 
         Raises TransferError.
         """
@@ -64,7 +63,7 @@ class Transfer:
         return self._to_length(pieces, data)
 
     def _read_header(self, data: bytes) -> bytes:
-        """Returns what follows the first line; bare newlines before it are passed over."""
+        """Parse the header line, skipping keep-alive newlines. Return the bytes that follow it."""
         data = (self._held + data).lstrip(b"\r\n")
         line, newline, rest = data.partition(b"\n")
         if not newline:

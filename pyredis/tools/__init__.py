@@ -1,1 +1,1 @@
-"""Programs for operators: see README.md. They are a shell, like ``pyredis.net``."""
+"""Command-line tools for operators; see README.md. Like ``pyredis.net``, they do real I/O."""

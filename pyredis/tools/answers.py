@@ -1,13 +1,13 @@
-"""Replies as text, in the two forms of redis-cli.
+"""Parses RESP replies, and formats them in the two output modes of redis-cli.
 
-*Pretty* is for a terminal. Strings are quoted, types are named, the elements of lists have numbers,
+*Pretty* output is for a terminal. Strings are quoted, types are named, list elements are numbered,
 and nested lists are indented.
 
     1) (integer) 1
     2) 1) "a"
        2) (nil)
 
-*Raw* is for pipes: only the values, one on each line.
+*Raw* output is for pipes: only the values, one per line.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Answer(NamedTuple):
 
 
 def read_answer(file: BinaryIO) -> Answer:
-    """The next reply. Raises EOFError at the end, ValueError if it is no reply, and OSError."""
+    """Read one reply. Raises EOFError at EOF, ValueError for invalid RESP, or OSError."""
     line = file.readline(LINE_MAX_BYTES)
     if not line.endswith(b"\n"):
         raise EOFError
@@ -56,14 +56,17 @@ def read_answer(file: BinaryIO) -> Answer:
         data = file.read(size + 2)
         if len(data) < size + 2:
             raise EOFError
-        return Answer(kind, data[4 if kind == b"=" else 0 : -2])  # "txt:" says what text it is
+        return Answer(kind, data[4 if kind == b"=" else 0 : -2])  # skip a format such as "txt:"
     if kind not in (b"+", b"-", b":", b",", b"#", b"(", b"_"):
         raise ValueError(line.decode("latin-1").rstrip())
     return Answer(kind, text)
 
 
 def pretty(answer: Answer, indent: int = 0) -> bytes:
-    """The form for a terminal, without a line end. ``indent`` is for all lines but the first."""
+    """Format a reply for a terminal, without a final newline.
+
+    ``indent`` is the number of spaces before every line but the first.
+    """
     kind, text, items = answer
     if kind in _LISTS:
         mark, name = _LISTS[kind]
@@ -86,7 +89,7 @@ def pretty(answer: Answer, indent: int = 0) -> bytes:
 
 
 def raw(answer: Answer) -> bytes:
-    """The form for a pipe, without a line end."""
+    """Format a reply for a pipe, as ``redis-cli --raw`` does, without a final newline."""
     kind, text, items = answer
     if kind == b"%":
         pairs = zip(items[::2], items[1::2], strict=True)

@@ -1,11 +1,11 @@
-"""What of a damaged append-only file can still be read, also behind the damage.
+"""Recovers the readable commands of a damaged append-only file, including those after the damage.
 
-A file is a row of *stretches* with gaps between them. Within a stretch one command follows the
-other. A gap ends where the beginning of a command of this server stands. A transaction counts as a
-whole: of one that a gap has cut, the rest goes, too.
+The file is treated as a sequence of *stretches* (runs of consecutive valid commands) separated by
+gaps. A gap ends at the next position that looks like the start of a known command. Transactions
+stay atomic: if a gap cuts one, the rest of it is dropped too.
 
-What was in a gap is lost with all that it did. If it selected a database, what follows goes to
-the one before.
+The effects of the commands in a gap are lost. If a gap contained a SELECT, the following commands
+apply to the previously selected database.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _HEAD_MAX_BYTES: Final = 128
 
 
 def stretches(file: BinaryIO, size: int, start: int, table: Table) -> Iterator[tuple[int, int]]:
-    """The parts from ``start`` on that can be read, as offsets of their begin and end."""
+    """Yield the (begin, end) offsets of the readable parts of the file, from ``start`` on."""
     at: int | None = start
     while at is not None and at < size:
         begin, end, stop = _read(file, at)
@@ -38,7 +38,7 @@ def stretches(file: BinaryIO, size: int, start: int, table: Table) -> Iterator[t
 
 
 def _read(file: BinaryIO, at: int) -> tuple[int, int, int]:
-    """From where to where whole commands stand, and where reading had to stop."""
+    """Read from ``at``. Return the begin and end of the valid commands, and where reading ended."""
     file.seek(at)
     reader = AofReader(at)
     begin = good = at
@@ -58,7 +58,7 @@ def _read(file: BinaryIO, at: int) -> tuple[int, int, int]:
 
 
 def _next_command(file: BinaryIO, at: int, table: Table) -> int | None:
-    """Where the next command begins behind an offset, None if there is none."""
+    """Return the offset of the next plausible command from ``at`` on, or None."""
     file.seek(at)
     held = b""
     while chunk := file.read(CHUNK_BYTES):
@@ -74,9 +74,10 @@ def _next_command(file: BinaryIO, at: int, table: Table) -> int | None:
 
 
 def keep_only(path: str, start: int, kept: list[tuple[int, int]]) -> str:
-    """Put a file in place that has only the first bytes and these stretches.
+    """Replace a file with its first ``start`` bytes followed by the ``kept`` byte ranges.
 
-    Returns the new name of the old file. Raises OSError, and then the old one is in its place.
+    Return the path under which the original is saved. Raises OSError, leaving the original in
+    place.
     """
     old, temporary = free_path(f"{path}.damaged"), free_path(f"{path}.repaired")
     try:
@@ -92,10 +93,10 @@ def keep_only(path: str, start: int, kept: list[tuple[int, int]]) -> str:
         shutil.copymode(path, temporary)
         try:
             os.link(path, old)
-        except OSError:  # not every file system can
+        except OSError:  # not every file system has hard links
             shutil.copyfile(path, old)
         os.rename(temporary, path)
     finally:
-        with suppress(FileNotFoundError):  # it is in place
+        with suppress(FileNotFoundError):  # it is gone after a successful rename
             os.remove(temporary)
     return old

@@ -1,7 +1,7 @@
-"""What is in an append-only file, and up to which offset it is valid. Pure.
+"""Collects statistics on an append-only file, and finds the offset up to which it is valid.
 
-Lines are counted as in redis-check-aof: only those of the protocol, not those inside values. The
-first line of each file is 1.
+This module does no I/O. Lines are counted as in redis-check-aof: only protocol lines count, not
+line breaks inside values, and the first line of each file is 1.
 """
 
 from __future__ import annotations
@@ -15,13 +15,14 @@ from pyredis.specs.keys import find_keys
 if TYPE_CHECKING:
     from pyredis.specs.registry import Table
 
-_NAMES_MAX: Final = 1_000_000  # so many different keys are counted
+_NAMES_MAX: Final = 1_000_000  # the maximum number of distinct keys counted
 
 
 class AofSurvey:
-    """Reads the commands of one file, which begin at offset ``start``.
+    """An incremental check of one append-only file, whose commands begin at offset ``start``.
 
-    With ``until_s`` it stops at the first later timestamp, and ``stop`` is the offset of that.
+    ``good`` is the offset up to which the file is valid. With ``until_s``, reading stops at the
+    first later timestamp, and ``stop`` is that timestamp's offset.
     """
 
     def __init__(self, table: Table, start: int = 0, until_s: int | None = None) -> None:
@@ -48,12 +49,12 @@ class AofSurvey:
 
     @property
     def keys(self) -> int:
-        """How many different keys there are in the commands."""
+        """The number of distinct keys in the commands read so far."""
         return len(self._names)
 
     @property
     def more_keys(self) -> bool:
-        """Whether there are more keys than were counted."""
+        """Whether the limit for counting keys was reached, so that ``keys`` is a lower bound."""
         return len(self._names) >= _NAMES_MAX
 
     def feed(self, chunk: bytes) -> None:
@@ -77,7 +78,7 @@ class AofSurvey:
             self._damaged(error, chunk)
 
     def finish(self) -> bool:
-        """The file has ended; returns whether it is valid."""
+        """Signal the end of the file, and return whether it is valid."""
         if self.stop is None and not self.problem:
             try:
                 state = self._reader.finish()
@@ -94,7 +95,7 @@ class AofSurvey:
 
     @property
     def zero_bytes(self) -> int:
-        """The length of the tail if it has only zeros, else 0."""
+        """The length of the invalid end of the file if it consists only of zeros, otherwise 0."""
         start = self.problem_offset
         return self.size - start if self.problem and self.zeros and self.tail else 0
 

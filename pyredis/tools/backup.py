@@ -1,22 +1,22 @@
-"""Backups: each is a folder with the data of a node at one moment, and a list of its files.
+"""Creates, verifies and restores backups. A backup is a directory with a node's files.
 
     2026-11-22T101500Z/
-        backup.json                  what, when, from where; size and SHA-256 of each file
+        backup.json                  the listing: time, source node, size and SHA-256 of each file
         dump.rdb                     the snapshot
         appendonlydir/...            the append-only file, if the node has one
         redis.conf, users.acl        its configuration and its ACL file, if they can be read here
 
-**The snapshot.** The node runs BGSAVE, and its file is copied. A node replaces this file by a
-rename, so an open file is always one complete snapshot. If the folder of the node cannot be
-reached, the node sends the snapshot as to a replica.
+**The snapshot.** The node runs BGSAVE, and its RDB file is copied. A node replaces this file by a
+rename, so an open file is always one complete snapshot. If the node's directory is not accessible,
+``--over-wire`` fetches the snapshot with SYNC instead.
 
-**The append-only file.** All files of the manifest are opened, and then the manifest must still be
-the same; otherwise a rewrite came between, and they are opened anew. Open files can still be read
-if a rewrite deletes them, so nothing has to be changed at the node. Only the last file grows: it is
-copied up to its present size, without an incomplete command at the end.
+**The append-only file.** All files of the manifest are opened, and the manifest is then read again.
+If it has changed, a rewrite has intervened, and the files are opened again. Open files remain
+readable even if a rewrite deletes them, so the node's settings need not be changed. Only the last
+file grows: it is copied up to its current size, without any incomplete command at the end.
 
-**Complete or not there.** A backup gets its final name after check-rdb and check-aof have accepted
-it. Old backups are removed after that.
+**Atomicity.** A backup gets its final name only after check-rdb and check-aof have accepted it. Old
+backups are removed after that.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ Say = Callable[[str], None]
 
 
 class File(NamedTuple):
-    """A file of a backup."""
+    """The name, size and SHA-256 of one file in a backup."""
 
     name: str
     size: int
@@ -59,23 +59,23 @@ class File(NamedTuple):
 
 
 class Backup(NamedTuple):
-    """A complete backup."""
+    """A backup: its directory, and its listing (the contents of ``backup.json``)."""
 
     path: str
     listing: dict[str, Any]
 
     @property
     def name(self) -> str:
-        """The name of its folder."""
+        """The name of the backup's directory, which is its creation time."""
         return os.path.basename(self.path)
 
     @property
     def files(self) -> list[File]:
-        """Its files."""
+        """The files that the backup's listing names."""
         return [File(**each) for each in self.listing["files"]]
 
     def name_at_node(self, name: str) -> str:
-        """The name that the node has for a file of the backup: see the names in its listing."""
+        """Return the path that a file of the backup has in the node's directory when restored."""
         names = self.listing["names"]
         folder, _, base = name.rpartition("/")
         if not folder:
@@ -86,7 +86,7 @@ class Backup(NamedTuple):
 
     @property
     def has_aof(self) -> bool:
-        """Whether it holds an append-only file."""
+        """Whether the backup contains an append-only file."""
         return any(file.name.startswith(AOF_FOLDER + "/") for file in self.files)
 
 
@@ -94,7 +94,7 @@ class Backup(NamedTuple):
 
 
 def backups(folder: str) -> list[Backup]:
-    """All complete backups in a folder, the oldest first. Raises ToolError."""
+    """Return all complete backups in a directory, oldest first. Raises ToolError."""
     try:
         names = sorted(os.listdir(folder))
     except OSError as error:
@@ -108,7 +108,7 @@ def backups(folder: str) -> list[Backup]:
 
 
 def open_backup(path: str) -> Backup:
-    """The backup in this folder. Raises ToolError if there is none."""
+    """Read the listing of the backup at ``path``. Raises ToolError if it is missing or invalid."""
     try:
         with open(os.path.join(path, LISTING), encoding="utf-8") as file:
             listing = json.load(file)
@@ -126,9 +126,9 @@ def open_backup(path: str) -> Backup:
 
 
 def _check_names(backup: Backup) -> None:
-    """Raise ToolError if the listing names a file outside of its folder.
+    """Raise ToolError if the listing names a file outside of its directory.
 
-    Its names become paths for reading and writing, and a backup can come from a stranger.
+    The names become paths for reading and writing, and a backup may come from an untrusted source.
     """
     names = backup.listing["names"]
     parts = [names[RDB], names[AOF_FOLDER], names[AOF_NAME]]
@@ -146,12 +146,15 @@ def _check_names(backup: Backup) -> None:
 
 
 class Maker:
-    """Makes one backup of the node behind a connection."""
+    """The creation of one backup of the node that ``client`` is connected to."""
 
     def __init__(
         self, client: Client, folder: str, data_folder: str, timeout_s: float, say: Say
     ) -> None:
-        """``data_folder`` is the path of the node's folder on this machine, "" to ask the node."""
+        """Prepare a backup inside ``folder``. ``say`` receives progress messages.
+
+        ``data_folder`` is the local path of the node's directory, or "" to use its ``dir`` setting.
+        """
         self._client = client
         self._folder = folder
         self._data_folder = data_folder
@@ -160,7 +163,10 @@ class Maker:
         self._names = {RDB: RDB, AOF_FOLDER: AOF_FOLDER, AOF_NAME: AOF_NAME}
 
     def make(self, over_wire: bool) -> Backup:
-        """Make it. Raises ToolError, and then leaves no files."""
+        """Create and verify the backup. Raises ToolError, leaving no partial backup behind.
+
+        With ``over_wire``, only a snapshot is backed up, fetched over the connection.
+        """
         server = self._client.info("server")
         path = _new_path(self._folder)
         temporary = os.path.join(self._folder, _TEMPORARY + os.path.basename(path))
@@ -285,9 +291,9 @@ class Maker:
 
 
 def _new_path(folder: str) -> str:
-    """The path of a new backup. If there is one of this second, it waits for the next second.
+    """Return a timestamped path for a new backup, waiting for the next second if it is taken.
 
-    So the order of the names is that of the backups, and ``rotate`` removes the oldest.
+    Names therefore sort in order of creation, which ``rotate`` relies on.
     """
     while True:
         path = os.path.join(folder, time.strftime("%Y-%m-%dT%H%M%SZ", time.gmtime()))
@@ -299,7 +305,10 @@ def _new_path(folder: str) -> str:
 def _open_parts(
     source: str, filename: str, opened: contextlib.ExitStack
 ) -> tuple[Manifest, list[tuple[Part, BinaryIO, int]]]:
-    """The manifest, and its files with their present sizes, open. Raises OSError, ToolError."""
+    """Open all files of a multi-part AOF, retrying if the manifest changes meanwhile.
+
+    Return the manifest and a list of (part, open file, size). Raises OSError or ToolError.
+    """
     path = os.path.join(source, filename + SUFFIX)
     text = _content(path)
     while True:
@@ -351,7 +360,7 @@ def _limited(file: BinaryIO, size: int) -> Iterator[bytes]:
 
 
 def _stamp(path: str) -> tuple[int, int] | None:
-    """A value that changes when the file is replaced; None if there is none. Raises OSError."""
+    """Return a file's (inode, mtime), to detect its replacement; None if it is missing."""
     try:
         state = os.stat(path)
     except FileNotFoundError:
@@ -360,7 +369,7 @@ def _stamp(path: str) -> tuple[int, int] | None:
 
 
 def node_name(target: Target) -> str:
-    """What tells a node from others: an address of this machine is another one elsewhere."""
+    """Return a name that identifies a node across hosts: a local address gets the host name."""
     if target.unix_path:
         return f"{socket.gethostname()}:{target.unix_path}"
     is_here = target.host == "localhost" or target.host.startswith("127.") or target.host == "::1"
@@ -368,7 +377,10 @@ def node_name(target: Target) -> str:
 
 
 def rotate(folder: str, name: str, keep: int) -> list[str]:
-    """Remove all backups of a node but the newest ones; returns their names. Raises ToolError."""
+    """Delete all but the newest ``keep`` backups of the node ``name``; return the deleted names.
+
+    Raises ToolError.
+    """
     old = [each for each in backups(folder) if each.listing["node"].get("name") == name][:-keep]
     for backup in old:
         try:
@@ -383,7 +395,7 @@ def rotate(folder: str, name: str, keep: int) -> list[str]:
 
 
 def verify(backup: Backup, say: Say) -> None:
-    """Compare the files with the listing, and read them as a node would. Raises ToolError."""
+    """Check a backup's sizes and checksums, and parse its RDB and AOF. Raises ToolError."""
     for file in backup.files:
         path = os.path.join(backup.path, file.name)
         digest, size = hashlib.sha256(), 0
@@ -417,11 +429,12 @@ def verify(backup: Backup, say: Say) -> None:
 
 
 def restore(backup: Backup, folder: str, force: bool, from_rdb: bool, say: Say) -> None:
-    """Copy the files of a backup into a folder. Raises ToolError, and then has changed nothing.
+    """Verify a backup, and copy its files into the directory ``folder``. Raises ToolError.
 
-    If the folder has data, it refuses, or with ``force`` moves them into a new folder inside.
-    ``from_rdb`` makes an append-only file from the snapshot, for a node with ``appendonly yes``.
-    A configuration or ACL file that is there stays.
+    All files are first copied to a temporary directory, so a failed check or copy changes nothing.
+    If ``folder`` already holds data, the restore is refused, unless ``force`` is set: that moves
+    the data into a new subdirectory. ``from_rdb`` creates an append-only file from the snapshot,
+    for a node with ``appendonly yes``. An existing configuration or ACL file is kept.
     """
     verify(backup, say)
     names = [backup.name_at_node(RDB), str(backup.listing["names"][AOF_FOLDER])]
@@ -492,7 +505,7 @@ def _write_file(folder: str, name: str, parts: Iterable[bytes], mode: int = 0o66
 
 
 def _write(path: str, parts: Iterable[bytes], mode: int = 0o666) -> tuple[int, str]:
-    """Write and sync a new file; returns its size and SHA-256."""
+    """Write and fsync a new file, and return its size and SHA-256."""
     digest, size = hashlib.sha256(), 0
     with open(path, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
         for part in parts:

@@ -86,7 +86,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
 
 
 def _add_connection(parser: argparse.ArgumentParser) -> None:
-    """The options that say how to reach the node."""
+    """Add the options for connecting to the node to a parser."""
     parser.add_argument("--host", "-H", default="127.0.0.1")
     parser.add_argument("--port", "-p", type=_port, default=6379)
     parser.add_argument("--socket", default="", help="path of a Unix socket")
@@ -106,7 +106,7 @@ def _port(text: str) -> int:
 
 
 def main(arguments: list[str], program: str = "pyredis backup") -> int:
-    """Entry point; returns the exit status."""
+    """Run ``pyredis backup``, and return the exit status. Raises ToolError."""
     options = _parser(program).parse_args(arguments)
     run = {"create": _create, "list": _list, "verify": _verify, "restore": _restore}
     run[options.command](options)
@@ -114,7 +114,7 @@ def main(arguments: list[str], program: str = "pyredis backup") -> int:
 
 
 def _create(options: argparse.Namespace) -> None:
-    exit_on_signals()  # so that what was begun is removed
+    exit_on_signals()  # so that a partial backup is removed
     target = target_of(options, options.host, options.port, options.socket)
     client = Client(target)
     try:

@@ -1,17 +1,17 @@
-"""``pyredis check-aof``: check append-only files, show what is in them, and repair the last one.
+"""``pyredis check-aof``: checks append-only files, summarizes their contents and repairs them.
 
-It takes a single file (with or without an RDB preamble), a manifest, the folder of a multi-part
-AOF, or the node's folder around that. Every file is read command by command. A file can be damaged
-in several ways: its end is missing, it has an open MULTI, it ends with zeros after a power cut, or
-it has other bytes in the middle. The tool prints up to which offset the file is valid.
+The argument is a single file (with or without an RDB preamble), a manifest, the directory of a
+multi-part AOF, or the node's directory that contains it. Every file is read command by command, and
+the tool prints the offset up to which it is valid. A file may be truncated, have a MULTI without
+EXEC, end in zeros after a power failure, or be corrupt in the middle.
 
-``--fix`` cuts the file there, and keeps the removed bytes in another file. Only the last file can
-be cut: the commands of later files depend on those of earlier ones. ``--skip-damage`` removes only
-what cannot be read, from any file, and keeps the commands behind it. ``--truncate-to-timestamp``
-goes back to a time, if the file has timestamps (aof-timestamp-enabled).
+``--fix`` truncates the file at that offset, and saves the removed bytes in another file. Only the
+last file can be truncated, because the commands of later files depend on those of earlier ones.
+``--skip-damage`` removes only the unreadable parts, from any file, and keeps the commands after
+them. ``--truncate-to-timestamp`` is point-in-time recovery; it needs ``aof-timestamp-enabled``.
 
-The lines that scripts look for, the questions, and the exit status (0: valid or repaired, 1: not)
-are those of redis-check-aof.
+The lines that scripts look for, the prompts, and the exit status (0: valid or repaired, 1: not) are
+those of redis-check-aof.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ _MANIFEST_MAX_BYTES = 1 << 24
 
 
 class Options(NamedTuple):
-    """The options of the command."""
+    """The command-line options of ``check-aof``. ``until_s`` is a Unix time to truncate to."""
 
     fix: bool = False
     yes: bool = False
@@ -64,7 +64,7 @@ class Options(NamedTuple):
 
 
 class Failed(Exception):
-    """A file is not valid. All messages are printed; the exit status is 1."""
+    """A file is not valid. The details have already been printed; the exit status is 1."""
 
 
 @functools.cache
@@ -73,7 +73,7 @@ def _table() -> Table:
 
 
 def check(path: str, options: Options) -> None:
-    """Check a file, a manifest or a folder. Raises ToolError, or Failed if it is not valid."""
+    """Check a file, manifest or directory. Raises Failed if it is invalid, or ToolError."""
     if os.path.isdir(path):
         path = _manifest_in(path)
     file, _ = open_file(path)
@@ -87,7 +87,7 @@ def check(path: str, options: Options) -> None:
 
 
 def _manifest_in(folder: str) -> str:
-    """The only manifest of a folder, or of the folder inside that a node has for it."""
+    """Return the only manifest in a directory or its AOF subdirectory. Raises ToolError."""
     found = _manifests(folder)
     if not found:
         with os.scandir(folder) as entries:
@@ -142,7 +142,7 @@ def _check_parts(path: str, text: bytes, options: Options) -> None:
 
 
 def _check_file(path: str, name: str, last: bool, options: Options, kind: str) -> None:
-    """Check one file, and repair it if wanted. Raises Failed if it is not valid afterwards."""
+    """Check one file, and repair it if requested. Raises Failed if it remains invalid."""
     file, size = open_file(path)
     if not size:
         file.close()
@@ -176,7 +176,7 @@ def _check_file(path: str, name: str, last: bool, options: Options, kind: str) -
 
 
 def _survey(file: BinaryIO, size: int, name: str, options: Options) -> AofSurvey:
-    """Read a file with its RDB preamble. Raises Failed if the preamble is damaged."""
+    """Read a file, including any RDB preamble. Raises Failed if the preamble is damaged."""
     head = read(file, len(_MAGIC))
     source: Iterator[bytes] = chain((head,), chunks(file))
     start = 0
@@ -292,9 +292,9 @@ def _truncate_to_time(
 
 
 def _truncate(path: str, size: int, keep: bool) -> str:
-    """Cut a file. With ``keep`` its end is copied before; returns a line that names the copy.
+    """Truncate a file to ``size`` bytes. With ``keep``, first save the removed bytes to a file.
 
-    Raises ToolError.
+    Return a message that names that file, or "". Raises ToolError.
     """
     line = ""
     try:
@@ -315,7 +315,7 @@ def _truncate(path: str, size: int, keep: bool) -> str:
 
 
 def good_size(file: BinaryIO, size: int) -> int:
-    """Up to which offset the first ``size`` bytes of an AOF without preamble are valid."""
+    """Return the length of the valid prefix of an AOF's first ``size`` bytes (no preamble)."""
     survey = AofSurvey(_table())
     left = size
     while left and (chunk := file.read(min(left, io.DEFAULT_BUFFER_SIZE * 32))):
@@ -326,7 +326,7 @@ def good_size(file: BinaryIO, size: int) -> int:
 
 
 def main(arguments: list[str], program: str = "pyredis check-aof") -> int:
-    """Entry point; returns the exit status."""
+    """Run ``pyredis check-aof``, and return the exit status."""
     parser = Arguments(
         program,
         description="Check an append-only file, or all files of a manifest or of a folder. The "

@@ -1,9 +1,9 @@
-"""``pyredis check-rdb``: check an RDB file, and show what is in it.
+"""``pyredis check-rdb``: checks an RDB file and summarizes its contents.
 
-The file is read to its end as by a server, with all values decoded. The lines that scripts look
-for, and the exit status (0: valid, 1: not), are those of redis-check-rdb. After them the tool
-prints what is in the file: keys by type and by encoding, sizes, databases, expiries. For a damaged
-file it prints what is wrong, the offset, the key, and up to which offset the file is valid.
+The whole file is read as a server would read it, decoding all values. The lines that scripts look
+for, and the exit status (0: valid, 1: not), are those of redis-check-rdb. A summary follows: keys
+by type and by encoding, sizes, databases and expiries. For a damaged file the tool prints the
+error, its offset, the key being read, and the offset up to which the file is valid.
 
 It does not check that each key is unique, since that would need memory for all names.
 """
@@ -24,7 +24,7 @@ Print = Callable[[str], None]
 
 
 class RdbCheck:
-    """The check of one file. ``error`` is the damage that was found, or None."""
+    """An incremental check of one RDB file. ``error`` is the damage that was found, or None."""
 
     def __init__(self, now_ms: int, say: Print) -> None:
         self.survey = Survey(now_ms)
@@ -33,11 +33,11 @@ class RdbCheck:
         self._say = say
 
     def feed(self, chunk: bytes) -> bool:
-        """Read the next bytes of the file; False if the rest does not matter."""
+        """Check the next bytes. Return False after an error or the end of the RDB data."""
         return self._take(lambda: self.reader.feed(chunk)) and not self.reader.done
 
     def finish(self) -> bool:
-        """The file has ended; returns whether it is valid."""
+        """Signal the end of the file, and return whether it is valid."""
         while not self.reader.done and self._take(self.reader.finish):
             pass
         return self.error is None
@@ -66,7 +66,7 @@ class RdbCheck:
     # Results
 
     def report(self) -> None:
-        """Print the result."""
+        """Print the verdict and the key counts, in the format of redis-check-rdb."""
         survey = self.survey
         error = self.error
         if error is None:
@@ -84,7 +84,7 @@ class RdbCheck:
         self._say(f"[info] {survey.expired} already expired")
 
     def contents(self) -> None:
-        """Print what is in the file, as far as it was read."""
+        """Print a summary of the file's contents, as far as it was read."""
         survey, say = self.survey, self._say
         if not survey.version:
             return
@@ -112,7 +112,7 @@ class RdbCheck:
 
 
 def _explain(error: RdbError) -> str:
-    """The text of redis-check-rdb for an error, if it has one."""
+    """Return redis-check-rdb's message for an error if there is one, else the error's reason."""
     if "unexpected end" in error.reason:
         return "Unexpected EOF reading RDB file"
     if "checksum" in error.reason:
@@ -136,7 +136,7 @@ def _table(say: Print, rows: Sequence[tuple[str, ...]]) -> None:
 def check_stream(
     parts: Iterable[bytes], size: int, name: str, say: Print, full: bool = True
 ) -> RdbCheck:
-    """Check a file that comes in chunks, and print the result."""
+    """Check an RDB file given in chunks, and print the result; with ``full``, also a summary."""
     say(f"[offset 0] Checking RDB file {name}")
     progress = Progress(size)
     done_bytes = 0
@@ -160,7 +160,7 @@ def check_stream(
 
 
 def main(arguments: list[str], program: str = "pyredis check-rdb") -> int:
-    """Entry point; returns the exit status."""
+    """Run ``pyredis check-rdb``, and return the exit status."""
     parser = Arguments(
         program,
         description="Check an RDB file and show what is in it. The exit status is 1 if it is "

@@ -1,7 +1,7 @@
-"""``pyredis``: one command for the server and its tools.
+"""``pyredis``: the single command that runs the server and its tools.
 
-If it is called by the name of one of Redis' programs, for example by a symbolic link, it behaves as
-that program.
+If it is invoked under the name of a Redis program, for example through a symbolic link named
+``redis-cli``, it behaves as that program.
 """
 
 from __future__ import annotations
@@ -127,9 +127,9 @@ NAMES: Final[dict[str, Main]] = {
 
 
 def main(arguments: Sequence[str] | None = None, name: str | None = None) -> int:
-    """Entry point of the console script; returns the exit status.
+    """Run the ``pyredis`` command, and return the exit status.
 
-    ``name`` is the name of the program, by default that from the system.
+    ``arguments`` and the program ``name`` default to the values in ``sys.argv``.
     """
     if arguments is None:
         ignore_locale()

@@ -1,4 +1,4 @@
-"""A plain blocking client for the tools: one connection, one command at a time."""
+"""A simple blocking client for the tools: one connection, one command at a time."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _MARK_BYTES: Final = 40
 
 
 class Target(NamedTuple):
-    """The address of a node, and what is needed to connect and log in."""
+    """The address of a node, with the credentials and TLS options for connecting to it."""
 
     host: str = "127.0.0.1"
     port: int = 6379
@@ -34,12 +34,12 @@ class Target(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The address as text."""
+        """The address for messages: the Unix socket path, or ``host:port``."""
         return self.unix_path or f"{self.host}:{self.port}"
 
 
 def add_login(parser: argparse.ArgumentParser) -> None:
-    """The options that say how to log in to a node: for ``target_of``."""
+    """Add the authentication and TLS options that ``target_of`` reads to a parser."""
     parser.add_argument("--user", default="")
     parser.add_argument(
         "--pass", dest="password", default="", help="better in the environment: REDISCLI_AUTH"
@@ -52,7 +52,7 @@ def add_login(parser: argparse.ArgumentParser) -> None:
 
 
 def target_at(options: argparse.Namespace, address: str) -> Target:
-    """The node at ``host:port``, with the options of ``add_login``. Raises ToolError."""
+    """Return the target for ``host:port``, with the ``add_login`` options. Raises ToolError."""
     host, _, port = address.rpartition(":")
     if not port.isdecimal() or not 0 < int(port[:6]) < 1 << 16:
         raise ToolError(f"{address}: expected host:port")
@@ -60,7 +60,7 @@ def target_at(options: argparse.Namespace, address: str) -> Target:
 
 
 def target_of(options: argparse.Namespace, host: str, port: int, unix_path: str = "") -> Target:
-    """The node at an address, with the options of ``add_login``."""
+    """Return the target for an address, with the ``add_login`` options."""
     return Target(
         host,
         port,
@@ -80,10 +80,10 @@ class Refused(ToolError):
 
 
 class Client:
-    """A connection. Raises ToolError for whatever goes wrong."""
+    """A blocking connection to a node. Its methods raise ToolError on any failure."""
 
     def __init__(self, target: Target, timeout_s: float | None = TIMEOUT_S) -> None:
-        """Connects, and logs in if there is a password. Without a timeout it waits forever."""
+        """Connect, and authenticate if there is a password. ``timeout_s=None`` waits forever."""
         self.target = target
         try:
             self._socket = _connect(target, timeout_s)
@@ -98,11 +98,11 @@ class Client:
             self("AUTH", *login)
 
     def __call__(self, *words: str | bytes) -> Any:
-        """The reply to a command, as plain values. Raises Refused for an error."""
+        """Send a command; return its reply as Python values. Raises Refused for an error reply."""
         return self._plain(self.ask(*words))
 
     def ask(self, *words: str | bytes) -> Answer:
-        """The reply to a command, also if it is an error."""
+        """Send a command and return its reply as an ``Answer``, even if it is an error."""
         argv = [word.encode() if isinstance(word, str) else word for word in words]
         try:
             self._socket.sendall(encode_command(argv))
@@ -111,7 +111,7 @@ class Client:
         return self.read()
 
     def read(self) -> Answer:
-        """The next reply or message."""
+        """Read the next reply or push message."""
         try:
             return read_answer(self._file)
         except EOFError:
@@ -122,17 +122,17 @@ class Client:
             raise ToolError(f"{self.target.name}: {reason(error)}") from error
 
     def config(self, name: str) -> str:
-        """The value of a directive. Raises Refused."""
+        """Return a setting's value from CONFIG GET, or "" if it is unknown. Raises Refused."""
         pair = self("CONFIG", "GET", name)
         return pair[1].decode("utf-8", "surrogateescape") if len(pair) == 2 else ""
 
     def info(self, section: str) -> dict[str, str]:
-        """The fields of a section of INFO."""
+        """Return the fields of one section of INFO, by name."""
         lines = self("INFO", section).decode("utf-8", "replace").splitlines()
         return dict(line.split(":", 1) for line in lines if ":" in line)
 
     def dump(self) -> Iterator[bytes]:
-        """The data of the node as an RDB file, in chunks, sent as to a replica.
+        """Request a snapshot with SYNC, as a replica would, and yield the RDB file in chunks.
 
         Afterwards the connection can only be closed.
         """
@@ -140,7 +140,7 @@ class Client:
             try:
                 self(*words)
             except Refused:
-                pass  # an old node does not know this
+                pass  # older servers do not support this option
         try:
             self._socket.sendall(encode_command([b"SYNC"]))
             head = self._line()
@@ -156,7 +156,7 @@ class Client:
             raise ToolError(f"{self.target.name}: {reason(error)}") from error
 
     def close(self) -> None:
-        """Close the connection. With TLS it sends a close_notify and does not wait for another."""
+        """Close the connection. With TLS, send ``close_notify`` without waiting for the peer's."""
         if isinstance(self._socket, ssl.SSLSocket):
             with contextlib.suppress(OSError):
                 self._socket.settimeout(0)
@@ -173,7 +173,7 @@ class Client:
             yield chunk
 
     def _until(self, mark: bytes) -> Iterator[bytes]:
-        """The bytes before a mark, which can lie across two chunks."""
+        """Yield the bytes before the end marker ``mark``, which may span two chunks."""
         if len(mark) != _MARK_BYTES:
             raise ToolError(f"{self.target.name}: the dump begins with an invalid mark")
         held = b""
@@ -232,7 +232,7 @@ def _tls(target: Target) -> ssl.SSLContext:
 
 
 def is_listening(target: Target) -> bool:
-    """Whether a server accepts connections there."""
+    """Return whether a server accepts connections at ``target``."""
     try:
         _connect(target._replace(tls=False), 1.0).close()
     except OSError:

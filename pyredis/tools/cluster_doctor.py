@@ -1,8 +1,7 @@
-"""``pyredis cluster doctor``: asks all nodes of a running cluster, and explains what is not as it
-should be.
+"""``pyredis cluster doctor``: queries all nodes of a running cluster and explains its problems.
 
-It works with nodes of this project and of Redis. It only reads, unless ``--repair`` is given: then
-it finishes moves of slots that were cut off, by the steps that it shows otherwise.
+It works with both pyredis and Redis nodes. It changes nothing unless ``--repair`` is given; it then
+repairs interrupted slot migrations, with the steps that it otherwise only prints.
 """
 
 from __future__ import annotations
@@ -34,21 +33,21 @@ node, nodes that fail or disagree, data with only one copy.
 
 
 class Finding(NamedTuple):
-    """Something to be told. A hint is no fault: the cluster works."""
+    """One item of the report: a problem, or with ``is_hint`` a note on a working cluster."""
 
     text: str
     is_hint: bool = False
 
 
 class Patient:
-    """A running cluster: connections to all nodes that answer, and what these say."""
+    """The cluster being examined: connections to all reachable nodes, and their views of it."""
 
     def __init__(self, target: Target) -> None:
-        """Raises ToolError if the first node cannot be asked."""
+        """Query ``target`` and all nodes that it knows. Raises ToolError if ``target`` fails."""
         self._target = target
         self._clients: dict[str, Client] = {}
         self.views: list[View] = []
-        self.silent: dict[str, str] = {}  # addresses of nodes that do not answer: why
+        self.silent: dict[str, str] = {}  # the error for each unreachable node, by address
         first = self._ask(Client(target))
         for line in first.lines.values():
             if line is not first.myself and line.is_member:
@@ -70,7 +69,7 @@ class Patient:
             client.close()
 
     def count(self, slot: int) -> dict[str, int]:
-        """The keys of a slot at each primary."""
+        """Return the number of keys in a slot on each primary, by node ID."""
         return {
             view.myself.id: self._clients[view.myself.id]("CLUSTER", "COUNTKEYSINSLOT", str(slot))
             for view in self.views
@@ -78,16 +77,16 @@ class Patient:
         }
 
     def primaries(self) -> list[View]:
-        """What the primaries say."""
+        """Return the views of the reachable primaries."""
         return [view for view in self.views if view.myself.is_primary]
 
     def diagnose(self) -> list[Diagnosis]:
-        """All slots whose move was cut off."""
+        """Return a diagnosis of each slot that is importing or migrating on some primary."""
         primaries = self.primaries()
         return [diagnose(slot, primaries, self.count(slot)) for slot in opened(primaries)]
 
     def tasks(self, view: View) -> list[dict[bytes, Any]]:
-        """Moves of whole slots that a node tells of; none if it does not know such moves."""
+        """Return a node's atomic slot migration tasks; empty if it lacks CLUSTER MIGRATION."""
         try:
             found = self._clients[view.myself.id]("CLUSTER", "MIGRATION", "STATUS", "ALL")
         except Refused:
@@ -95,7 +94,7 @@ class Patient:
         return [dict(zip(task[::2], task[1::2], strict=True)) for task in found]
 
     def perform(self, step: Step) -> None:
-        """Do a step. Raises ToolError."""
+        """Execute one repair step. Raises ToolError."""
         client = self._clients[step.node.id]
         if step.target is not None:
             self._move(client, step.slot, step.target)
@@ -103,13 +102,13 @@ class Patient:
         try:
             client("CLUSTER", "SETSLOT", str(step.slot), *step.words)
         except Refused as error:
-            if "only with masters" not in str(error):  # it has given its last slot away
+            if "only with masters" not in str(error):  # it lost its last slot and became a replica
                 raise
 
     def _move(self, client: Client, slot: int, target: Line) -> None:
-        """Move all keys of a slot. Of a key that both nodes have, the owner's value stays.
+        """Migrate all keys of a slot. If both nodes have a key, the slot owner's value is kept.
 
-        That is the one that clients have used since.
+        That is the value that clients have been using.
         """
         is_homeward = bool(target.slots >> slot & 1)
         user, password = self._target.user, self._target.password
@@ -136,11 +135,11 @@ class Patient:
             client("DEL", words[-1])
 
 
-# What there is to tell
+# Findings
 
 
 def examine(patient: Patient, diagnoses: Iterable[Diagnosis]) -> list[Finding]:
-    """All findings, the worst first."""
+    """Return all findings about the cluster, the most serious first."""
     views = patient.views
     found = [
         Finding(f"{address} does not answer: {reason}")
@@ -177,7 +176,7 @@ def _explain(patient: Patient, diagnosis: Diagnosis) -> Finding:
 
 
 def _task(view: View, task: dict[bytes, Any]) -> Finding | None:
-    """A move of whole slots that goes on, or is tried again."""
+    """Return a finding for an atomic slot import that is running or being retried, else None."""
     state, error = (task[name].decode("utf-8", "replace") for name in (b"state", b"last_error"))
     if task[b"operation"] != b"import" or state in ("completed", "canceled"):
         return None
@@ -189,7 +188,10 @@ def _task(view: View, task: dict[bytes, Any]) -> Finding | None:
 
 
 def _opinions(views: list[View]) -> Iterable[Finding]:
-    """Nodes that others find failed, do not know, or have other slots for."""
+    """Yield findings where the views of the nodes disagree.
+
+    A reachable node may be unknown to others, flagged PFAIL or FAIL, or listed with other slots.
+    """
     for view in views:
         me = view.myself
         known = {each.myself.address: each.lines.get(me.id) for each in views if each is not view}
@@ -208,7 +210,11 @@ def _opinions(views: list[View]) -> Iterable[Finding]:
 
 
 def _copies(views: list[View]) -> list[Finding]:
-    """What a loss of one node, or of one host, would cost."""
+    """Return notes on single points of failure.
+
+    These are primaries without a replica, shards on a single host, and a host without which the
+    primaries have no majority.
+    """
     found: list[Finding] = []
     voters = [view.myself for view in views if view.myself.slots]
     hosts: dict[str, set[str]] = {}
@@ -243,7 +249,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
 
 
 def main(arguments: list[str], program: str = "pyredis cluster") -> int:
-    """Entry point; returns the exit status: 0 if all is well."""
+    """Run ``pyredis cluster doctor``, and return the exit status: 0 if there are no problems."""
     options = _parser(program).parse_args(arguments)
     patient = Patient(target_at(options, options.address))
     try:
@@ -265,7 +271,7 @@ def _show(findings: list[Finding], patient: Patient) -> int:
 
 
 def repair(patient: Patient, diagnoses: list[Diagnosis]) -> int:
-    """Do all steps; returns the exit status: 1 if a slot stays open. Raises ToolError."""
+    """Execute all repair steps. Return 1 if a slot stays open, else 0. Raises ToolError."""
     for diagnosis in diagnoses:
         print(f"Slot {diagnosis.slot}: {STAGES[diagnosis.stage]}")
         for step in diagnosis.steps:

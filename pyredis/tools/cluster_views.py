@@ -1,8 +1,8 @@
-"""What the nodes of a cluster say of it, each for itself: CLUSTER NODES, read into values.
+"""Parses CLUSTER NODES into each node's view of the cluster, and compares the views.
 
-There is no other truth about a cluster than what its nodes believe. What a node says of itself
-counts more than what others say of it: only its own line has its open slots, and its slots are
-those that it serves.
+A cluster has no central state, only the view of each node. A node's own line is more reliable than
+other nodes' lines about it: only that line shows its importing and migrating slots, and it lists
+the slots that the node actually serves.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ from pyredis.protocol.nodes import Line, read_line
 
 @dataclass
 class View:
-    """What one node says: of itself, and of all."""
+    """One node's reply to CLUSTER NODES: its own line, and all lines by node ID."""
 
     myself: Line
     lines: dict[str, Line]
 
     def owner_of(self, slot: int) -> str:
-        """The id of the node that has a slot, as this one believes; empty if none."""
+        """Return the ID of the node that owns a slot in this view, or "" if it is unassigned."""
         return next((line.id for line in self.lines.values() if line.slots >> slot & 1), "")
 
 
 def read_view(text: str) -> View:
-    """The reply to CLUSTER NODES. Raises ValueError."""
+    """Parse a reply to CLUSTER NODES. Raises ValueError."""
     lines = [read_line(line) for line in text.splitlines() if line.strip()]
     myself = next((line for line in lines if "myself" in line.flags), None)
     if myself is None:
@@ -35,7 +35,7 @@ def read_view(text: str) -> View:
 
 
 def uncovered(views: list[View]) -> int:
-    """The slots that no node says it has."""
+    """Return a bitmask of the slots that no node claims for itself."""
     covered = 0
     for view in views:
         covered |= view.myself.slots
@@ -43,7 +43,7 @@ def uncovered(views: list[View]) -> int:
 
 
 def disputed(views: list[View]) -> dict[int, list[View]]:
-    """Slots that several nodes say they have; and who does."""
+    """Return the slots that several nodes claim for themselves, each with those nodes' views."""
     seen = twice = 0
     for view in views:
         twice |= seen & view.myself.slots

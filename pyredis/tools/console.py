@@ -1,4 +1,4 @@
-"""Shared by the tools: files in chunks, progress on a terminal, sizes and names as text, signals.
+"""Helpers shared by the tools: chunked file reading, progress display, formatting and signals.
 
 Results go to standard output, so they can be piped. Progress goes to standard error, and only if
 that is a terminal.
@@ -22,11 +22,11 @@ _UNITS: Final = ("B", "K", "M", "G", "T")
 
 
 class ToolError(Exception):
-    """A tool cannot do its work. The text is for the user."""
+    """An error that stops a tool. The message is shown to the user."""
 
 
 class Progress:
-    """A line on the terminal that is updated: how many of the bytes are done."""
+    """A progress line on the terminal: percentage of bytes read, number of keys and rate."""
 
     def __init__(
         self,
@@ -34,7 +34,7 @@ class Progress:
         stream: TextIO | None = None,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """``stream`` is standard error by default. If it is no terminal, nothing is shown."""
+        """Write to ``stream`` (default: standard error), but only if it is a terminal."""
         self._total_bytes = total_bytes
         self._stream = sys.stderr if stream is None else stream
         self._clock = clock
@@ -66,7 +66,7 @@ class Progress:
 
 
 class Arguments(argparse.ArgumentParser):
-    """A parser that exits with 1 for wrong arguments, as Redis' tools do."""
+    """An argument parser that exits with status 1 on a usage error, as Redis' tools do."""
 
     def error(self, message: str) -> NoReturn:
         """Print the usage and the message, and exit."""
@@ -75,7 +75,7 @@ class Arguments(argparse.ArgumentParser):
 
 
 def open_file(path: str) -> tuple[BinaryIO, int]:
-    """A file and its size. Raises ToolError."""
+    """Open a file for binary reading, and return it with its size. Raises ToolError."""
     try:
         file = open(path, "rb")  # noqa: SIM115
         return file, os.fstat(file.fileno()).st_size
@@ -84,7 +84,7 @@ def open_file(path: str) -> tuple[BinaryIO, int]:
 
 
 def read(file: BinaryIO, size: int) -> bytes:
-    """Up to so many bytes of a file. Raises ToolError."""
+    """Read up to ``size`` bytes from a file. Raises ToolError."""
     try:
         return file.read(size)
     except OSError as error:
@@ -92,12 +92,12 @@ def read(file: BinaryIO, size: int) -> bytes:
 
 
 def chunks(file: BinaryIO) -> Iterator[bytes]:
-    """The rest of a file. Raises ToolError."""
+    """Return an iterator over the rest of a file, in chunks. Raises ToolError."""
     return iter(lambda: read(file, CHUNK_BYTES), b"")
 
 
 def shown(text: bytes) -> str:
-    """A name as text, quoted if it has bytes that cannot be printed."""
+    """Return bytes, such as a key name, as text; quoted if empty or not printable."""
     try:
         plain = text.decode()
     except UnicodeDecodeError:
@@ -106,7 +106,7 @@ def shown(text: bytes) -> str:
 
 
 def human(size: float) -> str:
-    """A number of bytes with a unit: 1.5M."""
+    """Format a number of bytes with a unit, such as "1.5M"."""
     for unit in _UNITS:
         if size < 1024 or unit == _UNITS[-1]:
             break
@@ -115,7 +115,10 @@ def human(size: float) -> str:
 
 
 def confirm(question: str, yes: bool = False) -> bool:
-    """Ask a question; ``yes`` is the answer without asking. Anything but y or yes means no."""
+    """Ask a yes/no question, and return whether the answer is "y" or "yes".
+
+    With ``yes``, return True without reading an answer.
+    """
     print(f"{question} [y/N]: ", end="", flush=True)
     if yes:
         print("y")
@@ -125,17 +128,17 @@ def confirm(question: str, yes: bool = False) -> bool:
 
 
 def reason(error: OSError) -> str:
-    """Why a system call failed."""
+    """Return the message of an OSError, without its number or file name."""
     return error.strerror or str(error)
 
 
 def cause(error: OSError, path: str) -> str:
-    """The file that a system call failed on, and why; ``path`` if the error does not name it."""
+    """Return "file: reason" for an OSError, using ``path`` if the error names no file."""
     return f"{os.fsdecode(error.filename or path)}: {reason(error)}"
 
 
 def free_path(path: str) -> str:
-    """The path, with a number added if it exists."""
+    """Return ``path`` if it does not exist, otherwise the first unused ``path-2``, ``path-3``..."""
     free, number = path, 2
     while os.path.lexists(free):
         free, number = f"{path}-{number}", number + 1
@@ -147,7 +150,7 @@ def exit_on_signals() -> None:
 
     def leave(number: int, frame: object) -> None:
         for each in (signal.SIGTERM, signal.SIGHUP):
-            signal.signal(each, signal.SIG_IGN)  # the cleanup is not to be interrupted
+            signal.signal(each, signal.SIG_IGN)  # the cleanup must not be interrupted
         sys.exit(128 + number)
 
     for each in (signal.SIGTERM, signal.SIGHUP):

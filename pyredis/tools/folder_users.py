@@ -1,8 +1,8 @@
-"""Whether a server is using a folder, so that what is put there would be overwritten.
+"""Detects whether a running server uses a directory, and would overwrite files restored there.
 
-A server works in its folder (the directive ``dir``), so on Linux its process shows where that is,
-whatever port it has. Where processes cannot be looked at, or the server is in a container, the
-node that the folder was used by before is asked for its ``dir``.
+A server's working directory is its ``dir`` setting, so on Linux ``/proc`` reveals it, whatever the
+server's port. If no such process is visible (no ``/proc``, or the server is in a container), the
+node that is expected to use the directory is asked for its ``dir``.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ _SERVER = re.compile(rb"(redis|valkey|keydb)-server")
 
 
 def user_of(folder: str, target: Target) -> str:
-    """Who uses a folder, in a few words; empty if nobody does. ``target`` is who may."""
+    """Return a description of the server that uses a directory, or "" if none does.
+
+    ``target`` is the node to ask if no local process is found.
+    """
     if not os.path.isdir(folder):
         return ""
     for number in filter(str.isdigit, os.listdir("/proc") if os.path.isdir("/proc") else ()):
@@ -38,7 +41,7 @@ def user_of(folder: str, target: Target) -> str:
 
 
 def _folder_of(target: Target) -> str:
-    """What the node says; empty if it does not."""
+    """Return a node's ``dir`` setting, or "" if it cannot be read."""
     try:
         client = Client(target, 2.0)
     except ToolError:

@@ -1,21 +1,22 @@
-"""Slots whose move from one node to another was cut off: how far it is, and how to go on.
+"""Diagnoses interrupted slot migrations ("open slots"), and plans the steps that repair them.
 
-Who moves a slot by hand sends four kinds of commands, and can be cut off behind each:
+A manual slot migration has four steps, and can be interrupted after any of them:
 
     1. the target:  SETSLOT n IMPORTING source
     2. the source:  SETSLOT n MIGRATING target
-    3. the source:  MIGRATE, until it has no key of the slot any more
+    3. the source:  MIGRATE, until it has no keys left in the slot
     4. both:        SETSLOT n NODE target
 
-From what the nodes say, and where the keys are, follows what is left to do. No key is ever in two
-places, and none is written over. So it is always safe to go on; and as long as no key has arrived,
-it is also safe to go back, which is done where only one of the two nodes knows of the move.
+The remaining steps follow from the nodes' slot states and from where the keys are. No key is ever
+on both nodes, and none is overwritten, so finishing the migration is always safe. As long as no key
+has moved, rolling back is safe too; that is done if only one of the two nodes knows of the
+migration.
 
-A key that has arrived at the target while the source does not know that the slot moves is found by
-no client: the source says that there is none. Such moves come first.
+If keys have reached the target while the source is not MIGRATING, clients cannot find them: the
+source replies that they do not exist. Setting that state is therefore the first step of the repair.
 
-A node that does not answer may have keys of the slot, too. If it is the owner, or the target that
-the owner names, nothing is done: its keys would be lost, or clients would write them anew.
+An unreachable node may also hold keys of the slot. If it is the owner, or the target that the owner
+names, nothing is done: its keys would be lost, or clients would create them again elsewhere.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class Step(NamedTuple):
-    """A command for a node: SETSLOT with these words. Or all keys of the slot go to ``target``."""
+    """One repair step on ``node``: CLUSTER SETSLOT with ``words``, or moving keys to ``target``."""
 
     node: Line
     slot: int
@@ -38,7 +39,7 @@ class Step(NamedTuple):
     target: Line | None = None
 
     def __str__(self) -> str:
-        """The step as a command line."""
+        """Return the step as a redis-cli command line, or as a description if it moves keys."""
         node = self.node
         if self.target is not None:
             return f"move all keys of slot {self.slot} from {node.address} to {self.target.address}"
@@ -47,7 +48,7 @@ class Step(NamedTuple):
 
 
 class Diagnosis(NamedTuple):
-    """What is the matter with a slot, and what to do, in that order."""
+    """The state of an open slot (a key of ``STAGES``), and the repair steps in order."""
 
     slot: int
     stage: str
@@ -68,7 +69,7 @@ STAGES: Final = {
 
 
 def opened(views: Sequence[View]) -> list[int]:
-    """The slots that some node has open."""
+    """Return the sorted slots that some node is importing or migrating."""
     found: set[int] = set()
     for view in views:
         found.update(view.myself.migrating, view.myself.importing)
@@ -76,7 +77,10 @@ def opened(views: Sequence[View]) -> list[int]:
 
 
 def diagnose(slot: int, views: Sequence[View], counts: Mapping[str, int]) -> Diagnosis:
-    """``counts`` has the keys of the slot at each primary, by its id."""
+    """Return the state of an open slot and the steps that repair it.
+
+    ``counts`` maps each primary's node ID to its number of keys in the slot.
+    """
     nodes = [view.myself for view in views]
     owners = [node for node in nodes if node.slots >> slot & 1]
     ends = [node for node in nodes if slot in node.migrating or slot in node.importing]
@@ -104,7 +108,7 @@ def diagnose(slot: int, views: Sequence[View], counts: Mapping[str, int]) -> Dia
 
 
 def _is_one_silent(slot: int, owners: Sequence[Line], views: Sequence[View]) -> bool:
-    """Whether the owner, or the target that it names, is a primary that has not answered."""
+    """Return whether the slot's owner, or its migration target, is an unreachable primary."""
     named = [
         view.lines.get(view.myself.migrating.get(slot, "") if owners else view.owner_of(slot))
         for view in views
@@ -115,7 +119,11 @@ def _is_one_silent(slot: int, owners: Sequence[Line], views: Sequence[View]) -> 
 
 
 def _go_on(slot: int, source: Line, target: Line, counts: Mapping[str, int]) -> Diagnosis:
-    """The move can be finished: open what is not open, move the rest, tell the target first."""
+    """Plan the rest of a migration: set missing states, move the keys, assign the slot.
+
+    The target learns of the new owner first. If no key has moved and only one node knows of the
+    migration, it is rolled back instead.
+    """
     left, arrived = counts.get(source.id, 0), counts.get(target.id, 0)
     is_known = slot in source.migrating and slot in target.importing
     if not arrived and not is_known:
@@ -134,7 +142,10 @@ def _go_on(slot: int, source: Line, target: Line, counts: Mapping[str, int]) -> 
 
 
 def _bring_home(slot: int, owner: Line, holders: Sequence[Line]) -> list[Step]:
-    """Keys that are not with the owner go there. A node gives keys away only of an open slot."""
+    """Return the steps that move stray keys from ``holders`` to the slot's owner.
+
+    The slot is opened on each holder first, because a node migrates keys only of an open slot.
+    """
     steps = []
     for node in holders:
         if slot not in node.importing and slot not in node.migrating:
@@ -151,7 +162,7 @@ def _close(slot: int, ends: Sequence[Line]) -> list[Step]:
 def _adopt(
     slot: int, ends: Sequence[Line], nodes: Sequence[Line], counts: Mapping[str, int]
 ) -> Diagnosis:
-    """Nobody has the slot: it goes to the node with the most keys of it, or that was to get it."""
+    """Plan to give an unowned slot to the node with most of its keys, or else one with it open."""
     ranked = sorted(nodes, key=lambda node: (-counts.get(node.id, 0), node not in ends, node.id))
     chosen, *others = ranked
     holders = [node for node in others if counts.get(node.id)]

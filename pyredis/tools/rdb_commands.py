@@ -1,12 +1,12 @@
-"""``pyredis rdb --commands``: the data of an RDB file as commands, for ``redis-cli --pipe``.
+"""``pyredis rdb --commands``: converts an RDB file to commands for ``redis-cli --pipe``.
 
     pyredis rdb --commands damaged.rdb | redis-cli --pipe
 
-Of a damaged file come all keys before the damage, and those behind it, too. An RDB file has no
-marks between its keys, and where a length is wrong there is no telling where the next one begins.
-So each place is tried, and the first one counts from which several different keys can be read, or
-the end of the file. What was lost in between may have selected a database: what follows goes to the
-one before.
+From a damaged file it recovers the keys both before and after the damage. An RDB file has no
+markers between keys, so after a corrupt length the start of the next key is unknown. Each offset is
+therefore tried, and reading resumes at the first one from which several distinct keys, or the end
+of the file, can be parsed. If the lost part selected a database, the following keys go to the
+previously selected one.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from pyredis.persistence.rdb.reader import Reader
 from pyredis.protocol.resp import encode_command
 from pyredis.tools.console import CHUNK_BYTES, Progress, ToolError, open_file, read, shown
 
-_KEYS_NEEDED: Final = 5  # to believe that a place is the beginning of a key
+_KEYS_NEEDED: Final = 5  # keys that must parse before an offset counts as the start of a key
 _TRIED_BYTES: Final = 1 << 16
 _SMALL_BYTES: Final = 64  # a key up to this size hides no others
 _FIRST_BYTE: Final = re.compile(rb"[\x00-\x20\xf2-\xff]")  # a type of value, or an opcode
@@ -40,14 +40,14 @@ Wanted = Callable[[int, Key], bool]
 
 
 class Salvage:
-    """Reads a file from end to end, whatever is damaged. ``gaps`` are the lost parts."""
+    """An RDB reader that skips damaged parts, and records their byte ranges in ``gaps``."""
 
     def __init__(self, path: str) -> None:
-        """Raises ToolError if the file cannot be read, or is none."""
+        """Open the file. Raises ToolError if it cannot be read or has no valid RDB header."""
         self._file, self._size = open_file(path)
         self._header = read(self._file, HEADER_BYTES)
         self._config = Config()
-        self.gaps: list[tuple[int, int, str]] = []  # from where, to where, why
+        self.gaps: list[tuple[int, int, str]] = []  # (start, end, reason)
         self.skipped: list[bytes] = []  # keys whose values cannot be written as commands
         try:
             self._reader(HEADER_BYTES).feed(b"")
@@ -55,13 +55,13 @@ class Salvage:
             raise ToolError(f"{path}: {error}") from error
 
     def events(self) -> Iterator[Event]:
-        """All that can be read. Raises ToolError if the disk fails."""
+        """Yield the events of all readable records. Raises ToolError on an I/O error."""
         progress = Progress(self._size)
         keys = 0
         at: int | None = HEADER_BYTES
         while at is not None:
-            start = at - HEADER_BYTES  # what this reader takes for the beginning of the file
-            latest: list[Event] = []  # not believed before more has been read
+            start = at - HEADER_BYTES  # the file position of this reader's offset 0
+            latest: list[Event] = []  # held back until later records confirm them
             try:
                 for event in self._stretch(at):
                     keys += isinstance(event, Key)
@@ -76,7 +76,7 @@ class Salvage:
         progress.clear()
 
     def _stretch(self, at: int) -> Iterator[Event]:
-        """What can be read from there on. Raises RdbError where that ends, if it is not the end."""
+        """Yield events from offset ``at`` to the end of the file. Raises RdbError at damage."""
         start = at
         reader = self._reader(at)
         while not reader.done:
@@ -88,14 +88,15 @@ class Salvage:
             raise RdbError("end mark where more follows", reader.offset - 1)
 
     def _is_end(self, start: int, reader: Reader) -> bool:
-        """Whether a reader that began there has come to the end of the file."""
+        """Return whether a reader that began at offset ``start`` is at the end of the file."""
         return start - HEADER_BYTES + reader.offset == self._size
 
     def _behind(self, start: int, latest: list[Event], error: RdbError) -> int | None:
-        """Where to go on after an error, None at the end. Takes out of ``latest`` what was wrong.
+        """Record a gap after an error, and return the offset at which to resume, or None.
 
-        A wrong length makes one key of many, and the error comes only behind them. So the next key
-        is looked for from within each of the latest ones on.
+        A corrupt length makes one key swallow several others, and the error appears only after
+        them. The next key is therefore also searched for inside each of the ``latest`` keys, and
+        events that turn out to be wrong are removed from ``latest``.
         """
         lost, found = start + error.offset, None
         if "checksum" not in error.reason:  # else all keys have been read
@@ -112,16 +113,16 @@ class Salvage:
         return found
 
     def _reader(self, at: int) -> Reader:
-        """A reader that takes what is there for the beginning of a file."""
+        """Return a reader that parses the data from offset ``at`` as if it followed the header."""
         left = self._size - at + HEADER_BYTES
         reader = Reader(self._config, checks=at == HEADER_BYTES, details=True, total_bytes=left)
         reader.feed(self._header)
         return reader
 
     def _next(self, at: int, end: int | None = None) -> int | None:
-        """The next place before ``end`` from which keys can be read, None if there is none.
+        """Return the first offset from ``at`` to ``end`` at which keys can be parsed, or None.
 
-        Where the first key is large it may hide others, so one within it is preferred.
+        A large key may be a false match that hides real keys, so an offset inside it is preferred.
         """
         end = self._size if end is None else end
         large: int | None = None
@@ -141,7 +142,7 @@ class Salvage:
         return large
 
     def _first_bytes(self, at: int, data: bytes) -> int:
-        """How large the first record is, if keys or the end follow from there; else 0."""
+        """Return the size of the first key if valid keys or EOF follow at ``at``, otherwise 0."""
         reader = self._reader(at)
         names: set[bytes] = set()
         size = 0
@@ -163,7 +164,7 @@ class Salvage:
         return size if len(names) >= _KEYS_NEEDED else 0
 
     def commands(self, wanted: Wanted) -> Iterator[bytes]:
-        """What makes the keys again that are wanted, and all libraries of functions."""
+        """Yield RESP commands that recreate the ``wanted`` keys and all function libraries."""
         db, selected = 0, -1
         for event in self.events():
             if isinstance(event, SelectDb):
@@ -177,13 +178,13 @@ class Salvage:
                 if db != selected:
                     selected = db
                     yield encode_command((b"SELECT", b"%d" % db))
-                yield encode_command((b"DEL", event.name))  # so that it can be repeated
+                yield encode_command((b"DEL", event.name))  # makes the output idempotent
                 yield from commands_for(event.name, event.value)
                 if event.expiry_ms is not None:
                     yield encode_command((b"PEXPIREAT", event.name, b"%d" % event.expiry_ms))
 
     def report(self) -> list[str]:
-        """What could not be written, a line each."""
+        """Return one message for each gap and for each key that was skipped."""
         lines = [f"Bytes {start} to {end} are lost: {why}" for start, end, why in self.gaps]
         lines += [f"{shown(name)} is of a module, and is left out" for name in self.skipped]
         return lines

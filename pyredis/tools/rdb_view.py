@@ -1,12 +1,12 @@
-"""``pyredis rdb``: show what is in an RDB file of any Redis, without a server.
+"""``pyredis rdb``: show the contents of an RDB file of any Redis version, without a server.
 
-    --keys     a line for each key, with tabs between: database, type, elements, bytes in the file,
+    --keys     one tab-separated line per key: database, type, elements, bytes in the file,
                TTL in ms (-1: none, 0: expired), name
     --json     a line of JSON for each key:
                {"db": 0, "key": "k", "type": "hash", "expires_at_ms": null, "value": {"f": "v"}}
     --memory   the memory that the keys would take in this server: by type, by prefix, and the
                largest keys; with --csv a line for each key instead
-    --commands the commands that make the keys again, for redis-cli --pipe; of a damaged file
+    --commands commands that recreate the keys, for redis-cli --pipe; from a damaged file,
                whatever can still be read
 
 Values in JSON:
@@ -21,7 +21,7 @@ Strings in JSON are text if they are UTF-8. Every other byte 0xNN becomes the su
 In Python ``json.loads(line)["key"].encode("utf-8", "surrogateescape")`` gives the bytes back. Some
 programs do not accept such escapes: for them ``--base64`` writes all strings in base64.
 
-The other forms quote names that cannot be printed, as redis-cli does.
+The other output formats quote names that cannot be printed, as redis-cli does.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ _PREFIXES_MAX: Final = 100_000  # more are counted under one name
 
 
 def records(path: str) -> Iterator[Record]:
-    """The keys of a file, with the numbers of their databases. Raises ToolError for damage."""
+    """Yield (database number, key) for each key in an RDB file. Raises ToolError if damaged."""
     file, size = open_file(path)
     progress = Progress(size)
     db = keys = 0
@@ -84,7 +84,7 @@ def records(path: str) -> Iterator[Record]:
 
 
 def _events(file: BinaryIO) -> Iterator[tuple[Event, int]]:
-    """The events of a file, each with the number of bytes read. Raises RdbError for damage."""
+    """Yield (event, bytes read so far) for an RDB file. Raises RdbError if it is damaged."""
     reader = Reader(Config(), details=True)
     done_bytes = 0
     for part in chunks(file):
@@ -101,7 +101,10 @@ def _events(file: BinaryIO) -> Iterator[tuple[Event, int]]:
 def only(
     dbs: list[int] | None, pattern: str | None, kinds: list[str] | None
 ) -> Callable[[int, Key], bool]:
-    """Tells of a key with its database whether it has one of these databases, names and types."""
+    """Return a filter of (database number, key) by databases, glob pattern and types.
+
+    A criterion that is None or empty matches every key.
+    """
     matches = None
     if pattern:
         matches = compile_glob(pattern.encode("utf-8", "surrogateescape"), texts=sys.maxsize)
@@ -117,7 +120,7 @@ def only(
 
 
 def write_commands(path: str, wanted: Callable[[int, Key], bool]) -> int:
-    """Write the commands to standard output; returns the exit status, 1 if something is lost."""
+    """Write the file's data as commands to standard output. Return 1 if it is damaged, else 0."""
     salvage = Salvage(path)
     for piece in salvage.commands(wanted):
         sys.stdout.buffer.write(piece)
@@ -131,7 +134,7 @@ def write_commands(path: str, wanted: Callable[[int, Key], bool]) -> int:
 
 
 def list_keys(found: Iterator[Record], out: TextIO, now_ms: int) -> None:
-    """Write a line for each key."""
+    """Write one tab-separated line per key: database, type, elements, size, TTL and name."""
     for db, key in found:
         ttl_ms = -1 if key.expiry_ms is None else max(0, key.expiry_ms - now_ms)
         kind = type_name(key.value, key.kind)
@@ -144,17 +147,17 @@ def list_keys(found: Iterator[Record], out: TextIO, now_ms: int) -> None:
 
 
 def plain_text(data: bytes) -> str:
-    """UTF-8, with surrogates for other bytes."""
+    """Decode bytes as UTF-8, with surrogate escapes for invalid bytes."""
     return data.decode("utf-8", "surrogateescape")
 
 
 def base64_text(data: bytes) -> str:
-    """Base64."""
+    """Encode bytes as base64 text."""
     return b64encode(data).decode()
 
 
 def write_json(found: Iterator[Record], out: TextIO, text: Text) -> None:
-    """Write a line for each key."""
+    """Write one line of JSON per key. ``text`` converts bytes to strings."""
     for db, key in found:
         record: dict[str, Any] = {
             "db": db,
@@ -173,7 +176,7 @@ def write_json(found: Iterator[Record], out: TextIO, text: Text) -> None:
 
 
 def json_value(value: Value | None, text: Text) -> Any:
-    """A value as ``json.dumps`` takes it."""
+    """Convert a value to objects that ``json.dumps`` accepts."""
     if value is None:
         return None
     if isinstance(value, int):
@@ -231,7 +234,7 @@ def _json_stream(stream: Stream, text: Text) -> dict[str, Any]:
 
 
 def memory_bytes(key: Key) -> int:
-    """About the memory of a key in this server: name, value, and its share of the tables."""
+    """Estimate a key's memory use in pyredis: name, value, and its share of the hash tables."""
     size = weight(key.name) + KEY_BYTES
     if key.expiry_ms is not None:
         size += EXPIRY_BYTES
@@ -239,7 +242,7 @@ def memory_bytes(key: Key) -> int:
 
 
 def write_csv(found: Iterator[Record], out: TextIO) -> None:
-    """Write a line for each key, with the same columns as other tools for RDB files."""
+    """Write one CSV row per key, with the same columns as other RDB analysis tools."""
     lines = csv.writer(out, lineterminator="\n")
     lines.writerow(
         "database type key size_in_bytes encoding num_elements len_largest_element expiry".split()
@@ -284,7 +287,7 @@ def _largest_element(value: Value | None) -> int:
 
 
 class Totals:
-    """Sums by type and by prefix, and the largest keys."""
+    """Memory totals by type and by key prefix, and the largest keys, for ``--memory``."""
 
     def __init__(self, largest: int, separator: bytes, depth: int) -> None:
         self._count = largest
@@ -299,7 +302,7 @@ class Totals:
         self.largest: list[tuple[int, int, bytes, str]] = []
 
     def add(self, db: int, key: Key) -> None:
-        """Count a key."""
+        """Add a key to the totals."""
         size = memory_bytes(key)
         kind = type_name(key.value, key.kind)
         self.bytes += size
@@ -316,7 +319,7 @@ class Totals:
             heapq.heappushpop(self.largest, item)
 
     def prefix(self, name: bytes) -> bytes:
-        """The beginning of a name, up to its separator; b"" if it has none."""
+        """Return a key name's prefix, through at most ``depth`` separators; b"" if it has none."""
         at = 0
         for _ in range(self._depth):
             found = name.find(self._separator, at)
@@ -329,7 +332,7 @@ class Totals:
         return b"(others)"
 
     def show(self, out: TextIO, rows: int) -> None:
-        """Print all sums."""
+        """Write the totals as tables, with at most ``rows`` prefixes."""
         out.write(f"{self.keys} keys, about {human(self.bytes)} in this server's memory\n")
         if not self.keys:
             return
@@ -360,7 +363,7 @@ def _count(text: str) -> int:
 
 
 def main(arguments: list[str], program: str = "pyredis rdb") -> int:
-    """Entry point; returns the exit status: 1 for a damaged file."""
+    """Run ``pyredis rdb``, and return the exit status: 1 for a damaged file."""
     parser = Arguments(
         program,
         description=__doc__,

@@ -84,7 +84,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
 
 
 def main(arguments: list[str], program: str = "pyredis cli") -> int:
-    """Entry point; returns the exit status."""
+    """Run ``pyredis cli``, and return the exit status."""
     parser = _parser(program)
     options = parser.parse_args(arguments)
     if options.host is None:
@@ -105,7 +105,7 @@ def main(arguments: list[str], program: str = "pyredis cli") -> int:
 
 
 def _target(options: argparse.Namespace) -> Target:
-    """The node to connect to. The URI has priority over other options. Raises ToolError."""
+    """Return the node to connect to. The URI overrides other options. Raises ToolError."""
     try:
         uri = urlsplit(options.uri)
         port = uri.port or options.port
@@ -132,7 +132,7 @@ def _target(options: argparse.Namespace) -> Target:
 
 
 class Session:
-    """The commands for one node. If the connection is lost, the next command opens a new one."""
+    """The state of a CLI session. If the connection is lost, the next command reconnects."""
 
     def __init__(self, options: argparse.Namespace) -> None:
         self.target = _target(options)
@@ -141,21 +141,21 @@ class Session:
         self._redirections_max = _REDIRECTIONS_MAX if options.follows else 0
         self._protocol = options.protocol
         self._database = options.database
-        self._database_before = ""  # the transaction
+        self._database_before = ""  # the database selected before MULTI
         self._in_transaction = False
         self._client: Client | None = None
-        self._is_lost = False  # the last command has failed for want of a connection
+        self._is_lost = False  # the last command failed because there was no connection
 
     @property
     def prompt(self) -> str:
-        """Host and port, the database, and (TX) in a transaction."""
+        """The prompt: host and port, the database if it is not 0, and (TX) in a transaction."""
         if self._is_lost:
             return "not connected> "
         database = f"[{self._database}]" if self._database != "0" else ""
         return f"{self.target.name}{database}{'(TX)' if self._in_transaction else ''}> "
 
     def connect(self) -> Client:
-        """The connection; a new one if there is none. Raises ToolError."""
+        """Return the connection, opening and setting it up if there is none. Raises ToolError."""
         if self._client is None:
             self._is_lost = True
             self._in_transaction = False
@@ -178,7 +178,7 @@ class Session:
         return self._client
 
     def run_line(self, line: bytes) -> None:
-        """Run a command typed as a line. Raises ToolError, as ``run``."""
+        """Split a line of input into arguments, and run it as a command. Raises ToolError."""
         try:
             words = split_args(line)
         except ValueError:
@@ -188,9 +188,9 @@ class Session:
             self.run(words)
 
     def run(self, words: list[bytes]) -> Answer:
-        """Run a command and print the reply, and all later messages after SUBSCRIBE and others.
+        """Run a command and print its reply. After SUBSCRIBE or MONITOR, keep printing messages.
 
-        Raises ToolError if there is no connection, or if it is lost.
+        Raises ToolError if the connection cannot be opened or is lost.
         """
         client = self.connect()
         names = words[0].lower(), b".".join(words[:2]).lower()
@@ -227,9 +227,10 @@ class Session:
         return answer
 
     def _follow(self, answer: Answer) -> bool:
-        """Go where MOVED or ASK points; False for other replies.
+        """Follow a MOVED or ASK redirection, and return whether there was one to follow.
 
-        Not in a transaction: the other node would run its commands one by one.
+        Redirections inside a transaction are not followed: the other node would run its commands
+        one by one, without MULTI.
         """
         found = _REDIRECTION.fullmatch(answer.text.decode("latin-1"))
         if answer.kind != b"-" or found is None or self._in_transaction:
@@ -253,7 +254,7 @@ class Session:
         file.flush()
 
     def _note(self, words: list[bytes], answer: Answer) -> None:
-        """Follow the state that the prompt shows, and that a new connection needs."""
+        """Track the selected database and the MULTI state, for the prompt and for reconnecting."""
         name = words[0].lower()
         if name == b"select" and answer.kind == b"+":
             self._database = words[1].decode()
@@ -270,7 +271,7 @@ class Session:
 
 
 def _as_text(answer: Answer) -> bytes:
-    """Text for people, without its last line end."""
+    """Format a human-readable reply, such as INFO's, unquoted and without its final newline."""
     return raw(answer).removesuffix(b"\n")
 
 
@@ -301,7 +302,7 @@ def _prompt(session: Session) -> int:
 
 
 def _describe(name: str) -> str:
-    """The help for a command."""
+    """Return the help text for a command."""
     from pyredis.commands.table import command_table
 
     entries = command_table().entries
@@ -312,7 +313,7 @@ def _describe(name: str) -> str:
 
 
 class _History:
-    """The commands typed now and earlier. Without readline there is no history."""
+    """The prompt's history, saved in ``~/.pyredis_history``. It is disabled without readline."""
 
     def __init__(self) -> None:
         self._path = Path.home() / ".pyredis_history"

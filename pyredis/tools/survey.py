@@ -1,6 +1,6 @@
-"""Counts and sizes of what is in an RDB file, from the events of its reader. Pure.
+"""Collects counts and sizes of an RDB file's contents from the reader's events, without I/O.
 
-A size is that of the whole record in the file, with its name and expiry.
+The size of a key is that of its whole record in the file, including its name and expiry time.
 """
 
 from __future__ import annotations
@@ -61,12 +61,12 @@ _RELEASES: Final = {
 
 
 def first_release(version: int) -> str:
-    """The first server that wrote this version of the format."""
+    """Return the first server release that wrote this RDB version, or "?" if it is unknown."""
     return _RELEASES.get(version, "?")
 
 
 def type_name(value: Value | None, kind: int = 0) -> str:
-    """The type of a value as TYPE names it; "module" or "empty" if the reader gives no value."""
+    """Return a value's type as TYPE names it; "module" or "empty" if ``value`` is None."""
     if value is None:
         return "module" if kind in (6, 7) else "empty"
     if isinstance(value, (bytes, bytearray, int)):
@@ -76,7 +76,7 @@ def type_name(value: Value | None, kind: int = 0) -> str:
 
 
 def elements(value: Value | None) -> int:
-    """How many elements a value has; the length of a string."""
+    """Return the number of elements of a collection, or the length of a string."""
     if value is None:
         return 0
     if isinstance(value, int):
@@ -85,7 +85,7 @@ def elements(value: Value | None) -> int:
 
 
 class Survey:
-    """Counts the events of a reader with ``details``."""
+    """Statistics of an RDB file, built from the events of a ``Reader`` with ``details=True``."""
 
     def __init__(self, now_ms: int) -> None:
         self.now_ms = now_ms
@@ -109,7 +109,7 @@ class Survey:
         self.largest: tuple[int, bytes] = (0, b"")
 
     def take(self, events: Iterable[Event]) -> None:
-        """Count these."""
+        """Add events of the RDB reader to the statistics."""
         for event in events:
             if isinstance(event, Key):
                 self._key(event)

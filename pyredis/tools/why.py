@@ -1,8 +1,8 @@
-"""``pyredis why``: what the members of a running group say about failovers.
+"""``pyredis why``: asks the members of a running cluster or Sentinel group about failovers.
 
-Each node of a cluster, and each Sentinel, knows only its own reasons: a replica why it asks for no
-votes, a voter why it has refused one. So all are asked, by CLUSTER WHY or SENTINEL WHY, and those
-that say the same are shown together. Nothing is judged here.
+Each cluster node or Sentinel knows only its own reasons: a replica knows why it has not started an
+election, a voter why it has refused a vote. The tool therefore sends CLUSTER WHY or SENTINEL WHY to
+all of them, and groups identical answers. It draws no conclusions of its own.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ ending, which replica would take over, who has voted for whom, and what must not
 
 
 class Question(NamedTuple):
-    """A command, and who is to answer it beside the one that was named."""
+    """A WHY command, and the nodes to send it to besides the one named by the user."""
 
     title: str
     words: tuple[str, ...]
@@ -35,7 +35,10 @@ class Question(NamedTuple):
 
 
 def questions(client: Client) -> Iterator[Question]:
-    """One for a cluster, or one for each group that a Sentinel watches. Raises ToolError."""
+    """Yield one question for a cluster, or one per primary that a Sentinel monitors.
+
+    Raises ToolError.
+    """
     info = client("INFO", "server")
     if b"redis_mode:cluster" in info:
         view = read_view(_text(client("CLUSTER", "NODES")))
@@ -50,7 +53,7 @@ def questions(client: Client) -> Iterator[Question]:
 
 
 def show(question: Question, first: Target) -> bool:
-    """Ask everybody and print the answers by topic; returns whether there was any."""
+    """Ask all nodes and print their answers by topic. Return whether any node answered."""
     places = sorted([(first.host, first.port), *question.others])
     topics: dict[str, dict[tuple[str, ...], list[str]]] = {}
     print(question.title)
@@ -82,7 +85,10 @@ def _text(data: bytes) -> str:
 
 
 def main(arguments: list[str], program: str = "pyredis why") -> int:
-    """Entry point; returns the exit status: 1 if nobody of a group tells. Raises ToolError."""
+    """Run ``pyredis why``. Return 1 if no member of some group answers, else 0.
+
+    Raises ToolError.
+    """
     parser = Arguments(
         program, description=_DESCRIPTION, formatter_class=argparse.RawDescriptionHelpFormatter
     )

@@ -1,14 +1,16 @@
-"""``pyredis up``: a whole group on this machine, started, shown and played with.
+"""``pyredis up``: starts a whole deployment on this host, shows it live and injects failures.
 
-A *group* is what one command starts. Its *nodes* are processes: servers with data, and Sentinels.
+A *group* is everything that one command starts. Its *nodes* are processes: data servers and
+Sentinels.
 
-    layout.py      what a group consists of, and where its nodes listen
-    processes.py   nodes as processes; guard.py ends them when we are gone
-    watch.py       asks the nodes how they are, and listens to their events
-    events.py      what has happened, in the words of the screen
-    screen.py      from what is seen to what is shown
-    clients.py     lines that connect a client
-    group.py       all of a group at work: kill, pause, resume, restart, switch
-    control.py     the same from a second terminal
+    layout.py      the nodes of a group, their addresses and their configuration
+    processes.py   nodes as processes; guard.py kills them when ``pyredis up`` exits
+    watch.py       polls the nodes, and subscribes to Sentinel events
+    events.py      turns Sentinel messages and state changes into events for display
+    screen.py      renders the status tables and events
+    clients.py     code snippets that connect a client
+    group.py       a running group and its commands: kill, pause, resume, restart, switch
+    control.py     sends those commands from a second terminal
+    terminal.py    the main loop
     command.py     the command line
 """

@@ -1,4 +1,4 @@
-"""Lines that connect a client to a group, for pasting into a shell, Python and Node.js."""
+"""Code snippets that connect a client to a group, for pasting into a shell, Python or Node.js."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyredis.tools.up.layout import GROUP_NAME, Layout, Node
 
 
 def lines(layout: Layout, primary: Node) -> list[list[str]]:
-    """For redis-cli, redis-py and ioredis, in this order."""
+    """Return the snippets for redis-cli, redis-py and ioredis, each as a list of lines."""
     program = "redis-cli" if shutil.which("redis-cli") else "pyredis cli"
     if layout.kind == "cluster":
         program += " -c"

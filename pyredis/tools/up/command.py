@@ -39,7 +39,7 @@ COMMANDS: Final = ("kill", "pause", "resume", "restart", "switch")
 
 
 class Option(NamedTuple):
-    """A number that can be chosen."""
+    """A numeric command-line option: its default, its range and its help text."""
 
     default: int | None
     low: int
@@ -67,15 +67,15 @@ KINDS: Final[dict[str, dict[str, Option]]] = {
 
 
 class Arguments(argparse.ArgumentParser):
-    """Tells what is wrong in one sentence."""
+    """An argument parser that reports a usage error in one line, as a ToolError."""
 
     def error(self, message: str) -> NoReturn:
-        """Raises ToolError."""
+        """Raise ToolError instead of printing the usage and exiting."""
         raise ToolError(f"{self.prog}: {message}")
 
 
 def main(arguments: Sequence[str], program: str) -> int:
-    """Start a group, or change one that runs. Raises ToolError."""
+    """Run ``pyredis up``: start a group, or send a command to a running one. Raises ToolError."""
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="replace")  # not every terminal has the marks
     words = list(arguments)
@@ -99,7 +99,7 @@ def main(arguments: Sequence[str], program: str) -> int:
 
 
 def _status() -> int:
-    """All groups, as they show themselves."""
+    """Print the status of all running groups."""
     size = shutil.get_terminal_size()
     colours = "colours" if sys.stdout.isatty() else "plain"
     for home in control.running():
@@ -179,7 +179,7 @@ def _layout(kind: str, numbers: Mapping[str, int]) -> Layout:
 
 
 def _line(program: str, kind: str, numbers: Mapping[str, int]) -> str:
-    """What to type for that group."""
+    """Return the command line that starts this group, omitting options with default values."""
     chosen = [
         f" --{name} {value}"
         for name, value in numbers.items()
@@ -189,7 +189,7 @@ def _line(program: str, kind: str, numbers: Mapping[str, int]) -> str:
 
 
 def _remedy(program: str, kind: str, numbers: Mapping[str, int]) -> str:
-    """A program line that takes another port."""
+    """Return a hint for a port conflict, with a command line for a free port if there is one."""
     for port in range(numbers["port"] + 1, min(numbers["port"] + PORTS_TRIED, PORT_MAX)):
         other = {**numbers, "port": port}
         if not taken(_layout(kind, other)):
@@ -198,7 +198,10 @@ def _remedy(program: str, kind: str, numbers: Mapping[str, int]) -> str:
 
 
 def _claim(folder: Path, line: str) -> None:
-    """Have the folder for this group alone. Raises ToolError."""
+    """Reserve a ``--keep`` directory for the group that the command ``line`` starts.
+
+    Raises ToolError if it holds another group or other files.
+    """
     stamp = folder / "group"
     try:
         if stamp.exists():

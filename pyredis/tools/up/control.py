@@ -1,8 +1,8 @@
-"""Commands from a second terminal.
+"""The control socket through which a second terminal sends commands to a running group.
 
-Each group listens on a Unix socket in a folder of its own, among the temporary files; so groups
-are found by looking there. A request is a line of words. The reply is ``+`` or ``-`` for done or
-refused, and a text.
+Each group listens on a Unix socket in its own temporary directory (its *home*), and groups are
+discovered by scanning for those directories. A request is one line of words. The reply is ``+``
+(success) or ``-`` (error), followed by text.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ COMMAND_S: Final = 120.0  # a node may need long to end and to start
 
 
 def new_home() -> Path:
-    """A folder for a group, which other users may not enter. Raises ToolError."""
+    """Create a private temporary directory for a group, and return it. Raises ToolError."""
     try:
         return Path(tempfile.mkdtemp(prefix=PREFIX))
     except OSError as error:
@@ -34,23 +34,24 @@ def new_home() -> Path:
 
 
 def serve(home: Path, answer: Callable[[list[str]], str]) -> None:
-    """Answer requests until the end of this program; ``answer`` may raise ToolError.
+    """Serve control requests in background threads until the program exits.
 
-    Raises OSError if that is impossible here.
+    ``answer`` returns the reply to a request, or raises ToolError. Raises OSError if the socket
+    cannot be opened.
     """
 
     class Handler(socketserver.StreamRequestHandler):
         def handle(self) -> None:
             words = self.rfile.readline().decode().split()
             if not words:
-                return  # somebody only wanted to know whether we are there
+                return  # a liveness probe from ``running``
             try:
                 reply = f"+{answer(words)}"
             except ToolError as error:
                 reply = f"-{error}"
             except OSError as error:
                 reply = f"-{reason(error)}"
-            with contextlib.suppress(OSError):  # nobody waits for it any more
+            with contextlib.suppress(OSError):  # the client has disconnected
                 self.wfile.write(reply.encode())
 
     server = socketserver.ThreadingUnixStreamServer(str(home / SOCKET), Handler)
@@ -59,7 +60,7 @@ def serve(home: Path, answer: Callable[[list[str]], str]) -> None:
 
 
 def request(home: Path, *words: str, limit_s: float = REPLY_S) -> str:
-    """Have a group do something; returns what it says. Raises ToolError if it refuses."""
+    """Send a command to a group, and return its reply. Raises ToolError if it fails."""
     try:
         with _connected(home) as link:
             link.settimeout(limit_s)
@@ -75,7 +76,7 @@ def request(home: Path, *words: str, limit_s: float = REPLY_S) -> str:
 
 
 def running() -> list[Path]:
-    """The homes of all groups of this user. Raises ToolError if none runs."""
+    """Return the directories of this user's running groups. Raises ToolError if there are none."""
     found = []
     for path in sorted(Path(tempfile.gettempdir()).glob(f"{PREFIX}*/{SOCKET}")):
         with contextlib.suppress(OSError):
@@ -88,7 +89,10 @@ def running() -> list[Path]:
 
 
 def find(name: str) -> tuple[Path, str]:
-    """The home of a node's group, and its address. Raises ToolError unless there is just one."""
+    """Return the group directory and the address of the node with this name or address.
+
+    Raises ToolError if no group has such a node, or if several do.
+    """
     found, names = [], []
     for home in running():
         for line in request(home, "nodes").splitlines():

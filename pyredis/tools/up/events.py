@@ -1,8 +1,8 @@
-"""What has happened, in the words of the screen.
+"""Turns Sentinel messages and state changes into the events that ``pyredis up`` displays.
 
-An event has a subject, and reads like a sentence: "node-1 +sdown, says sentinel-2". Sentinels'
-events keep the names that Redis' documents give them; addresses and run IDs become names of nodes.
-Those that only tell the steps between two others are left out: the logs have them.
+An event has a subject, a text and the nodes that report it, as in "node-1 +sdown sentinel-2".
+Sentinel events keep their names from Redis' documentation; addresses and run IDs are replaced by
+node names. Events for intermediate steps are omitted; they are in the nodes' logs.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ _VOTE: Final = re.compile(r"([0-9a-f]{40}) (\d+)")
 
 
 class Event(NamedTuple):
-    """Something that has happened to a node."""
+    """An event in a group, for display. ``subject`` is the name of the node that it concerns."""
 
-    at_s: float  # by the calendar
+    at_s: float  # wall clock
     subject: str
     text: str
-    by: tuple[str, ...] = ()  # who says so
+    by: tuple[str, ...] = ()  # the nodes that report it
     details: tuple[str, ...] = ()  # lines below
 
 
 def of_sentinel(layout: Layout, at_s: float, by: str, channel: str, message: str) -> Event | None:
-    """What a Sentinel has published; None for a mere step."""
+    """Convert a Sentinel's Pub/Sub message to an event; return None for an intermediate step."""
     if STEPS.fullmatch(channel):
         return None
     if found := _INSTANCE.fullmatch(message):
@@ -52,7 +52,7 @@ def of_sentinel(layout: Layout, at_s: float, by: str, channel: str, message: str
 
 
 def of_server(layout: Layout, at_s: float, name: str, old: Server, new: Server) -> Iterator[Event]:
-    """What has changed for a server between two looks."""
+    """Yield events for changes between two polls of a server: its role, and nodes it sees down."""
     if old.primary != new.primary:
         role = f"follows {layout.name_of(new.primary)}" if new.primary else "is a primary now"
         yield Event(at_s, name, role)
@@ -63,7 +63,7 @@ def of_server(layout: Layout, at_s: float, name: str, old: Server, new: Server) 
 
 
 def merged(events: Iterable[Event]) -> list[Event]:
-    """The same, with one event where several nodes say the same."""
+    """Merge identical events from several nodes into one event that lists those nodes."""
     found: list[Event] = []
     places: dict[tuple[str, str], int] = {}
     for event in events:

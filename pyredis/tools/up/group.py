@@ -1,7 +1,7 @@
-"""A group at work: started, looked after, and changed by commands from a second terminal.
+"""A running group: starts and monitors its nodes, and executes commands from a second terminal.
 
-The main thread calls ``look`` again and again, and takes the events. Commands come from threads of
-their own; one is done after the other, and returns when what it says is true.
+The main thread calls ``look`` and ``take_events`` in a loop. Commands arrive on their own threads.
+They run one at a time, and each returns only after it has taken effect.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ LOOK_S: Final = 0.05
 
 
 class Group:
-    """All nodes of one ``pyredis up``."""
+    """The nodes started by one ``pyredis up``, with their processes and polled state."""
 
     def __init__(self, layout: Layout, folder: Path, process_group: int) -> None:
-        """Writes the configuration files. Raises OSError."""
+        """Write the nodes' configuration files, without starting them. Raises OSError."""
         self.layout = layout
         self.processes = {
             node.name: Process(node, folder / node.name, process_group) for node in layout.nodes
@@ -61,7 +61,7 @@ class Group:
         self._watch.start()
 
     def look(self) -> None:
-        """Notice what has changed. Raises ToolError if the group cannot start."""
+        """Queue events for state changes, and continue startup. Raises ToolError if it fails."""
         for name, process in self.processes.items():
             seen = self._watch.seen[name]
             if seen:
@@ -73,7 +73,7 @@ class Group:
             self._go_on()
 
     def take_events(self) -> list[Event]:
-        """What has happened; a moment later, since Sentinels see the same one after the other."""
+        """Return new events, after a short delay that lets several nodes' reports be merged."""
         now_s = time.monotonic()
         while not self._events.empty():
             if not self._new:
@@ -86,22 +86,22 @@ class Group:
 
     @property
     def view(self) -> View:
-        """What is seen at the moment."""
+        """The current state of all nodes, for display."""
         return View(self.layout, dict(self._states), dict(self._watch.seen))
 
     @property
     def primary(self) -> Node:
-        """One that takes writes; the first server if there is none."""
+        """A running primary, or the first server if there is none."""
         return next(iter(self._primaries()), self.layout.servers[0])
 
     def names(self) -> list[tuple[str, str]]:
-        """What nodes can be called, and their addresses."""
+        """Return (name, address) for each node, and for "primary" if there is exactly one."""
         names = [(node.name, node.address) for node in self.layout.nodes]
         found = self._primaries()
         return [*names, ("primary", found[0].address)] if len(found) == 1 else names
 
     def stop(self) -> None:
-        """End all nodes in order, so that their files are complete."""
+        """Shut down all nodes in an orderly way, so that their files are complete."""
         for process in self.processes.values():
             process.terminate()
         for process in self.processes.values():
@@ -117,7 +117,7 @@ class Group:
         ]
 
     def _go_on(self) -> None:
-        """The next step of the start, when the last one is done."""
+        """Start the next stage of nodes, once all nodes started so far have answered."""
         for name, state in self._states.items():
             if state is State.ENDED:
                 log = "\n".join(self.processes[name].log_end(LOG_LINES))
@@ -131,7 +131,7 @@ class Group:
         self.is_ready = not new and all(map(self._is_served, self.layout.servers))
 
     def _is_served(self, node: Node) -> bool:
-        """Whether a node does not say that its cluster is down."""
+        """Return False only if the node reports that its cluster is down."""
         seen = self._watch.seen[node.name]
         return not isinstance(seen, Server) or seen.member is None or seen.member.is_served
 
@@ -155,7 +155,7 @@ class Group:
         self._events.put(Event(time.time(), name, text, details=tuple(details)))
 
     def _told(self, node: Node, channel: str, message: str) -> None:
-        """A Sentinel has published something."""
+        """Queue the event for a message that a Sentinel has published."""
         event = events.of_sentinel(self.layout, time.time(), node.name, channel, message)
         if event is not None:
             self._events.put(event)
@@ -163,7 +163,7 @@ class Group:
     # Commands
 
     def command(self, word: str, address: str) -> str:
-        """Do it; returns what has been done. Raises ToolError."""
+        """Run the command ``word`` on a node, and return a confirmation. Raises ToolError."""
         name = self.layout.name_of(address)
         with self._turn:
             return f"{name} {self._commands[word](self.processes[name])}"
@@ -194,7 +194,7 @@ class Group:
         return "runs"
 
     def _switch(self, process: Process) -> str:
-        """Have a replica take over, by the failover that loses no write."""
+        """Promote a replica with a coordinated failover, which loses no writes."""
         name = process.node.name
         seen = self._watch.seen[name]
         _need(process, process.node.has_data, "is a Sentinel, and has no data")
@@ -227,7 +227,7 @@ def _need(process: Process, is_so: bool, objection: str) -> None:
 
 
 def _until(is_so: Callable[[], bool], limit_s: float, objection: str) -> None:
-    """Return when it is so. Raises ToolError."""
+    """Wait until ``is_so()`` is true. Raises ToolError with ``objection`` after ``limit_s``."""
     end_s = time.monotonic() + limit_s
     while not is_so():
         if time.monotonic() > end_s:
@@ -246,6 +246,6 @@ def _answers(process: Process) -> bool:
 
 
 def _set_priority(node: Node, priority: str | bytes) -> None:
-    """Also in the file, for a Sentinel may have had it rewritten."""
+    """Set ``replica-priority``, also in the file: a Sentinel may have had that rewritten."""
     ask(node, "CONFIG", "SET", "replica-priority", priority)
     ask(node, "CONFIG", "REWRITE")

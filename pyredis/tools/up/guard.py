@@ -1,11 +1,11 @@
-"""Ends a group whose ``pyredis up`` is gone, however that came about.
+"""A watchdog that cleans up a group when ``pyredis up`` exits, for whatever reason.
 
-Runs as a process of its own, and leads the process group in which the nodes are started. Its
-standard input is a pipe from ``pyredis up``, which the system closes when that has ended: by
-Ctrl-C, with its terminal, or by SIGKILL. Then all processes of the group are killed, also those
-that the nodes have started, and the folder is removed. Standard output closes when that is done.
+It runs as a separate process, and leads the process group in which the nodes are started. Its
+standard input is a pipe from ``pyredis up``, which the kernel closes when that process ends: by
+Ctrl-C, a closed terminal or SIGKILL. The watchdog then kills the whole process group, including the
+nodes' children, and removes the temporary directory. Its standard output closes when it is done.
 
-It is started as a file, without the package, so that it is there at once.
+It is run as a script, without importing the package, so that it starts quickly.
 """
 
 import os
@@ -18,13 +18,13 @@ TRIES = 200
 
 
 def main(folder: str) -> None:
-    """Wait for the end, and clean up."""
+    """Wait for EOF on standard input, then kill the process group and remove ``folder``."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     sys.stdin.buffer.read()
     group = os.getpid()
     if os.fork():
-        signal.pause()  # for the end that the child has for all
+        signal.pause()  # the child leaves the process group and kills it, this process included
     os.setpgid(0, 0)
     os.killpg(group, signal.SIGKILL)
     for _ in range(TRIES):  # a process that is just ending may still write

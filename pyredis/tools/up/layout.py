@@ -1,12 +1,11 @@
-"""What a group consists of: its nodes, where they listen, and what their configuration says.
+"""The layout of a group: its nodes, their addresses and their configuration.
 
-All servers of a group share one port on the addresses 127.0.0.1, 127.0.0.2 and so on, since
-clients that a server sends to another *host* keep the port. Where the system has only 127.0.0.1,
-each gets a port of its own. Sentinels listen 20000 ports higher, as they do by default.
+All servers of a group use the same port on 127.0.0.1, 127.0.0.2 and so on, because some clients
+keep their port when they are redirected to another host. On a system that has only 127.0.0.1, each
+server gets its own port. Sentinels listen 20000 ports higher, as they do by default.
 
-A group is whole from its first moment: ``sentinel.conf`` and ``nodes.conf`` say already who
-belongs to it, as if the nodes had found out. So a primary that is killed in the first second is
-replaced as well.
+``sentinel.conf`` and ``nodes.conf`` are generated with all members already listed, so no discovery
+is needed. Failover therefore works even if the primary is killed in the first second.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ SENTINEL_STEP: Final = 20_000
 BUS_STEP: Final = 10_000
 PORT_MAX: Final = 65_535
 SLOTS: Final = 16_384
-COMMON: Final = (  # what servers have answered survives ``kill``, so they keep a log
+COMMON: Final = (  # AOF is on, so that acknowledged writes survive ``kill``
     "appendonly yes",
     'save ""',
     "repl-diskless-sync-delay 0",
@@ -32,7 +31,7 @@ COMMON: Final = (  # what servers have answered survives ``kill``, so they keep 
 
 
 class Node(NamedTuple):
-    """One process of a group."""
+    """The description of one process of a group: a data server or a Sentinel."""
 
     name: str
     program: str  # what ``python -m`` runs
@@ -41,58 +40,58 @@ class Node(NamedTuple):
     stage: int  # nodes are started when those of the stage before answer
     lines: tuple[str, ...]  # of its configuration file, besides those that all have
     run_id: str = ""  # where it is known beforehand
-    nodes_conf: str = ""  # what it remembers of its cluster
-    server: str = ""  # a program of others in place of ours
+    nodes_conf: str = ""  # the initial contents of nodes.conf
+    server: str = ""  # an external server program to run instead of pyredis
 
     @property
     def address(self) -> str:
-        """Where it listens."""
+        """The node's listening address, as ``host:port``."""
         return f"{self.host}:{self.port}"
 
     @property
     def target(self) -> Target:
-        """The same for a client."""
+        """The node's address as a ``Target``, for connecting a client."""
         return Target(self.host, self.port)
 
     @property
     def has_data(self) -> bool:
-        """Whether it is a server with data, and no Sentinel."""
+        """Whether the node is a data server rather than a Sentinel."""
         return self.program == "pyredis"
 
 
 class Layout(NamedTuple):
-    """A group."""
+    """The kind of a group, and its nodes."""
 
     kind: str  # "node", "sentinel" or "cluster"
     nodes: tuple[Node, ...]
 
     @property
     def servers(self) -> list[Node]:
-        """Those with data."""
+        """The data servers of the group."""
         return [node for node in self.nodes if node.has_data]
 
     @property
     def sentinels(self) -> list[Node]:
-        """The others."""
+        """The Sentinels of the group."""
         return [node for node in self.nodes if not node.has_data]
 
     def served_by(self, program: str) -> Layout:
-        """The same with another server program, which takes redis-server's arguments."""
+        """Return a copy whose data servers run ``program``, a redis-server compatible binary."""
         nodes = [node._replace(server=program) if node.has_data else node for node in self.nodes]
         return self._replace(nodes=tuple(nodes))
 
     def name_of(self, text: str) -> str:
-        """The name of the node with that address or run ID; the text itself if there is none."""
+        """Return the name of the node with this address or run ID, or ``text`` if there is none."""
         return next((node.name for node in self.nodes if text in (node.address, node.run_id)), text)
 
 
 def single(port: int) -> Layout:
-    """One node by itself."""
+    """Return the layout of a single standalone server."""
     return Layout("node", tuple(_servers([("127.0.0.1", port)])))
 
 
 def watched(port: int, replicas: int, sentinels: int, quorum: int, down_after_ms: int) -> Layout:
-    """A primary, its replicas, and the Sentinels that watch them."""
+    """Return the layout of a primary, its replicas, and the Sentinels that monitor them."""
     servers = _servers(places(port, 1 + replicas))
     step = SENTINEL_STEP if port + SENTINEL_STEP + sentinels <= PORT_MAX else -SENTINEL_STEP
     watchers = places(port + step, sentinels)
@@ -118,7 +117,7 @@ def watched(port: int, replicas: int, sentinels: int, quorum: int, down_after_ms
 
 
 def clustered(port: int, shards: int, replicas: int, timeout_ms: int) -> Layout:
-    """A cluster, its slots spread evenly: the primaries first, then their replicas in turn."""
+    """Return the layout of a cluster with evenly divided slots: primaries, then replicas."""
     where = places(port, shards * (1 + replicas))
     common = [*COMMON, "cluster-enabled yes", f"cluster-node-timeout {timeout_ms}"]
     nodes = []
@@ -140,7 +139,7 @@ def clustered(port: int, shards: int, replicas: int, timeout_ms: int) -> Layout:
 
 
 def _member(where: Sequence[tuple[str, int]], shards: int, number: int, is_myself: bool) -> str:
-    """The line of a node in ``nodes.conf``."""
+    """Return the ``nodes.conf`` line of the node at index ``number``."""
     host, port = where[number]
     shard = number % shards
     if number < shards:
@@ -154,7 +153,7 @@ def _member(where: Sequence[tuple[str, int]], shards: int, number: int, is_mysel
 
 
 def _servers(where: Sequence[tuple[str, int]]) -> list[Node]:
-    """A primary and its replicas."""
+    """Return a primary at the first address, and its replicas at the others."""
     found = []
     for number, (host, port) in enumerate(where):
         lines = [*COMMON, f"replica-announce-ip {host}"]
@@ -166,12 +165,12 @@ def _servers(where: Sequence[tuple[str, int]]) -> list[Node]:
 
 
 def _id(host: str, port: int) -> str:
-    """A run ID that is always the same for an address: kept files stay right."""
+    """Return a run ID derived from the address, so that files kept with ``--keep`` stay valid."""
     return hashlib.sha1(f"{host}:{port}".encode()).hexdigest()
 
 
 def places(port: int, count: int) -> list[tuple[str, int]]:
-    """Addresses for so many nodes. Raises ToolError if there are not so many ports."""
+    """Return (host, port) for ``count`` nodes. Raises ToolError if the ports would exceed 65535."""
     if has_many_addresses():
         return [(f"127.0.0.{number + 1}", port) for number in range(count)]
     if port + count > PORT_MAX + 1:
@@ -180,7 +179,7 @@ def places(port: int, count: int) -> list[tuple[str, int]]:
 
 
 def has_many_addresses() -> bool:
-    """Whether this machine is not only 127.0.0.1, but all of 127.0.0.0/8, as Linux is."""
+    """Return whether loopback addresses other than 127.0.0.1 can be bound, as on Linux."""
     with socket.socket() as probe:
         try:
             probe.bind(("127.0.0.2", 0))
@@ -190,7 +189,10 @@ def has_many_addresses() -> bool:
 
 
 def taken(layout: Layout) -> str:
-    """The first address that is in use, or "". Raises ToolError if we may not listen there."""
+    """Return the layout's first address that is in use, or "".
+
+    Raises ToolError if there is no permission to listen on one.
+    """
     for node in layout.nodes:
         for port in (node.port, node.port + BUS_STEP) if node.nodes_conf else (node.port,):
             if _is_taken(node.host, port):

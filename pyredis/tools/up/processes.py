@@ -1,6 +1,7 @@
-"""Nodes as processes: started, killed, paused, ended in order; and what they have said.
+"""Runs the nodes of a group as processes: start, kill, pause, stop, and read their logs.
 
-A process that ends is either *killed* or *stopped* by us, or has *ended* by itself, which is news.
+A process that has exited was either *killed* or *stopped* on request, or has *ended* by itself,
+which is reported to the user.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ STOP_S: Final = 15.0  # a primary waits for its replicas for ten seconds
 
 
 class State(StrEnum):
-    """What a process does."""
+    """The lifecycle state of a node's process."""
 
     NEW = "new"
     STARTING = "starting"
@@ -41,10 +42,10 @@ ALIVE: Final = (State.STARTING, State.RUNNING, State.PAUSED)
 
 
 class Guard:
-    """The process that cleans up behind us; see ``guard.py``."""
+    """The watchdog process that cleans up when ``pyredis up`` exits; see ``guard.py``."""
 
     def __init__(self, folder: Path) -> None:
-        """``folder`` will be removed."""
+        """Start the watchdog, which will remove ``folder`` at the end."""
         self._process = subprocess.Popen(
             [sys.executable, "-I", "-S", guard.__file__, str(folder)],
             stdin=subprocess.PIPE,
@@ -54,7 +55,7 @@ class Guard:
         self.group = self._process.pid
 
     def end(self) -> None:
-        """Kill all nodes and remove the folder; done on return."""
+        """Make the watchdog kill all nodes and remove the directory, and wait until it is done."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.close()
@@ -63,10 +64,10 @@ class Guard:
 
 
 class Process:
-    """One node, with a folder of its own."""
+    """The process of one node, with its own directory."""
 
     def __init__(self, node: Node, folder: Path, group: int) -> None:
-        """Writes its configuration, unless there is one already. Raises OSError."""
+        """Write the node's configuration files, unless they exist. Raises OSError."""
         self.node = node
         self.folder = folder
         self._group = group
@@ -82,19 +83,19 @@ class Process:
 
     @property
     def state(self) -> State:
-        """What it does now."""
+        """The current state; ENDED if the process has exited by itself."""
         if self._state in ALIVE and self._process is not None and self._process.poll() is not None:
             self._state = State.ENDED
         return self._state
 
     @property
     def is_alive(self) -> bool:
-        """Whether there is a process."""
+        """Whether the process is starting, running or paused."""
         return self.state in ALIVE
 
     @property
     def end(self) -> str:
-        """How the process has ended."""
+        """The exit status or the fatal signal of the ended process, as text."""
         status = 0 if self._process is None else self._process.returncode
         if status >= 0:
             return f"exit status {status}"
@@ -103,7 +104,7 @@ class Process:
         return f"signal {-status}"
 
     def start(self) -> None:
-        """Run it; does not wait until it answers. Raises ToolError."""
+        """Start the process, without waiting until it answers. Raises ToolError."""
         ours = (sys.executable, "-m", self.node.program)
         command = (self.node.server,) if self.node.server else ours
         try:
@@ -122,23 +123,23 @@ class Process:
         self._state = State.STARTING
 
     def answers(self) -> None:
-        """It is ready."""
+        """Record that the node has answered: a STARTING process becomes RUNNING."""
         if self.state is State.STARTING:
             self._state = State.RUNNING
 
     def kill(self) -> None:
-        """SIGKILL; it is gone on return."""
+        """Send SIGKILL, and wait for the process to exit."""
         self._signal(signal.SIGKILL)
         self._state = State.KILLED
         self.wait()
 
     def terminate(self) -> None:
-        """SIGTERM, so that it ends in order; does not wait."""
+        """Send SIGTERM (and SIGCONT, in case it is paused) for an orderly shutdown. Do not wait."""
         self._signal(signal.SIGTERM, signal.SIGCONT)
         self._state = State.STOPPED
 
     def wait(self) -> None:
-        """Return when it has ended; one that takes too long is killed."""
+        """Wait for the process to exit, and kill it after ``STOP_S`` seconds."""
         if self._process is None:
             return
         try:
@@ -148,17 +149,17 @@ class Process:
             self._process.wait()
 
     def pause(self) -> None:
-        """SIGSTOP: it does nothing, and its connections stay."""
+        """Suspend the process with SIGSTOP. Its connections stay open."""
         self._signal(signal.SIGSTOP)
         self._state = State.PAUSED
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Resume a paused process with SIGCONT."""
         self._signal(signal.SIGCONT)
         self._state = State.RUNNING
 
     def log_end(self, lines: int) -> list[str]:
-        """The last lines of what it has said."""
+        """Return the last ``lines`` lines of the node's log."""
         with self._log.open("rb") as log:
             size = log.seek(0, os.SEEK_END)
             log.seek(max(0, size - LOG_END_BYTES))
@@ -175,7 +176,7 @@ def _lines(node: Node, folder: Path) -> Iterable[str]:
 
 
 def _environment() -> dict[str, str]:
-    """Ours, and where this program lies, so that the nodes find it whatever their folder."""
+    """Return the environment for a node: the current one, with this package on PYTHONPATH."""
     root = str(Path(pyredis.__file__).parent.parent)
     path = os.pathsep.join(filter(None, (root, os.environ.get("PYTHONPATH"))))
     return {**os.environ, "PYTHONPATH": path}

@@ -1,7 +1,8 @@
-"""From what is seen of a group to what is shown: pure functions.
+"""Renders a group's state and events for the terminal, with pure functions.
 
-The tables stay at the bottom of the terminal and change in place; events are printed above them and
-scroll away, so that they can be read and copied later. Without a terminal there are events alone.
+The status tables stay at the bottom of the terminal and are updated in place. Events are printed
+above them and scroll, so that they can be read and copied later. Without a terminal, the tables are
+printed only once.
 """
 
 from __future__ import annotations
@@ -24,19 +25,19 @@ GONE: Final = (State.KILLED, State.STOPPED, State.ENDED)
 
 
 class View(NamedTuple):
-    """What is seen of a group at one moment."""
+    """The state of a group at one instant: each node's process state and last poll result."""
 
     layout: Layout
     states: Mapping[str, State]
     seen: Mapping[str, Seen]
 
     def now(self, node: Node) -> Seen:
-        """What a node says; "" if it can say nothing, though it may just have done so."""
+        """Return a node's last poll result, or "" if its process is not in the state RUNNING."""
         return self.seen[node.name] if self.states[node.name] is State.RUNNING else ""
 
 
 def status(view: View) -> RenderableType:
-    """The tables of all nodes."""
+    """Return the status tables of all nodes."""
     tables: list[RenderableType] = [_servers(view)]
     if view.layout.sentinels:
         tables += ["", _sentinels(view)]
@@ -46,13 +47,13 @@ def status(view: View) -> RenderableType:
 
 
 def panel(view: View) -> RenderableType:
-    """The same at the bottom of the terminal."""
+    """Return the live panel for the bottom of the terminal: the status tables and a usage hint."""
     hint = "Ctrl-C ends the group · pyredis up kill|pause|resume|restart|switch NODE"
     return Group("", status(view), "", Text(hint, "dim"))
 
 
 def event_line(layout: Layout, event: Event) -> Text:
-    """An event, with its details below; in columns, as far as the words are short enough."""
+    """Format an event as a line of columns, with its details on the lines below."""
     clock = time.strftime("%H:%M:%S", time.localtime(event.at_s))
     width = max(len(node.name) for node in layout.nodes)
     line = Text(f"{clock}.{int(event.at_s * 1000) % 1000:03}  ", "dim")
@@ -88,7 +89,7 @@ def _slots(member: Member) -> str:
 
 
 def _troubles(view: View) -> list[RenderableType]:
-    """What is wrong with a cluster, and in whose eyes."""
+    """Return lines that say which nodes consider another node, or the whole cluster, down."""
     members = {
         node.name: seen.member
         for node in view.layout.servers
@@ -126,12 +127,12 @@ def _down(layout: Layout, seen: Sentinel) -> str:
 
 
 def _together(names: Sequence[str]) -> str:
-    """Several nodes of a kind: "node-1, 2, 5"."""
+    """Abbreviate a list of node names with a common prefix, as in "node-1, 2, 5"."""
     return ", ".join([*names[:1], *(name.rpartition("-")[2] for name in names[1:])])
 
 
 def _table(view: View, title: str, *columns: str) -> Table:
-    """A table that begins with mark, name and address, as wide in all tables."""
+    """Return a table whose first columns (mark, name, address) align with the other tables."""
     table = Table(box=None, padding=(0, 2, 0, 0), pad_edge=False, header_style="dim")
     table.add_column("")
     for header, texts in (
@@ -150,7 +151,7 @@ def _add(table: Table, node: Node, cells: Iterable[str]) -> None:
 
 
 def _add_absent(table: Table, view: View, node: Node) -> None:
-    """A node that tells nothing, and why."""
+    """Add a row for a node that has no status to show, with the reason."""
     state = view.states[node.name]
     mark, colour = ("○", "red") if state in GONE else ("●", "yellow")
     why = {

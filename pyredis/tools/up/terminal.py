@@ -1,4 +1,4 @@
-"""A group on the terminal: what it shows, from the start until Ctrl-C."""
+"""The main loop of ``pyredis up``: runs a group and displays it until Ctrl-C."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ LOOK_S: Final = 0.1
 
 
 def run(layout: Layout, keep: Path | None) -> None:
-    """Run a group until Ctrl-C. Its files lie in ``keep``, or are removed.
+    """Run a group until Ctrl-C. Its files go into ``keep``, or else a temporary directory.
 
-    Nothing runs any more on return, nor after a ToolError, which says why it cannot start.
+    Raises ToolError if the group cannot start. No node is left running in either case.
     """
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _leave)
@@ -46,7 +46,7 @@ def run(layout: Layout, keep: Path | None) -> None:
 
 
 def _new_group(layout: Layout, home: Path, folder: Path, guard: Guard) -> Group:
-    """A group that listens to second terminals, not started yet. Raises ToolError."""
+    """Create a group, not yet started, and open its control socket. Raises ToolError."""
     try:
         group = Group(layout, folder, guard.group)
         control.serve(home, lambda words: answer(group, words))
@@ -56,7 +56,7 @@ def _new_group(layout: Layout, home: Path, folder: Path, guard: Guard) -> Group:
 
 
 def answer(group: Group, words: list[str]) -> str:
-    """Do what a second terminal asks for. Raises ToolError."""
+    """Execute a request from the control socket, and return the reply. Raises ToolError."""
     if words[0] == "nodes":
         return "\n".join(f"{name} {address}" for name, address in group.names())
     if words[0] == "status":

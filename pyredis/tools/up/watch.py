@@ -1,10 +1,10 @@
-"""How the nodes are: asked again and again, each by a thread of its own.
+"""Polls the state of a group's nodes, with one thread per node.
 
-A node that is silent holds up nobody but its thread. What was seen last is in ``seen``, which
-any thread may read.
+An unresponsive node blocks only its own thread. The latest results are in ``Watch.seen``, which any
+thread may read.
 
-How far a replica is behind is counted from the offset that its primary had *before* the replica was
-asked. So a replica that keeps up shows 0, and not what was written between two questions.
+A replica's lag is computed from the offset that its primary had *before* the replica was polled. A
+replica that keeps up therefore shows 0, and not the bytes written between two polls.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ SILENCE_S: Final = 1.0
 
 
 class Member(NamedTuple):
-    """What a node of a cluster thinks of the cluster."""
+    """A cluster node's view of itself and of the cluster."""
 
     slots: tuple[str, ...]  # its own, as ranges
     epoch: int
-    is_served: bool  # all of the cluster is
+    is_served: bool  # cluster_state is ok
     down: tuple[str, ...]  # addresses
 
 
 class Server(NamedTuple):
-    """What a server with data says of itself."""
+    """The polled state of a data server."""
 
     primary: str  # the address that it follows; "" if it is a primary
     offset: int
@@ -44,35 +44,35 @@ class Server(NamedTuple):
 
 
 class Sentinel(NamedTuple):
-    """What a Sentinel thinks of the group."""
+    """A Sentinel's view of the monitored primary, its replicas and the other Sentinels."""
 
     primary: str
     epoch: int
     down: tuple[str, ...]  # addresses
-    is_agreed: bool  # the primary is down by agreement
+    is_agreed: bool  # the primary is ODOWN
 
 
-Seen = Server | Sentinel | str  # a text says why nothing is seen
+Seen = Server | Sentinel | str  # a str is an error reply, or "" for no answer
 
 
 class Watch:
-    """Threads that ask all nodes of a group."""
+    """The threads that poll all nodes of a group and subscribe to its Sentinels' events."""
 
     def __init__(self, layout: Layout, told: Callable[[Node, str, str], None]) -> None:
-        """``told`` is called with a Sentinel, a channel and a message."""
+        """Set up the watch. ``told`` is called with (Sentinel, channel, message) for each event."""
         self.seen: dict[str, Seen] = {node.name: "" for node in layout.nodes}
         self._layout = layout
         self._told = told
 
     def start(self) -> None:
-        """Begin to ask, until the end of this program."""
+        """Start the threads, which run until the program exits."""
         for node in self._layout.nodes:
             threading.Thread(target=self._ask_again, args=(node,), daemon=True).start()
             if not node.has_data:
                 threading.Thread(target=self._listen_again, args=(node,), daemon=True).start()
 
     def forget(self, node: Node) -> None:
-        """It begins anew."""
+        """Discard a node's last poll result, because the node is being restarted."""
         self.seen[node.name] = ""
 
     def _ask_again(self, node: Node) -> None:
@@ -127,7 +127,10 @@ class Watch:
 def server_seen(
     replication: dict[str, str], keyspace: dict[str, str], offsets: dict[str, int]
 ) -> Server:
-    """From the sections of INFO, and what the offsets of all servers were before."""
+    """Build a server's state from its INFO sections.
+
+    ``offsets`` holds the previously polled replication offset of each server, by address.
+    """
     keys = sum(int(value.split(",")[0].removeprefix("keys=")) for value in keyspace.values())
     if replication["role"] == "master":
         return Server("", int(replication["master_repl_offset"]), None, "", keys)
@@ -139,7 +142,7 @@ def server_seen(
 
 
 def member_seen(nodes: str, info: str) -> Member:
-    """From the replies to CLUSTER NODES and CLUSTER INFO."""
+    """Build a cluster node's view from its replies to CLUSTER NODES and CLUSTER INFO."""
     slots: tuple[str, ...] = ()
     epoch, down = 0, []
     for line in nodes.splitlines():
@@ -155,7 +158,7 @@ def member_seen(nodes: str, info: str) -> Member:
 def sentinel_seen(
     primary: list[bytes], replicas: Iterable[list[bytes]], peers: Iterable[list[bytes]]
 ) -> Sentinel:
-    """From the replies to SENTINEL MASTER, REPLICAS and SENTINELS."""
+    """Build a Sentinel's view from its replies to SENTINEL MASTER, REPLICAS and SENTINELS."""
     first = _fields(primary)
     members = [first, *map(_fields, replicas), *map(_fields, peers)]
     return Sentinel(
@@ -176,7 +179,7 @@ def _address(fields: dict[str, str]) -> str:
 
 
 def ask(node: Node, *words: str | bytes) -> Any:
-    """The reply to one command, over a connection of its own. Raises ToolError."""
+    """Send one command to a node on a new connection, and return the reply. Raises ToolError."""
     client = Client(node.target, SILENCE_S)
     try:
         return client(*words)
