@@ -1,1 +1,1 @@
-"""Redis Cluster without I/O. See README.md here; `machine.py` joins the parts."""
+"""Redis Cluster. Start with README.md; ``machine.py`` is the state machine of one node."""

@@ -1,4 +1,4 @@
-"""What the machine asks its driver to do, and hears from it, beyond the links it opens itself.
+"""The actions and events of the cluster state machine, beyond those for outbound links.
 
 Actions are performed in order. ``Persist`` is requested separately (``Machine.take_persist``) and
 precedes every send: a vote must be on disk before it is given, or a restarted node could vote twice
@@ -19,13 +19,13 @@ if TYPE_CHECKING:
 
 
 OVERFLOW: Final = "cluster-link-sendbuf-limit"
-"""The reason in ``Lost`` when the driver ends a link since too much waits to be sent by it."""
+"""The reason in ``Lost`` when the driver closes a link because its send buffer is too large."""
 
 
 class Accepted(NamedTuple):
-    """An event: another node has opened a link to us.
+    """An event: another node has opened a link to this one.
 
-    The driver numbers such links -1, -2, -3 and so on; all else is as with links of our own.
+    The driver numbers inbound links -1, -2, -3 and so on. Otherwise they work like outbound links.
     """
 
     link: int
@@ -33,13 +33,11 @@ class Accepted(NamedTuple):
 
 
 class Persist(NamedTuple):
-    """Write ``nodes.conf`` now, whole.
+    """An action: replace the contents of ``nodes.conf`` with ``text`` now.
 
-    With ``is_synced`` a power cut must not undo it: return when it is safe on disk. Without, it is
-    enough that the end of the process does not.
-
-    If that fails, say so in the log, tell the machine by ``not_saved`` and go on; but ``then`` is
-    to be sent only after a success.
+    With ``is_synced`` the write must survive a power failure; without, only a crash of the process.
+    The driver sends ``then`` only if the write succeeds. If it fails, the driver logs the error,
+    calls ``Machine.not_saved`` and continues.
     """
 
     text: str
@@ -48,24 +46,24 @@ class Persist(NamedTuple):
 
 
 class Follow(NamedTuple):
-    """Be a replica of the server at this address; with an empty host, wait for an address."""
+    """An action: replicate the server at this address; with an empty host, wait for an address."""
 
     host: str
     port: int
 
 
 class Lead(NamedTuple):
-    """Be a primary, with the data that are here."""
+    """An action: stop replicating and become a primary, keeping the data."""
 
 
 class PauseWrites(NamedTuple):
-    """Have nothing added to the replication stream for so long, or until ``ResumeWrites``."""
+    """An action: add nothing to the replication stream for this long, or until ``ResumeWrites``."""
 
     duration_ms: int
 
 
 class ResumeWrites(NamedTuple):
-    """Let clients write again."""
+    """An action: end the pause that ``PauseWrites`` began."""
 
 
 class DeferWrites(NamedTuple):
@@ -75,17 +73,17 @@ class DeferWrites(NamedTuple):
 
 
 class DropKeys(NamedTuple):
-    """Delete the keys in these slots, here and on our replicas: somebody else has the slots."""
+    """An action: delete the keys of slots that this shard has lost, here and on the replicas."""
 
     slots: int
 
 
 class DropData(NamedTuple):
-    """Delete everything: this node leaves its cluster."""
+    """An action: delete all keys, because this replica is leaving its cluster."""
 
 
 class Deliver(NamedTuple):
-    """Pass a message on to the clients that have subscribed to the channel."""
+    """An action: deliver a Pub/Sub message from another node to the local subscribers."""
 
     channel: bytes
     message: bytes
@@ -93,7 +91,7 @@ class Deliver(NamedTuple):
 
 
 class Switched(NamedTuple):
-    """A replica has taken the place of its primary; clients can be informed."""
+    """An action: notify clients that a replica has replaced its primary."""
 
     shard_id: str
     old_host: str
@@ -103,9 +101,9 @@ class Switched(NamedTuple):
 
 
 class RoutesChanged(NamedTuple):
-    """Other keys are served here than before, or none: look at whoever waits for or listens to one.
+    """An action: update client routing, because the set of slots served here has changed.
 
-    That is blocked clients, and those that have subscribed to sharded channels.
+    Blocked clients and subscribers of sharded channels may have to be redirected.
     """
 
 

@@ -1,7 +1,7 @@
-"""Whom to look at next, and when.
+"""A timer heap with the next deadline of each peer.
 
-A contact has at most one valid entry: that of its ``tend_ms``. Entries that were overtaken stay in
-the heap until their time comes, and are dropped then.
+A contact has at most one valid entry: the one that equals its ``tend_ms``. Superseded entries stay
+in the heap, and are dropped when they reach the top.
 """
 
 from __future__ import annotations
@@ -18,41 +18,41 @@ _GONE: Final = -1
 
 
 class Agenda:
-    """The instants at which the rules want to look at contacts."""
+    """A priority queue of contacts, ordered by the time at which their rules must run."""
 
     def __init__(self) -> None:
         self._heap: list[tuple[int, int, Contact]] = []
         self._count = 0
 
     def add(self, contact: Contact) -> None:
-        """Look at somebody new at once."""
+        """Schedule a new contact to run immediately."""
         self.move(0, contact)
 
     def move(self, at_ms: int, contact: Contact) -> None:
-        """Look at somebody at that time, whatever was planned."""
+        """Set a contact's deadline to ``at_ms``, even if it had an earlier one."""
         contact.tend_ms = NEVER
         self.put(at_ms, contact)
 
     def remove(self, contact: Contact) -> None:
-        """Never look at somebody again."""
+        """Cancel a contact's deadline, and ignore later calls of ``put`` for it."""
         contact.tend_ms = _GONE
 
     def put(self, at_ms: int, contact: Contact) -> None:
-        """Look at somebody at that time, or earlier if that is planned already."""
+        """Set a contact's deadline to ``at_ms``, unless it has an earlier one."""
         if at_ms < contact.tend_ms:
             contact.tend_ms = at_ms
             self._count += 1
             heapq.heappush(self._heap, (at_ms, self._count, contact))
 
     def next_ms(self) -> int:
-        """When somebody is due."""
+        """Return the earliest deadline, or ``NEVER``."""
         heap = self._heap
         while heap and heap[0][2].tend_ms != heap[0][0]:
             heapq.heappop(heap)
         return heap[0][0] if heap else NEVER
 
     def pop(self, now_ms: int) -> Contact | None:
-        """Somebody who is due, and has no entry any more; None if nobody is."""
+        """Remove and return a contact whose deadline has passed, or return None."""
         if self.next_ms() > now_ms:
             return None
         contact = heapq.heappop(self._heap)[2]

@@ -1,6 +1,7 @@
-"""What a node remembers of a failover that it takes part in.
+"""The state of a failover in progress.
 
-``election.py`` has the rules for an ``Election``, and ``handover.py`` those for a ``Handover``.
+The rules for an ``Election`` are in ``election.py``, and those for a ``Handover`` (a manual
+failover) in ``handover.py``.
 """
 
 from __future__ import annotations
@@ -16,21 +17,21 @@ if TYPE_CHECKING:
 
 
 class Election:
-    """The attempt of one replica, until its primary is alive again or another."""
+    """A replica's attempts to be elected, kept until its primary recovers or is replaced."""
 
     def __init__(self, primary: Node | None = None) -> None:
-        self.primary = primary  # whose place it is about
+        self.primary = primary  # the primary to replace; None if there is no election
         self.since_ms = 0
-        self.random_part = 0.0  # of a base
-        self.epoch = 0  # the one in which we ask for votes; 0 as long as we do not
+        self.random_part = 0.0  # jitter, from 0 to 1
+        self.epoch = 0  # the epoch of the current vote request; 0 before the first
         self.asked_ms = 0
-        self.again_ms = 0  # the last time that we asked those who had not answered
+        self.again_ms = 0  # when the request was last repeated to silent voters
         self.attempts = 0
-        self.votes: dict[int, set[str]] = {}  # by epoch: a late one counts as well
+        self.votes: dict[int, set[str]] = {}  # epoch -> voter IDs; late votes still count
 
 
 class State(Enum):
-    """How far a handover is."""
+    """The state of a manual failover; ``handover.py`` has the diagram."""
 
     IDLE = "idle"
     ASKED = "asked"
@@ -49,28 +50,28 @@ TRANSITIONS: Final = {
 
 
 class Handover:
-    """The handover that this node takes part in, if any."""
+    """The manual failover that this node takes part in, as the primary or as the replica."""
 
     def __init__(self) -> None:
         self.state = State.IDLE
         self.other: Node | None = None  # our primary or our replica
         self.since_ms = 0
         self.tried_ms = 0
-        self.offset = -1  # the last one that the primary has written
-        self.next: Node | None = None  # a replica that has to wait until it can begin
+        self.offset = -1  # the paused primary's final replication offset
+        self.next: Node | None = None  # a replica whose request waits for a slot handoff to end
 
     @property
     def is_electing(self) -> bool:
-        """Whether we want votes though the primary is alive."""
+        """Whether this replica requests votes even if its primary is not flagged FAIL."""
         return self.state is State.ELECTION
 
     @property
     def is_pausing(self) -> bool:
-        """Whether we have stopped writing."""
+        """Whether this primary has paused writes for a manual failover."""
         return self.state is State.PAUSING
 
     def become(self, cluster: Cluster, state: State) -> None:
-        """The one place where the state changes."""
+        """Change the state, and resume writes when leaving PAUSING."""
         assert state in TRANSITIONS[self.state], (self.state, state)
         if self.state is State.PAUSING:
             cluster.actions.append(ResumeWrites())
@@ -79,8 +80,8 @@ class Handover:
 
 
 class Stall(NamedTuple):
-    """A stop of this primary's process that was long enough for a failover (``state.py``)."""
+    """A suspension of this primary's process that was long enough for a failover (``state.py``)."""
 
     resumed_ms: int
-    epoch: int  # the current epoch before the stop
+    epoch: int  # the current epoch before the stall
     is_failed: bool = False  # another node has declared us failed

@@ -1,29 +1,29 @@
 """Slot ownership: which of two claims to a slot wins, and what the loser does.
 
-Nobody assigns slots centrally. Every primary claims its own in each message, together with its
-*config epoch*, and a node that sees two claims for one slot accepts the larger epoch. Since an
-epoch belongs to one primary only (``epochs.py``), all nodes reach the same view in any order.
+Slots are not assigned centrally. Every primary claims its own in each message header, together with
+its *config epoch*. A node accepts a claim to a slot if
 
-A claim for a slot is accepted if the slot has no owner, or its owner has *released* it (claims it
-no longer), or has a smaller config epoch. If we are importing the slot, we go on with the new
-owner: ``open_slots.py``.
+1. the slot has no owner, or
+2. its owner has a smaller config epoch, or
+3. its owner has *released* it: the owner's own header no longer lists it.
 
-A node that claims slots which others have with a larger epoch is out of date: it was away during a
-failover, for example. It gets an UPDATE with the claim of the new owner. So does a replica that
-does not know the last claim of its primary: it could not win an election.
+Since a config epoch belongs to one primary only (``epochs.py``), all nodes reach the same view, in
+whatever order the claims arrive. A node that is importing the slot continues the import from the
+new owner (``open_slots.py``).
+
+A node that claims slots which others own with a larger epoch is out of date: it was away during a
+failover, for example. It gets an UPDATE with the claim of the new owner. So does a replica that has
+missed the latest claim of its primary, because it could not win an election otherwise.
 
 A shard that loses its last slot follows the new primary of that shard after a failover, otherwise
 the node that took the slot. A primary that loses only some slots deletes their keys.
 
-**Only a first-hand claim deletes data.** An UPDATE is a third node's view, which can pair a new
-epoch with an old set of slots. It changes the routing at once, but the slots stay *unconfirmed*,
-and their keys stay, until the named primary sends its own claim. If that lacks the slots, we take
-them back. The slots in a replica's header are never treated as a claim.
+Differs from Redis: **only a first-hand claim deletes data.** An UPDATE is a third node's view,
+which can pair a new epoch with an old set of slots. It changes the routing at once, but the slots
+stay *unconfirmed*, and their keys stay, until the named primary sends its own claim. If that lacks
+the slots, we take them back. The slots in a replica's header are never treated as a claim.
 
-Differs from Redis. The old owner of a slot that we have just imported may still claim it, in a
-message that is on its way, and with an epoch that it has taken for another reason. Accepting that
-would delete the only copy of the keys. So we answer with a larger epoch, until the old owner has
-released the slot, and for one node timeout at most.
+Redis: ``clusterUpdateSlotsConfigWith``. Specification: "Hash slots configuration propagation".
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ WITHHOLD_MS: Final = 2000
 
 
 def hear(cluster: Cluster, sender: Node, profile: messages.Profile) -> bool:
-    """Compare what a node says of itself with what we believe; returns whether we agree now."""
+    """Apply the role and the claim in a message header. Return whether both views now agree."""
     if profile.primary_id == cluster.myself.id:
         _remember(cluster, profile)
     old = sender.primary
@@ -69,7 +69,7 @@ def hear(cluster: Cluster, sender: Node, profile: messages.Profile) -> bool:
 
 
 def accept(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) -> None:
-    """Act on the claim that a primary has sent itself."""
+    """Apply a claim that the primary ``claimant`` has sent itself, which may delete keys."""
     _apply(cluster, claimant, config_epoch, claimed)
     if config_epoch >= claimant.config_epoch:  # not a delayed, older header
         confirm(cluster, claimant)
@@ -87,14 +87,21 @@ def _apply(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) ->
     wanted = claimed & ~claimant.slots
     if not wanted:
         return
+    # Differs from Redis: the source of a slot that we have just imported may still claim it in a
+    # delayed message, with an epoch that it took for another reason. Accepting that would delete
+    # the only copy of the keys. So we outbid it with a larger epoch, until the source has released
+    # the slot and for one node timeout at most.
     if wanted & _just_given(cluster, claimant) and config_epoch > myself.config_epoch:
         if epochs.is_frozen(cluster):  # the claim is answered when the handoff has ended
             wanted &= ~_just_given(cluster, claimant)
         epochs.bump(cluster)
+    # Rule 1: the first claim to an unassigned slot wins.
     granted = wanted & ~cluster.table.owned
     for owner in cluster.voters():
         contested = owner.slots & wanted
         if contested:
+            # Rule 2: a larger config epoch wins ("last failover wins"). Rule 3: an equal or smaller
+            # one gets only the slots that the owner has released.
             if owner.config_epoch >= config_epoch:
                 contested &= owner.released
             granted |= contested
@@ -123,7 +130,11 @@ def _keep_unmoved_keys(cluster: Cluster, claimant: Node, lost: int) -> None:
 
 
 def confirm(cluster: Cluster, claimant: Node) -> None:
-    """Act on the slots that our shard has lost to a primary whose own claim has just arrived."""
+    """Settle the unconfirmed slots of ``claimant`` now that its own claim has arrived.
+
+    If it claims them, delete their keys, or become a replica if our shard has no slots left. If it
+    does not, the UPDATE was wrong: take them back.
+    """
     myself = cluster.myself
     lost, denied = cluster.unconfirmed & claimant.claimed, cluster.unconfirmed & claimant.released
     cluster.unconfirmed &= ~claimant.slots
@@ -137,19 +148,24 @@ def confirm(cluster: Cluster, claimant: Node) -> None:
         return
     if not myself.is_replica:
         open_slots.resume_imports(cluster, claimant, lost)
+    # Specification: "How nodes rejoin the cluster".
     if not myself.shard.claimed and (heir := _heir(cluster, claimant, lost)) is not None:
         _follow(cluster, heir)
     elif myself.is_replica:
-        cluster.lost |= lost
+        cluster.lost |= lost  # our primary deletes the keys, or we do if we are promoted first
+    # Keys left behind would reappear, outdated, if the slot ever came back.
     elif stale := lost & ~slots.of(cluster.importing):
         cluster.actions.append(DropKeys(stale))
 
 
 def _heir(cluster: Cluster, claimant: Node, lost: int) -> Node | None:
-    """The primary to follow now that our shard has no slots; None to stay as we are."""
+    """Return the primary to follow now that our shard has no slots; None to keep our role."""
+    # Differs from Redis: prefer our own shard's new primary to the node that took the last slot, so
+    # that the shard keeps its replica.
     heir = _successor(cluster, claimant)
     if heir is not None:
         return heir
+    # Differs from Redis: do not become a replica if the full sync could delete unique keys.
     if may_have_only_copies(cluster):
         return None
     is_allowed = cluster.settings.cluster_allow_replica_migration or claimant.slots == lost
@@ -157,12 +173,12 @@ def _heir(cluster: Cluster, claimant: Node, lost: int) -> Node | None:
 
 
 def may_have_only_copies(cluster: Cluster) -> bool:
-    """Whether a full sync could delete keys, in slots of other nodes, that exist nowhere else."""
+    """Return whether this node may hold the only copy of keys in slots that it does not own."""
     return bool(cluster.unconfirmed) or any(map(cluster.server.count_keys, cluster.importing))
 
 
 def _successor(cluster: Cluster, claimant: Node) -> Node | None:
-    """The primary that has replaced ours in a failover, if there is one."""
+    """Return the primary that has replaced ours in a failover, if there is one."""
     myself = cluster.myself
     others = (node for node in (claimant, *cluster.voters()) if node is not myself.shard)
     return next((node for node in others if node.shard_id == myself.shard_id), None)
@@ -191,7 +207,7 @@ def withhold(cluster: Cluster, taken: int) -> None:
 
 
 def end_withholding(cluster: Cluster) -> int:
-    """A rule: claim withheld slots once they are released or the time is up."""
+    """Claim withheld slots once they are released or the time is up. Return the next deadline."""
     if not cluster.withheld:
         return NEVER
     if cluster.now_ms < cluster.withheld_ms + WITHHOLD_MIN_MS:
@@ -205,7 +221,7 @@ def end_withholding(cluster: Cluster) -> int:
 
 
 def _claimed_by_others(cluster: Cluster) -> int:
-    """The slots in the last headers of the primaries that are connected."""
+    """Return the slots in the latest headers of the connected primaries."""
     found = 0
     for node in cluster.nodes.values():
         if node.profile is not None and not node.is_replica and node.is_connected:
@@ -214,14 +230,14 @@ def _claimed_by_others(cluster: Cluster) -> int:
 
 
 def claim_imported(cluster: Cluster, slot: int, source: Node) -> None:
-    """A slot has come to us with its keys: have a claim that is newer than that of its source."""
+    """Bump the config epoch, so that our claim to an imported slot beats that of ``source``."""
     source.given = _just_given(cluster, source) | 1 << slot
     source.given_ms = cluster.now_ms
     epochs.bump(cluster)
 
 
 def _just_given(cluster: Cluster, source: Node) -> int:
-    """Our slots that have just come from a node, and are not on their way again."""
+    """Return our slots that came from ``source`` within a node timeout and are not leaving."""
     if cluster.now_ms > source.given_ms + cluster.node_timeout_ms:
         return 0
     leaving = slots.of(cluster.migrating) | cluster.server.slots_in_migration()
@@ -229,7 +245,10 @@ def _just_given(cluster: Cluster, source: Node) -> int:
 
 
 def correct(cluster: Cluster, sender: Node, config_epoch: int, claimed: int) -> bool:
-    """Inform a node that is out of date who has its slots; returns whether it does."""
+    """Send an UPDATE for each newer owner of a slot that ``sender`` claims; return whether any.
+
+    Redis: ``clusterSendUpdate``. Specification: "UPDATE messages, a closer look".
+    """
     shard = sender.shard
     owners = [shard] if claimed & ~shard.slots == 0 else cluster.voters()
     newer = [

@@ -1,29 +1,25 @@
-"""How a replica takes the place of its failed primary.
+"""The candidate's side of a failover election: how a replica replaces its failed primary.
 
-    the primary has failed
-        --our turn--> a new epoch, a request to everybody
-        --votes of a majority--> primary of its slots, with that epoch as config epoch
-        --too few in time--> a new epoch, after a longer time
+    the primary is flagged FAIL
+        --election delay--> increment the current epoch, request votes from all nodes
+        --votes of a majority--> become the primary, with that epoch as config epoch
+        --timeout--> try again in a new epoch, with exponential backoff and jitter
 
-**Turns.** The replica with the most recent data should win, and two requests in one epoch should
-not split the votes. So each waits for
+**Election delay.** The replica with the most recent data should win, and two requests in one epoch
+should not split the vote. So each replica first waits, as in Valkey 9, for
 
-    base + a random time up to base         base: a thirtieth of the node timeout, 500 ms at most
-    + 2 x base for each sibling that knows more
-    + base for each other failed primary with a smaller id
+    base + jitter of up to base             base: a thirtieth of the node timeout, 500 ms at most
+    + 2 x base for each sibling (replica of the same primary) with a larger replication offset
+    + base for each other failed primary with a smaller ID
     + 500 ms if it has no data at all
 
-which is the rule of Valkey 9. Offsets decide on the second term; so the siblings are asked for
-theirs first. As soon as all that are alive have answered, nothing is left to wait for, and whoever
-is the first by both terms asks at once. All terms are calculated again whenever something changes:
-a shard that is served again lets the next one move up.
+The delay is recomputed whenever something changes, so a shard that has completed its failover lets
+the next one move up.
 
-**Requests.** A voter that does not answer is asked again: its link may have been down, or the FAIL
-message may not have reached it yet. The candidate does not repeat that message. Its own FAIL flag
-can be out of date, and would make the voters replace a healthy primary.
+**Stale data.** A replica that lost contact with its primary long before the failure does not stand
+for election (``cluster-replica-validity-factor``).
 
-**Fresh data.** A replica that has not heard from its primary for much longer than the failure
-explains does not ask for votes: ``cluster-replica-validity-factor``.
+Redis: ``clusterHandleSlaveFailover``. Specification: "Replica election and promotion".
 """
 
 from __future__ import annotations
@@ -43,21 +39,22 @@ if TYPE_CHECKING:
 
 BASE_MAX_MS: Final = 500
 NO_DATA_MS: Final = 500
-PATIENCE_MIN_MS: Final = 200  # for the votes: they are written to disk first
+PATIENCE_MIN_MS: Final = 200  # shortest election timeout; voters must sync their votes to disk
 
 
 def base_ms(cluster: Cluster) -> int:
-    """The unit of all delays."""
+    """Return the unit in which election delays are measured."""
     return min(BASE_MAX_MS, cluster.node_timeout_ms // 30)
 
 
 def objection(cluster: Cluster) -> str | None:
-    """Why we ask for no votes; None if we do, or will when it is our turn."""
+    """Return why this node may not stand for election, or None if it may after its delay."""
     myself, primary, settings = cluster.myself, cluster.myself.primary, cluster.settings
     if not myself.is_replica:
         return "this node is a primary"
     if primary is None:
         return "its primary is not known"
+    # Differs from Redis: an election that cannot be won is not started.
     if not has_majority(cluster):
         count = len(cluster.voters())
         return f"{living_voters(cluster)} of {count} voters are alive, {majority(count)} are needed"
@@ -65,6 +62,7 @@ def objection(cluster: Cluster) -> str | None:
         return "its data are being loaded"
     if cluster.handover.is_electing:
         return None
+    # The remaining checks apply to automatic failovers only, not to CLUSTER FAILOVER.
     if primary.health is not Health.FAIL:
         return "its primary has not failed"
     if cluster.now_ms < cluster.unsure_until_ms:
@@ -83,7 +81,7 @@ def objection(cluster: Cluster) -> str | None:
 
 
 def oldest_data_ms(cluster: Cluster) -> int:
-    """For how long a replica may have heard nothing from its primary; 0 if for any time."""
+    """Return how long a candidate may have been out of contact with its primary; 0 is no limit."""
     settings, timeout_ms = cluster.settings, cluster.node_timeout_ms
     factor = settings.cluster_replica_validity_factor
     if not factor:
@@ -91,11 +89,11 @@ def oldest_data_ms(cluster: Cluster) -> int:
     return timeout_ms + settings.repl_ping_replica_period * 1000 + timeout_ms * factor
 
 
-# Turns
+# The election delay
 
 
 def siblings(cluster: Cluster) -> list[Node]:
-    """The other replicas that could take the place as well."""
+    """Return the other healthy replicas of our primary that are allowed to fail over."""
     return [
         node
         for node in cluster.replicas(cluster.myself.shard)
@@ -104,13 +102,21 @@ def siblings(cluster: Cluster) -> list[Node]:
 
 
 def rank(cluster: Cluster) -> int:
-    """How many siblings know more than we do; of equals the smaller id goes first."""
+    """Return how many siblings have a larger replication offset; the smaller ID wins a tie.
+
+    Redis: ``clusterGetSlaveRank``, which in 7.4 does not break ties.
+    """
     mine = (-cluster.server.offset(), cluster.myself.id)
     return sum((-node.offset, node.id) < mine for node in siblings(cluster))
 
 
 def shard_rank(cluster: Cluster) -> int:
-    """How many other shards have lost their primary, or are about to, and go first."""
+    """Return how many other shards are about to hold an election and go before ours.
+
+    A shard counts if its primary has a smaller ID, has left a ping unanswered for half a node
+    timeout, and has a healthy replica. A voter has one vote per epoch, so simultaneous elections in
+    different shards would split the vote.
+    """
     mine = cluster.myself.shard.id
     silent_ms = cluster.now_ms - cluster.node_timeout_ms // 2
     return sum(
@@ -123,11 +129,13 @@ def shard_rank(cluster: Cluster) -> int:
 
 
 def turn_ms(cluster: Cluster) -> int:
-    """When it is our turn."""
+    """Return the time at which the election delay ends; 0 if there is no delay."""
     if cluster.handover.is_electing:
         return 0
     election, base = cluster.election, base_ms(cluster)
     place, shard_place = rank(cluster), shard_rank(cluster)
+    # Differs from Redis: there is no fixed 500 ms delay. Once every healthy sibling has sent its
+    # offset, the ranking is certain and the best replica need not wait.
     if place == shard_place == 0 and all(
         node.offset_ms >= election.since_ms for node in siblings(cluster)
     ):
@@ -139,7 +147,7 @@ def turn_ms(cluster: Cluster) -> int:
 
 
 def run(cluster: Cluster) -> int:
-    """Ask for votes when it is our turn, and count them; returns when to look again."""
+    """Advance the election: wait, request votes, count them, retry. Return the next deadline."""
     myself, election = cluster.myself, cluster.election
     if objection(cluster) is not None:
         if election.primary is not None:
@@ -152,16 +160,21 @@ def run(cluster: Cluster) -> int:
         if cluster.now_ms < at_ms:
             return at_ms
         _ask_for_votes(cluster)
+    # Votes of different epochs never add up, but late votes can still win an earlier epoch.
     for epoch, voters in election.votes.items():
         if len(voters) >= majority(len(cluster.voters())):
             _win(cluster, epoch)
             return NEVER
+    # Differs from Redis: retry after a short backoff, not after four node timeouts.
     end_ms = election.asked_ms + _patience_ms(cluster)
     if cluster.now_ms >= end_ms:
         cluster.log("warning", f"Failover election for epoch {election.epoch} was not won")
         _ask_for_votes(cluster)
         return cluster.now_ms + PATIENCE_MIN_MS
     again_ms = next_try(election.asked_ms, election.again_ms, NEVER)
+    # Ask silent voters again: their link may have been down, or the FAIL message may not have
+    # reached them yet. Do not resend FAIL: our flag can be outdated, and would make the voters
+    # replace a healthy primary.
     if cluster.now_ms >= again_ms:
         election.again_ms = cluster.now_ms
         given = election.votes[election.epoch]
@@ -171,7 +184,7 @@ def run(cluster: Cluster) -> int:
 
 
 def _prepare(cluster: Cluster) -> Election:
-    """The primary has failed: send the siblings our offset, and ask for theirs."""
+    """Start a new election, and ping the siblings to exchange replication offsets."""
     election = cluster.election = Election(cluster.myself.primary)
     election.since_ms = cluster.now_ms
     election.random_part = cluster.rng.random()
@@ -181,7 +194,7 @@ def _prepare(cluster: Cluster) -> Election:
 
 
 def _patience_ms(cluster: Cluster) -> int:
-    """For how long we wait for votes: ever longer, with a random part."""
+    """Return the election timeout, which doubles with each attempt and includes jitter."""
     election = cluster.election
     unit_ms = max(PATIENCE_MIN_MS, 2 * base_ms(cluster))
     longest_ms = 4 * max(2000, 2 * cluster.node_timeout_ms)
@@ -189,9 +202,12 @@ def _patience_ms(cluster: Cluster) -> int:
 
 
 def _ask_for_votes(cluster: Cluster) -> None:
+    """Increment the current epoch and request votes in it (``clusterRequestFailoverAuth``)."""
     election = cluster.election
     cluster.epoch += 1
-    cluster.vote_epoch, cluster.vote = cluster.epoch, cluster.myself.id  # see votes.py
+    # Differs from Redis: a candidate uses up its own vote, which is not counted. If it wins, it
+    # becomes a voter in place of its primary, which may have voted in this epoch already.
+    cluster.vote_epoch, cluster.vote = cluster.epoch, cluster.myself.id
     cluster.save(is_urgent=True)
     election.epoch = cluster.epoch
     election.votes[cluster.epoch] = set()
@@ -208,7 +224,7 @@ def _request(cluster: Cluster, nodes: list[Node]) -> None:
 
 
 def hear_vote(cluster: Cluster, voter: Node, message: Message) -> None:
-    """A voter has given us its vote, for the epoch in its message."""
+    """Handle a FAILOVER_AUTH_ACK: count one vote per voter, for the epoch in the message."""
     votes = cluster.election.votes.get(message.epoch)
     if votes is not None and voter.is_voter and voter.id not in votes:
         votes.add(voter.id)
@@ -219,13 +235,17 @@ def hear_vote(cluster: Cluster, voter: Node, message: Message) -> None:
 def _win(cluster: Cluster, epoch: int) -> None:
     cluster.log("warning", "Failover election won: I'm the new master.")
     cluster.log("warning", f"configEpoch set to {epoch} after successful failover")
-    # Nobody has a newer claim to our slots, so there is nothing to wait for.
+    # Differs from Redis: skip the rejoin delay (``state.py``). A majority has just confirmed that
+    # no node has a newer claim to these slots.
     cluster.started_ms = cluster.answered_ms = cluster.minority_ms = LONG_AGO
     take_over(cluster, epoch)
 
 
 def take_over(cluster: Cluster, config_epoch: int) -> None:
-    """Be the primary of our shard."""
+    """Become the primary of our shard, and claim its slots with ``config_epoch``.
+
+    Redis: ``clusterFailoverReplaceYourMaster``.
+    """
     before = cluster.myself.shard
     # Differs from Redis: a released slot is not inherited. Its keys have left, and our new epoch
     # would make the node that has them delete them.

@@ -1,18 +1,19 @@
-"""Two numbers that say what is newer.
+"""Epochs: the logical clock that orders elections and slot claims.
 
-The *current epoch* is the largest number of an election that a node knows of; hearing of a larger
-one is enough to adopt it. The *config epoch* of a primary says how new its claim to its slots is.
+The *current epoch* is the largest election number that a node has seen. Like a term in Raft, it
+only grows, and a node adopts any larger one that it receives. The *config epoch* of a primary is
+the version of its claim to its slots: the larger one wins (``claims.py``).
 
-Both come from elections: the winner of epoch 7 claims its slots with config epoch 7, and there is
-one winner in an epoch (``votes.py``). Some changes are made without a vote, by order of an
-operator: then a primary takes the next number by itself. So can two of them at the same time; and
-new nodes all begin with 0. Whoever hears of another primary with its own config epoch therefore
-takes the next one if its id is the smaller of the two. All are distinct in the end, and which of
-the two moves does not matter: they had no slot in common.
+The winner of the election in epoch 7 claims its slots with config epoch 7, and an epoch has one
+winner (``votes.py``). Some operator commands skip the vote, and the primary takes the next number
+by itself (``bump``). Two primaries can do so at the same time, and all new nodes start with 0, so
+config epochs can collide. ``resolve_collision`` makes them distinct again.
 
 A node that is handing slots over (``migration/exporting.py``) has promised the target the newest
-claim to them. It keeps its config epoch until the handoff ends: a larger one would renew its own
+claim to them. Its config epoch is *frozen* until the handoff ends: a larger one would renew its own
 claim, and the writes that the target has acknowledged would be lost.
+
+Specification: "Cluster current epoch" and "Configuration epoch".
 """
 
 from __future__ import annotations
@@ -27,19 +28,19 @@ if TYPE_CHECKING:
 
 
 def adopt(cluster: Cluster, epoch: int) -> None:
-    """Know of an election."""
+    """Raise the current epoch to ``epoch`` if that is larger."""
     if epoch > cluster.epoch:
         cluster.epoch = epoch
         cluster.save()
 
 
 def largest(cluster: Cluster) -> int:
-    """The largest epoch that we have heard of."""
+    """Return the largest current or config epoch known here (``clusterGetMaxEpoch``)."""
     return max(cluster.epoch, *(node.config_epoch for node in cluster.nodes.values()))
 
 
 def of_majority(cluster: Cluster) -> int:
-    """The largest current epoch that a majority of the voters has reported; 0 without voters.
+    """Return the largest current epoch that a majority of the voters has reached; 0 if none.
 
     No election in a smaller epoch can be won any more.
     """
@@ -48,12 +49,15 @@ def of_majority(cluster: Cluster) -> int:
 
 
 def is_frozen(cluster: Cluster) -> bool:
-    """Whether this node must keep its config epoch, because a slot handoff is in progress."""
+    """Return whether this node must keep its config epoch because of a slot handoff."""
     return bool(cluster.held)
 
 
 def bump(cluster: Cluster) -> bool:
-    """Take the next config epoch without a vote; False if ours is the largest, or is frozen."""
+    """Take the next config epoch without a vote; return False if ours is the largest or frozen.
+
+    Redis: ``clusterBumpConfigEpochWithoutConsensus``.
+    """
     myself, top = cluster.myself, largest(cluster)
     if myself.config_epoch == top != 0 or is_frozen(cluster):
         return False
@@ -63,10 +67,16 @@ def bump(cluster: Cluster) -> bool:
 
 
 def resolve_collision(cluster: Cluster, other: Node) -> None:
-    """See to it that no other primary has our config epoch."""
+    """Take a new config epoch if the primary ``other`` has the same one and a larger ID.
+
+    Redis: ``clusterHandleConfigEpochCollision``. Specification: "configEpoch conflicts resolution
+    algorithm".
+    """
     myself = cluster.myself
     if myself.is_replica or other.is_replica or other.config_epoch != myself.config_epoch:
         return
+    # Equal epochs cannot decide between two claims. Comparing IDs makes exactly one of the two
+    # nodes move; which one does not matter as long as they have no slot in common.
     if myself.id < other.id and not is_frozen(cluster):
         cluster.epoch += 1
         myself.config_epoch = cluster.epoch

@@ -1,17 +1,17 @@
-"""What nodes say to each other about other nodes.
+"""Gossip: the section of a heartbeat that describes other nodes.
 
-Each PING, PONG and MEET carries a tenth of the nodes that its sender knows, from 3 to 30: first
-those that it has learned of lately, then the others in turn, beginning with a random one;
-and always those that it suspects. That serves three ends:
+Each PING, PONG and MEET describes a tenth of the nodes that its sender knows, from 3 to 30: new
+members first, then the others round-robin from a random start. All nodes flagged PFAIL are added.
+Gossip has three purposes:
 
-- a node that is known to one is soon known to all,
-- suspicions add up: each voter's opinion counts, and a majority makes a failure (``health.py``),
-- pings are saved: who has answered somebody else just now need not be asked by us. Times are sent
-  in calendar seconds, so this works between nodes whose calendars agree, and is ignored elsewhere.
-  We tell no such time of a node that owes us an answer: others would notice its death later.
+- Discovery: a node that is known to one member is soon known to all.
+- Failure detection: the flags that a voter sends are its failure reports (``health.py``).
+- Fewer pings: a node that has just answered another member need not be pinged. Times are sent in
+  wall-clock seconds, so this only works between nodes whose clocks agree. No PONG time is sent for
+  a node with an unanswered ping, because others would detect its failure later.
 
-A node that nobody knows is only believed in if a member of the cluster mentions it, or somebody who
-says MEET, which takes an operator to bring about.
+Gossip is accepted only from a member or in a MEET, which takes an operator's command. This keeps
+separate clusters from merging by accident.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ WANTED_MIN: Final = 3
 WANTED_MAX: Final = 30
 FUTURE_MAX_MS: Final = 500
 _BAD: Final = messages.PFAIL | messages.FAILED
-_OK: Final = Health.OK  # to look them up in their class takes long
+_OK: Final = Health.OK  # module constants are faster to look up than Enum members
 _PFAIL: Final = Health.PFAIL
 
 
 def flags(node: Node) -> int:
-    """The flags of a node as the bus has them."""
+    """Return a node's flags as they are encoded in a gossip entry."""
     found = messages.REPLICA if node.is_replica else messages.PRIMARY
     if node.health is not _OK:
         found |= messages.PFAIL if node.health is _PFAIL else messages.FAILED
@@ -46,7 +46,7 @@ def flags(node: Node) -> int:
 
 
 def collect(cluster: Cluster, receiver: str) -> tuple[Gossip, ...]:
-    """What to say to somebody about others."""
+    """Return the gossip entries for a heartbeat to the node with the ID ``receiver``."""
     size = len(cluster.nodes)
     wanted = min(max(WANTED_MIN, size // 10), WANTED_MAX, size - 2)
     if wanted <= 0:
@@ -70,7 +70,7 @@ def collect(cluster: Cluster, receiver: str) -> tuple[Gossip, ...]:
 
 
 def _news(cluster: Cluster, wanted: int) -> list[Node]:
-    """Nodes that we have learned of lately; each is mentioned a few times."""
+    """Return up to ``wanted`` new members. Each is returned a limited number of times."""
     chosen = list(cluster.news)[:wanted]
     for node in chosen:
         cluster.news[node] -= 1
@@ -80,7 +80,7 @@ def _news(cluster: Cluster, wanted: int) -> list[Node]:
 
 
 def _next_in_turn(cluster: Cluster, count: int) -> list[Node]:
-    """The next of all nodes. When all have had their turn, a random one is the first."""
+    """Return the next ``count`` nodes, round-robin. Each pass starts at a random node."""
     if len(cluster.gossip_queue) < count:
         others = list(cluster.nodes.values())
         others.remove(cluster.myself)
@@ -106,7 +106,10 @@ def _entry(node: Node, shift_ms: int) -> Gossip:
 
 
 def hear(cluster: Cluster, sender: Node | None, gossip: tuple[Gossip, ...]) -> None:
-    """Take what a node says about others. ``sender`` is None for a stranger who says MEET."""
+    """Apply the gossip of a heartbeat. ``sender`` is None for a MEET from an unknown node.
+
+    Redis: ``clusterProcessGossipSection``.
+    """
     nodes, is_voter = cluster.nodes, sender is not None and sender.is_voter
     shift_ms, now_ms = cluster.calendar_shift_ms(), cluster.now_ms
     for entry in gossip:
@@ -118,12 +121,14 @@ def hear(cluster: Cluster, sender: Node | None, gossip: tuple[Gossip, ...]) -> N
                 assert sender is not None
                 health.report(cluster, node, sender)
         else:
+            # The sender reaches the node again, which withdraws its failure report.
             if node.reports and sender is not None:
                 node.reports.pop(sender.id, None)
             if node.health is not _OK or not node.host:
                 _find_again(cluster, node, entry)
             elif entry.pong_received_s and node.owes_since_ms is None and not node.reports:
                 pong_ms = entry.pong_received_s * 1000 - shift_ms
+                # A time in the future comes from a wrong clock, and would suppress our pings.
                 if node.pong_ms < pong_ms <= now_ms + FUTURE_MAX_MS:
                     node.pong_ms = pong_ms
 
@@ -143,7 +148,7 @@ def _introduce(cluster: Cluster, entry: Gossip) -> None:
 
 
 def _find_again(cluster: Cluster, node: Node, entry: Gossip) -> None:
-    """Somebody reaches a node that we do not reach: perhaps it has moved."""
+    """Adopt the address at which another member reaches a node that we cannot reach."""
     if entry.flags & messages.NOADDR or not messages.is_word(entry.host):
         return
     address = (entry.host, entry.port, entry.other_port, entry.bus_port)

@@ -1,16 +1,18 @@
-"""A primary hands over to its replica: CLUSTER FAILOVER.
+"""Manual failover (CLUSTER FAILOVER), called a *handover* in the code.
 
-    replica   IDLE --CLUSTER FAILOVER: MFSTART--> ASKED --the final offset--> CATCHING_UP
-                  --all has come--> ELECTION --votes--> primary
-              IDLE --FORCE--> ELECTION
-    primary   IDLE --MFSTART--> PAUSING --the replica is the primary--> its replica
-    any of them --five seconds are over--> IDLE
+    replica   IDLE --CLUSTER FAILOVER: send MFSTART--> ASKED --final offset received--> CATCHING_UP
+                  --offset reached--> ELECTION --votes--> primary
+              IDLE --CLUSTER FAILOVER FORCE--> ELECTION
+    primary   IDLE --MFSTART--> PAUSING --the replica claims the slots--> replica
+    any state --five seconds--> IDLE
 
-Nothing is lost: the primary stops writing first and marks its messages, so that the replica knows
-that the offset in them is the last one, and waits until it has all that. With FORCE the primary is
-not asked, since it does not answer; with TAKEOVER nobody is (``changes.py``).
+No write is lost. The primary first pauses writes and sets the PAUSED flag in its messages, which
+tells the replica that their replication offset is final. The replica requests votes only when it
+has reached that offset. FORCE skips this exchange, for a primary that is unreachable. TAKEOVER also
+skips the vote (``changes.py``).
 
-The votes are those of an ordinary election, which does not wait for its turn.
+The election is an ordinary one (``election.py``), without the election delay. Redis:
+``clusterHandleManualFailover``.
 """
 
 from __future__ import annotations
@@ -28,11 +30,11 @@ if TYPE_CHECKING:
     from cluster.view import Cluster
 
 LIMIT_MS: Final = 5000
-PAUSE_MS: Final = 2 * LIMIT_MS  # the replica may win at the last moment, and has to inform us
+PAUSE_MS: Final = 2 * LIMIT_MS  # the replica may win just before the limit, and must still tell us
 
 
 def begin(cluster: Cluster, state: State, other: Node) -> Handover:
-    """Take part in a new one; the old one ends."""
+    """Start a manual failover with ``other`` in ``state``, aborting any that is in progress."""
     handover = cluster.handover
     if handover.state is not State.IDLE:
         handover.become(cluster, State.IDLE)
@@ -43,7 +45,7 @@ def begin(cluster: Cluster, state: State, other: Node) -> Handover:
 
 
 def ask(cluster: Cluster, primary: Node, is_forced: bool) -> None:
-    """CLUSTER FAILOVER on a replica."""
+    """Start a manual failover on a replica: CLUSTER FAILOVER, with FORCE if ``is_forced``."""
     if is_forced:
         cluster.log("warning", "Forced failover user request accepted.")
         begin(cluster, State.ELECTION, primary)
@@ -54,10 +56,10 @@ def ask(cluster: Cluster, primary: Node, is_forced: bool) -> None:
 
 
 def asked(cluster: Cluster, replica: Node) -> None:
-    """A replica of ours asks us to hand over."""
+    """Handle MFSTART from one of our replicas: pause writes and send it the final offset."""
     if cluster.myself.is_replica or replica.primary is not cluster.myself:
         return
-    if cluster.held:  # two nodes would get the same slots, each by its own right
+    if cluster.held:  # wait for the slot handoff, or its target and the replica both get the slots
         cluster.handover.next = replica
         return
     cluster.log("warning", f"Manual failover requested by replica {replica.id}.")
@@ -67,20 +69,20 @@ def asked(cluster: Cluster, replica: Node) -> None:
 
 
 def invited(cluster: Cluster, primary: Node) -> None:
-    """Our primary is shutting down and asks us to take over (``successor.py``)."""
+    """Handle MFSTART from our primary, which is shutting down (``successor.py``)."""
     if cluster.handover.state is State.IDLE and not cluster.settings.cluster_replica_no_failover:
         ask(cluster, primary, is_forced=False)
 
 
 def resume(cluster: Cluster) -> None:
-    """No slots are being handed to another shard any more."""
+    """Start the manual failover, if any, that was postponed by a slot handoff."""
     replica, cluster.handover.next = cluster.handover.next, None
     if replica is not None:
         asked(cluster, replica)
 
 
 def hear(cluster: Cluster, primary: Node, message: Message) -> None:
-    """Our primary has stopped writing, and sends its last offset."""
+    """Record the final replication offset from a message of our paused primary."""
     handover = cluster.handover
     if handover.state in (State.ASKED, State.CATCHING_UP) and primary is handover.other:
         handover.offset = max(handover.offset, message.offset)
@@ -90,16 +92,15 @@ def hear(cluster: Cluster, primary: Node, message: Message) -> None:
 
 
 def _has_all(cluster: Cluster) -> bool:
-    """Whether we have all that our primary has written.
-
-    A larger offset is one of other data: the primary has restarted, and we have not copied it yet.
-    """
+    """Return whether this replica has applied everything that its paused primary has written."""
+    # Differs from Redis: the replication link must be working. If the primary has restarted and we
+    # have not resynchronized, our offset, whether equal or larger, refers to other data.
     is_following = cluster.server.silence_ms() <= 1000 * cluster.settings.repl_timeout
     return is_following and cluster.server.offset() == cluster.handover.offset
 
 
 def advance(cluster: Cluster) -> int:
-    """Do what the present state asks for; returns when to go on."""
+    """Advance the manual failover, or end it on a timeout or role change. Return the deadline."""
     handover, now_ms = cluster.handover, cluster.now_ms
     if handover.state is State.IDLE:
         return NEVER

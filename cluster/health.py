@@ -1,18 +1,15 @@
-"""Who has failed.
+"""Failure detection: the PFAIL and FAIL flags.
 
-    OK --it has owed an answer for node-timeout--> PFAIL --a majority of the voters agrees--> FAIL
-    PFAIL --it answers--> OK
-    FAIL --it answers, and nobody took its place--> OK
+    OK --ping unanswered for a node timeout--> PFAIL --a majority of the voters agrees--> FAIL
+    PFAIL --the node answers--> OK
+    FAIL --the node answers (a slot owner: two node timeouts after FAIL at the earliest)--> OK
 
-A suspicion is one node's opinion. Its only effect is that others hear of it. Failure is an
-agreement: the voters send their suspicions, each remembers who said what for twice the node
-timeout, and whoever counts a majority informs everybody. Those need not count any more.
+PFAIL ("possible failure") is one node's opinion; this package also says that the node is
+*suspected*. It spreads by gossip. Each node keeps the failure reports of the voters for two node
+timeouts. The first node to count a majority sets FAIL and broadcasts a FAIL message, which the
+others accept without counting. Only FAIL starts an automatic failover.
 
-The reports that have waited for a process that was stopped are old. So after a stop
-it declares nobody failed until all have had a node timeout to answer.
-
-**Coming back.** A replica, or a primary without slots, is OK as soon as it answers. The owner of
-slots remains failed for twice the node timeout, since somebody may be taking its place.
+Specification: "Failure detection".
 """
 
 from __future__ import annotations
@@ -36,7 +33,7 @@ TRANSITIONS: Final = {
 
 
 def become(cluster: Cluster, node: Node, health: Health) -> None:
-    """The one place where a node's health changes."""
+    """Change a node's health. Every transition goes through here."""
     assert health in TRANSITIONS[node.health], (node.health, health)
     for state, nodes in ((Health.PFAIL, cluster.suspects), (Health.FAIL, cluster.failed)):
         if node.health is state:
@@ -52,12 +49,13 @@ def become(cluster: Cluster, node: Node, health: Health) -> None:
 
 
 def judge(cluster: Cluster, node: Node) -> int:
-    """Suspect a node that has been silent for too long; returns when to look again."""
+    """Set or clear a node's PFAIL and FAIL flags as time passes. Return the next deadline."""
     if node.owes_since_ms is None:
         return _recover(cluster, node)
     if node.health is not Health.OK:
         agree(cluster, node)
-        return _trust_ms(cluster)  # its answer wakes us, too
+        return _trust_ms(cluster)  # a PONG also triggers the next check
+    # Any message counts as a sign of life: a PONG can be stuck behind heavy Pub/Sub traffic.
     at_ms = max(node.owes_since_ms, node.heard_ms) + cluster.node_timeout_ms
     if cluster.now_ms < at_ms:
         return at_ms
@@ -68,13 +66,16 @@ def judge(cluster: Cluster, node: Node) -> int:
 
 
 def _trust_ms(cluster: Cluster) -> int:
-    """When we will trust our suspicions again; ``NEVER`` if we do already."""
+    """Return when this node may set FAIL again after a process stall; ``NEVER`` if it may now."""
     return cluster.unsure_until_ms if cluster.now_ms < cluster.unsure_until_ms else NEVER
 
 
 def _recover(cluster: Cluster, node: Node) -> int:
+    """Clear the flags of a node that answers again (``clearNodeFailureIfNeeded``)."""
     if node.health is Health.OK:
         return NEVER
+    # A replica may be taking over this primary's slots: give the election time to finish. Nodes
+    # without slots are never replaced, so they are cleared at once.
     if node.health is Health.FAIL and node.is_voter:
         at_ms = node.health_since_ms + 2 * cluster.node_timeout_ms
         if cluster.now_ms < at_ms:
@@ -89,18 +90,18 @@ def _recover(cluster: Cluster, node: Node) -> int:
 
 
 def living_voters(cluster: Cluster) -> int:
-    """How many voters can decide something, as far as we see."""
+    """Return how many voters are flagged neither PFAIL nor FAIL."""
     unhealthy = sum(node.is_voter for nodes in (cluster.suspects, cluster.failed) for node in nodes)
     return len(cluster.voters()) - unhealthy
 
 
 def has_majority(cluster: Cluster) -> bool:
-    """Whether so many voters are alive that they can agree on something."""
+    """Return whether a majority of the voters is reachable from this node."""
     return living_voters(cluster) >= majority(len(cluster.voters()))
 
 
 def report(cluster: Cluster, node: Node, voter: Node) -> None:
-    """A voter says that it suspects a node."""
+    """Record that ``voter`` flags ``node`` PFAIL or FAIL (``clusterNodeAddFailureReport``)."""
     if node is cluster.myself or node is voter:
         return
     if voter.id not in node.reports:
@@ -110,24 +111,32 @@ def report(cluster: Cluster, node: Node, voter: Node) -> None:
 
 
 def count_reports(cluster: Cluster, node: Node) -> int:
-    """How many other voters suspect a node. Removes the reports that have expired.
+    """Return how many other voters report ``node`` as failing, after dropping invalid reports.
 
-    The word of one that was replaced since counts no more, or its shard would count twice.
+    Redis: ``clusterNodeFailureReportsCount``.
     """
     oldest_ms = cluster.now_ms - 2 * cluster.node_timeout_ms
     for voter_id, since_ms in list(node.reports.items()):
+        # Reports expire, so that unrelated outages do not add up to a majority. The report of a
+        # replaced primary is dropped too, or its shard would count twice.
         if since_ms < oldest_ms or not cluster.nodes[voter_id].is_voter:
             del node.reports[voter_id]
     return len(node.reports)
 
 
 def suspecting(cluster: Cluster, node: Node) -> int:
-    """How many voters suspect a node, ourselves included."""
+    """Return how many voters, including this node, flag ``node`` PFAIL or FAIL."""
     return count_reports(cluster, node) + (cluster.myself.is_voter and node.health is not Health.OK)
 
 
 def agree(cluster: Cluster, node: Node) -> None:
-    """Declare a node failed if we suspect it, and a majority does."""
+    """Raise PFAIL to FAIL, and broadcast it, if a majority of the voters reports the node.
+
+    Redis: ``markNodeAsFailingIfNeeded``.
+    """
+    # Reports alone are not enough: this node must be unable to reach the node too. Differs from
+    # Redis: after a stall of this process, the reports that queued up are stale, so FAIL is not set
+    # until all nodes have had a node timeout to answer.
     if node.health is not Health.PFAIL or cluster.now_ms < cluster.unsure_until_ms:
         return
     if suspecting(cluster, node) >= majority(len(cluster.voters())):
@@ -137,8 +146,9 @@ def agree(cluster: Cluster, node: Node) -> None:
 
 
 def hear_failure(cluster: Cluster, sender: Node, failure: Failure) -> None:
-    """Somebody has counted a majority."""
+    """Handle a FAIL message: flag the node at once, since the sender has counted a majority."""
     node = cluster.nodes.get(failure.node_id)
+    # We were declared failed during a stall, so a failover may be under way (``state.py``).
     if node is cluster.myself and cluster.stall is not None:
         cluster.stall = cluster.stall._replace(is_failed=True)
     if node is None or node is cluster.myself or node.health is Health.FAIL:

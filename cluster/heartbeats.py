@@ -1,18 +1,17 @@
-"""Links and pings: how nodes learn that others are alive.
+"""Links and heartbeats (PING, PONG, MEET): how nodes learn that others are alive.
 
-Every node keeps a link to every other, and pings it when it has had no good answer for half the
-node timeout; one that answers somebody else counts as well (``gossip.py``). So in a healthy cluster
-next to nothing is sent, and still a node that dies owes an answer to all others within that time.
-If its link breaks, as when its process ends, it owes one from that instant on, and is suspected
-exactly one node timeout later. Pings that are due about the same time leave in one *round*, a
-little early, so that the node wakes once for all of them.
+Every node keeps a link to every other node, and pings it when its last PONG is half a node timeout
+old. A PONG that gossip reports counts too (``gossip.py``). A healthy cluster therefore sends
+little, yet every node has an unanswered ping to a dead node within that time. Pings that are due at
+about the same time are sent slightly early, in one *round*, so that the process wakes once.
 
-Once a second, whatever their times, one node more is pinged: of five at random, the one that we
-have not heard of for longest. By this, news get around; as long as there are any, it happens ten
-times a second.
+Once a second, a node also picks five nodes at random and pings the one with the oldest PONG. This
+spreads gossip; while there is a new member to announce, it happens ten times a second.
 
-Lost links are opened again at once, then ever more slowly. A link that brings nothing is given up
-and opened anew before its node is suspected: perhaps it was the link alone.
+A lost link is reconnected at once, then with backoff. A silent link is closed and reopened before
+its node is flagged PFAIL, in case only the connection is broken.
+
+Specification: "Heartbeat and gossip messages".
 """
 
 from __future__ import annotations
@@ -31,18 +30,18 @@ if TYPE_CHECKING:
     from cluster.view import Cluster
 
 RANDOM_PING_MS: Final = 1000
-NEWS_MS: Final = 100  # the same while there is a new member to mention
+NEWS_MS: Final = 100  # replaces RANDOM_PING_MS while there is a new member to announce
 ROUND_MAX_MS: Final = 100
 RANDOM_CHOICE: Final = 5
-STABLE_MS: Final = 1000  # a link that was open for less counts as never open
-GREET_AGAIN_MS: Final = 250  # a handshake repeats itself until it is answered
+STABLE_MS: Final = 1000  # a link that was open for less does not reset the reconnect backoff
+GREET_AGAIN_MS: Final = 250  # the interval at which an unanswered handshake is repeated
 
 
-# Keeping in touch: rules
+# Rules
 
 
 def tend(cluster: Cluster, contact: Contact) -> int:
-    """Do what is due for somebody; returns when to look again."""
+    """Run the rules for one peer: reconnect, ping, detect failure. Return the next deadline."""
     if isinstance(contact, Handshake):
         if cluster.now_ms >= contact.end_ms:
             members.end_handshake(cluster, contact)
@@ -60,18 +59,18 @@ def tend(cluster: Cluster, contact: Contact) -> int:
 
 
 def _ping_ms(cluster: Cluster, node: Node) -> int:
-    """When the next PING is due for a node that owes no answer."""
+    """Return when the next PING is due for a node that has answered the last one."""
     return _round_before(cluster, node.pong_ms + cluster.node_timeout_ms // 2)
 
 
 def _round_before(cluster: Cluster, at_ms: int) -> int:
-    """When the last round of pings begins that is not later. Each node has its own times."""
+    """Return the start of the last ping round at or before ``at_ms``; each node has its phase."""
     round_ms = min(ROUND_MAX_MS, cluster.node_timeout_ms // 10)
     return at_ms - (at_ms + cluster.phase_ms) % round_ms
 
 
 def _keep_link(cluster: Cluster, contact: Contact) -> int:
-    """Open a link that is closed, give up one that is dead."""
+    """Close an unresponsive link, and reconnect with backoff. Return the next deadline."""
     now_ms, patience_ms, link = cluster.now_ms, cluster.node_timeout_ms // 2, contact.link
     if link is not None:
         at_ms = link.since_ms + patience_ms
@@ -100,9 +99,10 @@ def _keep_link(cluster: Cluster, contact: Contact) -> int:
 
 
 def _whereabouts(cluster: Cluster, contact: Contact) -> str:
-    """The address of a node; every other time its name, if it has not answered there for long.
+    """Return the host to connect to: the node's IP address or its announced host name.
 
-    So nodes that announce names find each other even if all addresses have changed at once.
+    Differs from Redis: after a node timeout without an answer, every second attempt uses the name.
+    Nodes then find each other even if all addresses have changed at once.
     """
     if not isinstance(contact, Node) or not contact.hostname:
         return contact.host
@@ -123,7 +123,7 @@ def _greet(cluster: Cluster, handshake: Handshake) -> int:
 
 
 def ping_at_random(cluster: Cluster) -> int:
-    """Ping one more node; returns when to do so again."""
+    """Ping the node with the oldest PONG in a random sample. Return the next deadline."""
     if cluster.now_ms >= cluster.next_random_ping_ms:
         pause_ms = NEWS_MS if cluster.news else RANDOM_PING_MS
         cluster.next_random_ping_ms = _round_before(cluster, cluster.now_ms + pause_ms)
@@ -139,7 +139,7 @@ def ping_at_random(cluster: Cluster) -> int:
 
 
 def opened(cluster: Cluster, link: Link) -> None:
-    """A link of ours is open: say who we are."""
+    """Send the first PING or MEET on an outbound link that has just connected."""
     assert link.contact is not None
     link.since_ms = cluster.now_ms
     ping(cluster, link.contact)
@@ -147,10 +147,12 @@ def opened(cluster: Cluster, link: Link) -> None:
 
 
 def lost(cluster: Cluster, link: Link) -> None:
-    """A link has ended, or could not be opened: its node owes an answer from now on."""
+    """Handle a link that has closed or could not be opened."""
     contact = link.contact
     if contact is None:
         return
+    # Differs from Redis: the node timeout runs from the loss of the link, not from the next ping. A
+    # killed process is flagged PFAIL exactly one node timeout later.
     if link.is_open and cluster.now_ms - link.since_ms >= STABLE_MS:
         contact.lost_ms = cluster.now_ms
     if contact.owes_since_ms is None:
@@ -159,7 +161,7 @@ def lost(cluster: Cluster, link: Link) -> None:
 
 
 def was_suspended(cluster: Cluster, since_ms: int) -> None:
-    """Ask all nodes again: this process was stopped for long enough to have been replaced.
+    """Reconnect to all nodes after a process stall that was long enough for a failover.
 
     The silence was ours, so it counts against no other node. A primary holds back writes until a
     majority has answered (``state.end_stall``).
@@ -184,11 +186,11 @@ def was_suspended(cluster: Cluster, since_ms: int) -> None:
         cluster.wake()
 
 
-# Speaking
+# Sending
 
 
 def ping(cluster: Cluster, contact: Contact) -> None:
-    """Ask for a sign of life, and send news."""
+    """Send a PING (or a MEET, for CLUSTER MEET) with gossip, and start waiting for the PONG."""
     if contact.owes_since_ms is None:
         contact.owes_since_ms = cluster.now_ms
     kind = messages.PING
@@ -201,16 +203,17 @@ def ping(cluster: Cluster, contact: Contact) -> None:
 
 
 def announce(cluster: Cluster, nodes: list[Node]) -> None:
-    """Inform these at once that something about us has changed; they need not answer."""
+    """Send ``nodes`` an unsolicited PONG with our current header (``clusterBroadcastPong``)."""
     for node in nodes:
         if node.link is not None and node.link.is_open:
             _send(cluster, node.link, node, messages.PONG, node.knows_extensions)
 
 
 def announce_changes(cluster: Cluster) -> int:
-    """Announce a change of our own role, slots, epoch or address to everybody, at once.
+    """Broadcast a PONG if our role, slots, config epoch or address have changed.
 
-    Not that of the state we see: the others see it themselves.
+    Differs from Redis, where most changes wait for the next regular ping. A change of
+    ``cluster_state`` alone is not announced: each node computes its own.
     """
     profile = cluster.profile()._replace(is_ok=True)
     if profile != cluster.announced:
@@ -220,7 +223,7 @@ def announce_changes(cluster: Cluster) -> int:
 
 
 def _send(cluster: Cluster, link: Link, contact: Contact | None, kind: int, speaks: int) -> None:
-    """``speaks``: whether the other side understands extensions."""
+    """Send a heartbeat (``clusterSendPing``), with extensions if ``speaks`` is true."""
     about = gossip.collect(cluster, contact.id if contact is not None else "")
     extensions = _extensions(cluster) if speaks else ()
     if speaks and isinstance(contact, Node):
@@ -232,7 +235,7 @@ def _send(cluster: Cluster, link: Link, contact: Contact | None, kind: int, spea
 
 
 def _extensions(cluster: Cluster) -> tuple[Extension, ...]:
-    """What there is to say of us that has no place in a profile."""
+    """Return the ping extensions for all peers: names, forgotten nodes and the shard ID."""
     settings, found = cluster.settings, []
     if settings.cluster_announce_hostname:
         found.append(messages.text_extension(messages.HOSTNAME, settings.cluster_announce_hostname))
@@ -249,11 +252,11 @@ def _extensions(cluster: Cluster) -> tuple[Extension, ...]:
     return tuple(found)
 
 
-# Listening
+# Receiving
 
 
 def hear(cluster: Cluster, link: Link, sender: Node | None, message: Message) -> None:
-    """A PING, PONG or MEET has come."""
+    """Handle a PING, PONG or MEET. ``sender`` is None if the node ID is unknown."""
     profile, body, contact = message.profile, message.body, link.contact
     assert isinstance(body, Heartbeat)
     if message.type != messages.PONG:
@@ -268,6 +271,7 @@ def hear(cluster: Cluster, link: Link, sender: Node | None, message: Message) ->
     elif contact is not None and contact.id != profile.node_id:
         _somebody_else(cluster, contact)
         return
+    # Only a PONG on our outbound link answers a ping: it proves that both directions work.
     if contact is not None and message.type == messages.PONG:
         assert isinstance(contact, Node)
         contact.pong_ms, contact.owes_since_ms = cluster.now_ms, None
@@ -291,7 +295,7 @@ def hear(cluster: Cluster, link: Link, sender: Node | None, message: Message) ->
 
 
 def _answer(cluster: Cluster, link: Link, sender: Node | None, message: Message) -> None:
-    """Give a sign of life, and get to know who asks."""
+    """Reply with a PONG. On an inbound link, also learn addresses and accept a MEET."""
     if link.contact is None:
         profile = message.profile
         if link.local_host and (message.type == messages.MEET or _have_moved(cluster, link)):
@@ -305,7 +309,7 @@ def _answer(cluster: Cluster, link: Link, sender: Node | None, message: Message)
 
 
 def _have_moved(cluster: Cluster, link: Link) -> bool:
-    """Whether we are reached by that link, and not at the address that we take for ours."""
+    """Return whether our own address is unknown or outdated, judging by the inbound links."""
     host = cluster.myself.host
     if host in (link.local_host, cluster.settings.cluster_announce_ip):
         return not host
@@ -313,7 +317,7 @@ def _have_moved(cluster: Cluster, link: Link) -> bool:
 
 
 def _somebody_else(cluster: Cluster, contact: Contact) -> None:
-    """Another node has taken the address of the one we look for, or its name."""
+    """Handle a reply with the wrong node ID: try the host name, or drop the address (NOADDR)."""
     cluster.log("debug", f"At {contact.host}:{contact.port} there is no {contact.id} any more")
     name, host = contact.hostname if isinstance(contact, Node) else "", ""
     if contact.link is not None:
@@ -330,7 +334,7 @@ def _somebody_else(cluster: Cluster, contact: Contact) -> None:
 
 
 def judge_profile(cluster: Cluster, sender: Node, message: Message) -> None:
-    """Compare what a node says of itself with what we believe, if there is anything new."""
+    """Apply the role and slot claim in a message header, unless it is unchanged or outdated."""
     profile = message.profile
     if profile is sender.profile and sender.agreed == cluster.version:
         return
@@ -345,7 +349,7 @@ def judge_profile(cluster: Cluster, sender: Node, message: Message) -> None:
 
 
 def _learn(cluster: Cluster, sender: Node, before: tuple[Extension, ...]) -> None:
-    """A node has sent other extensions than before."""
+    """Apply a node's ping extensions, which differ from its previous ones, ``before``."""
     extensions = sender.extensions
     # Differs from Redis: a restarted node sends no extensions until it knows that we support
     # them. Its names are kept meanwhile, so that clients are not redirected to "?". Only Redis 7.0,

@@ -1,19 +1,19 @@
-"""The cluster without I/O: joins the parts, and is what a driver drives.
+"""The state machine of one cluster node: events in, actions out, no I/O.
 
     machine = Machine(config, Random(), server, nodes_conf)
     perform(machine.start(now_ms))
     while True:
-        event = next_event(until=machine.deadline())        # or Tick() when that has come
+        event = next_event(until=machine.deadline())        # Tick() at the deadline
         perform(machine.step(now_ms, event))
 
 ``perform`` first writes ``machine.take_persist()``, and only then sends anything.
 
-``now_ms`` is a steady clock. A driver also ticks before it serves clients if the deadline is over:
-after a long stop of the process nobody is served before it is known whether others have given us
-up.
+``now_ms`` comes from a monotonic clock. If the deadline has passed, the driver must also tick
+before it serves clients, so that a node whose process was stalled first finds out whether it has
+been replaced.
 
-What clients ask for are the functions of ``changes.py``, ``status.py`` and ``redirects.py``. They
-may cause actions as well, to be performed before the reply leaves:
+Client commands call the functions of ``changes.py``, ``status.py`` and ``redirects.py``. These can
+produce actions too, which must be performed before the reply is sent:
 
     reply = changes.meet(machine.at(now_ms), host, port)
     perform(machine.finish())
@@ -36,24 +36,24 @@ if TYPE_CHECKING:
 
 
 class Machine:
-    """One node of a cluster."""
+    """The state machine of one cluster node."""
 
     def __init__(self, settings: Config, rng: Random, server: Server, nodes_conf: str = "") -> None:
-        """``nodes_conf`` is the file as the last run has left it. Raises ConfigurationError."""
+        """Load ``nodes_conf``, the text of the file, if given. Raises ConfigurationError."""
         self.cluster = Cluster(settings, rng, server)
         self._due_ms = NEVER  # nothing is due before the start
         if nodes_conf:
             configuration.read(self.cluster, nodes_conf)
 
     def start(self, now_ms: int) -> list[Action]:
-        """Begin to look for the others."""
+        """Start the node, and return the first actions, such as connecting to known nodes."""
         cluster = self.cluster
         cluster.now_ms = cluster.started_ms = now_ms
         configuration.resume(cluster)
         return self.finish()
 
     def step(self, now_ms: int, event: Event) -> list[Action]:
-        """Take what has happened; returns what to do about it, in that order."""
+        """Handle one event, and return the actions to perform, in order."""
         cluster = self.at(now_ms)
         if type(event) is Received:
             self._received(event)
@@ -76,23 +76,23 @@ class Machine:
         return self.finish()
 
     def at(self, now_ms: int) -> Cluster:
-        """The cluster at that time, for a command or a look."""
+        """Advance the clock to ``now_ms``, detect a process stall, and return the cluster view."""
         cluster = self.cluster
         idle_ms, timeout_ms = now_ms - cluster.now_ms, cluster.node_timeout_ms
         cluster.now_ms = now_ms
-        # A stop can begin right after the last step, up to half a node timeout before the next
-        # PING is due. The second condition tells it from a sleep with nothing to do.
+        # A stall can begin right after the last step, up to half a node timeout before the next
+        # PING is due. The second condition distinguishes it from sleeping with nothing to do.
         if idle_ms >= timeout_ms and now_ms - self._due_ms >= timeout_ms // 2:
             heartbeats.was_suspended(cluster, self._due_ms)
             self._due_ms = now_ms
         return cluster
 
     def deadline(self) -> int | None:
-        """When the next ``Tick`` is wanted."""
+        """Return the time at which the next ``Tick`` is due, or None."""
         return None if self._due_ms == NEVER else self._due_ms
 
     def finish(self) -> list[Action]:
-        """Apply the rules; returns what is to be done now, in that order."""
+        """Run the rules that are due, and return the pending actions, in order."""
         cluster = self.cluster
         rules.tend(cluster)
         actions = list(cluster.actions)
@@ -118,7 +118,7 @@ class Machine:
         return Persist(configuration.write(cluster), votes, is_synced)
 
     def not_saved(self, action: Persist) -> None:
-        """The file could not be written: what depends on it waits for the next attempt."""
+        """Schedule a retry of a failed ``nodes.conf`` write; its votes stay unsent until then."""
         cluster = self.cluster
         cluster.after_save = {send.link: send for send in action.then} | cluster.after_save
         cluster.save_at_ms = min(cluster.save_at_ms, cluster.now_ms + SAVE_AGAIN_MS)
@@ -129,7 +129,7 @@ class Machine:
         cluster = self.cluster
         link = cluster.bus.links.get(event.link)
         if link is None:
-            return  # closed a moment ago
+            return  # the link has just been closed
         try:
             for message in cluster.bus.receive(link, event.data):
                 reception.receive(cluster, link, message)

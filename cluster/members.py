@@ -1,17 +1,19 @@
-"""Joining and leaving.
+"""Membership: how nodes join and leave the cluster.
 
-A cluster has no list of members that anybody keeps. Who is known to its nodes is in it.
+There is no central member list. A node is a member if the other nodes know it.
 
-    CLUSTER MEET --> a link to that address --> MEET --> it trusts us, and shakes hands in turn
-                                                     --> PONG tells us its id: a member
+    CLUSTER MEET --> connect to the address --> MEET --> the peer starts a handshake of its own
+                                                     --> its PONG carries its ID: it is a member
 
-All others then hear of the new node by gossip. For the same reason a node cannot just be deleted:
-the next gossip would bring it back. So CLUSTER FORGET also bans its id for a minute, and asks the
-others to do the same; in that time all have forgotten it.
+The other nodes then learn of the new one by gossip. For the same reason, a deleted node would come
+back with the next gossip. So CLUSTER FORGET also bans its ID for a minute, and asks the other nodes
+to do the same.
 
-The address of a node is the one that it announces, or that its link comes from. It may change at
-any time. If somebody else answers at an address, the node that we looked for has none, until it
-announces one. One that announces a host name is looked for under that name, too.
+A node's address is the one that it announces, or else the one that its link comes from. It may
+change at any time. If a different node answers there, the expected node has no address (NOADDR)
+until it announces one. A node that announces a host name is also looked up by that name.
+
+Specification: "Node handshake" and "Removing nodes from a cluster".
 """
 
 from __future__ import annotations
@@ -28,20 +30,20 @@ if TYPE_CHECKING:
 
 BAN_MS: Final = 60_000
 HANDSHAKE_MIN_MS: Final = 1000
-BUS_PORT_OFFSET: Final = 10_000  # from the port for clients, unless it is announced
+BUS_PORT_OFFSET: Final = 10_000  # the default bus port is the client port plus this
 
 
 def add(cluster: Cluster, node: Node) -> None:
-    """Know of a member."""
+    """Add a node to the view, connect to it, and give it priority in gossip."""
     cluster.nodes[node.id] = node
-    cluster.news[node] = 2 * len(cluster.nodes).bit_length()  # mentioned so often, it reaches all
+    cluster.news[node] = 2 * len(cluster.nodes).bit_length()  # gossip needs O(log n) rounds
     cluster.next_random_ping_ms = 0
     cluster.agenda.add(node)
     cluster.changed()
 
 
 def remove(cluster: Cluster, node: Node) -> None:
-    """Know nothing of a member any more."""
+    """Remove a node with its slots, links and failure reports (``clusterDelNode``)."""
     cluster.assign(node.slots, None)
     for moves in (cluster.migrating, cluster.importing):
         ended = [slot for slot, other in moves.items() if other is node]
@@ -69,7 +71,7 @@ def remove(cluster: Cluster, node: Node) -> None:
 def move(
     cluster: Cluster, node: Node, host: str, port: int, other_port: int, bus_port: int
 ) -> None:
-    """Know that a member has another address than before."""
+    """Update a node's address, and reconnect the bus link and replication if necessary."""
     if (host, port, other_port, bus_port) == (
         node.host,
         node.port,
@@ -92,7 +94,10 @@ def move(
 def shake_hands(
     cluster: Cluster, host: str, port: int, bus_port: int, is_invited: bool = False
 ) -> None:
-    """Find out who is at an address. Does nothing if we are about to."""
+    """Start a handshake with an address, unless one is in progress (``clusterStartHandshake``).
+
+    With ``is_invited`` it sends MEET instead of PING, so that the peer adds this node too.
+    """
     for other in cluster.handshakes.values():
         if (other.host, other.port, other.bus_port) == (host, port, bus_port):
             other.is_invited |= is_invited
@@ -104,7 +109,7 @@ def shake_hands(
 
 
 def end_handshake(cluster: Cluster, handshake: Handshake) -> None:
-    """It has led to somebody, or to nobody."""
+    """Discard a completed or expired handshake, and close its link if it still has one."""
     if handshake.link is not None:
         cluster.bus.close(handshake.link)
     del cluster.handshakes[handshake.id]
@@ -112,7 +117,7 @@ def end_handshake(cluster: Cluster, handshake: Handshake) -> None:
 
 
 def identify(cluster: Cluster, handshake: Handshake, profile: Profile) -> Node | None:
-    """Somebody has told who he is; returns the new member, None if he is known already."""
+    """Complete a handshake. Return the new node, or None if its ID is already known."""
     link, host = handshake.link, handshake.host
     address = (profile.host or host, profile.port, profile.other_port, profile.bus_port)
     known = cluster.nodes.get(profile.node_id)
@@ -128,7 +133,7 @@ def identify(cluster: Cluster, handshake: Handshake, profile: Profile) -> Node |
     end_handshake(cluster, handshake)
     cluster.forgotten.pop(node.id, None)
     add(cluster, node)
-    cluster.save(is_urgent=True)  # nobody would say MEET again after a crash
+    cluster.save(is_urgent=True)  # the MEET would not be repeated after a crash
     return node
 
 
@@ -136,7 +141,7 @@ def identify(cluster: Cluster, handshake: Handshake, profile: Profile) -> Node |
 
 
 def is_forgotten(cluster: Cluster, node_id: str) -> bool:
-    """Whether that id may not come back yet."""
+    """Return whether a node ID is still banned by CLUSTER FORGET (``clusterBlacklistExists``)."""
     until_ms = cluster.forgotten.get(node_id)
     if until_ms is None:
         return False
@@ -147,13 +152,13 @@ def is_forgotten(cluster: Cluster, node_id: str) -> bool:
 
 
 def forget(cluster: Cluster, node: Node) -> None:
-    """Strike out a member, and keep it out until all have done so."""
+    """Remove a node, and ban its ID for a minute so that gossip does not add it again."""
     cluster.forgotten[node.id] = cluster.now_ms + BAN_MS
     remove(cluster, node)
 
 
 def hear_ban(cluster: Cluster, node_id: str, ban_ms: int) -> None:
-    """Somebody has forgotten a node, and tells us to do the same."""
+    """Apply another node's CLUSTER FORGET, unless it names this node or its primary."""
     node = cluster.nodes.get(node_id)
     if node is not None and node in (cluster.myself, cluster.myself.primary):
         return
@@ -164,7 +169,10 @@ def hear_ban(cluster: Cluster, node_id: str, ban_ms: int) -> None:
 
 
 def reset(cluster: Cluster, is_hard: bool) -> None:
-    """Leave the cluster: know nobody, have no slots. With ``is_hard`` be somebody new as well."""
+    """Forget all other nodes and drop all slots: CLUSTER RESET (``clusterReset``).
+
+    A replica becomes an empty primary. ``is_hard`` also takes a new node ID and zeroes the epochs.
+    """
     myself = cluster.myself
     if myself.is_replica:
         myself.is_replica, myself.primary = False, None

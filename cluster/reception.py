@@ -1,8 +1,8 @@
-"""What becomes of a message.
+"""Dispatch of incoming bus messages (``clusterProcessPacket`` in Redis).
 
-Whatever it is about, it shows how its sender is: that it is alive, which epoch it knows, how far
-its data are. Then it goes to the part that it concerns. Strangers are only heard when they
-introduce themselves.
+Every message shows that its sender is alive, and carries its current epoch and replication offset.
+These are recorded first; then the message goes to the handler for its type. From an unknown node,
+only PING, PONG and MEET are handled.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def receive(cluster: Cluster, link: Link, message: Message) -> None:
-    """Take a message that has come by a link."""
+    """Handle one message that has arrived on ``link``."""
     sender = cluster.nodes.get(message.profile.node_id)
     if sender is not None and sender is not cluster.myself:
         _take_note(cluster, link, sender, message)
@@ -31,7 +31,7 @@ def receive(cluster: Cluster, link: Link, message: Message) -> None:
 
 
 def _take_note(cluster: Cluster, link: Link, sender: Node, message: Message) -> None:
-    """Learn what every message contains."""
+    """Record what every header carries: liveness, current epoch, offset and flags."""
     sender.heard_ms = sender.offset_ms = cluster.now_ms
     sender.offset = message.offset
     if message.epoch > sender.epoch:
@@ -47,11 +47,11 @@ def _take_note(cluster: Cluster, link: Link, sender: Node, message: Message) -> 
         if sender.inbound is not None:
             cluster.bus.close(sender.inbound)
         link.sender, sender.inbound = sender, link
-    if sender.link is None:  # it is there, so we can reach it as well
+    if sender.link is None:  # the node is up, so skip the reconnect backoff
         sender.lost_ms, sender.tried_ms = cluster.now_ms, LONG_AGO
         cluster.wake_for(sender)
     if cluster.election.primary is not None and sender.primary is cluster.election.primary:
-        cluster.wake()  # a sibling has sent its offset: it may be our turn
+        cluster.wake()  # a sibling has sent its offset, which may end our election delay
 
 
 def _pass_on(cluster: Cluster, sender: Node, message: Message) -> None:
@@ -64,11 +64,11 @@ def _pass_on(cluster: Cluster, sender: Node, message: Message) -> None:
         is_sharded = kind == messages.PUBLISHSHARD
         cluster.actions.append(Deliver(body.channel, body.message, is_sharded))
     elif kind == messages.AUTH_REQUEST:
-        heartbeats.judge_profile(cluster, sender, message)  # it may be a replica only since now
+        heartbeats.judge_profile(cluster, sender, message)  # it may have just become a replica
         votes.hear(cluster, sender, message)
     elif kind == messages.AUTH_ACK:
         election.hear_vote(cluster, sender, message)
     elif kind == messages.MFSTART and message.profile.primary_id:
-        handover.asked(cluster, sender)  # by its role when it sent this: it may be promoted by now
+        handover.asked(cluster, sender)  # the header's role counts: it may be promoted by now
     elif kind == messages.MFSTART and sender is cluster.myself.primary:
         handover.invited(cluster, sender)

@@ -1,11 +1,11 @@
-"""Who is a primary, and who follows whom.
+"""Role changes: which nodes are primaries, and which primary each replica follows.
 
-A shard is a primary with its replicas. There are no replicas of replicas: whoever follows a node
-that becomes a replica itself moves on to the node at the top.
+A shard is a primary with its replicas. There are no replicas of replicas: if a node's primary
+becomes a replica, the node follows that replica's primary instead.
 
-Everything that a change of our own role causes is here: the server gets its orders, open slots
-are closed, clients that wait are looked at. Elections and handovers end by themselves when the role
-that they were about is no longer ours.
+The effects of a change of our own role are all here: replication is reconfigured, open slots are
+closed, and blocked clients are rechecked. Elections and manual failovers notice the change and end
+by themselves.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def follow(cluster: Cluster, primary: Node) -> None:
-    """Become a replica of that primary, or of another than before."""
+    """Make this node a replica of ``primary``, dropping its slots (``clusterSetMaster``)."""
     myself = cluster.myself
     assert primary is not myself
     cluster.assign(myself.slots, None)
@@ -37,7 +37,7 @@ def follow(cluster: Cluster, primary: Node) -> None:
 
 
 def lead(cluster: Cluster, slots: int, config_epoch: int) -> None:
-    """Become a primary, with these slots."""
+    """Make this node a primary that claims ``slots`` with ``config_epoch``."""
     myself = cluster.myself
     set_primary_of(cluster, myself, None)
     myself.config_epoch = config_epoch
@@ -55,14 +55,14 @@ def drop_lost_keys(cluster: Cluster) -> None:
 
 
 def tell_switch(cluster: Cluster, old: Node, new: Node) -> None:
-    """Have clients told that a replica has the slots of its primary now."""
+    """Notify clients that the replica ``new`` has replaced the primary ``old``."""
     is_tls = cluster.settings.tls_cluster
     places = [(node.host, client_port(cluster, node, is_tls)) for node in (old, new)]
     cluster.actions.append(Switched(old.shard_id or old.id, *places[0], *places[1]))
 
 
 def set_primary_of(cluster: Cluster, node: Node, primary: Node | None) -> None:
-    """Have a node as a replica of another, or as a primary if that is None."""
+    """Record ``node`` as a replica of ``primary``, or as a primary if that is None."""
     if node.is_replica == (primary is not None) and node.primary is primary:
         return
     node.is_replica = primary is not None
@@ -71,22 +71,19 @@ def set_primary_of(cluster: Cluster, node: Node, primary: Node | None) -> None:
     if primary is not None:
         primary.had_replicas = True
         node.shard_id = primary.shard_id or node.shard_id
-        node.offset, node.offset_ms = 0, LONG_AGO  # that was the offset of other data
+        node.offset, node.offset_ms = 0, LONG_AGO  # it referred to another primary's stream
     cluster.changed()
 
 
 def hear(cluster: Cluster, node: Node, profile: Profile) -> bool:
-    """A node reports its role; returns whether we believe it.
-
-    Whoever has slots is no replica. It becomes one when somebody else claims them, or when it has
-    given them up, and both are told by other messages. So this one may have been overtaken by a
-    later one on the other link. We ask again, and believe it if it is still so after half a node
-    timeout.
-    """
+    """Apply the role in a node's message header. Return False if the header is ignored."""
     if not profile.primary_id:
         node.doubted_ms = None
         set_primary_of(cluster, node, None)
         return True
+    # Differs from Redis: a slot owner does not become a replica on its word alone. It must first
+    # lose or release its slots, which other messages report. Two nodes have two links, so this
+    # header may predate its promotion. Ping it again, and believe it after half a node timeout.
     if node.claimed:
         if node.doubted_ms is None:
             node.doubted_ms = cluster.now_ms

@@ -1,8 +1,8 @@
-"""All rules, in the order in which they are applied.
+"""The time-driven rules and the loop that runs them: the counterpart of ``clusterCron``.
 
-A rule does what is due and returns when it wants to be called again. There are those for each
-contact, which are in ``heartbeats.tend``, and those for the cluster as a whole. If one of them
-changes what another has looked at already, it wakes the cluster, and all are asked once more.
+A rule does what is due and returns its next deadline, whereas Redis polls at 10 Hz. The per-node
+rules are in ``heartbeats.tend``; the cluster-wide rules are in ``RULES``. A rule that changes the
+input of another calls ``Cluster.wake``, and all of them run again.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _ROUNDS_MAX: Final = 100
 
 
 def tend(cluster: Cluster) -> None:
-    """Apply the rules until none is due; ``deadline`` is when to come again."""
+    """Run the rules until none is due."""
     agenda = cluster.agenda
     for _ in range(_ROUNDS_MAX):
         while (contact := agenda.pop(cluster.now_ms)) is not None:
@@ -46,5 +46,5 @@ def tend(cluster: Cluster) -> None:
 
 
 def deadline(cluster: Cluster) -> int:
-    """When somebody or something is due next."""
+    """Return the earliest time at which a rule or a write of ``nodes.conf`` is due."""
     return min(cluster.agenda.next_ms(), cluster.tend_ms, cluster.save_at_ms, cluster.sync_at_ms)

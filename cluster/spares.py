@@ -1,17 +1,17 @@
-"""Spare replicas move to shards that have none left.
+"""Replica migration: a spare replica moves to a primary that has no working replica left.
 
-A primary is an orphan when it has slots, should have replicas, and no living one is left. After
-five seconds a replica from elsewhere becomes its own, if
+A primary is *orphaned* if it owns slots and should have replicas, but none is healthy. After five
+seconds, a replica of another primary moves to it if
 
-1. the cluster is well, and ``cluster-allow-replica-migration`` holds,
-2. its present primary keeps ``cluster-migration-barrier`` living replicas without it,
-3. it is the first of all such replicas: of a primary with the most, and then with the smallest id.
-   So one node moves, and all know which.
+1. the cluster state is ``ok`` and ``cluster-allow-replica-migration`` is set,
+2. its own primary keeps at least ``cluster-migration-barrier`` healthy replicas without it,
+3. it ranks first: its primary has the most replicas, and among such replicas it has the smallest
+   ID. All nodes compute the same ranking, so only one moves, without any agreement.
 
-*Should have replicas* means that it has had some, or has its slots from a primary that had:
-somebody who was just promoted counts. No message says this, so a node that joins later does not
-know it. In Redis the orphan stays alone for ever if such a node is the first, or one that may not
-move. Here the second moves after five seconds more, and so on.
+A primary *should have replicas* if it has had some, or got its slots from a primary that had, as a
+promoted replica does. No message carries this flag, so a node that joins later does not know it.
+
+Redis: ``clusterHandleSlaveMigration``. Specification: "Replica migration algorithm".
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ DELAY_MS: Final = 5000
 
 
 def living_replicas(cluster: Cluster) -> dict[str, list[Node]]:
-    """By the ids of their primaries."""
+    """Return the healthy replicas of each voter, by the voter's ID."""
     found: dict[str, list[Node]] = {node.id: [] for node in cluster.voters()}
     for node in cluster.nodes.values():
         if node.primary is not None and node.health is Health.OK and node.primary.id in found:
@@ -38,18 +38,20 @@ def living_replicas(cluster: Cluster) -> dict[str, list[Node]]:
 
 
 def migrate(cluster: Cluster) -> int:
-    """Look for orphans, and help one if it is on us; returns when to look again."""
+    """Move to an orphaned primary if this replica's delay is over. Return the next deadline."""
     if cluster.myself.primary is None:
         return NEVER
     now_ms, living = cluster.now_ms, living_replicas(cluster)
     place, orphans = rank(cluster, living), []
     for node in cluster.voters():
         is_orphan = node.had_replicas and node.health is Health.OK and not living[node.id]
-        if not is_orphan or place is None:  # all begin to wait together, when they could help
+        if not is_orphan or place is None:  # the delay starts only once this node could move
             node.orphaned_ms = None
             continue
         if node.orphaned_ms is None:
             node.orphaned_ms = now_ms
+        # Differs from Redis: each further rank moves five seconds later. In Redis the primary stays
+        # orphaned if the first replica may not move, or does not know that it should.
         orphans.append((node.orphaned_ms + (place + 1) * DELAY_MS, node.id))
     at_ms, orphan_id = min(orphans, default=(NEVER, ""))
     if now_ms < at_ms:
@@ -60,7 +62,7 @@ def migrate(cluster: Cluster) -> int:
 
 
 def rank(cluster: Cluster, living: dict[str, list[Node]]) -> int | None:
-    """How many replicas are to help before us; None if we may not move."""
+    """Return how many replicas rank before this one for migration; None if it may not move."""
     myself, settings = cluster.myself, cluster.settings
     if not cluster.is_ok or not settings.cluster_allow_replica_migration:
         return None

@@ -1,22 +1,25 @@
-"""Whether this node serves clients: ``cluster_state``.
+"""``cluster_state``: whether this node serves clients.
 
-It does not if
+The state is ``fail`` if
 
-1. too few voters are alive in its view. Then the others may have elected somebody in its place, and
-   what clients write here could be lost;
-2. some slot has no owner, or one that has failed, and ``cluster-require-full-coverage`` is set.
+1. a majority of the voters is unreachable. The other side of the partition may have replaced this
+   node, and writes accepted here would be lost; or
+2. ``cluster-require-full-coverage`` is set, and a slot has no owner or one that is flagged FAIL.
 
-A primary that was among too few waits for one more node timeout, between half a second and five,
-before it serves again: it will hear in this time if somebody has taken its place. For the same
-reason it waits for two seconds after its start. Who has just been elected need not wait.
+A primary that returns from a minority partition waits for the *rejoin delay*, a node timeout
+clamped to between 0.5 and 5 s, so that it learns of a failover before it serves again. For the same
+reason it waits for two seconds after its start. A newly elected primary does not wait.
 
-Differs from Redis. A primary that starts while it is cut off suspects nobody for a node timeout,
-and there it takes writes for so long, though it may have been replaced long ago. Here it waits
-until a majority of the voters has answered, and half a second more.
+Differs from Redis: a primary that starts while it is cut off flags no node PFAIL for a node
+timeout. Redis accepts writes in that time, although the node may have been replaced long ago. Here
+it waits until a majority of the voters has answered, and half a second more.
 
-Also unlike Redis, a primary whose process was stopped for a node timeout (a long script, a paused
-VM) holds back writes until a majority has answered: one round trip. Every election needs a vote
-from that majority, so if the current epoch is unchanged, nobody has replaced it.
+Differs from Redis: after a *stall* of its process for a node timeout (a long script, a paused VM),
+a primary holds back writes until a majority has answered, which takes one round trip. Every
+election needs a vote from that majority, so an unchanged current epoch proves that it was not
+replaced.
+
+Redis: ``clusterUpdateState``.
 """
 
 from __future__ import annotations
@@ -38,7 +41,7 @@ REJOIN_MAX_MS: Final = 5000
 
 
 def objection(cluster: Cluster) -> str | None:
-    """Why no clients are served; None if they are."""
+    """Return why the cluster state must be ``fail``, or None if it may be ``ok``."""
     if not has_majority(cluster):
         count = len(cluster.voters())
         return f"{living_voters(cluster)} of {count} voters are alive, {majority(count)} are needed"
@@ -53,7 +56,7 @@ def objection(cluster: Cluster) -> str | None:
 
 
 def ready_ms(cluster: Cluster) -> int:
-    """From when on we may serve clients, as far as others are concerned."""
+    """Return the time at which the start delay and the rejoin delay are over; 0 on a replica."""
     if cluster.myself.is_replica:
         return 0
     rejoin_ms = max(REJOIN_MIN_MS, min(REJOIN_MAX_MS, cluster.node_timeout_ms))
@@ -62,20 +65,21 @@ def ready_ms(cluster: Cluster) -> int:
 
 
 def _has_answers(cluster: Cluster, since_ms: int) -> bool:
-    """Whether a majority of the voters has answered since that time, or there are none."""
+    """Return whether a majority of the voters has answered since ``since_ms``, or none exist."""
     voters = cluster.voters()
     answers = sum(node is cluster.myself or node.pong_ms >= since_ms for node in voters)
     return not voters or answers >= majority(len(voters))
 
 
 def end_stall(cluster: Cluster) -> int:
-    """A rule: let writes run again after a stop, or refuse them if a failover may be under way."""
+    """Release the writes held after a stall, or refuse them if a failover may be under way."""
     myself, stall = cluster.myself, cluster.stall
     if stall is None:
         return NEVER
     is_answered = _has_answers(cluster, stall.resumed_ms)
     if myself.is_voter and has_majority(cluster) and not is_answered:
-        return NEVER  # an answer wakes us, and so does the loss of the majority
+        return NEVER  # this rule runs again on a PONG, or when the majority is lost
+    # A FAIL about us or a new epoch suggests an election, which only our own replicas can win.
     is_in_doubt = stall.is_failed or stall.epoch != cluster.epoch
     if is_in_doubt and myself.is_voter and cluster.replicas(myself):
         cluster.minority_ms = cluster.now_ms
@@ -86,7 +90,7 @@ def end_stall(cluster: Cluster) -> int:
 
 
 def update(cluster: Cluster) -> int:
-    """Change the state when it is time; returns when to look again."""
+    """Switch the state to ``fail`` at once, or to ``ok`` after the delays. Return the deadline."""
     reason = objection(cluster)
     if cluster.answered_ms == NEVER and _has_answers(cluster, cluster.started_ms):
         cluster.answered_ms = cluster.now_ms

@@ -32,10 +32,10 @@ class ClusterSuccessor(Successor):
         self._service = service
         self._cluster = service.cluster
         self._asked_ms: int | None = None
-        self._are_redirected = False  # the clients whose writes were paused
+        self._are_redirected = False  # whether the paused clients have been sent MOVED
 
     def is_pending(self) -> bool:
-        """As outside a cluster, but also for one more batch after the failover, for MOVED."""
+        """Return whether the shutdown must wait: for the failover, then one batch for MOVED."""
         if self._has_taken_over():
             return not self._are_redirected
         return super().is_pending()
@@ -50,7 +50,7 @@ class ClusterSuccessor(Successor):
             self._engine.serving.lift_pause(PAUSE)
 
     def stop(self) -> None:
-        """The shutdown is called off."""
+        """Reset the state, because the shutdown was aborted."""
         super().stop()
         self._asked_ms, self._are_redirected = None, False
 
@@ -58,7 +58,7 @@ class ClusterSuccessor(Successor):
         return self._asked_ms is not None and self._cluster.myself.is_replica
 
     def _member(self, replica: AttachedReplica) -> Node | None:
-        """The node behind a replication link; None if it cannot be told from another one."""
+        """Return the cluster node behind a replication link; None if unknown or ambiguous."""
         cluster = self._cluster
         found = [
             node

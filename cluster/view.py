@@ -1,11 +1,10 @@
-"""The cluster as one node sees it: what the rules read, change and act by.
+"""One node's view of the cluster: the state that all rules read and change.
 
-There is no other truth about a cluster than what its nodes believe, each for itself. This is what
-one of them believes. The rules are in files of their own, as functions that get this object; each
-part of it is changed in one place only.
+A cluster has no authoritative state, only the view of each node. ``Cluster`` holds that view, like
+``clusterState`` in Redis. The rules are functions in other modules that take it as an argument.
 
-``version`` counts the changes of roles, slots, epochs and our own role. Whoever has calculated
-something from these can see by it whether that still holds.
+``version`` is incremented on every change of roles, slots, epochs or the cluster state, so that
+values derived from them can be cached.
 """
 
 from __future__ import annotations
@@ -47,48 +46,48 @@ harmless there. Our timers are exact: without this floor, links would be closed 
 
 RECORDS_MAX = 50
 SAVE_DELAY_MS = 500
-"""What others would send us again is written that late at the most, so that it is written once."""
+"""The longest delay before saving a change that other nodes would resend. It batches writes."""
 
 SYNC_DELAY_MS = 500
-"""How long after it was written without that ``nodes.conf`` is synced."""
+"""The delay between an unsynced write of ``nodes.conf`` and its fsync."""
 
 SAVE_AGAIN_MS = 1000
 """When to try again after ``nodes.conf`` could not be written."""
 
 
 class Server(Protocol):
-    """The server that the machine belongs to, as far as it has to know it."""
+    """The queries that the cluster state machine makes of its data node."""
 
     def calendar_ms(self) -> int:
-        """Unix time in milliseconds; may jump."""
+        """Return the wall clock as Unix time in milliseconds. It may jump."""
 
     def offset(self) -> int:
-        """The replication offset of the data that are here; 0 while a replica has none to serve."""
+        """Return the replication offset; 0 on a replica that has no usable data."""
 
     def silence_ms(self) -> int:
-        """For a replica: how long it has heard nothing from its primary."""
+        """Return how long this replica has received nothing from its primary."""
 
     def is_loading(self) -> bool:
-        """Whether the data are not all in memory yet, so that nobody could be served."""
+        """Return whether the dataset is still being loaded."""
 
     def slots_with_keys(self) -> int:
-        """The slots that have at least one key here."""
+        """Return the bitmap of the slots that have at least one key on this node."""
 
     def count_keys(self, slot: int) -> int:
-        """How many keys a slot has here."""
+        """Return the number of keys that this node has in ``slot``."""
 
     def keys_in_slot(self, slot: int, count: int) -> list[bytes]:
-        """Some keys of a slot, at most so many."""
+        """Return up to ``count`` keys of ``slot``."""
 
     def slots_in_migration(self) -> int:
-        """The slots that are moving as a whole, from here or to here."""
+        """Return the bitmap of the slots in an atomic migration from or to this node."""
 
     def send_buffer(self, link: int) -> tuple[int, int]:
-        """The bytes that wait to be sent by a link of the bus: allocated, and used."""
+        """Return the allocated and the used bytes of a bus link's send buffer."""
 
 
 class Cluster:
-    """What this node knows and believes."""
+    """This node's view of the cluster. Sets of slots are integer bitmaps (``slots.py``)."""
 
     def __init__(
         self, settings: Config, rng: Random, server: Server, node_id: str = "", shard_id: str = ""
@@ -96,7 +95,7 @@ class Cluster:
         self.settings = settings
         self.rng = rng
         self.server = server
-        self.now_ms = 0  # the time of the present step, by a steady clock
+        self.now_ms = 0  # the time of the current step, on the monotonic clock
         self.actions: list[Action] = []
         self.bus = Bus(self.actions)
         self.agenda = Agenda()
@@ -104,51 +103,53 @@ class Cluster:
         self.myself.shard_id = shard_id or self.new_id()
         self.nodes: dict[str, Node] = {self.myself.id: self.myself}
         self.handshakes: dict[str, Handshake] = {}
-        self.forgotten: dict[str, int] = {}  # ids that may not come back: until when
+        self.forgotten: dict[str, int] = {}  # banned node ID -> end of the ban
         self.table = SlotTable()
-        self.migrating: dict[int, Node] = {}  # slots on their way from here: where to
-        self.importing: dict[int, Node] = {}  # ... and here: where from
-        self.lost = 0  # for a replica: slots of its shard that are others' now, if its primary does
-        # not know that yet: it has not had us delete the keys
+        self.migrating: dict[int, Node] = {}  # MIGRATING slot -> target
+        self.importing: dict[int, Node] = {}  # IMPORTING slot -> source
+        # On a replica: slots that its shard has lost, but whose keys its primary has not deleted
+        # yet.
+        self.lost = 0
         self.secret = b""  # the password for internal connections to this node: internal.py
         self.unconfirmed = 0  # slots that our shard has lost only by an UPDATE: see claims.py
         self.unconfirmed_epoch = 0  # our config epoch when the first of them was lost
         self.withheld = 0  # slots of ours that we do not claim yet: see claims.withhold
         self.withheld_ms = 0  # when the last of them was added
-        self.held = 0  # our slots to which writes wait, since another node is taking them over
-        self.promise: tuple[str, int] | None = None  # the ID of a node that may claim these slots
-        self.epoch = 0  # the largest number of an election that we know of
-        self.vote_epoch = 0  # that of our last vote
-        self.vote = ""  # and for whom it was
+        self.held = 0  # our slots whose writes are paused for a handoff to another node
+        # The handoff in progress, saved in nodes.conf: the target's ID, and the slots it may claim.
+        self.promise: tuple[str, int] | None = None
+        self.epoch = 0  # currentEpoch: the largest election number seen
+        self.vote_epoch = 0  # lastVoteEpoch: the epoch of our last vote
+        self.vote = ""  # the ID of the node that got that vote
         self.last_denial = ""
         self.records: list[str] = []  # the last votes, for CLUSTER WHY
         self.is_ok = False  # whether clients are served: see state.py
         self.started_ms = 0
-        self.answered_ms = NEVER  # when a majority of the voters had answered since then
-        self.is_minority = False  # we see too few voters alive to decide anything
-        self.minority_ms = LONG_AGO  # when that ended
-        self.unsure_until_ms = LONG_AGO  # after a stop of this process: see health.py
-        self.stall: Stall | None = None  # writes wait after a stop of this process: see state.py
+        self.answered_ms = NEVER  # when a majority of the voters had first answered after the start
+        self.is_minority = False  # whether a majority of the voters is unreachable
+        self.minority_ms = LONG_AGO  # when this node last left a minority partition
+        self.unsure_until_ms = LONG_AGO  # after a process stall, FAIL is not set before this time
+        self.stall: Stall | None = None  # set while writes wait after a process stall: see state.py
         self.election = Election()
         self.handover = Handover()
-        self.suspects: list[Node] = []  # all whose health is PFAIL
-        self.failed: list[Node] = []  # all whose health is FAIL
-        self.news: dict[Node, int] = {}  # whom to mention first, and how many times more
-        self.gossip_queue: list[Node] = []  # ... and next
+        self.suspects: list[Node] = []  # the nodes flagged PFAIL
+        self.failed: list[Node] = []  # the nodes flagged FAIL
+        self.news: dict[Node, int] = {}  # new node -> how many more times gossip names it first
+        self.gossip_queue: list[Node] = []  # the nodes to gossip about next, round-robin
         self.next_random_ping_ms = 0
         self.phase_ms = rng.randrange(1000)  # so that not all nodes ping in the same instant
-        self.announced: Profile | None = None  # what we have sent to everybody about ourselves
+        self.announced: Profile | None = None  # the header that we last broadcast
         self.version = 0
-        self.is_awake = True  # the rules have to be looked at
-        self.tend_ms = 0  # when they want to be looked at again
+        self.is_awake = True  # whether the rules must run before this step ends
+        self.tend_ms = 0  # the earliest deadline of the rules
         self.save_at_ms = NEVER
-        self.sync_at_ms = NEVER  # when to sync what was written without that
-        self.must_sync = False  # even a power cut must not undo what will be written
-        self.after_save: dict[int, Send] = {}  # votes by link: they leave only when on disk
+        self.sync_at_ms = NEVER  # when to fsync an unsynced write of nodes.conf
+        self.must_sync = False  # whether the next write of nodes.conf needs an fsync
+        self.after_save: dict[int, Send] = {}  # link -> vote to send once it is on disk
         self._profile: tuple[int, Profile] | None = None
 
     def new_id(self) -> str:
-        """A name that nobody else has."""
+        """Return a random node or shard ID of 40 hexadecimal digits."""
         return f"{self.rng.getrandbits(160):040x}"
 
     # Time
@@ -159,40 +160,41 @@ class Cluster:
         return max(self.settings.cluster_node_timeout, NODE_TIMEOUT_MIN_MS)
 
     def wake(self) -> None:
-        """Have the rules looked at before this step ends."""
+        """Make the cluster-wide rules run before this step ends."""
         self.is_awake = True
 
     def wake_for(self, contact: Contact) -> None:
-        """The same for those that are about one contact."""
+        """Make the rules for ``contact`` run before this step ends."""
         self.agenda.put(0, contact)
 
     def calendar_shift_ms(self) -> int:
-        """What has to be added to a time of ours to have it in the calendar."""
+        """Return the offset that converts a monotonic time to wall-clock time."""
         return self.server.calendar_ms() - self.now_ms
 
     # Changes
 
     def changed(self, is_urgent: bool = False) -> None:
-        """Roles, slots, epochs or our own role have changed.
+        """Record a change of roles, slots or epochs: increment ``version`` and schedule a save.
 
-        Votes and epochs are urgent: they are on disk before anything leaves that contains them.
+        Votes and epochs are urgent: they must be on disk before a message contains them.
         """
         self.version += 1
         self.is_awake = True
         self.save(is_urgent)
 
     def save(self, is_urgent: bool = False) -> None:
-        """Have ``nodes.conf`` written: soon, or synced before anything that this step sends."""
+        """Schedule a write of ``nodes.conf``; if urgent, synced before this step sends anything."""
         delay_ms = 0 if is_urgent else SAVE_DELAY_MS
         self.must_sync = self.must_sync or is_urgent
         self.save_at_ms = min(self.save_at_ms, self.now_ms + delay_ms)
         self.is_awake = True
 
     def assign(self, slots: int, node: Node | None) -> None:
-        """Have slots belong to a node, or to nobody: the one door for every change of an owner.
+        """Assign ``slots`` to ``node``, or unassign them. Every change of owner goes through here.
 
-        Our own slots are in the file before anybody hears of them. For new ones it is synced, too:
-        a slot that we forgot in a power cut would go to any old claim, and its keys would be lost.
+        A change of our own slots is written to ``nodes.conf`` before it is announced. New slots are
+        also synced: a slot forgotten in a power failure would go to any old claim, and its keys
+        would be lost.
         """
         if not slots:
             return
@@ -212,56 +214,56 @@ class Cluster:
         self.changed(is_urgent=node is myself)
 
     def reroute(self) -> None:
-        """Other slots are open, or our role has changed: clients may have to go elsewhere."""
+        """Record a change of our role or open slots: save it now, and update client routing."""
         self.tell_routes()
         self.save_at_ms = self.now_ms
         self.changed()
 
     def tell_routes(self) -> None:
-        """Have the routes of clients built again; once, if nothing else happens in between."""
+        """Emit ``RoutesChanged``, unless it is already the last pending action."""
         if not self.actions or type(self.actions[-1]) is not RoutesChanged:
             self.actions.append(RoutesChanged())
 
-    # Who is there
+    # Membership
 
     def voters(self) -> list[Node]:
-        """Those whose majority decides, dead or alive. No replica has slots."""
+        """Return the primaries that own slots, reachable or not. Majorities are counted of them."""
         return self.table.holders
 
     def replicas(self, primary: Node) -> list[Node]:
-        """The replicas of a primary."""
+        """Return the known replicas of ``primary``."""
         return [node for node in self.nodes.values() if node.primary is primary]
 
-    # Speaking
+    # Logging and sending
 
     def log(self, level: str, text: str) -> None:
         """Write a line to the log."""
         self.actions.append(Log(level, text))
 
     def record(self, text: str) -> None:
-        """Remember a vote that was given or refused."""
+        """Add a line to the vote history that CLUSTER WHY shows."""
         self.records.append(text)
         del self.records[:-RECORDS_MAX]
 
     def message(self, kind: int, body: Body = None, marks: int = 0) -> Message:
-        """A message of ours."""
+        """Build a bus message of type ``kind`` with our header and the flags ``marks``."""
         marks |= EXT_DATA | PYREDIS | (PAUSED if self.handover.is_pausing else 0)
         return Message(kind, self.profile(), self.epoch, self.server.offset(), marks, body)
 
     def tell(self, nodes: Iterable[Node], kind: int, body: Body = None, marks: int = 0) -> None:
-        """Send the same to all of these that we are connected to."""
+        """Send one message to each of ``nodes`` that has an open link; skip the others."""
         links = [node.link for node in nodes if node.link is not None and node.link.is_open]
         if links:
             self.bus.send(links, self.message(kind, body, marks))
 
     def tell_when_saved(self, node: Node, kind: int) -> None:
-        """Send something that may not be said before ``nodes.conf`` is written."""
+        """Queue a message that is sent only after ``nodes.conf`` has been written."""
         if node.link is not None and node.link.is_open:
             (send,) = self.bus.prepare([node.link], self.message(kind))
             self.after_save[send.link] = send
 
     def profile(self) -> Profile:
-        """What we say of ourselves."""
+        """Return the header fields that describe this node, cached by ``version``."""
         if self._profile is None or self._profile[0] != self.version:
             self._profile = self.version, self._describe_myself()
         return self._profile[1]
@@ -286,7 +288,10 @@ class Cluster:
         )
 
     def ports(self) -> tuple[int, int, int]:
-        """Where we are reached: by clients, by clients of the other kind, by nodes."""
+        """Return the announced client port, other client port, and bus port.
+
+        The first is the TLS port with ``tls-cluster``, and the plaintext port otherwise.
+        """
         settings = self.settings
         port = settings.cluster_announce_port or settings.port
         tls_port = settings.cluster_announce_tls_port or settings.tls_port

@@ -1,29 +1,24 @@
-"""The vote: one primary's word on who may take the place of a failed one.
+"""The voter's side of a failover election: when a vote is granted, and when it is refused.
 
-A voter grants a request if
+A node grants a FAILOVER_AUTH_REQUEST only if
 
-1. it has slots itself, and is no replica,
-2. the request belongs to an epoch that is not over, and the voter has not voted for another in it,
-3. the candidate is a replica, and its primary has failed, or the handover is wanted (FORCEACK),
-4. it has not voted for another replica of that primary lately,
-5. the candidate knows the newest claims to the slots that it would take; if not, it gets them.
+1. it is a voter: a primary with at least one slot,
+2. the request's epoch is not older than its current epoch, and it has not voted for another
+   candidate in that epoch,
+3. the candidate is a replica whose primary is flagged FAIL, or this is a manual failover,
+4. it has not voted for another replica of that primary in the last two node timeouts,
+5. none of the requested slots has an owner with a larger config epoch than the request carries.
 
-The second rule makes the winner of an epoch unique: two majorities would share a voter. So the vote
-is on disk before it is given; a voter that forgot it in a crash could vote twice. A vote that could
-not be written is not given at all.
+Rule 2 gives an epoch at most one winner, because any two majorities share a voter. A voter that
+forgot its vote in a crash could vote twice, so the vote is synced to disk before it is sent. A vote
+that cannot be written is not sent.
 
-That holds as long as all count the same voters. A primary that was replaced and does not know it
-yet still votes, and so does its successor. Then an epoch can have two winners, as by Redis' rules,
-and one of them takes the next config epoch when it hears of the other (``epochs.py``).
-``tests/cluster/scenarios/two-winners.txt`` shows it, also with ``--real --server redis-server``.
+That argument assumes that all nodes count the same voters. A primary that was replaced and does not
+know it yet still votes, and so does its successor. An epoch can then have two winners, as in Redis,
+and one of them takes the next config epoch when it learns of the other (``epochs.py``).
+``tests/cluster/scenarios/two-winners.txt`` shows this, also with ``--real --server redis-server``.
 
-Who asks for votes has none to give in that epoch. If it wins it becomes a voter in the place of its
-primary, which may have voted already.
-
-The fourth rule gives a winner the time to inform everybody. Redis' nodes apply it to the same
-candidate, too, and so a split vote costs them twice the node timeout. But who asks again in a later
-epoch has not won. So it gets another vote, and we are free to vote for any other the next time:
-else two rivals could hold half of the voters each for ever.
+Redis: ``clusterSendFailoverAuthIfNeeded``. Specification: "Masters reply to replica vote request".
 """
 
 from __future__ import annotations
@@ -40,22 +35,30 @@ if TYPE_CHECKING:
 
 
 def objection(cluster: Cluster, candidate: Node, request: Message) -> str | None:
-    """Why we do not vote for a candidate; None if we do."""
+    """Return why this node refuses to vote for ``candidate``, or None if it grants the vote."""
     primary, epoch = candidate.primary, request.epoch
+    # Rule 1. The majority is counted among the primaries with slots.
     if not cluster.myself.is_voter:
         return "we have no vote"
+    # Rule 2. A larger epoch was adopted on receipt, so past this check the two are equal.
     if epoch < cluster.epoch:
         return f"reqEpoch ({epoch}) < curEpoch({cluster.epoch})"
     if cluster.vote_epoch == cluster.epoch and cluster.vote != candidate.id:
         return f"already voted for epoch {cluster.epoch}"
+    # Rule 3. A manual failover sets FORCEACK, because it replaces a healthy primary.
     if primary is None:
         return "it is a master node" if not candidate.is_replica else "I don't know its master"
     if primary.health is not Health.FAIL and not request.marks & messages.FORCEACK:
         return "its master is up"
+    # Rule 4. Give the winner time to announce itself before a sibling replaces it in turn. Differs
+    # from Redis: the same candidate is exempt. If it asks again it has not won, and refusing it
+    # would make a split vote cost two node timeouts.
     if primary.voted_for != candidate.id:
         left_ms = primary.voted_ms + 2 * cluster.node_timeout_ms - cluster.now_ms
         if left_ms > 0:
             return f"can't vote about this master before {left_ms} milliseconds"
+    # Rule 5. The winner gets the largest config epoch. With an outdated slot set, it would take
+    # slots back from their newer owner.
     profile = request.profile
     for owner in cluster.voters():
         if owner.slots & profile.slots and owner.config_epoch > profile.config_epoch:
@@ -64,9 +67,10 @@ def objection(cluster: Cluster, candidate: Node, request: Message) -> str | None
 
 
 def hear(cluster: Cluster, candidate: Node, request: Message) -> None:
-    """A replica asks for our vote."""
+    """Handle a FAILOVER_AUTH_REQUEST: send the vote once it is on disk, or log the refusal."""
     reason = objection(cluster, candidate, request)
     if reason is not None:
+        # The protocol has no negative reply. An outdated candidate (rule 5) gets an UPDATE.
         claims.correct(cluster, candidate, request.profile.config_epoch, request.profile.slots)
         _log_refusal(cluster, f"Failover auth denied to {candidate.id}: {reason}")
         return
@@ -75,6 +79,8 @@ def hear(cluster: Cluster, candidate: Node, request: Message) -> None:
     if (cluster.vote_epoch, cluster.vote) == (cluster.epoch, candidate.id):
         _repeat(cluster, candidate)
         return
+    # A second vote for the same candidate lifts rule 4 for its siblings. Otherwise two rivals could
+    # each hold half of the voters forever.
     is_again = primary.voted_for == candidate.id
     primary.voted_ms = LONG_AGO if is_again else cluster.now_ms
     primary.voted_for = candidate.id
@@ -87,15 +93,15 @@ def hear(cluster: Cluster, candidate: Node, request: Message) -> None:
 
 
 def _repeat(cluster: Cluster, candidate: Node) -> None:
-    """Give the same vote once more: the candidate has not heard of it. It is on disk already."""
-    if cluster.must_sync:  # or about to be
+    """Resend this epoch's vote, which the candidate has not received."""
+    if cluster.must_sync:  # the vote may not be on disk yet
         cluster.tell_when_saved(candidate, messages.AUTH_ACK)
     else:
         cluster.tell([candidate], messages.AUTH_ACK)
 
 
 def _log_refusal(cluster: Cluster, text: str) -> None:
-    """A candidate asks again and again; the log need not."""
+    """Log a refusal unless it equals the previous one: candidates repeat their requests."""
     if cluster.myself.is_voter and text != cluster.last_denial:
         cluster.last_denial = text
         cluster.log("warning", text)
