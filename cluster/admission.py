@@ -1,14 +1,16 @@
-"""Who may use which keys here: the gate that every command of a client passes in a cluster.
+"""The slot check that every client command passes in cluster mode before it runs.
 
-``redirects.py`` decides; this gathers what it decides by, from a request and its client:
+``redirects.py`` makes the decision. This module collects its inputs from the command and the
+client:
 
-    the keys    of the request, or of all queued ones for EXEC; sharded channels count as keys
-    READONLY    holds until READWRITE or RESET
-    ASKING      holds for the next command, or for the whole of a transaction that is next
+    keys        those of the command, or of all queued commands for EXEC; sharded channels count too
+    READONLY    applies until READWRITE or RESET
+    ASKING      applies to the next command, or to the whole transaction if that is MULTI
 
-What a script calls passes the same gate, for its client. Functions, and scripts with a shebang,
-keep to one slot unless they have the flag ``allow-cross-slot-keys``. A client that waits for keys
-has passed the gate; it is looked at again when slots change hands (``service.py``).
+Commands that a script calls pass the same check, with the modes of the script's client. Functions,
+and scripts with a shebang, are limited to one slot unless they have the flag
+``allow-cross-slot-keys``. A blocked client is checked again when slots change owners
+(``service.py``).
 """
 
 from __future__ import annotations
@@ -43,7 +45,7 @@ SHARDED: Final = frozenset(("SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH"))
 _WRITING: Final = frozenset(("write", "may_replicate"))
 _FOREIGN: Final = "ERR Script attempted to access a non local key in a cluster node"
 _APART: Final = "ERR Script attempted to access keys that do not hash to the same slot"
-_FOR_SCRIPTS: Final = {  # they cannot be sent elsewhere
+_FOR_SCRIPTS: Final = {  # a script cannot be redirected
     DOWN: "ERR Script attempted to execute a command while the cluster is down",
     READS_ONLY: "ERR Script attempted to execute a write command while the cluster is down "
     "and readonly",
@@ -56,7 +58,7 @@ _FOR_SCRIPTS: Final = {  # they cannot be sent elsewhere
 
 
 class Admission:
-    """The gate of one node."""
+    """The gate (pre-execution check) that redirects commands for slots not served here."""
 
     def __init__(self, service: Service) -> None:
         self._service = service
@@ -67,17 +69,17 @@ class Admission:
         service.engine.screen_for = self._screen_for
 
     def update(self) -> None:
-        """To be called for each ``RoutesChanged``."""
+        """Rebuild the fast-path filters of all clients. Call this on every ``RoutesChanged``."""
         cluster = self._service.cluster
         self._routes = Routes((self.judge,), self._places, settled(cluster))
         self._read_routes = self._routes
         if cluster.myself.is_replica:
-            gates = self.judge, read_only  # which reads pass, too
+            gates = self.judge, read_only  # reads also pass the replica's read-only gate
             self._read_routes = Routes(gates, self._places_read, settled(cluster, True))
         self._service.engine.refresh_all()
 
     def _screen_for(self, session: Session) -> Routes | None:
-        """What a client may use without being judged; None if that holds for one command only."""
+        """Return a client's fast-path filter; None after ASKING, which needs the full check."""
         if session.asking is not None:
             return None
         return self._read_routes if session.readonly else self._routes
@@ -85,13 +87,13 @@ class Admission:
     # The modes of a client
 
     def ask(self, session: Session) -> None:
-        """ASKING: the next command may use slots that are being imported."""
-        if not session.in_script:  # its caller's modes count there
+        """Handle ASKING: let the client's next command use slots that are being imported."""
+        if not session.in_script:  # a script uses the modes of its caller
             session.asking = True
             self._service.engine.refresh(session)
 
     def read(self, session: Session, wanted: bool) -> None:
-        """READONLY or READWRITE: on a replica, serve reads or send the client to the primary."""
+        """Allow (READONLY) or forbid (READWRITE) this client to read from a replica."""
         if not session.in_script:
             session.readonly = wanted
             self._service.engine.refresh(session)
@@ -99,7 +101,7 @@ class Admission:
     # The gate
 
     def judge(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-        """None to let a command pass; else the reply that it gets."""
+        """Return None if the command may run here, otherwise its error reply or ``POSTPONED``."""
         if session.blocked is not None:
             return self.judge_waiting(session, is_woken=True)
         run = self._service.node.scripting.run if session.in_script else None
@@ -120,7 +122,10 @@ class Admission:
         return error
 
     def _judge(self, session: Session, client: Session, entry: Entry, argv: list[bytes]) -> Any:
-        """The same for one command alone. ``client`` has sent it, or the script that calls it."""
+        """Check one command, as ``judge`` does, but without a script's one-slot limit.
+
+        ``client`` is the session that sent the command, or that started the script which calls it.
+        """
         engine = self._service.engine
         routes = self._screen_for(client)
         if routes is not None and routes.passes(argv[0], argv[1:]):
@@ -164,11 +169,11 @@ class Admission:
         return error
 
     def _use_asking(self, session: Session, name: str) -> bool:
-        """Whether ASKING holds for the command that comes now. Then it does not for the next."""
+        """Return whether ASKING applies to this command, and consume it unless MULTI is open."""
         holds = session.asking
         if holds is None:
             return False
-        if not holds:  # that was for the command before
+        if not holds:  # the previous command has consumed it
             session.asking = None
             self._service.engine.refresh(session)
         elif name != "MULTI" and (session.multi is None or name in ("EXEC", "DISCARD")):
@@ -176,9 +181,9 @@ class Admission:
         return holds
 
     def judge_waiting(self, session: Session, is_woken: bool = False) -> Error | None:
-        """Where a client has to go that waits for keys; None if it waits in the right place.
+        """Return the redirection or error for a blocked client; None if it may stay.
 
-        Keys that have left a moving slot count only when it is woken, to run its command again.
+        Keys missing from an open slot count only when the client is woken to run its command again.
         """
         state = session.blocked
         if state is None or not state.block.keys:
@@ -220,8 +225,8 @@ def _must_wait(
     entry: Entry,
     argv: list[bytes],
 ) -> bool:
-    """Whether a request may write to slots that another node is taking over."""
+    """Return whether a command may write to ``held``, the slots paused for a handoff."""
     flags, requests = flags_of(engine, session, entry, argv), requests_of(session, entry, argv)
     if not keys or any(each.write and not each.spec.keys for each, _ in requests):
-        return "write" in flags  # it may be to any slot
+        return "write" in flags  # a write without keys, such as FLUSHALL, may touch any slot
     return bool(held >> slot_of(keys[0]) & 1) and not flags.isdisjoint(_WRITING)

@@ -1,10 +1,10 @@
-"""Links between nodes, and what goes over them.
+"""The cluster bus: the links between nodes, and sending and receiving on them.
 
-Every node opens a link to every other, and uses it for what it has to say; so there are two between
-any two nodes. Only PONG goes back by the link on which it was asked for.
+Every node opens an outbound link to every other and sends its messages on it, so each pair of nodes
+has two links. Only a PONG is sent back on the link that its PING arrived on.
 
-This is the one place that knows how messages travel. The rules say ``cluster.tell(node, ...)`` and
-get messages from ``reception.py``; they would not notice another kind of bus.
+Only this module knows how messages are transported. The rules call ``cluster.tell`` and get
+messages from ``reception.py``, so they would work with another transport.
 """
 
 from __future__ import annotations
@@ -26,49 +26,49 @@ DROP_ALL: Final = -2
 
 
 class Link:
-    """One connection."""
+    """One inbound or outbound bus connection (``clusterLink`` in Redis)."""
 
     def __init__(self, number: int, now_ms: int, contact: Contact | None, host: str = "") -> None:
         self.number = number
         self.since_ms = now_ms
-        self.contact = contact  # to whom we opened it; None if the other side did
-        self.sender: Node | None = None  # who opened it to us, once that is known
+        self.contact = contact  # the peer of an outbound link; None if inbound
+        self.sender: Node | None = None  # the peer of an inbound link, once it is known
         self.is_open = contact is None
         self.host = host  # the address of the other end
-        self.local_host = ""  # of ours
+        self.local_host = ""  # the address of our end
         self.reader = PacketReader()
 
 
 class Bus:
-    """All links of one node."""
+    """All bus links of one node, with message counters."""
 
     def __init__(self, actions: list[Action]) -> None:
         self.links: dict[int, Link] = {}
         self.sent: Counter[int] = Counter()  # messages by type
         self.received: Counter[int] = Counter()
-        self.overflows = 0  # links lost since too much waited to be sent
+        self.overflows = 0  # links closed by cluster-link-sendbuf-limit
         self.dropped_type = DROP_NONE  # set by DEBUG DROP-CLUSTER-PACKET-FILTER
         self._actions = actions
         self._count = 0
 
     def open(self, now_ms: int, contact: Contact, host: str, tls: bool) -> None:
-        """Ask for a link to somebody who is to be at that address, or under that name."""
+        """Ask the driver to connect to ``contact`` at ``host``, an IP address or a host name."""
         self._count += 1
         contact.link = self.links[self._count] = Link(self._count, now_ms, contact, host)
         self._actions.append(Connect(self._count, host, contact.bus_port, tls))
 
     def accept(self, now_ms: int, number: int, host: str, local_host: str) -> None:
-        """Know of a link that somebody has opened to us."""
+        """Register an inbound link."""
         link = self.links[number] = Link(number, now_ms, None, host)
         link.local_host = local_host
 
     def close(self, link: Link) -> None:
-        """End a link, for a reason of ours."""
+        """Unregister a link, and ask the driver to close it."""
         if self.forget(link.number) is not None:
             self._actions.append(Close(link.number))
 
     def forget(self, number: int) -> Link | None:
-        """Strike out a link that has ended; returns it."""
+        """Unregister a link and return it; None if it is not registered."""
         link = self.links.pop(number, None)
         if link is not None:
             link.is_open = False
@@ -79,10 +79,10 @@ class Bus:
         return link
 
     def receive(self, link: Link, data: bytes) -> Iterator[Message]:
-        """Bytes have come; returns the messages in them. Raises StreamError."""
+        """Yield the messages that ``data`` completes, skipping bad packets. Raises StreamError."""
         for packet in link.reader.feed(data):
             if not link.is_open:
-                return  # closed for what the last one said
+                return  # handling the previous message has closed the link
             try:
                 message = decode(packet)
             except PacketError:
@@ -92,11 +92,11 @@ class Bus:
                 yield message
 
     def send(self, links: Iterable[Link], message: Message) -> None:
-        """Send a message by each of these links."""
+        """Send a message on each of ``links``."""
         self._actions += self.prepare(links, message)
 
     def prepare(self, links: Iterable[Link], message: Message) -> list[Send]:
-        """The same, to be done by the caller."""
+        """Encode and count a message, and return its ``Send`` actions without queuing them."""
         packet = encode(message)
         sends = [Send(link.number, packet) for link in links]
         self.sent[message.type] += len(sends)

@@ -1,7 +1,7 @@
-"""The subcommands of CLUSTER that change something.
+"""The CLUSTER subcommands that change the configuration.
 
-Each function does it and returns the reply, or raises the error that Redis gives; then nothing has
-changed. What has been changed is on disk when the actions are performed, before the reply leaves.
+Each function applies the change and returns the reply, or raises Redis' error and changes nothing.
+Any write of ``nodes.conf`` that is due happens before the reply is sent.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ PORT_MAX: Final = 65535
 
 
 def find(cluster: Cluster, node_id: bytes, error: str = "ERR Unknown node {}") -> Node:
-    """The member with that id."""
+    """Return the node with this ID, or raise ``error`` with the ID filled in."""
     node = cluster.nodes.get(node_id.decode("latin-1"))
     if node is None:
         raise Error(error.format(c_string(node_id).decode("utf-8", "surrogateescape")))
@@ -32,7 +32,7 @@ def find(cluster: Cluster, node_id: bytes, error: str = "ERR Unknown node {}") -
 
 
 def slot_number(arg: bytes) -> int:
-    """A slot."""
+    """Parse a slot number. Raises Error if it is invalid or out of range."""
     error = "ERR Invalid or out of range slot"
     number = integer(arg, error)
     if not 0 <= number < slots.SLOTS:
@@ -59,7 +59,7 @@ def _slot_ranges(name: str, arguments: tuple[bytes, ...]) -> list[int]:
 
 
 def _take(cluster: Cluster, chosen: list[int]) -> Reply:
-    """Own slots that nobody has."""
+    """Assign the ``chosen`` slots to this node. Raises Error if one has an owner."""
     wanted = 0
     for slot in chosen:
         if cluster.table.owners[slot] is not None:
@@ -73,7 +73,7 @@ def _take(cluster: Cluster, chosen: list[int]) -> Reply:
 
 
 def _give_up(cluster: Cluster, chosen: list[int]) -> Reply:
-    """Believe that nobody has these slots."""
+    """Unassign the ``chosen`` slots in this node's view. Raises Error if one has no owner."""
     unwanted = 0
     for slot in chosen:
         if cluster.table.owners[slot] is None:
@@ -90,27 +90,27 @@ def _add_once(found: int, slot: int) -> int:
 
 
 def addslots(cluster: Cluster, *arguments: bytes) -> Reply:
-    """CLUSTER ADDSLOTS slot [slot ...]"""
+    """Assign unowned slots to this node: CLUSTER ADDSLOTS slot [slot ...]."""
     return _take(cluster, _slot_list(arguments))
 
 
 def addslotsrange(cluster: Cluster, *arguments: bytes) -> Reply:
-    """CLUSTER ADDSLOTSRANGE start-slot end-slot [start-slot end-slot ...]"""
+    """Assign ranges of unowned slots to this node: CLUSTER ADDSLOTSRANGE start end [...]."""
     return _take(cluster, _slot_ranges("addslotsrange", arguments))
 
 
 def delslots(cluster: Cluster, *arguments: bytes) -> Reply:
-    """CLUSTER DELSLOTS slot [slot ...]"""
+    """Unassign slots in this node's view: CLUSTER DELSLOTS slot [slot ...]."""
     return _give_up(cluster, _slot_list(arguments))
 
 
 def delslotsrange(cluster: Cluster, *arguments: bytes) -> Reply:
-    """CLUSTER DELSLOTSRANGE start-slot end-slot [start-slot end-slot ...]"""
+    """Unassign slot ranges in this node's view: CLUSTER DELSLOTSRANGE start end [...]."""
     return _give_up(cluster, _slot_ranges("delslotsrange", arguments))
 
 
 def flushslots(cluster: Cluster) -> Reply:
-    """CLUSTER FLUSHSLOTS"""
+    """Unassign all slots of this node, which must have no keys: CLUSTER FLUSHSLOTS."""
     if cluster.server.slots_with_keys():
         raise Error("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.")
     cluster.assign(cluster.myself.slots, None)
@@ -121,7 +121,7 @@ def flushslots(cluster: Cluster) -> Reply:
 
 
 def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes) -> Reply:
-    """CLUSTER SETSLOT slot IMPORTING|MIGRATING|NODE node-id, or STABLE"""
+    """Open, close or assign a slot: CLUSTER SETSLOT slot IMPORTING|MIGRATING|NODE id, or STABLE."""
     if cluster.myself.is_replica:
         raise Error("ERR Please use SETSLOT only with masters.")
     slot, word = slot_number(slot_text), action.upper()
@@ -136,7 +136,7 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
         cluster.importing.pop(slot, None)
     elif word == b"MIGRATING" and len(arguments) == 1:
         cluster.migrating[slot] = _other_end(cluster, slot, arguments[0], is_ours=True)
-        # If a power cut took this mark, clients would write anew the keys that have left.
+        # If a power failure lost this mark, clients would recreate the keys that have left.
         cluster.save(is_urgent=cluster.server.count_keys(slot) > 0)
     elif word == b"IMPORTING" and len(arguments) == 1:
         cluster.importing[slot] = _other_end(cluster, slot, arguments[0], is_ours=False)
@@ -145,7 +145,7 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
     else:
         raise Error("ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP")
     cluster.reroute()
-    heartbeats.announce(cluster, cluster.replicas(cluster.myself))  # they may have to go on
+    heartbeats.announce(cluster, cluster.replicas(cluster.myself))  # they inherit open slots
     return OK
 
 
@@ -165,7 +165,7 @@ def _primary(node: Node) -> Node:
 
 
 def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
-    """SETSLOT NODE: finish a move, or give it up."""
+    """Assign a slot to ``owner``, which completes or aborts a migration: SETSLOT NODE."""
     myself, was_mine = cluster.myself, bool(cluster.myself.slots >> slot & 1)
     if was_mine and owner is not myself and cluster.server.count_keys(slot):
         raise Error(
@@ -197,16 +197,16 @@ def _require_free_epoch(cluster: Cluster) -> None:
 
 
 def bumpepoch(cluster: Cluster) -> Reply:
-    """CLUSTER BUMPEPOCH"""
+    """Take a new config epoch without a vote, unless ours is the largest: CLUSTER BUMPEPOCH."""
     _require_free_epoch(cluster)
     word = "BUMPED" if epochs.bump(cluster) else "STILL"
     return Simple(f"{word} {cluster.myself.config_epoch}".encode())
 
 
 def set_config_epoch(cluster: Cluster, text: bytes) -> Reply:
-    """CLUSTER SET-CONFIG-EPOCH config-epoch"""
+    """Set the config epoch of a new node: CLUSTER SET-CONFIG-EPOCH config-epoch."""
     epoch = integer(text)
-    if not 0 <= epoch < EPOCH_END // 2:  # leave room to count on
+    if not 0 <= epoch < EPOCH_END // 2:  # leave headroom for later increments
         raise Error(f"ERR Invalid config epoch specified: {epoch}")
     if len(cluster.nodes) > 1:
         raise Error(
@@ -222,7 +222,7 @@ def set_config_epoch(cluster: Cluster, text: bytes) -> Reply:
 
 
 def saveconfig(cluster: Cluster) -> Reply:
-    """CLUSTER SAVECONFIG"""
+    """Schedule a synced write of ``nodes.conf``: CLUSTER SAVECONFIG."""
     cluster.save(is_urgent=True)
     return OK
 
@@ -233,7 +233,7 @@ def saveconfig(cluster: Cluster) -> Reply:
 def meet(
     cluster: Cluster, host: bytes, port_text: bytes, bus_port_text: bytes | None = None
 ) -> Reply:
-    """CLUSTER MEET ip port [cluster-bus-port]"""
+    """Start a handshake with another node: CLUSTER MEET ip port [cluster-bus-port]."""
     port = integer(port_text, f"ERR Invalid base port specified: {_shown(port_text)}")
     bus_port = port + members.BUS_PORT_OFFSET
     if bus_port_text is not None:
@@ -254,9 +254,9 @@ def _shown(text: bytes) -> str:
 
 
 def forget(cluster: Cluster, node_id: bytes) -> Reply:
-    """CLUSTER FORGET node-id
+    """Remove a node and ban its ID for a minute: CLUSTER FORGET node-id.
 
-    Others tell us whom they have forgotten, so it may have been done already.
+    Bans spread between nodes, so an ID that is already banned is not an error.
     """
     if members.is_forgotten(cluster, node_id.decode("latin-1")):
         return OK
@@ -271,7 +271,7 @@ def forget(cluster: Cluster, node_id: bytes) -> Reply:
 
 
 def kill_links(cluster: Cluster, direction: bytes, node_id: bytes) -> None:
-    """DEBUG CLUSTERLINK KILL TO|FROM|ALL node-id|ALL"""
+    """Close bus links: DEBUG CLUSTERLINK KILL TO|FROM|ALL node-id|ALL."""
     word = direction.upper()
     if word not in (b"TO", b"FROM", b"ALL"):
         raise Error(f"ERR Unknown direction {_shown(direction)}")
@@ -284,7 +284,7 @@ def kill_links(cluster: Cluster, direction: bytes, node_id: bytes) -> None:
 
 
 def replicate(cluster: Cluster, node_id: bytes) -> Reply:
-    """CLUSTER REPLICATE node-id"""
+    """Make this node a replica of a primary: CLUSTER REPLICATE node-id."""
     node, myself = find(cluster, node_id), cluster.myself
     if node is myself:
         raise Error("ERR Can't replicate myself")
@@ -300,7 +300,7 @@ def replicate(cluster: Cluster, node_id: bytes) -> Reply:
 
 
 def reset(cluster: Cluster, *arguments: bytes) -> Reply:
-    """CLUSTER RESET [HARD|SOFT]"""
+    """Leave the cluster, unless this is a primary with keys: CLUSTER RESET [HARD|SOFT]."""
     word = _option("RESET", arguments) or b"SOFT"
     if word not in (b"HARD", b"SOFT"):
         syntax_error()
@@ -311,7 +311,7 @@ def reset(cluster: Cluster, *arguments: bytes) -> Reply:
 
 
 def _option(command: str, arguments: tuple[bytes, ...]) -> bytes:
-    """The one word that may follow, in capitals."""
+    """Return a subcommand's single optional argument in upper case; empty if there is none."""
     if len(arguments) > 1:
         raise Error(
             f"ERR unknown subcommand or wrong number of arguments for '{command}'. "
@@ -324,7 +324,7 @@ def _option(command: str, arguments: tuple[bytes, ...]) -> bytes:
 
 
 def failover(cluster: Cluster, *arguments: bytes) -> Reply:
-    """CLUSTER FAILOVER [FORCE|TAKEOVER]"""
+    """Make this replica replace its primary: CLUSTER FAILOVER [FORCE|TAKEOVER]."""
     word = _option("FAILOVER", arguments)
     if word not in (b"", b"FORCE", b"TAKEOVER"):
         syntax_error()
@@ -343,7 +343,7 @@ def failover(cluster: Cluster, *arguments: bytes) -> Reply:
 
 
 def _take_over(cluster: Cluster) -> None:
-    """Be the primary without asking anybody: the majority is gone for good."""
+    """Become the primary with a new epoch and no election, for when no majority is left."""
     cluster.log("warning", "Taking over the master (user request).")
     epoch = epochs.largest(cluster) + 1
     epochs.adopt(cluster, epoch)

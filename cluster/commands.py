@@ -1,8 +1,8 @@
-"""The commands of a cluster node.
+"""The command table of a cluster node.
 
-They are those of any data node, whose table has the cluster's commands, too, and refuses them. Here
-the same entries get handlers that do what they say. Each is a function of ``changes.py`` or
-``status.py``; what it causes is carried out before its reply leaves.
+A standalone data node lists the cluster commands too, but rejects them. This module gives those
+entries working handlers, mostly the functions of ``changes.py`` and ``status.py``. The actions that
+a command causes are performed before its reply is sent.
 """
 
 from __future__ import annotations
@@ -57,11 +57,11 @@ _WITH_PORTS: Final[dict[str, Callable[..., Reply]]] = {
     "REPLICAS": status.replicas,
     "SLAVES": status.replicas,
 }
-"""These tell a client the ports for its kind of connection: with TLS or without."""
+"""The subcommands whose reply has TLS or plaintext ports, matching the client's connection."""
 
 
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-    """The commands of a cluster node, with counters of their own. Raises ValueError."""
+    """Build a cluster node's command table, with its own statistics. Raises ValueError."""
     modules = [importlib.import_module(name) for name in module_names()]
     table = Table.of(*modules, sys.modules[__name__], migration_commands)
     subcommands = table.entries["CLUSTER"].children
@@ -93,7 +93,7 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
 
 
 def _auth(as_user: Callable[..., Reply], ctx: ClusterContext, *credentials: bytes) -> Reply:
-    """AUTH, which other nodes use to open an internal connection."""
+    """Handle AUTH, including the login of another node's internal connection."""
     if len(credentials) != 2 or credentials[0] != internal.USER:
         return as_user(ctx, *credentials)
     if not internal.is_secret(ctx.node.service.cluster, credentials[1]):
@@ -107,7 +107,7 @@ def _auth(as_user: Callable[..., Reply], ctx: ClusterContext, *credentials: byte
     return OK
 
 
-# What would reach beyond the one database of a cluster, or beyond the slot of the keys
+# Commands that would access another database, or keys outside their slot
 
 
 def _sort_refusal(key: bytes, *options: bytes) -> str:
@@ -245,7 +245,7 @@ def readwrite(ctx: ClusterContext) -> Reply:
     return OK
 
 
-# Messages: the bus brings them to the other nodes, so replicas need not hear of them otherwise.
+# Pub/Sub. The bus carries the messages to other nodes, so they are not replicated.
 
 
 def publish(ctx: ClusterContext, channel: bytes, message: bytes) -> Reply:

@@ -1,10 +1,10 @@
-"""``nodes.conf``: what a node remembers of its cluster.
+"""``nodes.conf``: the cluster state that a node keeps across restarts.
 
     id host:port@busport,hostname,more flags primary ping pong epoch link slots
     vars currentEpoch 7 lastVoteEpoch 6
 
-One line for each node, in the form of CLUSTER NODES but for the fields behind the host name. It is
-Redis' own file, so a node of one kind can go on with the file of the other. People do not edit it.
+There is one line per node, as in CLUSTER NODES, with extra fields after the host name. The format
+is that of Redis, so either server can start from the other's file. It is not meant to be edited.
 
 Votes, epochs and a slot handoff in progress must not be lost; the rest could be learned again.
 """
@@ -42,14 +42,14 @@ _FLAGS: Final = {
 
 
 class ConfigurationError(ValueError):
-    """The file cannot be used. The message says where and why."""
+    """``nodes.conf`` is invalid. The message says where and why."""
 
 
 # Writing
 
 
 def write(cluster: Cluster) -> str:
-    """The file as it should be now."""
+    """Return the text of ``nodes.conf`` for the current view."""
     lines = [describe(cluster, node, is_file=True) for node in cluster.nodes.values()]
     lines.append(f"vars currentEpoch {cluster.epoch} lastVoteEpoch {cluster.vote_epoch}")
     if cluster.promise is not None:
@@ -63,7 +63,7 @@ def write(cluster: Cluster) -> str:
 def describe(
     cluster: Cluster, contact: Contact, is_tls: bool = False, is_file: bool = False
 ) -> str:
-    """The line of a node, in this file, or in CLUSTER NODES for a client with or without TLS."""
+    """Return a node's line for CLUSTER NODES (with TLS ports if ``is_tls``), or for the file."""
     shift_ms = cluster.calendar_shift_ms()
     node = contact if isinstance(contact, Node) else None
     owes_ms, pong_ms = contact.owes_since_ms, node.pong_ms if node is not None else LONG_AGO
@@ -85,7 +85,7 @@ def describe(
 
 
 def flags(cluster: Cluster, contact: Contact) -> list[str]:
-    """The flags of a node, in words."""
+    """Return a node's flags as CLUSTER NODES shows them, such as ``["myself", "master"]``."""
     if isinstance(contact, Handshake):
         return ["handshake"]
     assert isinstance(contact, Node)
@@ -139,13 +139,13 @@ def _slots(cluster: Cluster, node: Node | None, is_file: bool) -> Iterator[str]:
 
 
 def read(cluster: Cluster, text: str) -> None:
-    """Take over what a file tells. Raises ConfigurationError.
+    """Load the text of ``nodes.conf`` into a new view (``clusterLoadConfig``).
 
-    For a cluster that knows nobody yet: the node gets its id from the file.
+    The node takes its ID from the file. Raises ConfigurationError.
     """
     # A file that was extended before a power cut can end with zero bytes.
     rows = [words for line in text.split("\n") if (words := line.partition("\0")[0].split())]
-    rows = [words for words in rows if "handshake" not in _flag_words(words)]  # its id is made up
+    rows = [words for words in rows if "handshake" not in _flag_words(words)]  # temporary IDs
     _find_myself(cluster, [words for words in rows if words[0] != "vars"])
     for words in rows:
         try:
@@ -178,7 +178,7 @@ def _number(text: str, largest: int) -> int:
 
 
 def _named(cluster: Cluster, node_id: str) -> Node:
-    """The node that a line refers to. As in Redis, one without a line is known by its id alone."""
+    """Return the node that a line refers to. As in Redis, an unknown ID creates a node."""
     if not messages.is_id(node_id):
         raise ValueError(node_id)
     if node_id not in cluster.nodes:
@@ -187,7 +187,7 @@ def _named(cluster: Cluster, node_id: str) -> Node:
 
 
 def _find_myself(cluster: Cluster, rows: list[list[str]]) -> None:
-    """Know all ids first: a line may name nodes that come later."""
+    """Create all nodes, including our own, first: a line may refer to a later one."""
     found = [words[0] for words in rows if "myself" in _flag_words(words)]
     if len(found) != 1:
         raise ConfigurationError("no node, or several, are marked 'myself'")
@@ -202,7 +202,7 @@ def _find_myself(cluster: Cluster, rows: list[list[str]]) -> None:
 
 def _read_node(cluster: Cluster, words: list[str]) -> None:
     node_id, address, flag_words, primary_id, ping, pong, epoch, _link, *rest = words
-    int(ping), int(pong)  # when that was says nothing any more
+    int(ping), int(pong)  # validated only: these times mean nothing after a restart
     node = cluster.nodes[node_id]
     _read_address(node, address, cluster.settings.tls_cluster)
     bits = sum(_FLAGS[word] for word in flag_words.split(","))
@@ -235,7 +235,10 @@ def _read_node(cluster: Cluster, words: list[str]) -> None:
 
 
 def _read_address(node: Node, text: str, is_tls: bool) -> None:
-    """The port before the ``@`` is of the kind that no field names. ``is_tls``: the bus has TLS."""
+    """Parse a node's address field. ``is_tls`` is the ``tls-cluster`` setting.
+
+    The port before the ``@`` is the TLS port if a ``tcp-port`` field follows, and vice versa.
+    """
     address, *fields = text.split(",")
     found = _ADDRESS.fullmatch(address)
     if found is None:
@@ -257,11 +260,11 @@ def _read_address(node: Node, text: str, is_tls: bool) -> None:
             node.port, node.other_port = _number(value, _PORT_MAX), node.port
 
 
-# The next run
+# Startup
 
 
 def resume(cluster: Cluster) -> None:
-    """Be what the file says."""
+    """Resume the saved role at startup: reconnect to our primary, and save the node ID."""
     myself = cluster.myself
     myself.shard_id = myself.shard_id or cluster.new_id()
     if cluster.settings.cluster_announce_ip:
@@ -274,10 +277,11 @@ def resume(cluster: Cluster) -> None:
 
 
 def check_data(cluster: Cluster) -> None:
-    """The data are loaded: see whose slots they belong to.
+    """Reconcile the loaded keys with the slot table (``verifyClusterConfigWithData``).
 
-    Keys in slots without an owner make us their owner. Those in slots of others may be left from a
-    move that was cut off: the slot counts as being imported, so that they can be found and moved.
+    A primary claims unassigned slots in which it has keys. Keys in another node's slot may be left
+    from an interrupted migration, so the slot is marked IMPORTING, which lets tools find and move
+    them.
     """
     myself = cluster.myself
     if myself.is_replica:

@@ -1,11 +1,11 @@
-"""CLUSTER WHY: what keeps a failover from starting or ending, and what the cluster would survive.
+"""CLUSTER WHY: what blocks a failover, and which failures the cluster would survive.
 
-The answers follow the conditions in the order in which the rules ask for them, and stop at the
-first that is not met. So they name the one thing that has to change. Nothing is decided here:
-reasons, instants and counts come from the functions that the rules themselves use.
+Each answer checks the conditions in the same order as the rules, and stops at the first that is not
+met, so it names the one thing that has to change. Nothing is decided here: reasons, deadlines and
+counts come from the functions that the rules use.
 
-``survives`` is the same arithmetic for a loss that has not happened yet: of one node, or of all
-nodes on a host.
+``survives`` applies the same arithmetic to a hypothetical loss of one node, or of all nodes on a
+host.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 
     from cluster.view import Cluster
 
-ELECTION_MS: Final = 50  # in a network where answers take a millisecond, and a disk that needs ten
+ELECTION_MS: Final = 50  # an estimate, for a round trip of 1 ms and an fsync of 10 ms
 
 
 def why(cluster: Cluster) -> dict[bytes, object]:
-    """Texts, or lists of texts, by topic."""
+    """Return the reply of CLUSTER WHY: a map from each topic to a line or a list of lines."""
     answers: dict[str, str | list[str]] = {
         "state": _state(cluster),
         "failover": _failover(cluster),
@@ -45,12 +45,12 @@ def why(cluster: Cluster) -> dict[bytes, object]:
 
 
 def name(node: Node) -> str:
-    """A node as people know it."""
+    """Return ``host:port`` for display, or "this node" if the node has no port recorded."""
     return f"{node.host}:{node.port}" if node.port else "this node"
 
 
 def seconds(duration_ms: int) -> str:
-    """A duration for people."""
+    """Format a duration for display, such as ``1.5 s``."""
     return f"{duration_ms / 1000:.1f} s"
 
 
@@ -85,7 +85,7 @@ def _failover(cluster: Cluster) -> str:
 
 
 def _expected(cluster: Cluster) -> str:
-    """How long a shard will be without a primary when that one is killed."""
+    """Describe how long a shard would be without a primary after a crash."""
     timeout_ms = cluster.node_timeout_ms
     return (
         f"about {seconds(timeout_ms + ELECTION_MS)} after a crash, most of it "
@@ -105,7 +105,7 @@ def _suspect(cluster: Cluster, node: Node) -> str:
 
 
 def _replicas(cluster: Cluster) -> list[str]:
-    """Who would take the place of our primary, the first at the top."""
+    """List the replicas that could replace our shard's primary, in election order."""
     nodes = [*election.siblings(cluster)]
     if cluster.myself.is_replica:
         nodes.append(cluster.myself)
@@ -121,7 +121,7 @@ def _replicas(cluster: Cluster) -> list[str]:
 
 
 def survives(cluster: Cluster, lost: Collection[Node]) -> str | None:
-    """What would not be served any more without these nodes; None if all would."""
+    """Describe what would be unavailable without the nodes ``lost``; None if nothing would."""
     voters = cluster.voters()
     living = [node for node in voters if node.health is Health.OK and node not in lost]
     orphans = [node for node in voters if node not in living]
@@ -145,7 +145,7 @@ def survives(cluster: Cluster, lost: Collection[Node]) -> str | None:
 
 
 def _losses(cluster: Cluster) -> list[str]:
-    """The nodes and hosts that must not be lost."""
+    """List the single nodes and hosts whose loss would cause an outage."""
     groups = {name(node): [node] for node in cluster.nodes.values()}
     hosts: dict[str, list[Node]] = {}
     for node in cluster.nodes.values():

@@ -1,16 +1,15 @@
-"""Asking others about suspects.
+"""Collecting failure reports quickly, so that PFAIL becomes FAIL within milliseconds.
 
-Suspicions travel with every PING and PONG, but the next regular one may be seconds away. So a voter
-that begins to suspect another voter pings some others at once, and they answer with suspicions of
-their own: the first eight healthy voters by id. Everybody asks the same ones, so in a large
-cluster, too, a few nodes soon know all suspicions. As long as there is no majority, the question is
-repeated after half the time that the matter has lasted. The replicas of the suspect ask as well:
-they are the ones who have to act. If nothing is decided after a tenth of a second, so do all other
-nodes: the voters may all be Redis' nodes, which do not ask.
+Failure reports travel in every PING and PONG, but the next regular one may be seconds away. So a
+voter that flags another voter PFAIL at once pings the *witnesses*, the first eight healthy voters
+by ID, whose PONGs carry their own reports. All nodes pick the same witnesses, so even in a large
+cluster a few nodes soon have all reports. The pings are repeated with backoff until there is a
+majority. The replicas of the suspected node ask too, since they have to act. After 100 ms so do all
+other nodes, because the voters may all be Redis nodes, which do not ask.
 
-Differs from Redis, whose nodes send suspicions with their next regular ping only. They
-understand ours all the same, and answer. But they begin to count at their next ping, not when the
-link breaks, and so suspect up to half a node timeout later. For so long the pauses stay short.
+Differs from Redis, whose nodes send failure reports only with their regular pings. They answer ours
+all the same. But their node timeout starts at their next ping, not when the link breaks, so they
+set PFAIL up to half a node timeout later. The backoff stays short for that long.
 """
 
 from __future__ import annotations
@@ -25,12 +24,12 @@ if TYPE_CHECKING:
     from cluster.view import Cluster
 
 WITNESSES: Final = 8
-PATIENCE_MS: Final = 100  # of those whom it does not concern
-PAUSE_BY_NODE_MS: Final = 10  # so a witness gets as many questions in a cluster of any size
+PATIENCE_MS: Final = 100  # the wait of nodes that are neither voters nor the suspect's replicas
+PAUSE_BY_NODE_MS: Final = 10  # per node, so that a witness' load is independent of cluster size
 
 
 def ask_about_suspects(cluster: Cluster) -> int:
-    """Ask others about suspects on whom much depends; returns when to do so again."""
+    """Ping the witnesses while a voter is flagged PFAIL. Return the next deadline."""
     myself, next_ms, is_due = cluster.myself, NEVER, False
     for suspect in cluster.suspects:
         if suspect.is_voter:
@@ -57,6 +56,6 @@ def _again_ms(cluster: Cluster, suspect: Node) -> int:
 
 
 def witnesses(cluster: Cluster) -> list[Node]:
-    """Whom to ask, and who will be asked by all others."""
+    """Return the nodes to ask for failure reports: the first healthy, connected voters by ID."""
     able = [node for node in cluster.voters() if node.health is Health.OK and node.is_connected]
     return sorted(able, key=lambda node: node.id)[:WITNESSES]

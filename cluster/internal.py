@@ -32,7 +32,7 @@ SECRET_BYTES: Final = 24
 
 
 def extensions_for(cluster: Cluster, node: Node) -> tuple[Extension, ...]:
-    """The ping extension with this node's secret; empty if the receiver is another server."""
+    """Return the ping extension with this node's secret; empty unless ``node`` runs pyredis."""
     # Differs from Redis: Valkey reads Redis' extension type as an address for clients, and would
     # publish the secret. So the type is our own, and only pyredis nodes receive it.
     if node.is_pyredis and cluster.secret:
@@ -41,7 +41,7 @@ def extensions_for(cluster: Cluster, node: Node) -> tuple[Extension, ...]:
 
 
 def login(node: Node) -> list[bytes]:
-    """The arguments of AUTH for a node: empty until its secret has arrived."""
+    """Return the AUTH arguments for connecting to ``node``; empty until its secret has arrived."""
     for each in node.extensions:
         if each.type == messages.SECRET:
             return [USER, each.data]
@@ -49,20 +49,23 @@ def login(node: Node) -> list[bytes]:
 
 
 def address(cluster: Cluster, node: Node) -> tuple[str, int, bool]:
-    """Host, port and use of TLS. A secret that came over TLS is not sent back in clear text."""
+    """Return ``(host, port, is_tls)`` for an internal connection to ``node``.
+
+    A secret that came over a TLS bus is never sent back in plaintext.
+    """
     is_tls = cluster.settings.tls_cluster or cluster.settings.tls_replication
     return node.host, redirects.client_port(cluster, node, is_tls), is_tls
 
 
 def is_secret(cluster: Cluster, password: bytes) -> bool:
-    """Whether a password is this node's secret. Takes constant time."""
+    """Return whether ``password`` is this node's secret, comparing in constant time."""
     import hmac
 
     return bool(cluster.secret) and hmac.compare_digest(password, cluster.secret)
 
 
 def permitted(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
-    """The gate of an internal connection: None for a command that it may run."""
+    """Return None if an internal connection may run this command, otherwise a NOPERM error."""
     # Differs from Redis, where the secret grants all commands, also CONFIG SET and ACL SETUSER.
     if entry.spec.name == "CLUSTER SYNCSLOTS" or "no_auth" in entry.spec.flags:
         return None
@@ -70,5 +73,5 @@ def permitted(engine: Engine, session: Session, entry: Entry, argv: list[bytes])
 
 
 def is_internal(session: Session) -> bool:
-    """Whether a session is an internal connection or the link to the primary."""
+    """Return whether a session is an internal connection or the link to the primary."""
     return session.user is None and not session.in_script

@@ -1,9 +1,11 @@
-"""Which keys are in which slot.
+"""The index of keys by hash slot.
 
-Every database can have an index of its keys (``pyredis/types/index.py``), which it tells of each
-key that comes or goes. In a cluster that index also sorts the keys by slot. It is built when
-somebody first asks for the keys of one slot, which costs O(n) once, and then kept in step, so a
-node whose slots never move pays nothing for it. ``slots_of`` and ``within`` can do without.
+A database can have an index of its keys (``pyredis/types/index.py``), which it updates for every
+key that is added or removed. In a cluster that index also groups the keys by slot. It is built in
+O(n) when the keys of a slot are first requested, and maintained from then on, so a node whose slots
+never move pays nothing for it. ``slots_of`` and ``within`` work without it.
+
+Differs from Redis, which always stores keys by slot.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class SlotIndex(KeyIndex):
-    """The index of all keys of a database, also by slot."""
+    """A database's key index that also groups the keys by hash slot."""
 
     __slots__ = ("by_slot",)
 
@@ -33,7 +35,7 @@ class SlotIndex(KeyIndex):
 
     @classmethod
     def grown_from(cls, index: KeyIndex) -> SlotIndex:
-        """The same index with slots: each key keeps its place, so no SCAN misses one."""
+        """Convert a plain key index, keeping each key's position so that no SCAN misses one."""
         found = cls()
         found.order, found.stale = index.order, index.stale
         found.place, found.numbers = index.place, index.numbers
@@ -53,42 +55,42 @@ class SlotIndex(KeyIndex):
             del self.by_slot[slot]
 
     def add(self, key: bytes) -> None:
-        """A key has come."""
+        """Add a new key to the index."""
         self._enter(key)
         super().add(key)
 
     def discard(self, key: bytes) -> None:
-        """A key has gone."""
+        """Remove a deleted key from the index."""
         self._leave(key)
         super().discard(key)
 
     def cut(self, place: int) -> None:
-        """An entry leaves the list: the key goes with it, unless it had gone before."""
+        """Remove the entry at position ``place``, and its key from its slot unless it is stale."""
         key = self.order[place]
         if key not in self.stale:
             self._leave(key)
         super().cut(place)
 
     def clear(self) -> None:
-        """All keys have gone."""
+        """Remove all keys from the index."""
         self.by_slot.clear()
         super().clear()
 
 
 def slots_of(db: Database) -> int:
-    """The slots that have keys. O(n) unless there is an index by slot."""
+    """Return the bitmap of the slots that have keys. O(n) without the slot index."""
     if isinstance(db.key_index, SlotIndex):
         return of(db.key_index.by_slot)
     return of({slot_of(key) for key in db.data})
 
 
 def may_have(db: Database, slots: int) -> bool:
-    """Whether there may be keys in some slots. O(slots); not exact without an index by slot."""
+    """Return whether ``slots`` may have keys: exact with the slot index, else always True."""
     return not isinstance(db.key_index, SlotIndex) or bool(slots_of(db) & slots)
 
 
 def within(db: Database, slots: int) -> list[bytes]:
-    """All keys of some slots. O(n) unless there is an index by slot."""
+    """Return all keys in ``slots``. O(n) without the slot index."""
     if isinstance(db.key_index, SlotIndex):
         by_slot = db.key_index.by_slot
         return [key for slot in by_slot if slots >> slot & 1 for key in by_slot[slot]]
@@ -96,17 +98,18 @@ def within(db: Database, slots: int) -> list[bytes]:
 
 
 def candidates(db: Database, slots: int) -> dict[bytes, None]:
-    """A new ordered set with all keys of some slots, and without an index by slot all others too.
+    """Return a new ordered set that contains at least the keys in ``slots``.
 
-    O(n), but no hash slot is calculated.
+    Without the slot index it contains all keys. That takes O(n), but computes no hash slot.
     """
     return dict.fromkeys(within(db, slots) if isinstance(db.key_index, SlotIndex) else db.data)
 
 
 def pages(db: Database, slots: int, size: int) -> Iterator[list[bytes]]:
-    """The keys of some slots as they are now, a few at a time. Some may have gone meanwhile.
+    """Yield the keys in ``slots``, at most ``size`` at a time. Some may be deleted by then.
 
-    A page takes O(size); the first one O(n) too, but without an index only to copy references.
+    A page takes O(size). The first one also takes O(n), without the slot index only to copy
+    references.
     """
     if isinstance(db.key_index, SlotIndex):
         by_slot = db.key_index.by_slot
@@ -121,18 +124,18 @@ def pages(db: Database, slots: int, size: int) -> Iterator[list[bytes]]:
 
 
 def count(db: Database, slot: int) -> int:
-    """How many keys a slot has."""
+    """Return the number of keys in ``slot``. Builds the slot index on first use."""
     return len(_index(db).by_slot.get(slot, ()))
 
 
 def count_within(db: Database, slots: int) -> int:
-    """How many keys some slots have. O(slots) once the index by slot exists."""
+    """Return the number of keys in ``slots``. O(slots) once the slot index exists."""
     by_slot = _index(db).by_slot
     return sum(len(by_slot.get(slot, ())) for slot in members(slots))
 
 
 def some(db: Database, slot: int, limit: int) -> list[bytes]:
-    """Keys of a slot, at most so many."""
+    """Return up to ``limit`` keys of ``slot``. Builds the slot index on first use."""
     return list(islice(_index(db).by_slot.get(slot, ()), limit))
 
 

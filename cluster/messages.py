@@ -1,8 +1,8 @@
-"""What nodes say to each other, as values. How it travels is another matter (``packets.py``).
+"""The messages of the cluster bus, as Python values. ``packets.py`` has their wire format.
 
-Every message begins with what its sender says of itself: a ``Profile``, which seldom changes, the
-*current epoch*, the largest number of an election that it knows of, and its replication offset. So
-each of them keeps the receiver informed, whatever it is about.
+Every message has a header that describes its sender: a ``Profile``, which rarely changes, its
+current epoch and its replication offset. So a message of any type updates the receiver's view of
+the sender.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 _ID: Final = re.compile(r"[0-9a-z]{40}")
-_WORD: Final = re.compile(r"[!-+\--~]*")  # printable ASCII but for the comma
+_WORD: Final = re.compile(r"[!-+\--~]*")  # printable ASCII without space and comma
 
 # Types. The names are those of the specification.
 PING: Final = 0
@@ -23,7 +23,7 @@ FAIL: Final = 3
 PUBLISH: Final = 4
 AUTH_REQUEST: Final = 5  # a replica asks for votes
 AUTH_ACK: Final = 6  # a vote
-UPDATE: Final = 7  # the slots of some node, for somebody who does not know them
+UPDATE: Final = 7  # a primary's slot claim, sent to a node whose view is outdated
 MFSTART: Final = 8  # a replica asks its primary to stop writing: a manual failover
 MODULE: Final = 9
 PUBLISHSHARD: Final = 10
@@ -31,7 +31,7 @@ TYPE_NAMES: Final = (
     *("ping", "pong", "meet", "fail", "publish", "auth-req", "auth-ack", "update", "mfstart"),
     *("module", "publishshard"),
 )
-"""What CLUSTER INFO calls them."""
+"""The names of the message types in CLUSTER INFO."""
 
 # Flags of a node.
 PRIMARY: Final = 1
@@ -44,7 +44,7 @@ NOADDR: Final = 64
 NOFAILOVER: Final = 512
 EXTENSIONS: Final = 1024
 
-# Marks of a packet.
+# Message flags (``mflags`` in Redis), called ``marks`` in this package.
 PAUSED: Final = 1  # the sender has stopped writing, so that its offset is final
 FORCEACK: Final = 2  # vote although the primary is alive
 EXT_DATA: Final = 4  # the sender understands extensions
@@ -55,27 +55,27 @@ HOSTNAME: Final = 0
 HUMAN_NAME: Final = 1
 FORGOTTEN: Final = 2
 SHARD_ID: Final = 3
-OPEN_SLOTS: Final = 0x7079  # of this project: see open_slots.py
-SECRET: Final = 0x707A  # of this project: see internal.py
+OPEN_SLOTS: Final = 0x7079  # pyredis only: see open_slots.py
+SECRET: Final = 0x707A  # pyredis only: see internal.py
 
 
 class Profile(NamedTuple):
-    """What a node says of itself in every packet."""
+    """The header fields that describe the sender: its ID, role, slot claim and address."""
 
     node_id: str
-    config_epoch: int  # a replica tells that of its primary
-    slots: int  # a replica tells those of its primary
+    config_epoch: int  # a replica sends that of its primary
+    slots: int  # a replica sends those of its primary
     primary_id: str  # empty for a primary
-    host: str  # empty if the other side is to look at the link
-    port: int  # for clients; the TLS port where nodes talk by TLS
-    other_port: int  # the one without TLS then; 0 if there is none
+    host: str  # empty: the receiver uses the peer address of the link
+    port: int  # the client port; the TLS port with tls-cluster
+    other_port: int  # the plaintext client port with tls-cluster, else the TLS port; 0 if none
     bus_port: int
     flags: int
     is_ok: bool  # the cluster's state as the node sees it
 
 
 class Gossip(NamedTuple):
-    """What a node says of another one. Texts are left in bytes: most are never looked at."""
+    """A gossip entry: the sender's view of another node. Strings are decoded only on demand."""
 
     raw_id: bytes
     ping_sent_s: int
@@ -88,48 +88,48 @@ class Gossip(NamedTuple):
 
     @property
     def host(self) -> str:
-        """The address."""
+        """The node's IP address, decoded."""
         return text(self.raw_host)
 
 
 gossip_of: Final[Callable[[tuple[object, ...]], Gossip]] = partial(tuple.__new__, Gossip)
-"""As ``Gossip._make``, without a call of Python code."""
+"""A faster ``Gossip._make``, which runs no Python code."""
 
 
 class Extension(NamedTuple):
-    """More about the sender: a type, and data in full units of 8 bytes."""
+    """A ping extension: optional data about the sender, padded to a multiple of 8 bytes."""
 
     type: int
     data: bytes
 
     @property
     def text(self) -> str:
-        """The data as a text."""
+        """The extension's data as a string, up to the first NUL byte."""
         return text(self.data)
 
 
 class Heartbeat(NamedTuple):
-    """PING, PONG and MEET."""
+    """The body of a PING, PONG or MEET message."""
 
     gossip: tuple[Gossip, ...] = ()
     extensions: tuple[Extension, ...] = ()
 
 
 class Failure(NamedTuple):
-    """FAIL: a majority has found this node failing."""
+    """The body of a FAIL message: the node that a majority of the voters cannot reach."""
 
     node_id: str
 
 
 class Publication(NamedTuple):
-    """PUBLISH and PUBLISHSHARD."""
+    """The body of a PUBLISH or PUBLISHSHARD message."""
 
     channel: bytes
     message: bytes
 
 
 class Update(NamedTuple):
-    """UPDATE: what a node owns, told by another."""
+    """The body of an UPDATE message: a primary's slot claim, relayed by another node."""
 
     node_id: str
     config_epoch: int
@@ -140,7 +140,7 @@ Body = Heartbeat | Failure | Publication | Update | None
 
 
 class Message(NamedTuple):
-    """A message. ``body`` is None where the type says it all, and for types that are not known."""
+    """A bus message. ``body`` is None for header-only types and for unknown types."""
 
     type: int
     profile: Profile
@@ -151,25 +151,25 @@ class Message(NamedTuple):
 
 
 def extension(kind: int, data: bytes) -> Extension:
-    """An extension with its data filled up with zeros."""
+    """Build a ping extension, padding ``data`` with zeros to a multiple of 8 bytes."""
     return Extension(kind, data + bytes(-len(data) % 8))
 
 
 def text_extension(kind: int, text: str) -> Extension:
-    """An extension that holds a text, which ends with a zero."""
+    """Build a ping extension that holds a NUL-terminated string."""
     return extension(kind, text.encode("latin-1") + b"\0")
 
 
 def is_word(found: str) -> bool:
-    """Whether a text can be in ``nodes.conf``, whose fields end with blanks and commas."""
+    """Return whether a string is safe in ``nodes.conf``: printable ASCII, no space or comma."""
     return _WORD.fullmatch(found) is not None
 
 
 def is_id(found: str) -> bool:
-    """Whether a text is the id of a node."""
+    """Return whether a string is a well-formed node ID."""
     return _ID.fullmatch(found) is not None
 
 
 def text(raw: bytes) -> str:
-    """What is before the first zero."""
+    """Decode a NUL-padded string field."""
     return raw.partition(b"\0")[0].decode("latin-1")

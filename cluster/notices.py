@@ -1,18 +1,17 @@
-"""Clients hear by themselves what has become of slots and primaries.
+"""Notifications that tell clients about failovers and moved slots.
 
-Who has said CLIENT MAINT_NOTIFICATIONS ON gets pushes:
+A RESP3 client that has sent CLIENT MAINT_NOTIFICATIONS ON receives these pushes:
 
-    FAILING_OVER seq seconds                  a replica is taking over here: writes wait so long
-    FAILED_OVER seq                           that is over, with or without success
-    SMIGRATED seq [[from, to, slots], ...]    slots have left this node: "host:port" both
-    MOVING seq seconds host:port              this node ends, and that one has taken its place
+    FAILING_OVER seq seconds                  a replica is taking over: writes pause this long
+    FAILED_OVER seq                           the failover has ended, successfully or not
+    SMIGRATED seq [[from, to, slots], ...]    slots have left this node; both are "host:port"
+    MOVING seq seconds host:port              this node is shutting down; that one replaces it
 
-The libraries then ask anew for the slots, instead of finding out by one MOVED after the other.
-Slots that are moved one by one are told of together, once a second at most.
+Client libraries then refresh their slot map without waiting for MOVED errors. Moved slots are
+reported in batches, at most once a second.
 
-Who has subscribed to ``+switch-master`` at any node hears of each replica that has taken the place
-of its primary, in the form in which Sentinels tell it. Where they have a name for the primary,
-there is the id of the shard:
+Subscribers of ``+switch-master`` on any node get a message for each failover, in Sentinel's format,
+with the shard ID in place of the primary's name:
 
     <shard id> <old host> <old port> <new host> <new port>
 """
@@ -40,24 +39,24 @@ PERIOD_MS: Final = 1000
 
 
 class Notices:
-    """What clients of one node are told."""
+    """The sender of one node's failover and slot notifications to its clients."""
 
     def __init__(self, engine: Engine, cluster: Cluster) -> None:
         self._engine, self._cluster = engine, cluster
-        self._slots = 0  # ours, as of the last look
-        self._lost = 0  # slots that clients do not know of yet
+        self._slots = 0  # our slots at the last call of look
+        self._lost = 0  # lost slots that have not been reported yet
         self._told_ms = -PERIOD_MS
         engine.cron_jobs.append(self._cron)
 
     def look(self) -> None:
-        """See which slots have left this node."""
+        """Record the slots that have left this node since the last call, and report them if due."""
         slots = self._cluster.myself.slots
         self._lost = (self._lost | self._slots) & ~slots
         self._slots = slots
         self._cron()
 
     def _cron(self) -> None:
-        """Tell of lost slots, unless that was done a moment ago."""
+        """Push SMIGRATED for the lost slots, at most once per ``PERIOD_MS``."""
         engine = self._engine
         if self._lost and engine.steady_ms - self._told_ms >= PERIOD_MS:
             lost, self._lost, self._told_ms = self._lost, 0, engine.steady_ms
@@ -75,7 +74,7 @@ class Notices:
         return f"{endpoint(self._cluster, node) or ''}:{port}".encode()
 
     def tell_end(self, successor: Node) -> None:
-        """This node has handed over, and is about to close all connections."""
+        """Push MOVING: ``successor`` has taken over, and this node is about to shut down."""
         self._push_all(b"MOVING", lambda session: [MOVE_S, self._place(session, successor)])
 
     def _push_all(self, name: bytes, words_for: Callable[[Session], list[Any]]) -> None:
@@ -86,5 +85,5 @@ class Notices:
                 engine.push(session, encode(PushReply([name, number, *words_for(session)]), True))
 
     def tell_switch(self, switch: Switched) -> None:
-        """A replica has taken the place of its primary."""
+        """Publish a failover on the ``+switch-master`` channel."""
         self._engine.pubsub.publish(CHANNEL, " ".join(map(str, switch)).encode())

@@ -1,14 +1,14 @@
-"""Slots on their way, and what becomes of them in a failover.
+"""Open slots (MIGRATING or IMPORTING), and how they survive a failover.
 
-While a slot moves, some of its keys are here and some there, and only the two primaries know that.
-If one of them dies, its replica would take the slot for an ordinary one: it would write keys anew
-that have gone, or know nothing of those that have come. So a primary informs its replicas which of
-its slots are open, with every heartbeat and at once after a change, and a replica that takes over
-goes on with them. The node at the other end notices who has all slots of the one that it knew.
-A source also tells each target which slots it is migrating there (``resume_imports``).
+While a slot is migrated key by key, its keys are split between two primaries, and only those two
+know it. If one fails, its replica would treat the slot as stable: it would recreate keys that have
+left, or ignore keys that have arrived. So a primary sends its open slots to its replicas, in every
+heartbeat and at once after a change, and a promoted replica inherits them. The node at the other
+end switches to the node that takes over all slots of its peer. A source also tells each target
+which slots it is migrating there (``resume_imports``).
 
-Differs from Redis, where a failover forgets the move, and ``redis-cli --cluster fix`` has to
-guess. Its nodes skip this information.
+Differs from Redis, where a failover forgets the migration, and ``redis-cli --cluster fix`` has to
+guess. Redis nodes skip this ping extension.
 """
 
 from __future__ import annotations
@@ -26,12 +26,15 @@ if TYPE_CHECKING:
     from cluster.nodes import Node
     from cluster.view import Cluster
 
-_ENTRY: Final = Struct(">H?x40s")  # the slot, whether it leaves, the node at the other end
-_TOLD_MAX: Final = 100  # operators move one after the other
+_ENTRY: Final = Struct(">H?x40s")  # the slot, whether it is MIGRATING, the peer's ID
+_TOLD_MAX: Final = 100  # tools migrate one slot at a time
 
 
 def tell(cluster: Cluster, receiver: Node) -> Extension | None:
-    """The open slots that concern a node: all for our replica, else those that migrate to it."""
+    """Return the open-slots ping extension for ``receiver``, or None if it would be empty.
+
+    Our replicas get all open slots; another node gets those that are migrating to it.
+    """
     moves = [(slot, True, node) for slot, node in cluster.migrating.items()]
     if receiver.primary is cluster.myself:
         moves += [(slot, False, node) for slot, node in cluster.importing.items()]
@@ -44,7 +47,7 @@ def tell(cluster: Cluster, receiver: Node) -> Extension | None:
 
 
 def _told_by(cluster: Cluster, node: Node) -> Iterator[tuple[int, bool, Node]]:
-    """The open slots in a node's last heartbeat: slot, whether it leaves, the other end."""
+    """Yield ``(slot, is_migrating, peer)`` for the open slots in a node's last heartbeat."""
     for told in node.extensions:
         if told.type == messages.OPEN_SLOTS:
             whole = len(told.data) // _ENTRY.size * _ENTRY.size
@@ -55,10 +58,10 @@ def _told_by(cluster: Cluster, node: Node) -> Iterator[tuple[int, bool, Node]]:
 
 
 def resume_imports(cluster: Cluster, source: Node, lost: int) -> None:
-    """Import again the slots that we have lost to a node that is still migrating them to us.
+    """Mark as importing again the ``lost`` slots that ``source`` is still migrating to us.
 
-    It has not heard that we had ended the move, and has taken a newer epoch for another reason.
-    The keys here are the only copy; its ASK redirections lead to them.
+    The source missed the end of the migration, and has taken a newer epoch for another reason. The
+    keys here are the only copy, and its ASK redirections lead to them.
     """
     for slot, leaves, target in _told_by(cluster, source):
         if leaves and target is cluster.myself and lost >> slot & 1:
@@ -68,7 +71,7 @@ def resume_imports(cluster: Cluster, source: Node, lost: int) -> None:
 
 
 def inherit(cluster: Cluster, primary: Node) -> None:
-    """Go on with the slots that this primary has named. We have taken its place."""
+    """Take over the open slots that ``primary`` last announced, after replacing it."""
     own = cluster.myself.slots
     for slot, leaves, other in _told_by(cluster, primary):
         if own >> slot & 1:
@@ -82,7 +85,7 @@ def inherit(cluster: Cluster, primary: Node) -> None:
 
 
 def replace(cluster: Cluster, old: Node, new: Node) -> None:
-    """Somebody has taken the place of the node at the other end."""
+    """Point our open slots at ``new``, which has replaced their peer ``old`` in a failover."""
     for moves in (cluster.migrating, cluster.importing):
         for slot in [slot for slot, node in moves.items() if node is old]:
             moves[slot] = new

@@ -1,24 +1,23 @@
-"""The cluster bus in bytes: packets to values, and back.
+"""The wire format of the cluster bus (``clusterMsg`` in Redis): encoding and decoding.
 
     0     signature "RCmb", total length (4)           )
-    8     version, port, type, count (2 each)          )  the moving part
+    8     version, port, type, count (2 each)          )  packed anew for each packet
     16    current epoch, config epoch, offset (8 each) )
-    40    node id (40), slots (2048), id of its primary (40), address (46)
+    40    node ID (40), slots (2048), ID of its primary (40), address (46)
     2214  number of extensions (2), unused (30)
-    2246  other port, bus port, flags (2 each), state (1), marks (3)
-    2256  what this type of packet is about
+    2246  other port, bus port, flags (2 each), state (1), message flags (3)
+    2256  the body, which depends on the type
 
-All numbers are big-endian; texts are filled up with zeros. So every packet begins with 2256 bytes
-in which the sender describes itself, and next to none of them differ from its last packet. That is
-what makes a packet cheap here: the description is a ``Profile``, equal bytes give the *same*
-object, and whoever judges it can tell by ``is`` that there is nothing new.
+Numbers are big-endian, and strings are padded with zeros. The 2256-byte header hardly changes from
+one packet of a sender to the next, so decoding is cached: equal bytes give the *same* ``Profile``
+object, and a receiver can test with ``is`` that nothing has changed.
 
-PING, PONG and MEET carry *gossip* about some other nodes, 104 bytes for each, and *extensions*,
-which tell their own length: those that a version does not know are skipped.
+PING, PONG and MEET carry gossip entries of 104 bytes each, followed by extensions. An extension
+includes its length, so unknown ones can be skipped.
 
-Valkey has a short header of 16 bytes for published messages. It is used only towards nodes that ask
-for it, which we do not; if one comes all the same, it is dropped like any packet that is not
-understood, and the link goes on.
+Valkey has a light header of 16 bytes for Pub/Sub messages, which it sends only to nodes that ask
+for it. We do not. If one arrives anyway, it is dropped like any unknown packet, and the link stays
+open.
 
 Source: the Redis cluster specification, and the packets of redis-server 7.0 and 8.6.
 """
@@ -61,7 +60,7 @@ SIGNATURE: Final = b"RCmb"
 VERSION: Final = 1
 HEADER_BYTES: Final = 2256
 LIGHT_HEADER_BYTES: Final = 16
-EPOCH_END: Final = 1 << 63  # nobody gets there by counting
+EPOCH_END: Final = 1 << 63  # an exclusive limit that incrementing never reaches
 PACKET_MAX_BYTES: Final = 1 << 30  # a published message may be large
 
 _LIGHT: Final = 0x8000
@@ -78,26 +77,26 @@ _PROFILES_MAX: Final = 2048
 
 
 class PacketError(ValueError):
-    """A packet cannot be used. The next one may be fine."""
+    """One packet is malformed or unsupported. It is skipped, and the link stays open."""
 
 
 class StreamError(ValueError):
-    """These are no packets: the link is of no use."""
+    """The byte stream cannot be split into packets, so the link must be closed."""
 
 
 # Packets in a stream
 
 
 class PacketReader:
-    """Cuts what comes by a link into packets."""
+    """An incremental parser that splits a link's byte stream into packets."""
 
     def __init__(self) -> None:
-        self._chunks: list[bytes] = []  # what has come of the next packet
+        self._chunks: list[bytes] = []  # the received part of the next packet
         self._size = 0
-        self._needed = LIGHT_HEADER_BYTES  # before that there is nothing to do
+        self._needed = LIGHT_HEADER_BYTES  # the bytes needed before parsing can continue
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        """Take some bytes; returns the packets that are complete. Raises StreamError."""
+        """Append ``data``, and yield the packets that are now complete. Raises StreamError."""
         self._chunks.append(data)
         self._size += len(data)
         if self._size < self._needed:
@@ -117,7 +116,7 @@ class PacketReader:
 
 
 def _length(data: bytes, start: int) -> int:
-    """The size of the packet that begins there."""
+    """Return the length of the packet at offset ``start``. Raises StreamError."""
     if not data.startswith(SIGNATURE, start):
         raise StreamError("no signature")
     length, kind = _LENGTH_AND_TYPE.unpack_from(data, start + 4)
@@ -131,7 +130,7 @@ def _length(data: bytes, start: int) -> int:
 
 
 def decode(data: bytes) -> Message:
-    """Take a packet apart. Raises PacketError."""
+    """Decode one complete packet. Raises PacketError."""
     if len(data) < HEADER_BYTES or data[12] & _LIGHT >> 8:
         raise PacketError("a short header")
     fields = _MOVING.unpack_from(data)
@@ -155,7 +154,7 @@ def decode(data: bytes) -> Message:
 
 @lru_cache(_PROFILES_MAX)
 def _profile(raw: bytes) -> Profile:
-    """The same profile for the same bytes."""
+    """Decode the sender's header fields. Cached, so equal bytes return one object."""
     port, config_epoch, node_id, slots, primary_id, *rest = _PROFILE.unpack(raw)
     host, other_port, bus_port, flags, state = rest
     if not (is_id(text(node_id)) and is_word(text(host))):
@@ -209,7 +208,7 @@ def _body(kind: int, data: bytes) -> Body:
     elif kind in (AUTH_REQUEST, AUTH_ACK, MFSTART) and size == 0:
         return None
     elif kind == MODULE or kind > PUBLISHSHARD:
-        return None  # nobody here can tell whether it is right
+        return None  # the length of a module message or unknown type cannot be checked
     raise PacketError(f"a packet of type {kind} with {size} bytes")
 
 
@@ -217,7 +216,7 @@ def _body(kind: int, data: bytes) -> Body:
 
 
 def encode(message: Message) -> bytes:
-    """The packet of a message."""
+    """Encode a message as a bus packet."""
     body, count, extensions = message.body, 0, 0
     tail: list[bytes] = []
     if type(body) is Heartbeat:

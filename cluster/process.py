@@ -1,4 +1,4 @@
-"""A cluster node as a process: a data node with a bus and a ``nodes.conf``."""
+"""The cluster node as a process: a data server with a bus listener and a ``nodes.conf``."""
 
 from __future__ import annotations
 
@@ -31,26 +31,26 @@ PAGE_BYTES = 4096
 
 
 def is_exposed(bus: Listener) -> bool:
-    """Whether other machines can connect there without a certificate."""
+    """Return whether other hosts can connect to this bus listener without TLS."""
     return not bus.tls and not ip_address(bus.sock.getsockname()[0]).is_loopback
 
 
 class InUseError(Exception):
-    """Another node has this file."""
+    """Another process has locked this ``nodes.conf``."""
 
 
 class NodesFile:
-    """``nodes.conf``: one process at a time has it, and it is replaced all or nothing.
+    """The ``nodes.conf`` file: locked by one process, and replaced atomically.
 
-    The lock is on the file itself. A new content is a new file, so that one is locked before it
-    takes the place of the old one. Only who has the lock writes, so its name can always be the
-    same: what a crash leaves behind is written over the next time.
+    The lock is on the file itself, so a replacement is locked before it is renamed over the old
+    file. Only the lock holder writes, so the temporary file has a fixed name, and one left by a
+    crash is overwritten the next time.
 
-    File systems are slow to let one file take the place of another, even if nobody waits for the
-    disk. So a text that only has to outlive the process is written into the old file, if it fits
-    into that file and into one page of memory: a power cut leaves the old text or the new one, on
-    disks whose sectors are as large. Empty lines fill the rest. The size must not change, because
-    it reaches the disk separately, and could cut off the last line, which holds the vote.
+    Renaming over a file is slow even without fsync. So a write that only has to survive a process
+    crash is done in place, if it fits into the old file and into one memory page. A power failure
+    then leaves the old or the new text, on disks whose sectors are that large. Empty lines pad the
+    text. The size must not change, because it reaches the disk separately and could cut off the
+    last line, which holds the vote.
     """
 
     def __init__(self, path: str) -> None:
@@ -73,12 +73,12 @@ class NodesFile:
                 self.fd = fd
                 with open(self.path, encoding="utf-8", errors="surrogateescape") as file:
                     return file.read()
-            os.close(fd)  # replaced while we looked
+            os.close(fd)  # the file was replaced between open and flock: try again
 
     def write(self, text: str, is_synced: bool = True) -> None:
-        """Another text; with ``is_synced`` safe on disk on return.
+        """Replace the file's contents. With ``is_synced`` they are durable on return.
 
-        Raises OSError: then the old one is still there.
+        Raises OSError, in which case the old contents remain.
         """
         data = text.encode("utf-8", "surrogateescape")
         size = os.fstat(self.fd).st_size
@@ -116,7 +116,7 @@ class NodesFile:
 
 
 class ClusterServer(DataServer):
-    """A data node of a cluster. Also its service's ``Shell``."""
+    """The server process of a cluster node. It also implements ``service.Shell``."""
 
     mode = "cluster"
 
@@ -131,15 +131,15 @@ class ClusterServer(DataServer):
 
     @staticmethod
     def table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-        """All commands of a data node, with those of the cluster at work."""
+        """Return the command table of a data node, with the cluster commands enabled."""
         return command_table(renamed)
 
     def make_node(self) -> ClusterNode:
-        """The data, and the node's part in the cluster."""
+        """Create the data node with its cluster service."""
         return ClusterNode(self.engine, self)
 
     def _open(self) -> bool:
-        """Take ``nodes.conf`` and listen; False if one cannot be done, which the log explains."""
+        """Lock and load ``nodes.conf``, and open all ports. Log and return False on failure."""
         return self._read_nodes() and super()._open() and self._open_bus()
 
     def _read_nodes(self) -> bool:
@@ -208,12 +208,12 @@ class ClusterServer(DataServer):
         return True
 
     def _keep_bus(self) -> None:
-        """Refuse another kind of bus: its port would change, and all links would be lost."""
+        """Reject a change of ``tls-cluster``: the bus port would change and drop all links."""
         if any(each.tls != self.config.tls_cluster for each in self._bus):
             raise ConfigError("The cluster bus is open: restart the node to change tls-cluster")
 
     def connect(self) -> None:
-        """A replica is one from the start: then it can go on with the history in its files."""
+        """Start as a replica if ``nodes.conf`` says so, to allow a partial resynchronization."""
         super().connect()
         primary = self.node.service.cluster.myself.primary
         if primary is not None and primary.host:
@@ -222,10 +222,10 @@ class ClusterServer(DataServer):
             )
 
     def ready(self) -> None:
-        """The data are there: take part.
+        """Join the cluster, now that the dataset is loaded.
 
-        Not before: who loads for longer than the node timeout gives way to a replica that can
-        serve.
+        The bus stays silent until then, so a primary that loads for longer than the node timeout is
+        replaced by a replica that can serve.
         """
         super().ready()
         self.server.batch(self.node.service.start)
@@ -238,13 +238,13 @@ class ClusterServer(DataServer):
     # The shell of the service
 
     def save(self, text: str, is_synced: bool) -> None:
-        """Write ``nodes.conf``; with ``is_synced`` safe on disk on return. Raises OSError."""
+        """Write ``nodes.conf``, and fsync it if ``is_synced``. Raises OSError."""
         self.file.write(text, is_synced)
 
     def unsent_bytes(self, link: int) -> int:
-        """What waits to be sent by a link."""
+        """Return the number of bytes in a bus link's send buffer."""
         return self._driver.unsent_bytes(link)
 
     def give_up(self, link: int, reason: str) -> None:
-        """End a link as if it had been lost."""
+        """Close a bus link, and report it to the state machine as ``Lost``."""
         self._driver.give_up(link, reason)

@@ -1,22 +1,22 @@
-"""Whether a command is served here, or where it belongs.
+"""Redirection: whether a command is served here, or which error sends the client elsewhere.
 
-The first line that fits decides:
+The first matching line decides:
 
-    no key in the command                            served
+    the command has no key                           served
     the slot has no owner                            CLUSTERDOWN Hash slot not served
     the keys are in different slots                  CROSSSLOT
     the cluster is down                              CLUSTERDOWN, unless such reads are allowed
-    the slot is moving, and MIGRATE moves it         served
-    it is leaving, and some of the keys have left    TRYAGAIN
-    it is leaving, and all of them have              ASK <slot> <where it goes>
-    it is coming, and ASKING was sent before         served; TRYAGAIN if one of several is missing
-    we are a replica of its owner, for READONLY      served
-    somebody else owns it                            MOVED <slot> <its owner>
+    the slot is open, and the command is MIGRATE     served
+    MIGRATING, and some of the keys are missing      TRYAGAIN
+    MIGRATING, and all of the keys are missing       ASK <slot> <target>
+    IMPORTING, and the client has sent ASKING        served; TRYAGAIN if one of several is missing
+    a READONLY read on a replica of the owner        served
+    another node owns the slot                       MOVED <slot> <owner>
 
-ASK is for this one command, MOVED for all that follow. A transaction is judged as one command with
-all of its keys.
+ASK redirects one command; MOVED tells the client to update its slot map. A transaction is checked
+as one command with all of its keys.
 
-``settled`` are the slots for which all this comes to *served*, whatever else is asked.
+Redis: ``getNodeByQuery``. Specification: "Redirection and resharding".
 """
 
 from __future__ import annotations
@@ -39,24 +39,24 @@ READS_ONLY: Final = "CLUSTERDOWN The cluster is down and only accepts read comma
 
 
 class Request(NamedTuple):
-    """What a command wants, as far as slots are concerned."""
+    """The properties of a command and its client that decide about redirection."""
 
     keys: Sequence[bytes]  # or sharded channels
     is_write: bool = False
     is_asking: bool = False  # ASKING was sent just before
     is_readonly: bool = False  # the client has sent READONLY
     is_migrate: bool = False
-    is_sharded: bool = False  # it is about channels: there is nothing to be missing
-    is_tls: bool = False  # the client wants the port for TLS
+    is_sharded: bool = False  # the keys are sharded channels, which cannot be missing
+    is_tls: bool = False  # redirections must name the TLS port
 
 
 def redirect(
     cluster: Cluster, request: Request, count_missing: Callable[[Sequence[bytes]], int]
 ) -> Error | None:
-    """The error that answers a request; None if it is served here.
+    """Return the redirection or error for a request, or None if it is served here.
 
-    ``count_missing`` returns how many of some keys do not exist here. It is called for moving slots
-    only.
+    ``count_missing`` returns how many of the given keys do not exist here. It is called only for
+    open slots.
     """
     keys, myself = request.keys, cluster.myself
     if not keys:
@@ -75,10 +75,14 @@ def redirect(
             return None
         missing = 0 if request.is_sharded else count_missing(keys)
         if target is not None and missing:
+            # A missing key may have moved already, and new keys must be created on the target. If
+            # only some are missing, neither node can run the command until the rest have moved.
             is_mixed = missing < len(keys)
             return Error(TRYAGAIN) if is_mixed else _point(cluster, "ASK", slot, target, request)
+        # ASKING shows that the source has sent the client here. Without it the key may still be on
+        # the source, and a write here would create a second copy.
         if is_coming and request.is_asking:
-            is_one = all(key == keys[0] for key in keys)  # which a transaction may name often
+            is_one = all(key == keys[0] for key in keys)  # a transaction may repeat one key
             return Error(TRYAGAIN) if missing and not is_one else None
     if owner is myself or _may_read(cluster, request, owner):
         return None
@@ -86,10 +90,10 @@ def redirect(
 
 
 def settled(cluster: Cluster, for_reads: bool = False) -> int:
-    """The slots in which any request is served that has all of its keys in one of them.
+    """Return the slots in which every single-slot request is served without further checks.
 
-    ``for_reads``: any that only reads, of a client that has sent READONLY. For each change of the
-    result there is a ``RoutesChanged``.
+    ``for_reads`` considers only reads of READONLY clients. Every change of the result is
+    accompanied by a ``RoutesChanged`` action.
     """
     myself = cluster.myself
     if not cluster.is_ok:
@@ -100,7 +104,7 @@ def settled(cluster: Cluster, for_reads: bool = False) -> int:
 
 
 def _refusal(cluster: Cluster, request: Request) -> str:
-    """Why a request has to wait until the cluster is ok."""
+    """Return the error for a request while the cluster is down; empty if it is allowed."""
     settings = cluster.settings
     if request.is_sharded:
         return "" if settings.cluster_allow_pubsubshard_when_down else DOWN
@@ -110,7 +114,7 @@ def _refusal(cluster: Cluster, request: Request) -> str:
 
 
 def _may_read(cluster: Cluster, request: Request, owner: Node) -> bool:
-    """Whether a replica serves this: reads for those who want them, and its shard's channels."""
+    """Return whether this replica serves the request: a READONLY read, or a sharded channel."""
     may_read = request.is_sharded or (request.is_readonly and not request.is_write)
     return may_read and cluster.myself.primary is owner
 
@@ -121,7 +125,10 @@ def _point(cluster: Cluster, word: str, slot: int, node: Node, request: Request)
 
 
 def endpoint(cluster: Cluster, node: Node) -> str | None:
-    """What clients are to connect to: an address or a name, None for the one they use already."""
+    """Return a node's IP address or host name, by ``cluster-preferred-endpoint-type``.
+
+    None (``unknown-endpoint``) tells a client to keep the host that it is connected to.
+    """
     kind = cluster.settings.cluster_preferred_endpoint_type
     if kind == "hostname":
         is_self = node is cluster.myself
@@ -130,7 +137,7 @@ def endpoint(cluster: Cluster, node: Node) -> str | None:
 
 
 def client_port(cluster: Cluster, node: Node, is_tls: bool) -> int:
-    """The port for clients of that kind; the other one if there is none."""
+    """Return a node's TLS or plaintext client port, or its only one."""
     port, other_port = (
         cluster.ports()[:2] if node is cluster.myself else (node.port, node.other_port)
     )
@@ -139,5 +146,5 @@ def client_port(cluster: Cluster, node: Node, is_tls: bool) -> int:
 
 
 def data_address(cluster: Cluster, node: Node) -> tuple[str, int]:
-    """Where a replica gets the data of a node: as a client, with TLS if tls-replication is set."""
+    """Return the host and port to replicate from ``node``, honoring ``tls-replication``."""
     return node.host, client_port(cluster, node, cluster.settings.tls_replication)

@@ -1,13 +1,12 @@
-"""Which requests are served here without a further look, many at once.
+"""The fast path of the slot check: accepts ordinary requests, whole pipelines at a time.
 
-``redirects.py`` decides about one request, by all that can matter. Yet nearly all requests are
-alike in that: they use keys of one slot, which is ours and is not on its way. ``Routes`` has a
-table of slots and lets these through. It refuses nothing: what it does not let through is
-judged one by one. It never changes. When slots do, there is another, and ``admission.py``
-gives it to all clients.
+``redirects.py`` checks one request against every rule. But nearly all requests use keys of a single
+slot that this node owns and is not migrating. ``Routes`` accepts those with a table lookup. It
+never rejects a request: the rest go through the full check. It is immutable; when slots change,
+``admission.py`` builds a new one for all clients.
 
-It is a *screen* for the cluster's gate (``pyredis/engine/gates.py``), so it knows requests as
-their clients have written them: by the name of the command it finds the places of the keys.
+As a fast-path filter (a *screen* in ``pyredis/engine/gates.py``), it sees requests before command
+lookup, and finds the key positions by the command name as the client spelled it.
 """
 
 from __future__ import annotations
@@ -29,8 +28,8 @@ if TYPE_CHECKING:
     from pyredis.specs.registry import Table
 
 Place = slice | int | Spec
-"""Where the keys are among the arguments: there; behind their number, which is there; or as the
-arguments say, which the spec tells.
+"""The position of a command's keys: a slice of the arguments, the index of its ``numkeys``
+argument, or the spec if the position depends on the other arguments.
 """
 
 NOWHERE: Final = slice(0, 0)
@@ -42,9 +41,9 @@ _DIGITS_MAX: Final = 9
 
 
 def key_places(table: Table, reads_only: bool = False) -> dict[bytes, Place]:
-    """The places of the keys of all commands, or of those that cannot write, by their names.
+    """Return the key positions of the commands that can take the fast path, by command name.
 
-    As clients write them: all capitals, or all small.
+    Each name is listed in upper and in lower case. ``reads_only`` omits commands that can write.
     """
     return {
         spelling: place
@@ -58,9 +57,9 @@ def key_places(table: Table, reads_only: bool = False) -> dict[bytes, Place]:
 
 
 def _shared_tag(keys: Sequence[bytes]) -> bytes:
-    """The hash tag with which all keys begin; empty if there is none. No key may contain CRLF.
+    """Return the hash tag that all keys begin with; empty if none. No key may contain CRLF.
 
-    One search finds that much faster than their CRCs would show that they are in one slot.
+    One substring search is much faster than computing the CRC of each key.
     """
     head, brace, _ = keys[0].partition(b"}")
     if brace and head[:1] == b"{" and CRLF.join(keys).count(CRLF + head + brace) == len(keys) - 1:
@@ -82,9 +81,9 @@ def _place(spec: Spec) -> Place:
     return slice(first - 1, last if last >= 0 else last + 1 or None, step)
 
 
-@lru_cache(8)  # routes are made anew far more often than slots change
+@lru_cache(8)  # routes are rebuilt far more often than slots change
 def _by_crc(slots: int) -> list[bool]:
-    """For each CRC16 of a key, whether its slot is one of these: the CRC modulo their number."""
+    """Return a table that tells for each CRC16 value whether its slot is in ``slots``."""
     served = [False] * SLOTS
     for first, last in ranges(slots):
         served[first : last + 1] = [True] * (last + 1 - first)
@@ -92,7 +91,7 @@ def _by_crc(slots: int) -> list[bool]:
 
 
 class Routes:
-    """The slots that a kind of clients may use here whatever the keys. Never changes."""
+    """An immutable fast-path filter that accepts requests whose keys are in one of ``slots``."""
 
     __slots__ = ("_is_served", "_places", "gates")
 
@@ -104,7 +103,7 @@ class Routes:
         self._is_served = _by_crc(slots).__getitem__
 
     def serves(self, keys: Sequence[bytes]) -> bool:
-        """Whether these keys, used by one request, are in one slot that is served."""
+        """Return whether the keys of one request are all in the same slot, and it is served."""
         if len(keys) == 1:
             return self._is_served(slot_of(keys[0]))
         if _CR not in b"".join(keys) and (tag := _shared_tag(keys)):
@@ -113,7 +112,7 @@ class Routes:
         return len(slots) == 1 and self._is_served(*slots)
 
     def passes(self, name: bytes, arguments: Sequence[bytes]) -> bool:
-        """Whether a request is served."""
+        """Return whether a request can skip the full check."""
         place = self._places.get(name)
         if place is None:
             return False
@@ -130,7 +129,10 @@ class Routes:
         return self.serves(keys) if keys else place is NOWHERE  # a script may use any
 
     def passes_all(self, name: bytes, columns: Sequence[Sequence[bytes]], data: bytes) -> bool:
-        """Whether all of many requests are: all first arguments, all second ones ..."""
+        """Return whether a batch of requests for one command can all skip the full check.
+
+        ``columns[i]`` holds argument ``i`` of every request, and ``data`` is the raw input.
+        """
         place = self._places.get(name)
         if type(place) is not slice:
             return False
@@ -154,7 +156,11 @@ class Routes:
         return all(map(self.serves, zip(*keys, strict=True)))
 
     def reach(self, parts: list[bytes], at: int, end: int) -> int:
-        """How far the requests are served that begin at ``at``, in input split at line ends."""
+        """Return the index of the first request in ``parts[at:end]`` that needs the full check.
+
+        ``parts`` is the client's input, split at CRLF. If all pass, the result is the index after
+        them.
+        """
         places, is_served = self._places, self._is_served
         try:
             while at < end:
@@ -172,5 +178,5 @@ class Routes:
                         break
                 at = after
         except LookupError:
-            pass  # what comes here is cut or odd
+            pass  # an incomplete or unusual request: leave it to the full check
         return at

@@ -1,14 +1,14 @@
-"""A data node in a cluster: hands events to the machine, carries its actions out.
+"""The glue between a data node and the cluster state machine: events in, actions performed.
 
-    links     -->  ``deliver``                          -->  Sends, Connects ... after the batch
-    time      -->  ``deliver(Tick())`` when the machine's deadline has come: before a batch, so that
-                   no client is served who must not be, and behind it
-    commands  -->  ``commands.py`` calls the machine, then ``finish``
-    keys      -->  ``admission.py``, before commands run
+    links     -->  ``deliver``; the resulting Send, Connect and Close actions run after the batch
+    time      -->  ``deliver(Tick())`` once the deadline has passed: before a batch, so that no
+                   client is served from an outdated view, and after it
+    commands  -->  ``commands.py`` calls the state machine, then ``finish``
+    keys      -->  ``admission.py`` checks them before a command runs
 
-The order of the actions is kept. ``nodes.conf`` is written at most once for a batch, at its end,
-before any packet or reply leaves. If the write fails, the node continues, grants no votes, and
-retries later.
+Actions are performed in order. ``nodes.conf`` is written at most once per batch, at its end, before
+any packet or reply is sent. If the write fails, the node continues, grants no votes, and retries
+later.
 """
 
 from __future__ import annotations
@@ -67,20 +67,20 @@ SETTINGS: Final = tuple(
 
 
 class Shell(Protocol):
-    """What lies outside of the node."""
+    """The I/O that the cluster service needs from its process, or from the simulator."""
 
     def save(self, text: str, is_synced: bool) -> None:
-        """Write ``nodes.conf``; with ``is_synced`` safe on disk on return. Raises OSError."""
+        """Write ``nodes.conf``, and fsync it if ``is_synced``. Raises OSError."""
 
     def unsent_bytes(self, link: int) -> int:
-        """What waits to be sent by a link."""
+        """Return the number of bytes in a bus link's send buffer."""
 
     def give_up(self, link: int, reason: str) -> None:
-        """End a link as if it had been lost."""
+        """Close a bus link, and report it to the state machine as ``Lost``."""
 
 
 class Service(MachinePart):
-    """The cluster's part of one node. Also the machine's ``Server``."""
+    """The cluster component of a data node. It also implements ``view.Server``."""
 
     def __init__(self, node: ClusterNode, shell: Shell) -> None:
         super().__init__(node.engine)
@@ -93,9 +93,9 @@ class Service(MachinePart):
         self.migration = Migration(self)
         self.notices = Notices(self.engine, self.cluster)
         self.save_error = ""  # why the last attempt to write nodes.conf has failed
-        self._is_complete = False  # for a replica: its data have been those of its primary
-        self._shard_id = ""  # whose data these are
-        self._followed_ms = -1  # since when their primary is ours
+        self._is_complete = False  # on a replica: it has synchronized with its shard at some time
+        self._shard_id = ""  # the shard that the dataset belongs to
+        self._followed_ms = -1  # when this node became a replica in that shard
         self._is_started = False
         engine = self.engine
         engine.set_gate(Place.REDIRECT, self.admission.judge, True)
@@ -106,10 +106,10 @@ class Service(MachinePart):
         engine.replaced.append(self._data_replaced)
         engine.config.subscribe(SETTINGS, self._settings_changed)
 
-    # Life
+    # Lifecycle
 
     def start(self) -> None:
-        """The data are there, and so are the links: take part."""
+        """Join the cluster. Called once the dataset is loaded and links can be opened."""
         engine = self.engine
         self._is_started = True
         self.cluster.secret = engine.random_bytes(internal.SECRET_BYTES)
@@ -126,18 +126,18 @@ class Service(MachinePart):
         self._carry_out([*actions, *self.machine.finish()])
 
     def deliver(self, event: Event) -> None:
-        """Something has happened."""
+        """Pass a link event or a tick to the state machine, and perform its actions."""
         if isinstance(event, Connected) and event.link < 0:
             assert event.address is not None
             event = Accepted(event.link, event.address)
         self._carry_out(self.machine.step(self.engine.steady_ms, event))
 
     def deadline(self) -> int | None:
-        """When the machine wants the next ``Tick``: found whenever it has done something."""
+        """Return when the next ``Tick`` is due, as cached after the state machine's last step."""
         return self._due_ms
 
     def _settings_changed(self) -> None:
-        """What we say of ourselves, or when rules apply, may be another."""
+        """Rerun the rules after CONFIG SET, which may have changed our header or a timeout."""
         if self._is_started:
             myself = self.cluster.myself
             myself.host = self.engine.config.cluster_announce_ip or myself.host
@@ -145,12 +145,12 @@ class Service(MachinePart):
             self.finish()
 
     def _end(self) -> None:
-        """This node ends: write now what could have waited."""
+        """Write any pending change of ``nodes.conf`` at shutdown."""
         if self._is_started and min(self.cluster.save_at_ms, self.cluster.sync_at_ms) != NEVER:
             self._save(Persist(configuration.write(self.cluster)))
 
     def finish(self) -> None:
-        """Do what has come of a command; while the data load, that waits for the start."""
+        """Perform the actions that a command has caused. Before ``start`` they stay queued."""
         if self._is_started:
             self._carry_out(self.machine.finish())
 
@@ -161,14 +161,14 @@ class Service(MachinePart):
             self._due_ms = self.machine.deadline()
 
     def _limit_links(self) -> None:
-        """End links by which too much waits to be sent: the other side does not read."""
+        """Close the links whose send buffer exceeds ``cluster-link-sendbuf-limit``."""
         limit = self.engine.config.cluster_link_sendbuf_limit
         if limit:
             for number in list(self.cluster.bus.links):
                 if self.shell.unsent_bytes(number) > limit:
                     self.shell.give_up(number, OVERFLOW)
 
-    # What the machine asks for
+    # Actions
 
     def _carry_out(self, actions: list[Action]) -> None:
         if DropKeys in map(type, actions) and self.engine.role == "master":
@@ -182,9 +182,10 @@ class Service(MachinePart):
         self._due_ms = self.machine.deadline()
 
     def _foresee(self, actions: list[Action]) -> list[Action]:
-        """Note whose keys are to go before ``nodes.conf`` tells that others have the slots.
+        """Perform the ``DropKeys`` actions first, and return the other actions.
 
-        Else a node that dies in between would not know later what these keys are.
+        The slots to trim must be on disk before ``nodes.conf`` assigns them to others. Otherwise a
+        node that crashes in between could not tell that these keys are stale.
         """
         for action in actions:
             if type(action) is DropKeys:
@@ -227,7 +228,7 @@ class Service(MachinePart):
             replication.rest("the address of the primary is not known")
 
     def _data_replaced(self) -> None:
-        """A full sync, or DEBUG on a primary, has loaded other data, with other marks."""
+        """Cancel migrations and reset the slots to trim: a full sync or DEBUG replaced the data."""
         self.migration.cancel(None)
         self._leave_trimming()
         if not self.cluster.myself.is_replica:
@@ -265,13 +266,13 @@ class Service(MachinePart):
         publish(action.channel, action.message)
 
     def hold(self, slots: int) -> None:
-        """Let writes to these slots of ours wait, and no others."""
+        """Pause writes to exactly these slots, for a handoff; 0 ends the pause."""
         is_over = bool(self.cluster.held & ~slots)
         self.cluster.held = slots
         self.admission.update()
         if is_over:
             self.engine.serving.pause_lifted = True
-            self.cluster.changed()  # claims and collisions that were put off are judged again
+            self.cluster.changed()  # re-evaluate postponed claims and epoch collisions
             handover.resume(self.cluster)
             self.finish()
 
@@ -288,7 +289,7 @@ class Service(MachinePart):
             engine.close_unit()
 
     def _reroute(self, action: RoutesChanged) -> None:
-        """Send away who waits for, or listens to, what is served elsewhere now."""
+        """Update routing; redirect blocked clients and unsubscribe sharded channels that moved."""
         engine = self.engine
         cluster = self.cluster
         self.trimmer.keep(cluster.myself.slots | of(cluster.importing))
@@ -309,14 +310,14 @@ class Service(MachinePart):
                 engine.push(session, encode(message, session.resp3))
                 engine.refresh(session)
 
-    # What the machine asks
+    # Queries of the state machine (``view.Server``)
 
     def calendar_ms(self) -> int:
-        """Unix time."""
+        """Return the wall clock as Unix time in milliseconds."""
         return self.engine.now_ms
 
     def offset(self) -> int:
-        """The replication offset; 0 for a replica that is loading or has no complete copy yet.
+        """Return the replication offset; 0 on a replica that is loading or has never synchronized.
 
         Nodes leave a replica with offset 0 out of CLUSTER SLOTS, so clients do not read from it.
         """
@@ -325,9 +326,9 @@ class Service(MachinePart):
         return replication.history.offset if self._has_copy() and not is_loading else 0
 
     def _has_copy(self) -> bool:
-        """Whether the data are those of our shard, as of some time.
+        """Return whether the dataset is a complete, possibly outdated, copy of our shard's data.
 
-        The link may have come and gone since anybody asked.
+        The replication link may have come up and gone down again since the last call.
         """
         replication = self.node.replication
         lost_ms = replication.replica.down_since_ms
@@ -336,7 +337,7 @@ class Service(MachinePart):
         return self._is_complete or replication.address is None
 
     def silence_ms(self) -> int:
-        """For how long our primary has said nothing; very long if it never has in this run."""
+        """Return the time since the last contact with our primary; ``LONG_MS`` if none."""
         replica = self.node.replication.replica
         if not self._has_copy():
             return LONG_MS
@@ -344,31 +345,31 @@ class Service(MachinePart):
         return LONG_MS if since_ms is None else self.engine.steady_ms - since_ms
 
     def is_loading(self) -> bool:
-        """Whether the data are on their way into memory."""
+        """Return whether the dataset is still being loaded."""
         return self.engine.loading
 
     def slots_with_keys(self) -> int:
-        """The slots that have a key here."""
+        """Return the bitmap of the slots that have visible keys on this node."""
         return keys.slots_of(self.engine.ks.dbs[0]) & ~self.trimmer.void
 
     def count_keys(self, slot: int) -> int:
-        """How many keys a slot has."""
+        """Return the number of keys in ``slot``; 0 if its keys are hidden."""
         db = self.engine.ks.dbs[0]
         if not db.data or self.trimmer.void >> slot & 1:  # an empty node builds no index
             return 0
         return keys.count(db, slot)
 
     def slots_in_migration(self) -> int:
-        """The slots that CLUSTER MIGRATION is moving, from here or to here."""
+        """Return the bitmap of the slots that CLUSTER MIGRATION is moving from or to this node."""
         return self.migration.tasks.slots
 
     def keys_in_slot(self, slot: int, count: int) -> list[bytes]:
-        """Some keys of a slot."""
+        """Return up to ``count`` keys of ``slot``; none if its keys are hidden."""
         is_gone = self.trimmer.void >> slot & 1
         return [] if is_gone else keys.some(self.engine.ks.dbs[0], slot, count)
 
     def send_buffer(self, link: int) -> tuple[int, int]:
-        """What waits to be sent by a link: no more is allocated than that."""
+        """Return the allocated and used bytes of a link's send buffer, which are equal here."""
         unsent = self.shell.unsent_bytes(link)
         return unsent, unsent
 
@@ -389,7 +390,7 @@ _JOBS: Final[dict[type, Callable[..., None]]] = {
 
 
 class ClusterNode(DataNode):
-    """A data node with its part in a cluster."""
+    """A data node in cluster mode."""
 
     def __init__(self, engine: Engine, shell: Shell) -> None:
         super().__init__(engine)
@@ -400,7 +401,7 @@ class ClusterNode(DataNode):
         self.replication.primary.may_full_sync = self._may_full_sync
 
     def _may_full_sync(self, has_history: bool) -> str | None:
-        """None if a replica may copy this node, else the error to reply."""
+        """Return None if a replica may start a full synchronization, otherwise the error text."""
         cluster = self.service.cluster
         if len(cluster.nodes) == 1 and not cluster.myself.slots:
             # Differs from Redis, where a primary that returns with an erased disk empties the
@@ -409,7 +410,7 @@ class ClusterNode(DataNode):
         return self.replication.guard.may_full_sync(has_history)
 
     def bus_buffers(self) -> list[int]:
-        """The bytes that wait to be sent, for each link of the bus."""
+        """Return the size of each bus link's send buffer, in bytes."""
         return [self.service.shell.unsent_bytes(link) for link in self.service.cluster.bus.links]
 
     def flush(self) -> None:
@@ -428,7 +429,7 @@ class ClusterNode(DataNode):
 
 
 class ClusterContext(DataContext):
-    """What the handlers of the cluster's commands see."""
+    """The context of command handlers in cluster mode, whose ``node`` is a ``ClusterNode``."""
 
     __slots__ = ()
 

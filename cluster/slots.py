@@ -1,16 +1,16 @@
 """Keys, hash slots, and sets of hash slots.
 
-Every key belongs to one of 16384 slots: the CRC16 of its name, cut to 14 bits. If the name has a
-*hash tag*, text between the first ``{`` and the next ``}``, only that text counts, so keys that are
-used together can be kept together:
+Every key belongs to one of 16384 slots: the CRC16 of its name, modulo 16384. If the name has a
+*hash tag*, text between the first ``{`` and the next ``}``, only that text is hashed, so keys that
+are used together can be kept in one slot:
 
     user:1000          1649
     {user:1000}:name   1649
-    {}user:1000        the whole name counts, since the tag is empty
+    {}user:1000        the whole name is hashed, since the tag is empty
 
-A set of slots is an ``int`` whose bit n stands for slot n. What the algorithms do with slots is
-then what one writes on paper: ``claimed & ~owned`` are those that are claimed and not owned. On the
-bus the same bits travel in 2048 bytes, the lowest first.
+A set of slots is a bitmap: an ``int`` whose bit n stands for slot n. Set operations are bit
+operations, so ``claimed & ~owned`` are the slots that are claimed and not owned. On the bus the
+bitmap takes 2048 bytes, lowest slot first.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ BITMAP_BYTES: Final = SLOTS // 8
 
 
 def slot_of(key: bytes) -> int:
-    """The slot of a key."""
+    """Return the hash slot of a key, honoring its hash tag (``keyHashSlot``)."""
     start = key.find(b"{")
     if start >= 0:
         end = key.find(b"}", start + 1)
@@ -40,7 +40,7 @@ def slot_of(key: bytes) -> int:
 
 
 def slot_of_pattern(pattern: bytes) -> int | None:
-    """The slot of all keys that a glob pattern matches; None if they may be in several."""
+    """Return the slot of all keys that match a glob pattern; None if they may be in several."""
     fixed = re.split(rb"[*?\[\\]", pattern, maxsplit=1)[0]
     tag, brace, _ = fixed.partition(b"{")[2].partition(b"}")
     return slot_of(fixed) if fixed == pattern or (tag and brace) else None
@@ -48,23 +48,23 @@ def slot_of_pattern(pattern: bytes) -> int | None:
 
 @cache
 def tag_of(slot: int) -> bytes:
-    """A short hash tag that puts a key into a slot. Takes some ten thousand tries, once."""
+    """Return a short hash tag that maps to ``slot``. The first call searches by brute force."""
     return next(tag for number in count() if slot_of(tag := b"%d" % number) == slot)
 
 
 def span(first: int, last: int) -> int:
-    """The slots from ``first`` to ``last``, both included."""
+    """Return the bitmap of the slots from ``first`` to ``last``, inclusive."""
     return (2 << last) - (1 << first)
 
 
 def members(slots: int) -> Iterator[int]:
-    """The slots of a set, in ascending order."""
+    """Yield the slot numbers in a bitmap, in ascending order."""
     for first, last in ranges(slots):
         yield from range(first, last + 1)
 
 
 def ranges(slots: int) -> Iterator[tuple[int, int]]:
-    """The slots of a set as runs without gaps: the first and the last of each. O(runs)."""
+    """Yield ``(first, last)`` for each run of consecutive slots in a bitmap. O(runs)."""
     # Searching a string avoids shifting a 2 KB integer once for each run.
     bits = f"0{slots:b}"[::-1]
     end = 0
@@ -74,12 +74,12 @@ def ranges(slots: int) -> Iterator[tuple[int, int]]:
 
 
 def describe(slots: int) -> str:
-    """As in CLUSTER NODES and nodes.conf: ``0-5460 5462``."""
+    """Format a bitmap as in CLUSTER NODES and ``nodes.conf``: ``0-5460 5462``."""
     return " ".join(f"{a}-{b}" if a != b else str(a) for a, b in ranges(slots))
 
 
 def parse(text: str) -> int:
-    """The set that ``describe`` has written. Raises ValueError for anything else."""
+    """Parse slot ranges such as ``0-5460 5462`` into a bitmap. Raises ValueError."""
     found = 0
     for part in text.split():
         found |= nodes.read_range(part)
@@ -87,17 +87,17 @@ def parse(text: str) -> int:
 
 
 def from_bitmap(bitmap: bytes) -> int:
-    """A set as it travels on the bus."""
+    """Decode the 2048-byte slot bitmap of a bus packet."""
     return int.from_bytes(bitmap, "little")
 
 
 def to_bitmap(slots: int) -> bytes:
-    """The set for the bus."""
+    """Encode a set of slots as the 2048-byte bitmap of a bus packet."""
     return slots.to_bytes(BITMAP_BYTES, "little")
 
 
 def of(slots: Iterable[int]) -> int:
-    """The set of these slots."""
+    """Return the bitmap of the given slot numbers."""
     found = 0
     for slot in slots:
         found |= 1 << slot

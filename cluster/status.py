@@ -1,4 +1,4 @@
-"""The subcommands of CLUSTER that tell something. Each function returns the reply."""
+"""The read-only CLUSTER subcommands. Each handler returns the reply."""
 
 from __future__ import annotations
 
@@ -23,23 +23,23 @@ Map = dict[bytes, Any]
 
 
 def myid(cluster: Cluster) -> Reply:
-    """CLUSTER MYID"""
+    """Return this node's ID: CLUSTER MYID."""
     return cluster.myself.id.encode()
 
 
 def myshardid(cluster: Cluster) -> Reply:
-    """CLUSTER MYSHARDID"""
+    """Return the ID of this node's shard: CLUSTER MYSHARDID."""
     return cluster.myself.shard_id.encode()
 
 
 def nodes(cluster: Cluster, *, is_tls: bool = False) -> Reply:
-    """CLUSTER NODES"""
+    """Return one line for each known node and each handshake: CLUSTER NODES."""
     contacts = [*cluster.nodes.values(), *cluster.handshakes.values()]
     return Verbatim(b"".join(describe(cluster, each, is_tls).encode() + b"\n" for each in contacts))
 
 
 def replicas(cluster: Cluster, node_id: bytes, *, is_tls: bool = False) -> Reply:
-    """CLUSTER REPLICAS node-id"""
+    """Return the CLUSTER NODES lines of a primary's replicas: CLUSTER REPLICAS node-id."""
     node = find(cluster, node_id)
     if node.is_replica:
         raise Error("ERR The specified node is not a master")
@@ -47,7 +47,7 @@ def replicas(cluster: Cluster, node_id: bytes, *, is_tls: bool = False) -> Reply
 
 
 def count_failure_reports(cluster: Cluster, node_id: bytes) -> Reply:
-    """CLUSTER COUNT-FAILURE-REPORTS node-id"""
+    """Return how many voters report a node as failing: CLUSTER COUNT-FAILURE-REPORTS node-id."""
     return count_reports(cluster, find(cluster, node_id))
 
 
@@ -55,10 +55,10 @@ def count_failure_reports(cluster: Cluster, node_id: bytes) -> Reply:
 
 
 def slot_ranges(cluster: Cluster, *, is_tls: bool = False, resp3: bool | None = None) -> Reply:
-    """CLUSTER SLOTS
+    """Return each slot range with the nodes that serve it: CLUSTER SLOTS.
 
-    With ``resp3`` the reply is encoded here, each shard only once: there can be 16,384 ranges. None
-    gives plain values, as scripts need them.
+    If ``resp3`` is True or False, the reply is encoded here, each shard only once, because there
+    can be 16,384 ranges. None returns plain values, which scripts need.
     """
     found: dict[Node, list[Reply]] = {
         owner: [
@@ -81,7 +81,7 @@ def slot_ranges(cluster: Cluster, *, is_tls: bool = False, resp3: bool | None = 
 
 
 def _encoded_runs(owned: int) -> list[tuple[int, bytes]]:
-    """For each range of slots: its first slot, and its first and last slot as RESP integers."""
+    """Return for each slot range its first slot, and its bounds encoded as RESP integers."""
     return [(run[0], b":%d\r\n:%d\r\n" % run) for run in slots.ranges(owned)]
 
 
@@ -94,7 +94,7 @@ def _encoded_edges(owned: int) -> Wire:
 
 
 def _where(cluster: Cluster, node: Node, is_tls: bool) -> Reply:
-    """Endpoint, port and id; what the endpoint does not tell, in a map."""
+    """Return a node's entry in CLUSTER SLOTS: endpoint, port, ID, and a map of other addresses."""
     kind, more = cluster.settings.cluster_preferred_endpoint_type, {}
     name = hostname(cluster, node)
     if kind != "ip":
@@ -107,18 +107,21 @@ def _where(cluster: Cluster, node: Node, is_tls: bool) -> Reply:
 
 
 def hostname(cluster: Cluster, node: Node) -> str:
-    """The name that a node announces."""
+    """Return the host name that a node announces; empty if it has none."""
     is_self = node is cluster.myself
     return cluster.settings.cluster_announce_hostname if is_self else node.hostname
 
 
 def offset(cluster: Cluster, node: Node) -> int:
-    """How far its data are."""
+    """Return a node's replication offset, as last reported if it is another node."""
     return cluster.server.offset() if node is cluster.myself else node.offset
 
 
 def shards(cluster: Cluster, *, is_encoded: bool = False) -> Reply:
-    """CLUSTER SHARDS. With ``is_encoded`` the slots are in wire form, which scripts cannot use."""
+    """Return each shard with its slots and nodes: CLUSTER SHARDS.
+
+    With ``is_encoded`` the slots are already encoded as RESP, which scripts cannot use.
+    """
     # A primary without slots is listed with the node that has replaced it: same shard id.
     serving = {node.shard_id: node for node in cluster.voters() if node.shard_id}
     found: dict[Node, list[Node]] = {}
@@ -168,7 +171,7 @@ def _ports(node: Node) -> tuple[int, int]:
 
 
 def info(cluster: Cluster) -> Reply:
-    """CLUSTER INFO"""
+    """Return the cluster state, slot counts, epochs and message counters: CLUSTER INFO."""
     by_health = dict.fromkeys(Health, 0)
     for node in cluster.voters():
         by_health[node.health] += node.slots.bit_count()
@@ -200,7 +203,7 @@ def _counts(counter: Counter[int], word: str) -> list[str]:
 
 
 def links(cluster: Cluster) -> Reply:
-    """CLUSTER LINKS"""
+    """Return the inbound and outbound bus links to known nodes: CLUSTER LINKS."""
     found = []
     for node in cluster.nodes.values():
         if node.link is not None:
@@ -226,12 +229,12 @@ def _link(cluster: Cluster, direction: bytes, node: Node, link: Link) -> Map:
 
 
 def keyslot(key: bytes) -> Reply:
-    """CLUSTER KEYSLOT key"""
+    """Return the hash slot of a key: CLUSTER KEYSLOT key."""
     return slots.slot_of(key)
 
 
 def countkeysinslot(cluster: Cluster, text: bytes) -> Reply:
-    """CLUSTER COUNTKEYSINSLOT slot"""
+    """Return the number of local keys in a slot: CLUSTER COUNTKEYSINSLOT slot."""
     slot = integer(text)
     if not 0 <= slot < slots.SLOTS:
         raise Error("ERR Invalid slot")
@@ -239,7 +242,7 @@ def countkeysinslot(cluster: Cluster, text: bytes) -> Reply:
 
 
 def getkeysinslot(cluster: Cluster, slot_text: bytes, count_text: bytes) -> Reply:
-    """CLUSTER GETKEYSINSLOT slot count"""
+    """Return local keys of a slot: CLUSTER GETKEYSINSLOT slot count."""
     slot, count = integer(slot_text), integer(count_text)
     if not 0 <= slot < slots.SLOTS or count < 0:
         raise Error("ERR Invalid slot or number of keys")
@@ -250,9 +253,10 @@ METRICS: Final = (b"KEY-COUNT",)
 
 
 def slot_stats(cluster: Cluster, *arguments: bytes) -> Reply:
-    """CLUSTER SLOT-STATS SLOTSRANGE start-slot end-slot, or ORDERBY metric [LIMIT n] [ASC|DESC]
+    """Return statistics for the slots of this shard: CLUSTER SLOT-STATS.
 
-    Of the metrics of Redis 8.2 there is KEY-COUNT, as there without ``cluster-slot-stats-enabled``.
+    The arguments are SLOTSRANGE start-slot end-slot, or ORDERBY metric [LIMIT n] [ASC|DESC]. The
+    only metric is KEY-COUNT, as in Redis 8.2 without ``cluster-slot-stats-enabled``.
     """
     word = arguments[0].upper()
     if word == b"SLOTSRANGE" and len(arguments) == 3:
@@ -280,7 +284,7 @@ def _stats(cluster: Cluster, chosen: list[int]) -> Reply:
 
 
 def _order(arguments: tuple[bytes, ...]) -> tuple[int, bool]:
-    """The limit, and whether the smallest come first."""
+    """Parse the arguments of ORDERBY into ``(limit, is_ascending)``."""
     if arguments[1].upper() not in METRICS:
         raise Error("ERR Unrecognized sort metric for ORDERBY.")
     limit, is_ascending, rest = None, None, list(arguments[2:])

@@ -1,4 +1,4 @@
-"""The owner of each slot, found from either side: ``table.owners[slot]`` and ``node.slots``."""
+"""Slot ownership, indexed both ways: ``table.owners[slot]`` and ``node.slots``."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ if TYPE_CHECKING:
 
 
 class SlotTable:
-    """Who has which slot."""
+    """The owner of each slot, in this node's view."""
 
     def __init__(self) -> None:
         self.owners: list[Node | None] = [None] * SLOTS
-        self.owned = 0  # all that have one
+        self.owned = 0  # the bitmap of all assigned slots
         self.holders: list[Node] = []  # all nodes with slots; a new list after each change
 
     def assign(self, slots: int, node: Node | None) -> None:
-        """Give slots to a node, or to nobody, whoever had them before."""
+        """Take ``slots`` from their current owners and give them to ``node``; None unassigns."""
         for owner in self.holders:
             if owner.slots & slots:
                 owner.slots &= ~slots
