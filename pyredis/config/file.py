@@ -475,7 +475,7 @@ def rewrite_file(
         content = ""
     lines = content.split("\n") if content else []
     present, included = None, Included()
-    if any("include" in line and _words(line)[:1] == ["include"] for line in lines):
+    if any("include" in line and _words(line)[:1] == ["include"] for line in map(str.lower, lines)):
         present = Loader(Config(config.home, config.resolve_dir), files, "", "", sentinel=True)
         present.read(content)
         included = present.included

@@ -21,6 +21,7 @@ TABLE = command_table()
 USERS = "user joe on >pw ~a* +get\nuser ann off\n"
 CASES = {
     "users": ("include a.conf", USERS, [], {}),
+    "upper case": ("INCLUDE a.conf", USERS, [], {}),
     "a user was changed": ("include a.conf", USERS, [], {"joe": "+set"}),
     "a user came": ("include a.conf\nuser bob on", USERS, [], {"eve": "on"}),
     "the default user": ("include a.conf", "user default on >pw ~* +@all", [], {}),
