@@ -34,7 +34,10 @@ _TEXTS: Final = frozenset(
 )
 """The replies to these commands are text for people, and are printed without quotes."""
 
-_SECRET: Final = frozenset((b"auth", b"setuser", b"requirepass", b"masterauth"))
+_SECRET: Final = frozenset(
+    b"auth auth2 setuser requirepass masterauth auth-pass sentinel-pass tls-key-file-pass "
+    b"tls-client-key-file-pass".split()
+)
 """Lines with these words are not kept in the history."""
 
 _REDIRECTION: Final = re.compile(r"(MOVED|ASK) (\d+) (.*):(\d+)")

@@ -223,6 +223,7 @@ def test_a_session_at_a_terminal(shared_node: Node, tmp_path: Path) -> None:
             ("RESET", "RESET", ""),
             ("SELECT 5", "OK", "[5]"),
             ("AUTH secret", "(error) ERR AUTH", "[5]"),
+            ("MIGRATE 127.0.0.1 1 absent 0 10 AUTH2 user secret", "NOKEY", "[5]"),
             ("help get", "GET key\n", "[5]"),
             ("SUBSCRIBE news", "Reading messages", None),
             ("\x03", "", "[5]"),
