@@ -113,7 +113,7 @@ def _whereabouts(cluster: Cluster, contact: Contact) -> str:
 
 
 def _greet(cluster: Cluster, handshake: Handshake) -> int:
-    if not handshake.is_connected or handshake.owes_since_ms is None:
+    if not handshake.is_connected:
         return NEVER
     at_ms = handshake.greeted_ms + GREET_AGAIN_MS
     if cluster.now_ms < at_ms:

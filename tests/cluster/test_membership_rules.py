@@ -406,3 +406,10 @@ def test_each_second_a_connected_node_without_an_unanswered_ping_is_pinged() -> 
             node.owes_since_ms = None
     assert 15 <= len(rig.told(PING)) <= 20
     assert "b" not in rig.told(PING)
+
+
+def test_a_pong_schedules_the_next_ping() -> None:
+    rig = Rig("a")
+    rig.cluster.agenda.put(rig.now + 5000, rig.b)
+    rig.receive(rig.b, PONG)
+    assert rig.now + 900 < rig.b.tend_ms <= rig.now + 1000

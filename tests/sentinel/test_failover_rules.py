@@ -157,6 +157,8 @@ def test_an_unconnected_replica_waits_for_a_starting_primary(rig: Rig, facts: An
     assert "still be starting" in str(choice.objection(rig.group, rig.now, rig.b))
     assert not choice.objection(rig.group, rig.now, rig.c)
     assert not choice.objection(rig.group, rig.now + 1, rig.b)
+    rig.b.has_risen = True
+    assert bool(choice.objection(rig.group, rig.now, rig.b)) != rig.b.report.is_primary
 
 
 def test_an_info_from_an_earlier_connection_does_not_count(rig: Rig) -> None:

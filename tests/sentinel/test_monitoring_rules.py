@@ -286,6 +286,9 @@ def test_only_refusals_in_a_row_are_counted(rig: Rig) -> None:
     for later_ms in (100, 100 + ATTEMPT_MS):
         link.tend(rig.now + later_ms, 1000)
     assert (link.refusals, count(rig, Connect), count(rig, Close)) == (0, 2, 3)
+    for is_refused in (True, False):
+        link.lost(rig.now, link.commands, is_refused)
+    assert link.refusals == 0
 
 
 def test_an_endless_reply_ends_the_connection(rig: Rig) -> None:
@@ -498,6 +501,8 @@ def test_groups_share_the_link_to_a_peer(rig: Rig) -> None:
     other = rig.machine.add_group(rig.now, "other", "10.0.0.2", 1, 1)
     peer = other.add_peer(rig.now, rig.p.run_id, *address(rig.p))
     assert peer.link is rig.p.link
+    peer.link.commands.pending.extend([None] * PENDING_MAX)
+    assert not peer.link.is_overloaded, "each group may have that many requests in flight"
     other.drop(peer)
     assert (rig.p.link.is_open, rig.p.link.users) == (True, [rig.group])
 
