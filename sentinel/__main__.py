@@ -1,6 +1,6 @@
-"""``pyredis-sentinel``, and ``python -m sentinel``: the entry of the process.
+"""The entry point of ``pyredis-sentinel`` and ``python -m sentinel``.
 
-Next to nothing is imported here, for the reason that ``pyredis/__main__.py`` gives.
+Most imports are deferred into ``main``; ``pyredis/__main__.py`` explains why.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pyredis.process.names import ignore_locale
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a Sentinel with redis-sentinel's arguments; returns the exit status."""
+    """Run a Sentinel with redis-sentinel's arguments. Return the exit status."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server takes it over when it is ready
     if arguments is None:
         ignore_locale()

@@ -1,11 +1,11 @@
-"""What operators change while Sentinel runs: groups, settings, periods, and a planned failover.
+"""The administrative commands: add and remove groups, change settings, request a failover.
 
-Each function does it, or raises the error that Redis gives. Options are applied one after the
-other, so those before a bad one stay changed, as with Redis. What is changed has been saved when
-the actions are performed; whoever performs them knows if that has failed.
+Each function makes its change or raises the error that Redis replies with. As in Redis, SENTINEL
+SET applies its options in order, so those before an invalid one stay changed. A change is saved
+when the driver performs the resulting actions, so only the driver knows whether saving has failed.
 
-No argument may contain control characters: a line break would put a line of its own into the
-configuration file, and a line there can name a program to run.
+Arguments must not contain control characters. A line break would inject a line into the
+configuration file, and such a line can name a script to run.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 
 
 def find(sentinel: Sentinel, name: str) -> Group:
-    """The group of that name."""
+    """Return the group with that name, or raise Error."""
     if name not in sentinel.groups:
         raise Error("ERR No such master with that name")
     return sentinel.groups[name]
 
 
 def refuse_control(command: str, words: Sequence[str]) -> None:
-    """Raise the error for an argument that could break out of its line in the file."""
+    """Raise Error if an argument has a control character, which could add a line to the file."""
     for number, word in enumerate(words, 2):
         if _CONTROL.search(word):
             raise Error(
@@ -59,7 +59,7 @@ def _integer(text: str, low: int, high: int = 1 << 62) -> int | None:
 
 
 def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, quorum: str) -> bool:
-    """Monitor another primary. Returns False, with no change, while ``host`` is being resolved."""
+    """Handle SENTINEL MONITOR. Return False, with no change, while ``host`` is being resolved."""
     refuse_control("MONITOR", (name, host, port, quorum))
     votes, number = _integer(quorum, -(1 << 31)), _integer(port, -(1 << 31))
     if votes is None:
@@ -89,7 +89,7 @@ def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, qu
 
 
 def remove(sentinel: Sentinel, now_ms: int, name: str) -> None:
-    """Watch a primary no more."""
+    """Handle SENTINEL REMOVE: stop monitoring a group."""
     group = find(sentinel, name)
     group.event("warning", "-monitor", group.primary)
     del sentinel.groups[name]
@@ -98,7 +98,7 @@ def remove(sentinel: Sentinel, now_ms: int, name: str) -> None:
 
 
 def reset(sentinel: Sentinel, now_ms: int, pattern: str) -> int:
-    """Forget what is known of all groups whose names fit; returns how many do."""
+    """Handle SENTINEL RESET: reset the groups whose names match a glob. Return their number."""
     matches = compile_glob(encode(pattern))
     found = [group for name, group in sentinel.groups.items() if matches(encode(name))]
     for group in found:
@@ -109,7 +109,11 @@ def reset(sentinel: Sentinel, now_ms: int, pattern: str) -> int:
 
 
 def failover(sentinel: Sentinel, now_ms: int, name: str, mode: str = "") -> None:
-    """Have another primary, though this one is well. ``mode`` may be COORDINATED."""
+    """Handle SENTINEL FAILOVER: start a forced failover, or a coordinated one if ``mode`` says so.
+
+    The primary need not be down. Raise Error if a failover is in progress, no replica is eligible,
+    or the primary does not support the mode.
+    """
     group = find(sentinel, name)
     is_coordinated = mode.lower() == "coordinated"
     if mode and not is_coordinated:
@@ -126,7 +130,11 @@ def failover(sentinel: Sentinel, now_ms: int, name: str, mode: str = "") -> None
 
 
 def check_quorum(sentinel: Sentinel, name: str) -> str:
-    """Tell whether a failover would be possible now; NOQUORUM if not."""
+    """Handle SENTINEL CKQUORUM. Return the status text, or raise a NOQUORUM error.
+
+    The Sentinels that are not SDOWN must reach both the quorum (for ODOWN) and a majority (to elect
+    a leader).
+    """
     group = find(sentinel, name)
     usable = 1 + sum(not peer.is_down for peer in group.peers.values())
     problems = []
@@ -205,7 +213,7 @@ OPTIONS: Final[dict[str, Callable[[Group, str, str], None]]] = {
 
 
 def set_options(sentinel: Sentinel, now_ms: int, name: str, words: Sequence[str]) -> None:
-    """SENTINEL SET: options with their values."""
+    """Handle SENTINEL SET: apply the options and values in ``words`` to a group, in order."""
     group = find(sentinel, name)
     refuse_control("SET", (name, *words))
     left = list(words)
@@ -271,11 +279,11 @@ SETTINGS: Final[dict[str, tuple[str, Callable[[str], object]]]] = {
     "sentinel-pass": ("sentinel_pass", str),
     "loglevel": ("loglevel", _level_setting),
 }
-"""Global settings: attribute, and a function that gives the value, None for a bad one."""
+"""For each global setting: its ``Settings`` attribute, and a parser (None for a bad value)."""
 
 
 def get_settings(sentinel: Sentinel, patterns: Sequence[str]) -> dict[bytes, bytes]:
-    """SENTINEL CONFIG GET: those whose names fit any of the globs."""
+    """Handle SENTINEL CONFIG GET: return the global settings that match any of the globs."""
     matchers = [compile_glob(encode(pattern), nocase=True) for pattern in patterns]
     found = {}
     for name, (attribute, _) in SETTINGS.items():
@@ -287,7 +295,7 @@ def get_settings(sentinel: Sentinel, patterns: Sequence[str]) -> dict[bytes, byt
 
 
 def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
-    """SENTINEL CONFIG SET: all pairs of names and values, or none."""
+    """Handle SENTINEL CONFIG SET: apply all name-value pairs, or none if one is invalid."""
     refuse_control("CONFIG SET", words)
     new: dict[str, object] = {}
     for name, text in zip(words[::2], words[1::2], strict=True):
@@ -320,13 +328,13 @@ def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
 
 
 def get_periods(sentinel: Sentinel) -> dict[bytes, bytes]:
-    """SENTINEL DEBUG without arguments."""
+    """Handle SENTINEL DEBUG without arguments: return the timing parameters in milliseconds."""
     periods = sentinel.shared.periods
     return {name.encode(): b"%d" % getattr(periods, each) for name, each in PERIODS.items()}
 
 
 def set_periods(sentinel: Sentinel, words: Sequence[str]) -> None:
-    """SENTINEL DEBUG with pairs of names and milliseconds."""
+    """Handle SENTINEL DEBUG with arguments: apply pairs of a parameter name and milliseconds."""
     left = list(words)
     while left:
         name = left.pop(0)
@@ -343,9 +351,10 @@ def set_periods(sentinel: Sentinel, words: Sequence[str]) -> None:
 
 
 def simulate_failure(sentinel: Sentinel, words: Sequence[str]) -> tuple[str, ...]:
-    """Crash at the next failover that we lead; what was asked for before is called off.
+    """Handle SENTINEL SIMULATE-FAILURE: arrange a crash in the next failover that we lead.
 
-    Returns the modes if HELP is among the words, which has no other effect.
+    Earlier requests are cancelled. Return the supported modes if ``words`` contains HELP, and
+    otherwise an empty tuple.
     """
     shared = sentinel.shared
     shared.crash_after_election = shared.crash_after_promotion = False

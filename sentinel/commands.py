@@ -1,10 +1,10 @@
-"""Sentinel's commands, and the command table of a Sentinel.
+"""Sentinel's command handlers and command table.
 
-The handlers read arguments and form replies; what happens is in ``machine.py`` and
-``changes.py``, the fields of the replies in ``status.py``. A Sentinel also takes some of the
-commands of any server (``_SHARED``), and has its own ROLE and PUBLISH.
+The handlers parse arguments and build replies. The logic is in ``machine.py`` and ``changes.py``,
+and the fields of the replies are in ``status.py``. A Sentinel also accepts some commands of a data
+node (``_SHARED``), and has its own ROLE and PUBLISH.
 
-Source: redis.io, "High availability with Redis Sentinel"; names that say "primary" are Valkey's.
+Source: redis.io, "High availability with Redis Sentinel". The aliases with "primary" are Valkey's.
 """
 
 from __future__ import annotations
@@ -37,7 +37,10 @@ _SHARED: Final = frozenset(
 
 
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-    """The commands of a Sentinel, with counters of their own. Raises ValueError."""
+    """Return a new command table for a Sentinel, with its own call counters.
+
+    ``renamed`` holds ``(old, new)`` command names. Raise ValueError if one cannot be applied.
+    """
     shared = Table.of(acl, clients, connection, pubsub, tracking, introspection, server)
     own = Table.of(sys.modules[__name__])
     chosen = [entry for entry in shared.all() if entry.spec.name.split(" ")[0] in _SHARED]
@@ -53,14 +56,14 @@ def _at(ctx: SentinelContext) -> tuple[Service, Sentinel, int]:
 
 
 def _saved(service: Service) -> Reply:
-    """OK, once what has been changed is on disk."""
+    """Save the pending changes and return OK, or raise Error if the file cannot be written."""
     service.finish()
     if service.flush() is not None:
         raise Error("ERR Failed to save config file. Check server logs.")
     return OK
 
 
-# What any server has, in Sentinel's form
+# Sentinel's versions of general commands
 
 
 @command(
@@ -73,7 +76,7 @@ def _saved(service: Service) -> Reply:
     group="server",
 )
 def role(ctx: SentinelContext) -> Reply:
-    """Returns the word "sentinel" and the names of the groups that are watched."""
+    """Returns the word "sentinel" and the names of the monitored primaries."""
     return [b"sentinel", [encode(name) for name in _at(ctx)[1].groups]]
 
 
@@ -87,7 +90,7 @@ def role(ctx: SentinelContext) -> Reply:
     group="pubsub",
 )
 def publish(ctx: SentinelContext, channel: bytes, message: bytes) -> Reply:
-    """Takes the hello of another Sentinel; nothing else can be published here."""
+    """Accepts a hello message from another Sentinel. Other channels are rejected."""
     service, machine, now_ms = _at(ctx)
     if channel != HELLO_CHANNEL:
         raise Error("ERR Only HELLO messages are accepted by Sentinel instances.")
@@ -96,7 +99,7 @@ def publish(ctx: SentinelContext, channel: bytes, message: bytes) -> Reply:
     return 1
 
 
-# SENTINEL: looking
+# SENTINEL: queries
 
 
 @command("SENTINEL", arity=-2, flags="admin", since="2.8.4", complexity="Depends on subcommand.")
@@ -232,7 +235,7 @@ def ckquorum(ctx: SentinelContext, name: bytes) -> Reply:
     usage="master-name [master-name ...]",
 )
 def info_cache(ctx: SentinelContext, *names: bytes) -> Reply:
-    """Returns the last INFO of the servers of groups, with the milliseconds since then."""
+    """Returns the cached INFO of each server in the given groups, with its age in milliseconds."""
     _, machine, now_ms = _at(ctx)
     wanted = set(map(decode, names))
     found: list[Reply] = []
@@ -244,7 +247,7 @@ def info_cache(ctx: SentinelContext, *names: bytes) -> Reply:
 
 @command("SENTINEL PENDING-SCRIPTS", arity=2, flags="admin", since="2.8.4", complexity="O(N)")
 def pending_scripts(ctx: SentinelContext) -> Reply:
-    """Returns the notification scripts that run or wait."""
+    """Returns the scripts that are running or queued."""
     _, machine, now_ms = _at(ctx)
     return status.pending_scripts(machine, now_ms)
 
@@ -258,12 +261,12 @@ def pending_scripts(ctx: SentinelContext) -> Reply:
     usage="master-name",
 )
 def why(ctx: SentinelContext, name: bytes) -> Reply:
-    """Explains what keeps a failover from starting or ending, and how the votes went."""
+    """Explains what prevents a failover from starting or finishing, and lists recent votes."""
     _, machine, now_ms = _at(ctx)
     return explain.why(changes.find(machine, decode(name)), machine.tilt, now_ms)
 
 
-# SENTINEL: what Sentinels ask each other
+# SENTINEL: requests between Sentinels
 
 
 @command(
@@ -285,7 +288,7 @@ def why(ctx: SentinelContext, name: bytes) -> Reply:
 def is_master_down_by_addr(
     ctx: SentinelContext, host: bytes, port: bytes, epoch: bytes, run_id: bytes
 ) -> Reply:
-    """Returns whether this Sentinel sees a primary down, and gives or repeats its vote."""
+    """Returns whether this Sentinel sees a primary as down, and its vote if one is requested."""
     service, machine, now_ms = _at(ctx)
     number, asked_epoch = integer(port), integer(epoch)
     candidate = decode(run_id)
@@ -299,7 +302,7 @@ def is_master_down_by_addr(
     return [int(is_down), encode(leader) or b"*", leader_epoch]
 
 
-# SENTINEL: changing
+# SENTINEL: administration
 
 
 @command(
@@ -343,7 +346,7 @@ def remove(ctx: SentinelContext, name: bytes) -> Reply:
     usage="pattern",
 )
 def reset(ctx: SentinelContext, pattern: bytes) -> Reply:
-    """Forgets replicas, Sentinels and failovers of the groups that match; returns their number."""
+    """Clears the replicas, Sentinels and failover state of matching groups; returns their count."""
     service, machine, now_ms = _at(ctx)
     count = changes.reset(machine, now_ms, decode(pattern))
     service.finish()
@@ -379,7 +382,7 @@ def set_(ctx: SentinelContext, name: bytes, *words: bytes) -> Reply:
     usage="master-name [COORDINATED]",
 )
 def failover(ctx: SentinelContext, name: bytes, *mode: bytes) -> Reply:
-    """Has a replica take over. COORDINATED loses no write, but needs a primary that is well."""
+    """Starts a manual failover. COORDINATED loses no writes, but needs a healthy primary."""
     service, machine, now_ms = _at(ctx)
     if len(mode) > 1:
         syntax_error()
@@ -406,7 +409,7 @@ def flushconfig(ctx: SentinelContext) -> Reply:
     secrets=after_words(sentinel_pass=1),
 )
 def config(ctx: SentinelContext, action: bytes, *words: bytes) -> Reply:
-    """Returns or changes what is set for all groups."""
+    """Returns or changes Sentinel's global settings."""
     service, machine, now_ms = _at(ctx)
     given = list(map(decode, words))
     if action.upper() == b"GET" and given:
@@ -427,7 +430,7 @@ def config(ctx: SentinelContext, action: bytes, *words: bytes) -> Reply:
     usage="[parameter value [parameter value ...]]",
 )
 def debug(ctx: SentinelContext, *words: bytes) -> Reply:
-    """Returns or changes the periods of Sentinel, in milliseconds."""
+    """Returns or changes Sentinel's timing parameters, in milliseconds."""
     service, machine, _ = _at(ctx)
     if not words:
         return changes.get_periods(machine)
@@ -445,7 +448,7 @@ def debug(ctx: SentinelContext, *words: bytes) -> Reply:
     usage="[CRASH-AFTER-ELECTION | CRASH-AFTER-PROMOTION | HELP ...]",
 )
 def simulate_failure(ctx: SentinelContext, *modes: bytes) -> Reply:
-    """Ends this process at a chosen moment of the next failover that it leads."""
+    """Makes this Sentinel crash at a chosen point of the next failover that it leads."""
     service, machine, _ = _at(ctx)
     known = changes.simulate_failure(machine, list(map(decode, modes)))
     service.finish()

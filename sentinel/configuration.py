@@ -1,16 +1,16 @@
-"""The ``sentinel`` lines of the configuration file: settings and memory in one.
+"""Reading and writing the ``sentinel`` lines of the configuration file.
 
-What people set and what Sentinel has learned are in the same file, so a restart loses nothing:
-epochs and votes, above all. ``DIRECTIVES`` has all lines there are. They are read in three rounds,
-whatever their order in the file: what holds for all groups, the groups, what belongs to one.
+The file holds both the operator's settings and the state that must survive a restart: epochs, the
+epoch of the last vote, and the known replicas and Sentinels. ``DIRECTIVES`` lists every kind of
+line. Whatever their order in the file, lines are applied in three passes: global settings,
+``monitor`` lines, then per-group settings. Redis: ``sentinelHandleConfiguration``.
 
-``write`` gives the lines in Redis' order and form, so either program reads the file of the other.
-Words are put between quotes only where they need it: older versions write none, and read them.
-
-The lines of ``fast-fail`` are ours; they are written only where it is in use.
+``write`` uses Redis' order and format, so each program can read the other's file. Words are quoted
+only where necessary, as older versions of Redis read quotes but write none. The ``fast-fail`` lines
+are specific to pyredis, and are written only if they differ from the defaults.
 
 Every file that is written can be read again. Without ``resolve-hostnames`` it holds IP addresses
-only, also for servers that have announced a name (``identity.admits``).
+only, even for servers that have announced a name (``identity.admits``).
 """
 
 from __future__ import annotations
@@ -38,19 +38,19 @@ _UNKNOWN: Final = "Unrecognized sentinel configuration statement."
 
 
 class _Reading(NamedTuple):
-    """A configuration being read."""
+    """The context passed to each directive's reader."""
 
     now_ms: int
     sentinel: Sentinel
 
     def group(self, name: str) -> Group:
-        """Raises ConfigError."""
+        """Return the group with that name, or raise ConfigError."""
         if name not in self.sentinel.groups:
             raise ConfigError("No such master with specified name.")
         return self.sentinel.groups[name]
 
 
-# Values. All raise ConfigError.
+# Value parsers. They raise ConfigError for an invalid value.
 
 
 def _number(reading: _Reading, text: str) -> int:
@@ -97,7 +97,7 @@ def _host(reading: _Reading, text: str) -> str:
     return normal_ip(text) or text
 
 
-# What holds for all groups
+# Global settings
 
 
 def _my_id(reading: _Reading, text: str) -> None:
@@ -152,7 +152,7 @@ def _monitor(reading: _Reading, name: str, host: str, port: str, quorum: str) ->
     )
 
 
-# What belongs to one group
+# Per-group settings and state
 
 
 def _down_after(reading: _Reading, name: str, text: str) -> None:
@@ -210,6 +210,7 @@ def _config_epoch(reading: _Reading, name: str, text: str) -> None:
 
 
 def _leader_epoch(reading: _Reading, name: str, text: str) -> None:
+    # As in Redis, only the vote's epoch is saved. That is enough to prevent a second vote in it.
     reading.group(name).ballot = Ballot("", _number(reading, text))
     reading.sentinel.shared.adopt_epoch(_number(reading, text))
 
@@ -224,7 +225,7 @@ def _known_replica(reading: _Reading, name: str, host: str, port: str) -> None:
 def _known_sentinel(reading: _Reading, name: str, host: str, port: str, run_id: str = "") -> None:
     group = reading.group(name)
     if not run_id:
-        return  # a form of old versions, which told no ids: that Sentinel will say hello
+        return  # an old format without the ID; a hello message will add that Sentinel again
     if run_id in group.peers:
         raise ConfigError("Duplicate runid for sentinel.")
     group.add_peer(reading.now_ms, run_id, _host(reading, host), _port(reading, port))
@@ -238,10 +239,10 @@ def _rename_command(reading: _Reading, name: str, command: str, new: str) -> Non
 
 
 class Directive(NamedTuple):
-    """One kind of line."""
+    """One kind of ``sentinel`` line: its reader, argument counts and the pass that applies it."""
 
     read: Callable[..., None]
-    counts: tuple[int, ...]  # of words behind its name
+    counts: tuple[int, ...]  # the allowed numbers of arguments
     round: int = 2
 
 
@@ -277,7 +278,7 @@ DIRECTIVES: Final = {
 
 
 def read(sentinel: Sentinel, now_ms: int, lines: Iterable[SentinelLine]) -> None:
-    """Take over the lines of a file. Raises LineError for the first that cannot be used."""
+    """Apply the ``sentinel`` lines of a file. Raise LineError at the first invalid line found."""
     reading = _Reading(now_ms, sentinel)
     rounds: tuple[list[SentinelLine], ...] = ([], [], [])
     for line in lines:
@@ -296,7 +297,10 @@ def read(sentinel: Sentinel, now_ms: int, lines: Iterable[SentinelLine]) -> None
 
 
 def write(sentinel: Sentinel) -> list[tuple[str, str]]:
-    """All lines as they are to stand in the file, each behind the option that it stands for."""
+    """Return all ``sentinel`` lines for the current state, as ``(option, line)`` pairs.
+
+    Redis: ``rewriteConfigSentinelOption``.
+    """
     settings = sentinel.settings
     lines = [("myid", settings.my_id)]
     if not settings.deny_scripts_reconfig:
@@ -356,7 +360,7 @@ def _group_lines(group: Group) -> Iterable[tuple[str, str]]:
 
 
 def _options(settings: GroupSettings) -> Iterable[tuple[str, object, object]]:
-    """Options with their values and defaults; what is the default is not written."""
+    """Yield ``(option, value, default)`` for each group option. Defaults are not written."""
     yield "down-after-milliseconds", settings.down_after_ms, Periods.down_after_ms
     yield "failover-timeout", settings.failover_timeout_ms, Periods.failover_timeout_ms
     yield "parallel-syncs", settings.parallel_syncs, GroupSettings.parallel_syncs
@@ -375,5 +379,5 @@ def _address(group: Group, instance: Instance) -> str:
 
 
 def word(text: str) -> str:
-    """A word as it can be in a file."""
+    """Return ``text`` as one word of the configuration file, quoted if necessary."""
     return text if _PLAIN.fullmatch(text) else quoted(text)

@@ -1,8 +1,8 @@
-"""SENTINEL WHY: what keeps a failover from starting or ending, with the numbers that decide.
+"""SENTINEL WHY: what prevents a failover from starting or finishing, with the relevant numbers.
 
-The answer follows the conditions in the order in which the rules ask for them, and stops at the
-first that is not met. So it names the one thing that has to change. Nothing is decided here: the
-instants and counts come from the functions that the rules themselves use.
+The answer checks the conditions in the same order as the rules, and names the first one that is not
+met. This module decides nothing: its times and counts come from the functions that the rules use.
+Redis has no such command.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from sentinel.group import Group
     from sentinel.tilt import Tilt
 
-STEP_MS = 10  # of an election or a promotion, in a network where answers take a millisecond
+STEP_MS = 10  # estimate for one phase of a failover, with round trips of a millisecond
 
 
 def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
-    """Text, or lists of texts, by topic."""
+    """Return the reply to SENTINEL WHY: a map from each topic to a text or a list of texts."""
     answers: dict[str, str | list[str]] = {
         "failover": _failover(group, tilt, now_ms) + _trouble(group) + _disk(group),
         "expected-time": _expected(group),
@@ -46,7 +46,7 @@ def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
 
 
 def seconds(duration_ms: int) -> str:
-    """A duration for people."""
+    """Format a duration in milliseconds as seconds, such as ``1.5 s``."""
     return f"{duration_ms / 1000:.1f} s"
 
 
@@ -76,7 +76,7 @@ def _failover(group: Group, tilt: Tilt, now_ms: int) -> str:
 
 
 def _trouble(group: Group) -> str:
-    """Why the primary counts as silent, if more is known than that."""
+    """Return a clause with any known cause of the primary's failure beyond silence, or ""."""
     primary, link = group.primary, group.primary.link
     if link.ping_error:
         return f"; the primary answers PING with: {link.ping_error}"
@@ -95,7 +95,7 @@ def _disk(group: Group) -> str:
 
 
 def _start(group: Group, now_ms: int) -> str:
-    """Why we start no failover, though the primary is down by agreement."""
+    """Explain why this Sentinel has not started a failover although the primary is ODOWN."""
     living = 1 + len(election.living(group, now_ms))
     needed = election.votes_needed(group)
     if living < needed:
@@ -132,7 +132,7 @@ def _progress(group: Group, now_ms: int) -> str:
 
 
 def _expected(group: Group) -> str:
-    """How long clients will be without a primary when this one is killed."""
+    """Describe how long clients would be without a primary if it crashed now."""
     settings = group.settings
     detect_ms = settings.down_after_ms
     setting = f"down-after-milliseconds {settings.down_after_ms}"
@@ -143,7 +143,7 @@ def _expected(group: Group) -> str:
 
 
 def _sentinels(group: Group, now_ms: int) -> list[str]:
-    """Whom we count as voters: also those that may be gone for ever."""
+    """Describe each peer that counts as a voter, including those that may never return."""
     lines = []
     for peer in group.peers.values():
         heard = seconds(now_ms - peer.heard_ms)
@@ -159,7 +159,7 @@ def _sentinels(group: Group, now_ms: int) -> list[str]:
 
 
 def _votes(group: Group) -> list[str]:
-    """Who was asked by whom, and for whom the vote was."""
+    """Describe each recorded vote request: voter, candidate, and the reason for a refusal."""
     lines = []
     for voter, asked_by, epoch, ballot in group.records:
         line = f"epoch {epoch}: {voter} was asked by {asked_by}"

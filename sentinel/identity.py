@@ -17,7 +17,7 @@ Duplicates are prevented where possible and merged otherwise:
   leads to this Sentinel itself is removed. One that leads to a different Sentinel stays
   disconnected and counts as a voter, until a hello message corrects it.
 
-Redis compares addresses only.
+Differs from Redis: it identifies data nodes by address only.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ def _may_be_stale(group: Group, kept: Node, duplicate: Node) -> bool:
 
 
 def _rank(group: Group, node: Node) -> tuple[bool, ...]:
-    """Sort key for two entries of one server: the smaller one is kept."""
+    """Return the sort key for two entries of one server: the smaller one is kept."""
     return (
         node is not group.primary,
         node is not group.failover.target,
@@ -125,7 +125,7 @@ def probe(group: Group, now_ms: int, host: str, port: int, epoch: int | None = N
 
 
 def run_probes(group: Group, now_ms: int) -> int:
-    """Connect the probes, and end the old ones. Returns the next deadline."""
+    """Connect the pending probes and remove the expired ones. Return the next deadline."""
     at_ms = NEVER
     for address, (link, end_ms) in list(group.probes.items()):
         if now_ms >= end_ms:
@@ -176,7 +176,7 @@ def is_dialed(group: Group, host: str, port: int) -> bool:
 
 
 def drop_self(group: Group) -> None:
-    """Remove the peers that have turned out to be this Sentinel, as in a copied file."""
+    """Remove peer entries that turn out to be this Sentinel, as after copying a file."""
     for peer in list(group.peers.values()):
         if group.shared.settings.my_id in (peer.run_id, peer.link.reported_id):
             group.event("warning", "-dup-sentinel", peer, "#this Sentinel itself")

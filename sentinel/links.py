@@ -1,28 +1,30 @@
-"""Links to other servers: opening them, requests in flight, and since when there is silence.
+"""Links to monitored instances: connecting, pending requests, and measuring silence.
 
-A server with data gets two connections: one for commands, one for what is published
-to the hello channel. A peer gets one, shared by all groups that both of us watch.
+A link (Redis: ``instanceLink``) to a data node has two connections: one for commands, and one that
+subscribes to the hello channel. A link to a peer has one, shared by all groups that both Sentinels
+monitor.
 
-    opened --> AUTH (if there is a password), CLIENT SETNAME, PING     or SUBSCRIBE
+    connected --> AUTH (if there is a password), CLIENT SETNAME, then PING or SUBSCRIBE
     every ping period --> PING
 
-Silence. ``silent_since_ms`` is the instant of the first PING that has no good answer yet, or that
-of the loss of the connection if that came first; None while all is well. A good answer is PONG, or
-an error that only a living server gives: it is loading, or a replica without its primary. A
-server that answers anything else is of no use to clients, so it counts as silent.
+**Silence.** ``silent_since_ms`` is the time of the oldest PING without a valid reply, or of the
+loss of the connection if that came first; it is None while nothing is outstanding. As in Redis, a
+valid reply is PONG, or the error LOADING or MASTERDOWN. A server that replies anything else is of
+no use to clients, so it counts as silent.
 
-Lost connections are opened again at once, then ever more slowly (``pace.py``), but ten times until
-the server counts as down: one that restarts within that time has not failed. Connections that exist
-but bring nothing are given up after a while: the other end may have forgotten them.
+**Reconnecting.** A lost connection is reopened at once, then with backoff (``pyredis/pace.py``). At
+least ten attempts fit into ``down-after-milliseconds``, so that a server that restarts within that
+time does not become SDOWN. An open connection that stays silent is replaced after a while, because
+it may be half-open.
 
-Names. A link connects to IP addresses only, and tries those of a name in turn (``names.py``). The
-lookup is not part of a connection attempt, and silence counts from the end of the first lookup. A
-connection is closed when its name has moved to another address.
+**Host names.** A link connects to IP addresses only, and tries those of a name in turn
+(``names.py``). The lookup is not part of a connection attempt, and silence counts from the end of
+the first lookup. A connection is closed when its name has moved to another address.
 
-A link to a Sentinel starts with SENTINEL MYID, and is closed if another Sentinel answers.
+A link to a Sentinel first sends SENTINEL MYID, and is closed if a different Sentinel answers.
 
-Departure from Redis, which tries to connect once a ping period and so learns late that a server is
-back, or that a new one is there at all.
+Differs from Redis: ``sentinelReconnectInstance`` tries once per ping period, and so notices later
+that a server is back, or that a new one is reachable.
 """
 
 from __future__ import annotations
@@ -45,27 +47,27 @@ if TYPE_CHECKING:
     from sentinel.settings import Periods
 
 HELLO_CHANNEL: Final = b"__sentinel__:hello"
-PENDING_MAX: Final = 100  # requests without an answer, for each group that uses the link
+PENDING_MAX: Final = 100  # limit of unanswered requests, per group that uses the link
 REPLY_MAX_BYTES: Final = 16 << 20
-ERROR_MAX: Final = 200  # characters that are kept of an error
-ATTEMPT_MS: Final = 3000  # a connection that is not there by then is tried anew
+ERROR_MAX: Final = 200  # error replies are truncated to this many characters
+ATTEMPT_MS: Final = 3000  # connect timeout
 _GOOD_ERRORS: Final = ("LOADING", "MASTERDOWN")
 
 OnReply = Callable[[int, Reply], None]
-"""Gets the time and the reply. Not called when the connection is lost before."""
+"""A callback for ``(now_ms, reply)``. Not called if the connection is lost first."""
 
 Credentials = Callable[[], tuple[str, str]]
-"""Gives user and password; both may be empty."""
+"""A callback that returns ``(user, password)``; either may be empty."""
 
 
 class Connection:
-    """One connection: requests go out, replies come back in the same order."""
+    """One pipelined connection: replies are matched to requests in order."""
 
     def __init__(self, outbox: Outbox, link: Link, on_reply: OnReply | None = None) -> None:
-        """``on_reply`` gets what comes without having been asked for."""
+        """Create a closed connection. ``on_reply`` receives unsolicited (Pub/Sub) messages."""
         self.link = link
         self.is_open = False
-        self.since_ms = 0  # when it was asked for; once it is open, when it was opened
+        self.since_ms = 0  # when the attempt began; once open, when it was established
         self.heard_ms = 0
         self.pending: deque[OnReply | None] = deque()
         self._outbox = outbox
@@ -76,18 +78,18 @@ class Connection:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether it is open or being opened."""
+        """Whether the connection is open or being opened."""
         return self._number is not None
 
     def open(self, now_ms: int, host: str, port: int) -> None:
-        """Ask for it."""
+        """Start connecting to ``host:port``."""
         self._number = self._outbox.connect(self, host, port)
         self._reader = ReplyReader()
         self._unread_bytes = 0
         self.since_ms = now_ms
 
     def close(self) -> None:
-        """End it; answers that were to come are forgotten."""
+        """Close the connection, and discard the callbacks of pending requests."""
         if self._number is not None:
             self._outbox.close(self._number)
         self._number = None
@@ -95,13 +97,16 @@ class Connection:
         self.pending.clear()
 
     def request(self, command: bytes, on_reply: OnReply | None = None) -> None:
-        """Send an encoded command. Without ``on_reply`` nobody cares for the answer."""
+        """Send an encoded command. Without ``on_reply``, its reply is discarded."""
         assert self._number is not None
         self._outbox.send(self._number, command)
         self.pending.append(on_reply)
 
     def receive(self, now_ms: int, data: bytes) -> None:
-        """Bytes have come. Raises ValueError for what is no reply, or has no end."""
+        """Parse received bytes, and call the callback of each complete reply.
+
+        Raise ValueError if a reply is malformed, too large or nested too deeply.
+        """
         self.heard_ms = now_ms
         self._unread_bytes += len(data)
         self._reader.receive(data)
@@ -112,7 +117,7 @@ class Connection:
                 if on_reply is not None:
                     on_reply(now_ms, reply)
                 if self._number is None:
-                    return  # closed for what the reply said
+                    return  # the callback has closed the connection
         except RecursionError as error:
             raise ValueError("a reply nested too deeply") from error
         if self._unread_bytes > REPLY_MAX_BYTES:
@@ -120,7 +125,7 @@ class Connection:
 
 
 class Link:
-    """All that ties us to one server."""
+    """The connections to one instance, and the PING timing used to detect its failure."""
 
     def __init__(
         self,
@@ -136,9 +141,11 @@ class Link:
         on_message: Callable[[int, bytes], None] | None = None,
         sentinel_id: str = "",
     ) -> None:
-        """``on_message`` receives the messages of the hello channel; without it, no subscription.
+        """Create a link; ``tend`` connects it.
 
-        ``sentinel_id`` is the ID that the other end must have, if it is a Sentinel.
+        ``on_message`` receives the messages of the hello channel; without it, the link does not
+        subscribe. ``sentinel_id`` is the ID that the other end must have, if it is a Sentinel.
+        ``renamed`` maps command names to the names that the server uses.
         """
         self.host, self.port = normal_ip(host) or host, port
         self.names = names
@@ -147,21 +154,21 @@ class Link:
         )  # the address in use; empty if none is known
         self.reported_id = ""  # the last reply to SENTINEL MYID
         self.on_open: Callable[[], None] | None = None  # called when commands can be sent
-        self.local_ip = ""  # our end
+        self.local_ip = ""  # the local address of the command connection
         self.users: list[Waiter] = []
         self.commands = Connection(outbox, self)
         self.messages = None if on_message is None else Connection(outbox, self, self._published)
         if self.messages is not None:
             self.messages.since_ms = now_ms - periods.ping_ms
-        self.silent_since_ms: int | None = now_ms  # not even the first PING is answered
+        self.silent_since_ms: int | None = now_ms  # a new link is silent until it replies
         self.ping_sent_ms = now_ms
-        self.good_ms = now_ms  # the last good answer to PING
-        self.answer_ms = now_ms  # the last answer of any kind
-        self.pong_ms = now_ms  # the last one that was PONG
-        self.refusals = 0  # attempts in a row that found nobody at the port
+        self.good_ms = now_ms  # the last valid reply to PING
+        self.answer_ms = now_ms  # the last reply to PING, valid or not
+        self.pong_ms = now_ms  # the last PONG
+        self.refusals = 0  # consecutive refused connection attempts
         self.refused_since_ms = 0
-        self.ping_error = ""  # what it answers PING with in place of PONG
-        self.is_ours = False  # a Sentinel of this project, by its INFO
+        self.ping_error = ""  # the last reply to PING, if it was not valid
+        self.is_ours = False  # the other end is a pyredis Sentinel, according to its INFO
         self._sentinel_id = sentinel_id
         self._has_name = normal_ip(host) is None
         self._awaits_lookup = self._has_name and not self.ip  # for the first lookup of the name
@@ -181,7 +188,7 @@ class Link:
 
     @property
     def is_open(self) -> bool:
-        """Whether commands can be sent."""
+        """Whether the command connection is open."""
         return self.commands.is_open
 
     @property
@@ -191,25 +198,25 @@ class Link:
 
     @property
     def is_overloaded(self) -> bool:
-        """Whether so many answers are missing that asking more makes no sense."""
+        """Whether too many requests are unanswered to send more periodic ones."""
         return len(self.commands.pending) >= PENDING_MAX * (len(self.users) or 1)
 
     def silence_ms(self, now_ms: int) -> int:
-        """For how long it has owed us an answer."""
+        """Return how long a valid reply to PING has been outstanding, or 0 if none is."""
         return 0 if self.silent_since_ms is None else now_ms - self.silent_since_ms
 
     def forgive_silence(self, now_ms: int, lost_ms: int) -> None:
-        """We did not listen for so long."""
+        """Subtract ``lost_ms``, in which this Sentinel was not reading, from the silence."""
         if self.silent_since_ms is not None:
             self.silent_since_ms = min(now_ms, self.silent_since_ms + lost_ms)
 
     def request(self, name: str, *args: bytes | str, on_reply: OnReply | None = None) -> None:
-        """Send a command, by the name that it has there. Does nothing while not connected."""
+        """Send a command, applying ``rename-command``. Do nothing while disconnected."""
         if self.is_open:
             self.commands.request(self._command(name, *args), on_reply)
 
     def ping(self, now_ms: int) -> None:
-        """Ask for a sign of life."""
+        """Send PING, unless the link is disconnected or overloaded (Redis: ``sentinelSendPing``)."""
         if not self.is_open or self.is_overloaded:
             return
         self.commands.request(self._command("PING"), self._ponged)
@@ -218,13 +225,13 @@ class Link:
             self.silent_since_ms = now_ms
 
     def close(self) -> None:
-        """End all connections. They are opened again when ``tend`` is called again."""
+        """Close both connections. A later call of ``tend`` reopens them."""
         self.commands.close()
         if self.messages is not None:
             self.messages.close()
 
     def renew(self, now_ms: int) -> None:
-        """Connect anew, at once: the password has changed, or the old connection brings nothing."""
+        """Close the connections and reconnect without backoff, as after a change of password."""
         self.close()
         self._lost_ms, self._tried_ms = now_ms, now_ms - SHORTEST_MS
         self._miss(now_ms)
@@ -232,7 +239,7 @@ class Link:
     # Time
 
     def tend(self, now_ms: int, down_after_ms: int) -> int:
-        """Open what is closed, give up what is dead; returns when to call again."""
+        """Reopen closed connections and replace silent ones. Return the next deadline."""
         if down_after_ms < self._patience_ms:
             self._patience_ms = down_after_ms
         if self._has_name and not self._follow_name(now_ms):
@@ -241,7 +248,7 @@ class Link:
         return min(at_ms, self._tend_messages(now_ms)) if self.messages is not None else at_ms
 
     def _follow_name(self, now_ms: int) -> bool:
-        """Keep the lookup fresh and apply its result. Returns whether the link is usable."""
+        """Refresh the DNS lookup and apply its result. Return whether the link is usable."""
         age_ms = REFRESH_MS if self.is_open else RETRY_MS
         if not self.names.request(now_ms, self.host, self.users, age_ms):
             self._awaits_lookup = True
@@ -280,7 +287,7 @@ class Link:
             commands.close()
             self.refusals = 0
         longest_ms = self._periods.ping_ms
-        if self.silence_ms(now_ms) < down_after_ms:  # who is back in time is not to be missed
+        if self.silence_ms(now_ms) < down_after_ms:  # do not miss a server that returns in time
             longest_ms = min(longest_ms, down_after_ms // 10)
         at_ms = next_try(self._lost_ms, self._tried_ms, longest_ms)
         if now_ms < at_ms:
@@ -305,16 +312,16 @@ class Link:
             messages.close()
         if messages.is_wanted or not self.is_open:
             return NEVER
-        at_ms = messages.since_ms + self._periods.ping_ms  # if it was closed as soon as it was open
+        at_ms = messages.since_ms + self._periods.ping_ms  # at most one attempt per ping period
         if now_ms < at_ms:
             return at_ms
         messages.open(now_ms, self.ip, self.port)
         return NEVER
 
-    # What has happened
+    # Events from the driver
 
     def connected(self, now_ms: int, connection: Connection, address: Address | None) -> None:
-        """One of the connections is open."""
+        """Handle a newly established connection: authenticate, name it, then PING or SUBSCRIBE."""
         connection.is_open = True
         connection.since_ms = connection.heard_ms = now_ms
         user, password = self._credentials()
@@ -340,14 +347,14 @@ class Link:
         self._wake()
 
     def received(self, now_ms: int, connection: Connection, data: bytes) -> None:
-        """Bytes have come. What is no reply ends the connection."""
+        """Handle received bytes. A protocol error closes the connection."""
         try:
             connection.receive(now_ms, data)
         except ValueError:
             self.lost(now_ms, connection)
 
     def lost(self, now_ms: int, connection: Connection, is_refused: bool = False) -> None:
-        """One of the connections has ended, or was never made."""
+        """Handle a closed connection or a failed attempt. ``is_refused``: the port is closed."""
         has_lasted = connection.is_open and now_ms - connection.since_ms >= self._periods.ping_ms
         connection.close()
         if connection is self.commands:
@@ -356,7 +363,7 @@ class Link:
                 self.refusals += 1
             else:
                 self.refusals = 0
-            if has_lasted:  # else it is the same trouble as before
+            if has_lasted:  # a short-lived connection does not reset the backoff
                 self._lost_ms = now_ms
             self._miss(now_ms)
         self._wake()
@@ -381,12 +388,12 @@ class Link:
         is_good = is_pong or (isinstance(reply, Failure) and reply.startswith(_GOOD_ERRORS))
         self.ping_error = "" if is_good else str(reply)[:ERROR_MAX]
         if self._login_error and self.ping_error.startswith("NOAUTH"):
-            self.ping_error = self._login_error  # it says more
+            self.ping_error = self._login_error  # the reply to AUTH is more specific
         if is_good:
             silent_ms, self.silent_since_ms = self.silence_ms(now_ms), None
             self.good_ms = now_ms
             if silent_ms < self._patience_ms // 2:
-                return  # nobody had missed it
+                return  # too short a silence to have affected any rule
         self._wake()
 
     def _subscribed(self, now_ms: int, reply: Reply) -> None:
@@ -421,5 +428,5 @@ def _encoded(name: str, args: tuple[bytes | str, ...]) -> bytes:
 
 
 def _host_of(address: str) -> str:
-    """The host of ``host:port`` or ``[host]:port``."""
+    """Return the host part of ``host:port`` or ``[host]:port``."""
     return address.rpartition(":")[0].strip("[]")

@@ -1,4 +1,4 @@
-"""Host names and IP addresses: normal forms, and a cache of DNS lookups that never waits.
+"""Host names and IP addresses: canonical forms, and a non-blocking DNS cache.
 
     request(name) --> action Resolve(name) ... event Resolved(name, addresses) --> waiters wake up
 
@@ -9,7 +9,7 @@ The rules read the cache only. Three properties follow:
   Container platforms remove the name of a dead server just when the Sentinels discuss that server.
 - A name that no longer resolves loses an address as soon as another name is given that address.
 
-Redis calls the resolver from its event loop, so a slow lookup stops it and causes TILT.
+Differs from Redis: it calls the resolver in its event loop, so a slow lookup causes TILT.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from sentinel.actions import Outbox
 
 REFRESH_MS: Final = 10_000  # maximum age of an answer for a name in use
-RETRY_MS: Final = 500  # the same after a failed lookup, and while the server is unreachable
+RETRY_MS: Final = 500  # maximum age after a failed lookup, or while the server is unreachable
 NAMES_MAX: Final = 8192  # any client of a data node can publish names, so the cache is bounded
 UNUSED_MS: Final = 60_000  # a full cache evicts the names that were not requested for this long
 
@@ -101,7 +101,7 @@ class Names:
     ) -> bool:
         """Start a lookup unless one is in progress or the last answer is younger than ``age_ms``.
 
-        Returns False until the first lookup of the name has ended, successfully or not. The
+        Return False until the first lookup of the name has ended, successfully or not. The
         ``waiters`` are woken when the lookup in progress ends.
         """
         if not host or is_ip(host):

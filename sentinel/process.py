@@ -1,7 +1,7 @@
-"""A Sentinel as a process: what its ``Service`` needs, on real sockets, files and programs.
+"""The Sentinel process: runs a ``Service`` with real sockets, files, DNS and scripts.
 
-Sentinel keeps what it knows in its configuration file, so it does not start without one that it can
-write. The file is rewritten, and safe on disk, before any vote is told.
+Sentinel keeps its state in its configuration file, so it does not start without a writable one. The
+file is durably rewritten before a vote is sent.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ PORT = 26379
 
 
 class SentinelProcess(Program):
-    """One Sentinel. Also its service's ``Shell``."""
+    """A Sentinel process. It also implements the ``Shell`` of its service."""
 
     mode = "sentinel"
     product = "Sentinel"
@@ -50,24 +50,24 @@ class SentinelProcess(Program):
 
     @staticmethod
     def set_defaults(config: Config) -> None:
-        """Sentinels are asked by strangers: by clients that look for a primary."""
+        """Set Sentinel's defaults. Protected mode is off, because remote clients must reach it."""
         config.port = PORT
         config.protected_mode = False
         config.save = ()
 
     @staticmethod
     def table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-        """Sentinel's own commands, and some that every server has."""
+        """Return Sentinel's command table, with the ``renamed`` commands applied."""
         return command_table(renamed)
 
     @staticmethod
     def check(config: Config) -> None:
-        """Try the lines of the file on a machine that is thrown away. Raises LineError."""
+        """Validate the ``sentinel`` lines on a throwaway state machine. Raise LineError."""
         new_machine(config, random.Random(0))
 
     @staticmethod
     def objection(path: str | None) -> str:
-        """Why Sentinel cannot start with that configuration file, in Redis' words."""
+        """Return Redis' error message if the configuration file is missing or read-only, or ""."""
         if path is None:
             return "Sentinel needs config file on disk to save state. Exiting..."
         try:
@@ -77,22 +77,22 @@ class SentinelProcess(Program):
         return ""
 
     def make_node(self) -> SentinelNode:
-        """The machine, and what surrounds it."""
+        """Create the state machine and the server node that drives it."""
         return SentinelNode(self.engine, new_machine(self.config, self.engine.rng), self)
 
     def use_config_file(self, path: str) -> None:
-        """Keep there what Sentinel knows."""
+        """Set the file in which Sentinel saves its state."""
         self.engine.config_path = path
 
     def begin(self) -> None:
-        """Watch."""
+        """Start monitoring, and report that the process is ready."""
         self.server.batch(self.node.service.start)
         self.server.batch(self._note_poll)  # the links may be behind from their first event on
         self.engine.cron_jobs.append(self._note_poll)
         self.ready()
 
     def _note_poll(self) -> None:
-        """Tell the machine that the event loop runs, and whether input is waiting."""
+        """Tell the state machine that the event loop is running, and whether input is unread."""
         service = self.node.service
         has_read_all = self.server.driver_of(service).has_caught_up()
         service.machine.polled(service.now_ms, 1000 // self.config.hz, has_read_all)
@@ -100,7 +100,7 @@ class SentinelProcess(Program):
     # The shell of the service
 
     def save(self, lines: Sequence[tuple[str, str]]) -> None:
-        """Rewrite the configuration file; safe on disk on return. Raises OSError."""
+        """Rewrite the configuration file durably before returning. Raise OSError on failure."""
         assert self.engine.config_path is not None
         rewrite_file(
             self.engine.config_path,
@@ -115,7 +115,7 @@ class SentinelProcess(Program):
         self._resolver.look_up(name, lambda found, _: self._deliver(Resolved(name, found)))
 
     def run_script(self, job: int, argv: tuple[str, ...]) -> None:
-        """Start a program; one that cannot be started has ended with status 2."""
+        """Start a script. If it cannot be started, report that it has exited with status 2."""
         try:
             process_id = self._programs.start(job, (_script_path(self.config, argv[0]), *argv[1:]))
         except OSError:
@@ -124,15 +124,15 @@ class SentinelProcess(Program):
         self.loop.call_soon(self._deliver, ScriptStarted(job, process_id))
 
     def kill_script(self, job: int) -> None:
-        """End it."""
+        """Kill the script of that job."""
         self._programs.kill(job)
 
     def exit(self, status: int) -> None:
-        """End the process at once."""
+        """Exit the process at once, without cleanup."""
         os._exit(status)
 
     def _deliver(self, event: Event) -> None:
-        """Something has happened."""
+        """Pass an event to the service, in a batch of its own."""
         self.server.batch(partial(self.node.service.deliver, event))
 
     def _script_ended(self, job: int, status: int, signal: int) -> None:
@@ -140,7 +140,7 @@ class SentinelProcess(Program):
 
 
 class Surroundings:
-    """This machine."""
+    """The state machine's view of the real host: which scripts are executable."""
 
     def __init__(self, config: Config) -> None:
         self._config = config
@@ -156,7 +156,7 @@ def _script_path(config: Config, path: str) -> str:
 
 
 def new_machine(config: Config, rng: Rng) -> Sentinel:
-    """A machine that knows what is in the configuration. Raises LineError."""
+    """Return a state machine loaded from ``config``. Raise LineError for an invalid line."""
     settings = Settings(
         port=config.tls_port if config.tls_replication and config.tls_port else config.port,
         tls=config.tls_replication,

@@ -1,8 +1,8 @@
-"""What a data server says of itself: its INFO, read for the few facts that Sentinel acts on.
+"""The parser for a data node's INFO reply, which extracts the fields that Sentinel acts on.
 
-The reply is a list of ``name:value`` lines, a hundred and more, of which only some ten are read:
-Sentinels ask often. ``read`` takes any text and never fails: a fact that is missing has the value
-that Redis' Sentinel gives it. Facts about following a primary count only on a replica.
+The reply has a hundred or more ``name:value`` lines. Sentinel polls often, so only the few that it
+needs are parsed. ``read`` accepts any text and never fails: a missing field gets the default that
+Redis' Sentinel uses. Fields about following a primary are read only for a replica.
 """
 
 from __future__ import annotations
@@ -19,25 +19,26 @@ _FACT: Final = re.compile(
     rb"|startup_guard):([^\r\n]*)"
 )
 _SLAVE: Final = re.compile(r"slave\d+\Z")
-_HOST: Final = re.compile(r"[!-~]{1,255}")  # it goes into a file made of lines
+# no whitespace: hosts are written to the configuration file
+_HOST: Final = re.compile(r"[!-~]{1,255}")
 _NO_HOST: Final = "0.0.0.0"  # stands for a primary whose address is malformed
 _NUMBER: Final = re.compile(r"\d{1,18}")
 
 
 class Report(NamedTuple):
-    """One INFO."""
+    """The fields of one INFO reply that Sentinel uses."""
 
     run_id: str = ""
     is_primary: bool = False
     replicas: tuple[tuple[str, int], ...] = ()  # host and port of those attached to a primary
-    primary: tuple[str, int] = ("", 0)  # whom a replica follows
+    primary: tuple[str, int] = ("", 0)  # the address that a replica follows
     is_synced: bool = False  # the link to that primary is up
-    link_down_ms: int = 0  # for how long it has been down
+    link_down_ms: int = 0  # how long that link has been down
     priority: int = 100
-    offset: int = 0  # how much of the stream it has
+    offset: int = 0  # the replication offset
     is_announced: bool = True
-    failover: str = ""  # master_failover_state; empty where FAILOVER is not known
-    copied: tuple[str, int] = ("", 0)  # replication id and offset of what it got as a replica
+    failover: str = ""  # master_failover_state; empty if the server has no FAILOVER command
+    copied: tuple[str, int] = ("", 0)  # replication ID and offset that it reached as a replica
     replids: tuple[str, ...] = ()  # its current replication ID, then the previous one, if any
     has_never_synced: bool = False  # a replica that has not been connected since it became one
     is_empty: bool = False  # it had no keys at the last INFO with a keyspace section
@@ -97,7 +98,10 @@ def _number(facts: dict[str, str], name: str, default: int = 0) -> int:
 
 
 def _replica(value: str) -> tuple[str, int] | None:
-    """``ip=1.2.3.4,port=6380,state=online,...``, or ``1.2.3.4,6380,online`` of Redis 2.6."""
+    """Return the address in a ``slaveN`` field of INFO, or None if it is malformed.
+
+    The value is ``ip=1.2.3.4,port=6380,state=online,...``, or ``1.2.3.4,6380,online`` in Redis 2.6.
+    """
     parts = value.split(",")
     fields = dict(part.split("=", 1) for part in parts if "=" in part)
     host = fields.get("ip", parts[0])

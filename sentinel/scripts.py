@@ -1,10 +1,10 @@
-"""Programs that are told of events: notification-script and client-reconfig-script.
+"""The queue that runs ``notification-script`` and ``client-reconfig-script``.
 
-    waiting --a place is free--> running --exit 0, or more than 1--> gone
-    running --exit 1, or a signal--> waiting for 30 s, 60 s, 120 s ... up to ten attempts
+    waiting --fewer than 16 are running--> running --exit status other than 1--> removed
+    running --exit status 1, or a signal--> retried after 30 s, 60 s, 120 s ...; ten attempts in all
     running --for a minute--> killed, which counts as a signal
 
-At most 16 run at a time, and 256 are held; the oldest that waits gives way to a new one.
+The queue holds 256 jobs. When it is full, a new job replaces the oldest waiting one.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ ATTEMPTS_MAX: Final = 10
 
 @dataclass
 class Job:
-    """One call of a program."""
+    """One queued or running invocation of a script."""
 
     number: int
     argv: tuple[str, ...]
-    start_ms: int = 0  # not before; while it runs: since
+    start_ms: int = 0  # the earliest start; while it runs, the actual start
     attempts: int = 0
     pid: int = 0
     is_running: bool = False
@@ -39,7 +39,7 @@ class Job:
 
 
 class Scripts:
-    """The queue."""
+    """The queue of script jobs, with their timeouts and retries."""
 
     def __init__(
         self, outbox: Outbox, periods: Periods, publish: Callable[[str, str, str], None]
@@ -53,11 +53,11 @@ class Scripts:
 
     @property
     def running(self) -> int:
-        """How many run."""
+        """The number of running jobs."""
         return sum(job.is_running for job in self.jobs)
 
     def schedule(self, *argv: str) -> None:
-        """Have a program run, soon."""
+        """Queue a script with its arguments. ``tend`` starts it."""
         if len(self.jobs) >= QUEUE_MAX:
             oldest = next((job for job in self.jobs if not job.is_running), None)
             if oldest is not None:
@@ -66,7 +66,7 @@ class Scripts:
         self.jobs.append(Job(self._count, argv))
 
     def tend(self, now_ms: int) -> None:
-        """Start what is due and end what takes too long; ``tend_ms`` is when to call again."""
+        """Start due jobs, kill those that have timed out, and set the deadline ``tend_ms``."""
         self.tend_ms = None
         if self.jobs:
             at_ms = self._tend(now_ms)
@@ -98,14 +98,14 @@ class Scripts:
         return at_ms
 
     def started(self, event: ScriptStarted) -> None:
-        """A program runs."""
+        """Record the process ID of a job that has started."""
         for job in self.jobs:
             if job.number == event.job:
                 job.pid = event.pid
                 self._publish("debug", "+script-child", str(event.pid))
 
     def ended(self, now_ms: int, event: ScriptEnded) -> None:
-        """A program has ended: forget it, or try again later."""
+        """Handle the end of a job: remove it, or schedule a retry with exponential backoff."""
         job = next((job for job in self.jobs if job.number == event.job), None)
         if job is None:
             return

@@ -1,13 +1,15 @@
-"""A Sentinel as a server that clients talk to: hands events in, carries actions out.
+"""The driver that embeds the Sentinel state machine in a server: events in, actions out.
 
-    commands  -->  ``commands.py`` calls the machine, then ``finish``
-    links     -->  ``deliver``
-    time      -->  ``deliver(Tick())`` at the end of a batch, when the machine's deadline has come
+    client commands  -->  ``commands.py`` calls the state machine, then ``finish``
+    link events      -->  ``deliver``
+    timers           -->  ``deliver(Tick())`` at the end of a batch, if the deadline has passed
 
-The actions are carried out once, at the end of the batch, before replies and link traffic leave.
-So the file is written once for all changes of a batch, and no vote is revealed before it is on
-disk. A command that reports the result of the write calls ``flush`` itself.
-Both the process and the simulator have a ``Shell`` for what touches files and programs.
+A batch is the work of one iteration of the event loop. Actions are performed once, at its end,
+before replies and link traffic are sent. So the file is written once for all changes of a batch,
+and no vote is revealed before it is on disk. A command that reports the result of the write calls
+``flush`` itself.
+
+The real process and the simulator each provide a ``Shell`` for files, DNS and scripts.
 """
 
 from __future__ import annotations
@@ -32,52 +34,52 @@ if TYPE_CHECKING:
 
 
 class Shell(Protocol):
-    """What the actions are carried out with."""
+    """The I/O operations that ``Service`` needs to perform actions."""
 
     def save(self, lines: Sequence[tuple[str, str]]) -> None:
-        """Rewrite the configuration file; safe on disk on return. Raises OSError."""
+        """Rewrite the configuration file durably before returning. Raise OSError on failure."""
 
     def resolve(self, name: str) -> None:
         """Start a lookup without waiting for it, and deliver ``Resolved`` in a later batch."""
 
     def run_script(self, job: int, argv: tuple[str, ...]) -> None:
-        """Start a program; answered by events. Does not wait."""
+        """Start a script without waiting; deliver ``ScriptStarted`` and ``ScriptEnded`` later."""
 
     def kill_script(self, job: int) -> None:
-        """End it."""
+        """Kill the script of that job."""
 
     def exit(self, status: int) -> None:
-        """End the process at once."""
+        """Exit the process at once, without cleanup."""
 
 
 class Service(MachinePart):
-    """One Sentinel in one server."""
+    """The server component that drives a Sentinel state machine."""
 
     def __init__(self, engine: Engine, machine: Sentinel, shell: Shell) -> None:
         super().__init__(engine)
         self.machine = machine
         self.shell = shell
-        self.candidates: list[Session] = []  # they have requested a vote since the last flush
+        self.candidates: list[Session] = []  # clients that requested a vote since the last flush
         self.schedule()
         engine.last.set(Last.LOG, self.flush, True)
         engine.work.endings.append(self._end)
 
     @property
     def now_ms(self) -> int:
-        """The time of the machine: the steady clock of the running batch."""
+        """The monotonic time of the current batch."""
         return self.engine.steady_ms
 
     def start(self) -> None:
-        """Begin to watch."""
+        """Start monitoring, and perform the first actions."""
         self.machine.begin(self.now_ms)
         self.flush()
 
     def deliver(self, event: Event) -> None:
-        """Something has happened."""
+        """Pass an event to the state machine. Its actions wait for the end of the batch."""
         self.machine.hear(self.engine.ks.steady_ms, event)
 
     def deadline(self) -> int | None:
-        """When the machine wants the next ``Tick``; None if there is nothing to watch."""
+        """Return when the state machine needs its next ``Tick``, or None if no timer is pending."""
         return self.machine.deadline()
 
     def finish(self) -> None:
@@ -85,13 +87,13 @@ class Service(MachinePart):
         self.machine.tend(self.now_ms)
 
     def _end(self) -> None:
-        """The server is shutting down, and the current batch will not end."""
+        """Save and flush at shutdown, because the current batch will not reach its end."""
         if self.machine.shared.has_unsaved:
             self.machine.shared.save()
         self.flush()
 
     def flush(self) -> OSError | None:
-        """Carry out all pending actions. Returns the error if the file could not be saved."""
+        """Perform all pending actions. Return the error if the file could not be saved."""
         failure: OSError | None = None
         for action in self.machine.take():
             if isinstance(action, LinkAction):
@@ -129,7 +131,7 @@ class Service(MachinePart):
 
 
 class SentinelNode(Node):
-    """The server around it."""
+    """A server in Sentinel mode: a node with a ``Service`` and Sentinel's INFO sections."""
 
     def __init__(self, engine: Engine, machine: Sentinel, shell: Shell) -> None:
         super().__init__(engine)
@@ -145,7 +147,7 @@ class SentinelNode(Node):
 
 
 class SentinelContext(NodeContext):
-    """What the handlers of Sentinel's commands see."""
+    """The context passed to the handlers of Sentinel's commands."""
 
     __slots__ = ()
 

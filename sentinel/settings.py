@@ -1,7 +1,7 @@
-"""What can be set: the periods that all groups share, Sentinel's own settings, those of a group.
+"""Sentinel's settings: timing parameters, global settings and per-group settings.
 
-``Periods`` are Redis' constants. ``SENTINEL DEBUG`` shows and changes them, under the names of
-``PERIODS``, so that tests need not wait.
+The defaults of ``Periods`` are Redis' constants. SENTINEL DEBUG shows and changes them, under the
+names in ``PERIODS``, so that tests need not wait.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ PORT_MAX: Final = 65535
 
 @dataclass
 class Periods:
-    """Milliseconds, all of them."""
+    """The intervals and timeouts that all groups share, in milliseconds."""
 
-    info_ms: int = 10_000  # between two INFO of a healthy server; a second where something changes
-    ping_ms: int = 1000  # between two PINGs at the most
-    ask_ms: int = 1000  # between two questions to a peer whether the primary is down
-    hello_ms: int = 2000  # between two hellos of ours
+    info_ms: int = 10_000  # interval of INFO for a server in a steady state
+    ping_ms: int = 1000  # longest interval of PING
+    ask_ms: int = 1000  # longest interval of IS-MASTER-DOWN-BY-ADDR during an outage
+    hello_ms: int = 2000  # interval of hello messages
     down_after_ms: int = 30_000  # default of a new group
     failover_timeout_ms: int = 180_000  # default of a new group
-    tilt_trigger_ms: int = 2000  # so much time lost makes us mistrust our own judgement ...
-    tilt_ms: int = 30_000  # ... for this long
-    reconf_timeout_ms: int = 10_000  # a replica that was sent to the new primary has to show it
-    link_age_ms: int = 15_000  # younger links are not given up for silence
-    election_ms: int = 10_000  # an election without a result ends then
+    tilt_trigger_ms: int = 2000  # a longer stall or clock jump starts TILT mode
+    tilt_ms: int = 30_000  # duration of TILT mode
+    reconf_timeout_ms: int = 10_000  # time for a replica's INFO to name the new primary
+    link_age_ms: int = 15_000  # a younger connection is not replaced for being silent
+    election_ms: int = 10_000  # an undecided election is aborted after this time
     script_runtime_ms: int = 60_000
     script_retry_ms: int = 30_000  # before the first retry; doubles each time
 
@@ -46,18 +46,18 @@ PERIODS: Final = {
     "SCRIPT-MAX-RUNTIME": "script_runtime_ms",
     "SCRIPT-RETRY-DELAY": "script_retry_ms",
 }
-"""Names in SENTINEL DEBUG, in its order."""
+"""The ``Periods`` attribute for each SENTINEL DEBUG parameter, in the order of its reply."""
 
 
 @dataclass
 class Settings:
-    """What holds for all groups. The first after the id are the server's own."""
+    """The global settings. ``port`` to ``requirepass`` come from the server's configuration."""
 
     my_id: str = ""  # 40 hex digits
     port: int = 26379  # where this Sentinel listens (with tls-replication, the TLS port)
     tls: bool = False  # for all links: tls-replication
     loglevel: str = "notice"
-    requirepass: str = ""  # peers are asked with it when there is no sentinel-pass
+    requirepass: str = ""  # also sent to peers if sentinel-pass is not set
     announce_ip: str = ""
     announce_port: int = 0
     sentinel_user: str = ""
@@ -69,7 +69,7 @@ class Settings:
 
 @dataclass
 class GroupSettings:
-    """What can be set for one group. Times in milliseconds."""
+    """The settings of one group. Times are in milliseconds."""
 
     quorum: int
     down_after_ms: int
@@ -80,6 +80,6 @@ class GroupSettings:
     auth_user: str = ""
     auth_pass: str = ""
     reboot_down_after_ms: int = 0  # 0: a restarted primary may load for as long as it takes
-    fast_fail: bool = False  # a port that refuses connections is down without down-after
+    fast_fail: bool = False  # a closed port causes SDOWN before down-after has passed
     fast_fail_grace_ms: int = 200  # ... unless it is open again within this time
-    renamed: dict[str, str] = field(default_factory=dict)  # commands in capitals: their new names
+    renamed: dict[str, str] = field(default_factory=dict)  # upper-case command -> new name

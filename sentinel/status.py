@@ -1,7 +1,7 @@
-"""What clients are told of the members of a group: SENTINEL MASTER and the like.
+"""The replies that describe Sentinel's state: SENTINEL MASTER, REPLICAS, SENTINELS and INFO.
 
-Names, order and form are Redis', for programs read them: all values are strings, times are the
-milliseconds since something happened.
+Client libraries parse these, so field names, order and format are those of Redis. All values of a
+member are strings, and its timestamps are given as the milliseconds since the event.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Fields = dict[bytes, bytes]
 
 
 def fields(group: Group, now_ms: int, instance: Instance) -> Fields:
-    """All that SENTINEL MASTER, REPLICAS or SENTINELS tells of one member."""
+    """Return the fields that SENTINEL MASTER, REPLICAS or SENTINELS shows for one member."""
     pairs = [*_common(group, now_ms, instance)]
     if isinstance(instance, Node):
         pairs += _node(now_ms, instance)
@@ -32,7 +32,7 @@ def fields(group: Group, now_ms: int, instance: Instance) -> Fields:
 
 
 def flags(group: Group, now_ms: int, instance: Instance) -> Iterator[str]:
-    """The words of the field ``flags``."""
+    """Yield the words of a member's ``flags`` field, such as ``s_down`` and ``master``."""
     failover = group.failover
     is_primary = instance is group.primary
     if instance.is_down:
@@ -124,7 +124,7 @@ def _peer(now_ms: int, peer: Peer) -> Pairs:
 
 
 def info(sentinel: Sentinel, now_ms: int) -> Iterator[tuple[str, object]]:
-    """The fields of the section ``Sentinel`` of INFO."""
+    """Yield ``(name, value)`` for each field in the ``Sentinel`` section of INFO."""
     shared, tilt = sentinel.shared, sentinel.tilt
     yield "sentinel_masters", len(sentinel.groups)
     yield "sentinel_tilt", int(shared.in_tilt)
@@ -150,7 +150,7 @@ def info(sentinel: Sentinel, now_ms: int) -> Iterator[tuple[str, object]]:
 
 
 def info_cache(group: Group, now_ms: int) -> list[list[object]]:
-    """The last whole INFO of each server of a group, the primary's first, with its age."""
+    """Return ``[age_ms, text]`` of each data node's last full INFO, the primary first."""
     return [
         [now_ms - node.whole_info_ms, node.info] if node.info else [0, None]
         for node in group.nodes()
@@ -158,7 +158,7 @@ def info_cache(group: Group, now_ms: int) -> list[list[object]]:
 
 
 def pending_scripts(sentinel: Sentinel, now_ms: int) -> list[dict[bytes, object]]:
-    """The programs that run, and those that wait for their turn."""
+    """Return the reply to SENTINEL PENDING-SCRIPTS: one map for each running or queued script."""
     found: list[dict[bytes, object]] = []
     for job in sentinel.shared.scripts.jobs:
         time = b"run-time" if job.is_running else b"run-delay"

@@ -1,14 +1,19 @@
-"""What goes on all the time, whoever is up or down: links, PING, INFO, hello.
+"""Periodic monitoring: keep the links open, and send PING, INFO and hello messages.
 
-PING goes to everybody in one round, at least twice within down-after: whoever dies right behind an
-answer is missed half a period later at the most. INFO goes to a server every ten seconds, and where
-it is to show a change, or the first replicas, at once and then ever more slowly (``pace.py``). A
-hello goes to each member as soon as we can speak to it, and every two seconds then. What is due
-about the time of a round goes with it, so that both ends wake once, not twice.
+These rules always run, even in TILT mode (Redis: ``sentinelSendPeriodicCommands``).
 
-The questions between two of the regular ones are ``INFO replication``, which costs a server far
-less than all. Of the other sections only the run id is read, and a server with a new one has a new
-connection, whose first INFO is a whole one.
+- PING goes to all members in one round, every second and at least twice per
+  ``down-after-milliseconds``. So if a server dies just after a reply, its silence starts to count
+  at most half of that time later.
+- INFO goes to each data node every ten seconds. While a change is expected, such as a new role or
+  a primary's first replicas, it is sent at once and then with backoff (``pyredis/pace.py``).
+- A hello message goes to each member as soon as it is connected, and then every two seconds.
+
+Requests that are due close to a round of PINGs are sent with it, so both ends wake up only once.
+
+Differs from Redis: the extra requests between two regular INFOs are ``INFO replication``, which is
+much cheaper for the server. A restart is still noticed: it breaks the connection, and the first
+INFO on a new connection is a full one, with the run ID.
 """
 
 from __future__ import annotations
@@ -41,7 +46,7 @@ def keep_identities(group: Group, now_ms: int) -> int:
 
 
 def keep_links(group: Group, now_ms: int) -> int:
-    """Open links, and send the next round of PINGs."""
+    """Reconnect the links, and send a round of PINGs if one is due. Return the next deadline."""
     down_after_ms = group.settings.down_after_ms
     at_ms = min([member.link.tend(now_ms, down_after_ms) for member in group.members()])
     if group.next_ping_ms <= now_ms:
@@ -54,12 +59,12 @@ def keep_links(group: Group, now_ms: int) -> int:
 
 
 def _round_ms(group: Group) -> int:
-    """The time between two rounds of PINGs."""
+    """Return the interval between two rounds of PINGs."""
     return max(1, min(group.shared.periods.ping_ms, group.settings.down_after_ms // 2))
 
 
 def listen(group: Group, now_ms: int) -> int:
-    """Ask the servers how they are, and say hello to everybody."""
+    """Send the INFO requests and hello messages that are due. Return the next deadline."""
     periods, round_ms = group.shared.periods, _round_ms(group)
     has_pinged = group.next_ping_ms == now_ms + round_ms
     soon_ms = now_ms + round_ms // 2 if has_pinged else now_ms
@@ -118,7 +123,7 @@ def _greet(group: Group, member: Instance) -> None:
 
 def _info_due_ms(node: Node, period_ms: int, longest_ms: int) -> int:
     if node.asked_ms < node.link.commands.since_ms:
-        return 0  # what was asked by an older connection is not answered, and it may have restarted
+        return 0  # a new connection: earlier requests are lost, and the server may have restarted
     if node.change_since_ms is None:
         return node.asked_ms + period_ms
     return next_try(node.change_since_ms, node.asked_ms, longest_ms)
@@ -127,13 +132,18 @@ def _info_due_ms(node: Node, period_ms: int, longest_ms: int) -> int:
 def _ask_info(group: Group, now_ms: int, node: Node) -> None:
     since_ms = max(node.link.commands.since_ms, now_ms - group.shared.periods.info_ms)
     is_whole = node.change_since_ms is None or not node.info or node.whole_info_ms <= since_ms
-    is_whole = is_whole or lineage.standing(group, node) is lineage.Standing.EMPTY  # is it still?
+    # Only a full INFO shows whether an empty server has received keys.
+    is_whole = is_whole or lineage.standing(group, node) is lineage.Standing.EMPTY
     sections = () if is_whole else ("replication",)
     node.link.request("INFO", *sections, on_reply=partial(_informed, group, node, is_whole))
 
 
 def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Reply) -> None:
-    """An INFO has come: all of it, or the section on replication."""
+    """Process a reply to INFO, or to INFO replication if ``is_whole`` is false.
+
+    Record the report, detect restarts and role changes, and discover a primary's replicas. Redis:
+    ``sentinelRefreshInstanceInfo``.
+    """
     if not isinstance(reply, bytes):
         return
     old, new = node.report, read(reply, node.report)
@@ -188,9 +198,9 @@ def is_promotion(group: Group, node: Node, new: Report, has_restarted: bool) -> 
 
 
 def _track(group: Group, node: Node) -> None:
-    """Look whether a server has changed as it was ordered to."""
+    """Advance a replica's ``Reconf`` state, and poll INFO often until the server has settled."""
     report = node.report
-    if node is group.primary:  # replicas may still be on their way to it
+    if node is group.primary:  # more replicas may still connect to it
         waited_ms = (node.info_ms or 0) - (node.change_since_ms or 0)
         is_settled = bool(group.replicas) and waited_ms >= group.shared.periods.info_ms
     else:
