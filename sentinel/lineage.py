@@ -1,4 +1,4 @@
-"""Whether a server holds the group's data, as far as its INFO shows.
+"""Classification of servers by whether they hold the group's data, as far as INFO shows.
 
 Promoting a server replaces the data of all others with its own. An offset alone does not show what
 that costs, because offsets are comparable only within one replication history. So the group

@@ -198,7 +198,7 @@ class Link:
 
     @property
     def is_overloaded(self) -> bool:
-        """Whether too many requests are unanswered to send more periodic ones."""
+        """Whether so many requests are unanswered that periodic ones should be skipped."""
         return len(self.commands.pending) >= PENDING_MAX * (len(self.users) or 1)
 
     def silence_ms(self, now_ms: int) -> int:
@@ -216,7 +216,7 @@ class Link:
             self.commands.request(self._command(name, *args), on_reply)
 
     def ping(self, now_ms: int) -> None:
-        """Send PING, unless the link is disconnected or overloaded (Redis: ``sentinelSendPing``)."""
+        """Send PING, unless the link is disconnected or overloaded."""
         if not self.is_open or self.is_overloaded:
             return
         self.commands.request(self._command("PING"), self._ponged)

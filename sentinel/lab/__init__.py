@@ -1,1 +1,1 @@
-"""Sentinel in the simulator: see ``pyredis/sim/README.md``."""
+"""Sentinel in the simulator: scenarios, checks and safeguards. See ``pyredis/sim/README.md``."""

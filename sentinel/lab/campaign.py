@@ -3,16 +3,17 @@
 A run has up to four phases:
 
 1. **Maintenance** of the healthy deployment (``deployment.py``): SENTINEL RESET, REMOVE and
-   MONITOR, erased disks, new names and addresses, restarts in turn, resolver faults.
-2. **Crises.** In each a primary is lost or seems to be, or an operator asks for a switch. Other
-   things fail at the same time: a Sentinel crashes during the election, the network splits, a
-   replica has missed the last writes. Some faults are aimed at the instant after a vote, or at a
-   PING in flight, because some safeguards matter only then. All machines come back afterwards.
-3. **A planned switch that fails.**
-4. **The final loss**: the primaries of that moment fail and stay down.
+   MONITOR, erased disks, new names and addresses, rolling restarts, resolver faults.
+2. **Crises.** In each, a primary fails or appears to, or an operator requests a failover. Other
+   faults coincide: a Sentinel crashes during the election, the network is partitioned, a replica
+   has missed the last writes. Some faults are timed for the instant after a vote, or for a PING in
+   flight, because some safeguards matter only then. All hosts come back afterwards.
+3. **A manual failover that fails.**
+4. **The final loss**: the current primaries fail and stay down.
 
-The run lasts until the liveness checks (``liveness.py``) have decided. The campaign does not help:
-it never sends REPLICAOF after the start, and never restarts the victim of the final loss.
+The run lasts until the liveness checks (``liveness.py``) have a verdict. The scenario does not help
+the group recover: it never sends REPLICAOF after the start, and never restarts a primary after the
+final loss.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from pyredis.sim.scenario import Expectation, Scenario, Step
 from pyredis.sim.world import US_PER_MS, US_PER_S, World
 from sentinel.lab.deployment import NAMED, Deployment, command
 
-_START_US: Final = 3 * US_PER_S  # all know each other by then
+_START_US: Final = 3 * US_PER_S  # discovery is complete by then
 _REDISCOVERY_US: Final = 2500 * US_PER_MS  # a hello period, and some slack
 _LAG_US: Final = 500 * US_PER_MS  # several writes of a client
 _SETTLE_US: Final = 300 * US_PER_S  # longer than every bound of the liveness checks
@@ -40,16 +41,16 @@ _OBSTACLES: Final = {
 """Commands for all servers that make a planned switch fail, and those that undo them."""
 
 Episode = Callable[[int], Iterator[Step]]
-"""Draws the steps of something that begins at a given time."""
+"""A function that generates the steps of one operation or fault, given its start time."""
 
 
 def random_scenario(seed: int) -> Scenario:
-    """The scenario of a seed. Run it with the same seed."""
+    """Return the random scenario for ``seed``. Run it with the same seed."""
     return _Draw(World(seed).stream("group")).scenario(seed)
 
 
 class _Draw(Deployment):
-    """Draws one scenario. ``end_us`` is the end of the phase that is being drawn."""
+    """The generator of one random scenario. ``end_us`` is the end of the current phase."""
 
     def __init__(self, rng: Random) -> None:
         super().__init__(rng)
@@ -59,7 +60,7 @@ class _Draw(Deployment):
         self.expectations = [Expectation(("settled",), within_us=_SETTLE_US, line=1)]
 
     def scenario(self, seed: int) -> Scenario:
-        """The whole scenario."""
+        """Generate all phases and return the scenario."""
         is_single = len(self.groups) == 1
         steps = list(self.first_steps())
         if self.chance(1, 2):
@@ -86,22 +87,22 @@ class _Draw(Deployment):
         return with_steps(scenario, steps)
 
     def _ms(self, low: int, high: int) -> int:
-        """A random duration between so many milliseconds, in microseconds."""
+        """Return a random duration from ``low`` to ``high`` milliseconds, in microseconds."""
         return self.rng.randrange(low, high) * US_PER_MS
 
     def _some(self, names: tuple[str, ...], count: int = 0) -> list[str]:
-        """So many of these in random order; by default at least one."""
+        """Return ``count`` of the names in random order; by default a random number, at least 1."""
         return self.rng.sample(names, count or 1 + self.rng.randrange(len(names)))
 
     def _repairs(self) -> Iterator[Step]:
-        """End the faults of a phase. A server that was told to stop may take a moment."""
+        """Yield the steps that end a phase's faults, allowing a second for servers to stop."""
         yield from (step for step in self.repairs() if step.time_us <= self.end_us + US_PER_S)
         self.end_us += US_PER_S
 
     # Maintenance
 
     def _maintenance(self) -> Iterator[Step]:
-        """One or two operations, one after the other."""
+        """Yield one or two consecutive maintenance operations."""
         harmless: list[Episode] = [self._forget]  # must not cause a failover
         if self.naming != "address":
             harmless.append(self._respell)
@@ -123,7 +124,7 @@ class _Draw(Deployment):
                 self.expectations.append(Expectation(_NO_FAILOVER, last_us, line=2))
 
     def _forget(self, time_us: int) -> Iterator[Step]:
-        """Sentinels are reset one after the other, or remove the group and monitor it again."""
+        """Make some Sentinels forget the group, by SENTINEL RESET or by REMOVE and MONITOR."""
         for sentinel in self._some(self.sentinels):
             if self.chance(1, 2):
                 yield command(time_us, sentinel, "SENTINEL", "RESET", self.one_of("*", self.name))
@@ -140,21 +141,21 @@ class _Draw(Deployment):
             time_us += self._ms(0, 1500)
 
     def _replace_disk(self, time_us: int) -> Iterator[Step]:
-        """A machine comes back with an empty disk and its first configuration file."""
+        """Restart a host with an empty disk and its original configuration file."""
         machine = self.one_of(*self.nodes, *self.sentinels)
         yield Step(time_us, (self.one_of("kill", "power-off"), machine))
         yield Step(time_us + 1, ("erase", machine))
         yield Step(self.until(time_us, 300, 3000), ("start", machine))
 
     def _restart_in_turn(self, time_us: int) -> Iterator[Step]:
-        """An upgrade: the servers, the Sentinels, or all of them restart one after the other."""
+        """Perform a rolling restart of the data nodes, the Sentinels, or both."""
         machines = self.one_of(self.nodes, self.sentinels, (*self.nodes, *self.sentinels))
         for machine in self._some(machines, len(machines)):
             yield Step(time_us, ("restart", machine))
             time_us += self._ms(150, 1500)
 
     def _respell(self, time_us: int) -> Iterator[Step]:
-        """Machines begin to announce themselves in another spelling."""
+        """Make some hosts announce another of their names or addresses."""
         for machine in self._some((*self.nodes, *self.sentinels)):
             host = f"{{{machine}.host}}.lab" if self.naming == "name" else self.spelled(machine)
             if machine in self.sentinels:
@@ -165,7 +166,7 @@ class _Draw(Deployment):
             time_us += self._ms(0, 500)
 
     def _disturb_resolvers(self, time_us: int) -> Iterator[Step]:
-        """Lookups are slow or fail on some machines, and a server loses its connections."""
+        """Make DNS lookups slow or failing on some hosts, and cut a data node's connections."""
         until_us = max(time_us, min(self.end_us, time_us + self._ms(1000, 6000)))
         delay_us, fails = self.one_of(0, self._ms(10, 500), self._ms(500, 5000)), self.chance(1, 2)
         for machine in self.one_of(self.sentinels, self._some(self.machines)):
@@ -178,7 +179,7 @@ class _Draw(Deployment):
         yield Step(time_us + self._ms(1, 500), ("cut", self.one_of(self.primary, *self.nodes)))
 
     def _move(self, time_us: int) -> Iterator[Step]:
-        """A machine gets a new address, running or with a restart, as a container does."""
+        """Give a host a new IP address, with or without a restart, as happens to containers."""
         machine = self.one_of(*self.nodes, *self.sentinels)
         if self.chance(1, 2):
             yield Step(time_us, ("kill", machine))
@@ -206,7 +207,7 @@ class _Draw(Deployment):
         yield from self._repairs()
 
     def _side_faults(self, election_us: int) -> Iterator[Step]:
-        """What else goes wrong at the time of an election."""
+        """Yield further faults around an election: partitions, delays, DNS faults and crashes."""
         if self.chance(1, 4):
             yield from self.split(election_us - self._ms(0, 500))
         elif self.chance(1, 6):
@@ -226,7 +227,7 @@ class _Draw(Deployment):
         return self.cut_off(self.primary, time_us)
 
     def _outage(self, time_us: int) -> Iterator[Step]:
-        """A zone fails with the primary in it. The primary returns at any time, often last."""
+        """Fail the primary together with its zone. It returns at a random time, often last."""
         yield Step(time_us, (self.one_of("kill", "power-off"), self.primary))
         steps = list(self._zone(time_us))
         yield from steps
@@ -235,7 +236,7 @@ class _Draw(Deployment):
         yield Step(back_us, ("start", self.primary))
 
     def _zone(self, time_us: int) -> Iterator[Step]:
-        """A replica and some Sentinels fail, often too many for a failover, and return in turn."""
+        """Fail a replica and some Sentinels, often too many for a failover; restart them singly."""
         replicas = [node for node in self.nodes if node != self.primary]
         replica = self.one_of(*replicas, *(node for node in replicas if node in self.attached))
         too_many = len(self.sentinels) - self.majority + 1
@@ -256,7 +257,7 @@ class _Draw(Deployment):
         return command(time_us, sentinel, "SENTINEL", "FAILOVER", self.name, *mode)
 
     def _switch(self, time_us: int) -> Iterator[Step]:
-        """One or two operators ask for a switch at once; a Sentinel may crash meanwhile."""
+        """Request one or two manual failovers at once, and possibly crash a Sentinel meanwhile."""
         for _ in range(self.one_of(1, 2, 2)):
             sentinel, mode = self.one_of(*self.sentinels), self.one_of((), ("COORDINATED",))
             yield self._ask_for_switch(time_us + self.rng.randrange(3000), sentinel, *mode)
@@ -264,7 +265,7 @@ class _Draw(Deployment):
             yield from self._hurt_sentinel(time_us + self.rng.randrange(8000))
 
     def _compete(self, time_us: int) -> Iterator[Step]:
-        """Two Sentinels that cannot reach each other want the same vote, and its voter crashes."""
+        """Make two partitioned Sentinels request the same voter's vote, and crash that voter."""
         one, other, voter = self._some(self.sentinels, 3)
         rest = [each for each in self.machines if each not in (other, voter)]
         yield Step(time_us, ("partition", other, ",".join(rest)))
@@ -274,7 +275,7 @@ class _Draw(Deployment):
         yield Step(self.until(time_us, 1000, 8000), ("heal",))
 
     def _freeze(self, time_us: int) -> Iterator[Step]:
-        """One Sentinel or all are paused or get another clock, perhaps several times."""
+        """Pause one or all Sentinels, or make their wall clocks jump, possibly several times."""
         round_us = min(1000, self.down_after_ms // 2) * US_PER_MS
         frozen = self.one_of(self.sentinels, (self.one_of(*self.sentinels),))
         time_us += -time_us % round_us  # a round of PINGs begins
@@ -295,14 +296,14 @@ class _Draw(Deployment):
         yield from self._crash(self.one_of(*self.sentinels), time_us, 40, 400, 4000)
 
     def _crash(self, sentinel: str, time_us: int, *longest_ms: int) -> Iterator[Step]:
-        """A Sentinel crashes, perhaps while it saves its vote, and restarts soon."""
+        """Crash a Sentinel, possibly while it saves its vote, and restart it soon."""
         how = self.one_of("kill", "power-off", "cut-write")
         yield from self.hurt(sentinel, how, time_us, *longest_ms)
 
-    # The end
+    # The last two phases
 
     def _failed_switch(self, time_us: int) -> Iterator[Step]:
-        """An operator asks for a switch that cannot succeed; the obstacle is removed later."""
+        """Request a manual failover that cannot succeed, and remove the obstacle later."""
         self.end_us = until_us = time_us + self.one_of(self._ms(300, 1000), self._ms(1000, 7000))
         mode: tuple[str, ...] = ("COORDINATED",)
         obstacle = self.one_of("acl", "renamed", "masterauth", "promotion", "target", "target")
@@ -325,7 +326,7 @@ class _Draw(Deployment):
         self.end_us += self._ms(1100, 4000)
 
     def _final_loss(self, time_us: int) -> Iterator[Step]:
-        """The primary fails for good; if there are several groups, usually all primaries do."""
+        """Fail the primary permanently; with several groups, usually all primaries."""
         how = self.one_of("kill", "kill", "power-off", "stop")
         if how == "power-off" and len(self.nodes) > 2:  # one replica misses the last writes
             behind = next(node for node in reversed(self.nodes) if node != self.primary)

@@ -1,20 +1,19 @@
-"""What must be true of any group, whatever the scenario: checked in every run with Sentinels.
+"""The invariants that are checked in every simulated run with Sentinels.
 
-    vote           A Sentinel has one vote in an epoch, also if it was started again in between.
+    vote           A Sentinel votes at most once per group and epoch, even across restarts.
     candidacy      A vote goes to a Sentinel that is a candidate for that group in that epoch.
-    leader         An epoch has one leader at most.
-    config-epoch   The config epoch of a Sentinel never decreases, and an epoch has one primary.
-    quorum         Nobody starts a failover before as many Sentinels as the quorum says have seen
-                   the primary down.
-    false-alarm    Nobody starts a failover while the primary is healthy.
-    split-vote     Sentinels that are well do not split their votes again and again.
+    leader         An epoch has at most one leader.
+    config-epoch   A Sentinel's config epoch never decreases, and an epoch has one primary.
+    quorum         No automatic failover starts before a quorum has seen the primary as SDOWN.
+    false-alarm    No automatic failover starts while the primary is healthy.
+    split-vote     Healthy Sentinels do not split their votes repeatedly.
     choice         No replica with priority 0 is promoted.
 
 The first five make an election safe. ``liveness.py`` checks that the group recovers in time.
 
-The checks know what nobody in the group can know: which machines run, and which routes are open.
-They hold nobody to more than the algorithm promises. So most look only where one thing has gone
-wrong at a time (``pyredis/sim/calm.py``).
+The checks have a global view that no Sentinel has: which hosts are up, and which routes are open.
+They demand only what the algorithm guarantees, so those that depend on timing apply only if no
+other fault was recent (``pyredis/sim/calm.py``).
 """
 
 from __future__ import annotations
@@ -32,12 +31,12 @@ if TYPE_CHECKING:
     from pyredis.sim.simulation import Simulation
     from sentinel.group import Group
 
-_BELIEF_US: Final = 6 * US_PER_S  # for so long the answer counts that a primary is down
-_SPLITS_MAX: Final = 3  # elections without a winner, one right behind the other
+_BELIEF_US: Final = 6 * US_PER_S  # how long an SDOWN that has ended may still count toward ODOWN
+_SPLITS_MAX: Final = 3  # elections without a winner that are tolerated within a second
 
 
 class GroupChecks:
-    """The checks of one run."""
+    """The checker of the Sentinel invariants in one simulated run."""
 
     def __init__(self, run: Simulation) -> None:
         self._run = run
@@ -48,7 +47,7 @@ class GroupChecks:
         self._looked.update(dict.fromkeys(GROUP_CHECKS, 0))
         self._sentinels = [cast(SentinelNode, run.machines[name]) for name in run.watchers()]
         self._liveness = Liveness(run, self._calm, self._sentinels)
-        self._read: dict[str, int] = {}  # lines of the log, by Sentinel
+        self._read: dict[str, int] = {}  # by Sentinel: the number of log lines processed
         self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
         self._candidacies: dict[str, dict[int, str]] = {}  # by Sentinel ID and epoch: the group
         self._owners: dict[str, str] = {}  # by host: its server, also after a new address
@@ -58,7 +57,7 @@ class GroupChecks:
         self._attempts: dict[
             str, dict[int, int]
         ] = {}  # epochs without a leader, and when each began
-        self._down: dict[tuple[str, str], int | None] = {}  # until when it has seen a primary down
+        self._down: dict[tuple[str, str], int | None] = {}  # end of the SDOWN; None while it lasts
         self._events: dict[str, Callable[[SentinelNode, Group, list[str]], None]] = {
             "+sdown": self._on_down,
             "-sdown": self._on_up,
@@ -69,10 +68,10 @@ class GroupChecks:
         for node in self._sentinels:
             node.on_news = self._on_news
 
-    # What Sentinels say
+    # Votes, leaders and config epochs
 
     def _on_news(self, node: SentinelNode) -> None:
-        """A Sentinel has logged something. What it has decided is on its disk now."""
+        """Check a Sentinel's new log lines and its state, which is on disk by now."""
         sentinel = node.sentinel
         known = self._read.get(node.name, 0)
         self._read[node.name] = len(node.lines)
@@ -94,12 +93,13 @@ class GroupChecks:
             self._check_config(node, group)
         for own_id, name in [key for key in self._epochs if key[0] == sentinel.settings.my_id]:
             if name not in sentinel.groups:
-                del self._epochs[own_id, name]  # SENTINEL REMOVE: it begins anew
+                # after SENTINEL REMOVE, the config epoch starts again
+                del self._epochs[own_id, name]
 
     def _check_vote(self, node: SentinelNode, group: Group) -> None:
         leader, epoch = group.ballot
         if not leader:
-            return  # none yet, or it was read from the file, which does not say for whom
+            return  # no vote yet, or one loaded from the file, which has no candidate ID
         key = node.sentinel.settings.my_id, group.name, epoch
         if key not in self._votes:
             self._looked["vote"] += 1
@@ -109,7 +109,7 @@ class GroupChecks:
             self._fail("vote", f"{node.name} votes twice in epoch {epoch}: {given}, then {leader}")
 
     def _check_candidacy(self, node: SentinelNode, group: Group) -> None:
-        """A vote in any other epoch is counted by no candidate, and is lost to the election."""
+        """Check that a vote is in its candidate's epoch; in any other it would not be counted."""
         leader, epoch = group.ballot
         if leader in self._candidacies:  # else a client has asked for the vote
             self._looked["candidacy"] += 1
@@ -139,7 +139,7 @@ class GroupChecks:
             self._fail("leader", f"epoch {epoch} has two leaders, {first} and {node.name}")
         self._attempts.pop(group.name, None)
 
-    # Whether a failover is called for
+    # Whether a failover is justified
 
     def _on_down(self, node: SentinelNode, group: Group, words: list[str]) -> None:
         if words[0] == "master":
@@ -152,7 +152,7 @@ class GroupChecks:
     def _on_attempt(self, node: SentinelNode, group: Group, words: list[str]) -> None:
         failover, now_us = group.failover, self._world.now_us
         if not failover.is_active or failover.is_forced or failover.is_coordinated:
-            return  # somebody has asked for it, or it is over already
+            return  # a manual failover, or one that has already ended
         self._looked["quorum"] += 1
         agreeing = [
             name
@@ -179,7 +179,7 @@ class GroupChecks:
             self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
 
     def _check_splits(self, node: SentinelNode, group: Group) -> None:
-        """Two may ask for votes before they hear of each other; but not again and again."""
+        """Check that split votes, which can happen occasionally, do not keep repeating."""
         now_us = self._world.now_us
         before = self._attempts.get(group.name, {})
         attempts = {epoch: at_us for epoch, at_us in before.items() if at_us > now_us - US_PER_S}
@@ -193,7 +193,7 @@ class GroupChecks:
             said = f"epoch {group.failover.epoch}, though nobody has won {sorted(attempts)[:-1]}"
             self._fail("split-vote", f"{node.name} asks for votes in {said}")
 
-    # Whom it promotes
+    # Replica selection
 
     def _on_choice(self, node: SentinelNode, group: Group, words: list[str]) -> None:
         chosen = self._run.nodes.get(self._run.node_at(words[2], words[3]))
@@ -209,16 +209,16 @@ class GroupChecks:
     # Liveness
 
     def unsettled(self) -> str:
-        """What the liveness checks still wait for; "" if nothing."""
+        """Return what the liveness checks are still waiting for, or "" if nothing."""
         return self._liveness.unsettled()
 
     def finish(self, complete: bool) -> None:
-        """The run is over."""
+        """Run the final liveness checks, if the run was ``complete``."""
         if complete:
             self._liveness.finish()
 
     def _name_of(self, group: Group) -> str:
-        """The node that a Sentinel takes for the primary."""
+        """Return the name of the simulated node that a Sentinel considers the primary."""
         host, port = group.primary.host, str(group.primary.port)
         name = self._run.node_at(host, port)
         if name in self._run.nodes:
@@ -227,7 +227,7 @@ class GroupChecks:
 
 
 def _group_named(event: str, words: list[str]) -> str:
-    """The name of the group that a line of the log is about; "" if it is no such event."""
+    """Return the name of the group that a logged event is about, or "" for other log lines."""
     if not event.startswith(("+", "-")) or len(words) < 2:
         return ""
     if event == "+switch-master":

@@ -40,7 +40,7 @@ _ATTACH_US: Final = 100 * US_PER_MS  # when replicas without a ``replicaof`` lin
 
 
 class Deployment(Crises):
-    """The machines and settings of one seed."""
+    """The randomly chosen hosts and settings of one scenario."""
 
     def __init__(self, rng: Random) -> None:
         super().__init__(rng)
@@ -68,23 +68,23 @@ class Deployment(Crises):
         return {f"group_{each}": (f"{each}1", f"{each}2") for each in letters}
 
     def chance(self, times: int, of: int) -> bool:
-        """True so many times out of so many."""
+        """Return True with the probability ``times / of``."""
         return self.rng.randrange(of) < times
 
     def spelled(self, machine: str) -> str:
-        """One of the ways in which this deployment writes the host of a machine."""
+        """Return a placeholder for a host's name or address, in this deployment's style."""
         return str(self.one_of(*_SPELLINGS[self.naming]) % machine)
 
     def announced(self, machine: str) -> str:
-        """What a machine announces as its host; "" leaves that to the connection."""
+        """Return the host to announce, or "" to let the connection's own address be used."""
         return self.spelled(machine) if self.naming == "name" or self.chance(1, 2) else ""
 
     def group_options(self) -> dict[str, int]:
-        """The timeouts of each group, by their names in sentinel.conf."""
+        """Return the timeouts that every group uses, by their names in sentinel.conf."""
         return {"down-after-milliseconds": self.down_after_ms, "failover-timeout": self.timeout_ms}
 
     def config(self) -> Iterator[Directive]:
-        """The configuration files of all machines."""
+        """Yield the configuration directives of all hosts."""
         for nodes in self.groups.values():
             has_priorities = len(nodes) > 2 and self.chance(1, 3)
             for node in nodes:
@@ -126,20 +126,24 @@ class Deployment(Crises):
             yield from (f"sentinel {option} {name} {value}" for option, value in options.items())
 
     def first_steps(self) -> Iterator[Step]:
-        """The commands that make replicas of servers whose files do not."""
+        """Yield the REPLICAOF commands for the replicas that have no ``replicaof`` directive."""
         for primary, *replicas in self.groups.values():
             for node in (each for each in replicas if each in self.attached):
                 address = self.spelled(primary), f"{{{primary}.port}}"
                 yield command(_ATTACH_US, node, "REPLICAOF", *address)
 
     def network(self) -> Iterator[tuple[str, ...]]:
-        """The settings of the network."""
+        """Yield the network settings: the range of delays, and possibly a packet loss rate."""
         yield "delay", str(self.delay_us), str(self.delay_us * self.rng.randrange(2, 10))
         if self.is_lossy:
             yield "loss", str(self.rng.randrange(1, 5000))
 
     def loads(self, end_us: int) -> Iterator[Load]:
-        """A client of each group that asks the Sentinels; perhaps one that searches by itself."""
+        """Yield the client workloads, which run until ``end_us``.
+
+        Each group has a client that asks the Sentinels for the primary. A single group may also
+        have one that finds the primary by asking the data nodes.
+        """
         loads = []
         for number, name in enumerate(self.groups):
             wait = self.one_of(None, (1, self.rng.randrange(20, 200)))
@@ -153,5 +157,5 @@ class Deployment(Crises):
 
 
 def command(time_us: int, machine: str, *argv: str) -> Step:
-    """The step that sends a command to a machine."""
+    """Return the scenario step that sends the command ``argv`` to a host at ``time_us``."""
     return Step(time_us, ("command", machine, "", *argv))

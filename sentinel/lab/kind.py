@@ -1,4 +1,4 @@
-"""Sentinels for the simulator: see ``pyredis/sim/kinds.py``."""
+"""The plug-in that adds Sentinels to the simulator. ``pyredis/sim/kinds.py`` has the interface."""
 
 from __future__ import annotations
 
@@ -25,54 +25,54 @@ if TYPE_CHECKING:
 
 
 class SentinelKind:
-    """A ``Kind``."""
+    """The simulator's ``Kind`` for Sentinel: its nodes, checks, safeguards and random scenarios."""
 
     name = "sentinels"
     client = SentinelClient
 
     @property
     def safeguards(self) -> tuple[Safeguard, ...]:
-        """What can be left out."""
+        """The safeguards that ``--without`` can switch off."""
         return SAFEGUARDS
 
     def make(
         self, run: Simulation, name: str, number: int, directives: Iterable[str]
     ) -> SentinelNode:
-        """A machine on which a Sentinel runs."""
+        """Create a simulated host that runs a Sentinel with the configuration ``directives``."""
         return SentinelNode(run.world, run.network, run.trace, name, number, directives)
 
     def watch(self, run: Simulation) -> GroupChecks:
-        """Begin to check what they do."""
+        """Start checking the Sentinel invariants in a run, and return the checker."""
         return GroupChecks(run)
 
     def succession(self, run: Simulation) -> GroupSuccession:
-        """How they replace primaries, for the judge of lost writes."""
+        """Return the model of Sentinel failovers that the lost-write checker uses."""
         return GroupSuccession(run)
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
-        """There is nothing but commands."""
+        """Do nothing: Sentinel has no operator procedures other than plain commands."""
 
     def operate_real(self, run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
-        """There is nothing but commands."""
+        """Return no steps: Sentinel has no operator procedures other than plain commands."""
         return iter(())
 
     def first_files(self, run: RealRun, name: str) -> dict[str, str]:
-        """The configuration file is all."""
+        """Return no files: a real Sentinel needs only its configuration file."""
         return {}
 
     def check_config(self, config: Config) -> None:
-        """Try the lines of a configuration file. Raises LineError."""
+        """Validate the ``sentinel`` lines of a configuration. Raise LineError for a bad one."""
         settings = Settings(resolve_hostnames=True)
         sentinel = Sentinel(settings, ManualClock(), Random(0), _Anything())
         sentinel.load(0, config.sentinel_lines)
 
     def draw_scenario(self, seed: int) -> Scenario:
-        """The random scenario of a seed."""
+        """Return the random scenario for ``seed``."""
         return random_scenario(seed)
 
 
 class _Anything:
-    """Surroundings in which every program exists."""
+    """A stub ``Surroundings`` in which every script is executable."""
 
     def can_run(self, path: str) -> bool:
         return True

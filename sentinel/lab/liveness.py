@@ -10,7 +10,7 @@ while servers stay down, provided that a replica can be promoted. Nothing has to
 
 **The bounds**, with the default periods in parentheses:
 
-    failover-time  1.5 x down-after   a host without power is missed at the next PING
+    failover-time  1.5 x down-after   a power failure shows only at the next PING
                    + 1.5 s            the election, the promotion, and their disk writes
 
     liveness       INFO period (10 s)                   a primary is seen to report the wrong role
@@ -19,13 +19,13 @@ while servers stay down, provided that a replica can be promoted. Nothing has to
                    + 1.5 s                              as above
 
     agreement      liveness + failover-timeout          a replica that follows the wrong server is
-                                                        corrected after so long (``corrections.py``)
+                                                        corrected after that (``corrections.py``)
 
 A second primary is demoted after an INFO period and four hello periods (18 s), concurrently.
 
 Only TILT postpones the start of a bound, and only on a Sentinel that the scenario has stalled or
-whose clock it has changed. No bound has room for the backoff of twice ``failover-timeout`` that
-Redis has, because these Sentinels wait for a leader only while it is at work (``election.py``).
+whose clock it has changed. No bound allows for the backoff of twice ``failover-timeout`` that
+Redis has, because these Sentinels wait only while a leader's failover runs (``election.py``).
 With the default timeout such a wait (360 s) exceeds the liveness bound (41.5 s + down-after) by
 far; with a timeout of a few seconds it still exceeds the bound of ``failover-time``.
 """
@@ -51,27 +51,27 @@ if TYPE_CHECKING:
     from sentinel.lab.process import SentinelNode
 
 SLACK_US: Final = 1500 * US_PER_MS
-_PERIOD_US: Final = US_PER_S  # between two looks at a group
+_PERIOD_US: Final = US_PER_S  # interval of the periodic check
 _LINK_DOWN_FACTOR: Final = 8  # Sentinel allows 10 x down-after; the rest covers rounding
 _STALLING: Final = ("pause", "clock", "drift", "slow-disk")
 
 
 @dataclass
 class _Record:
-    """What the checks remember of one group."""
+    """The history that the liveness checks keep for one group."""
 
     name: str
     tilt_us: int = 0  # the end of the last justified TILT
-    watched_us: dict[str, int] = field(default_factory=dict)  # by Sentinel: since when
+    watched_us: dict[str, int] = field(default_factory=dict)  # by Sentinel: start of monitoring
     seen: dict[str, dict[str, str]] = field(default_factory=dict)  # by Sentinel ID: node, address
-    primary: DataNode | None = None  # when the group was last healthy
-    healthy_us: int = 0  # ... which was then
+    primary: DataNode | None = None  # the primary when the group was last healthy
+    healthy_us: int = 0  # when the group was last healthy
     timed_us: int = 0  # the last ``healthy_us`` after which a failure was timed
     counted_us: dict[str, int] = field(default_factory=dict)  # by check: the fault last judged
 
 
 class _View(NamedTuple):
-    """The part of a group that is judged."""
+    """The Sentinels and data nodes of a group to which a check applies."""
 
     record: _Record
     groups: dict[SentinelNode, Group]
@@ -91,7 +91,7 @@ class _View(NamedTuple):
 
 
 class Liveness:
-    """The liveness checks of one run."""
+    """The checker of the recovery time limits in one simulated run."""
 
     def __init__(self, run: Simulation, calm: Calm, sentinels: Sequence[SentinelNode]) -> None:
         self._run = run
@@ -104,13 +104,13 @@ class Liveness:
             for words in (step.words for step in run.scenario.steps)
             if words[0] in _STALLING or "SLEEP" in words
         }
-        self._unsettled: str | None = None  # computed at most once after each look
+        self._unsettled: str | None = None  # cached until the next periodic check
         self._world.after(_PERIOD_US, self._look)
 
     # Events of the Sentinels
 
     def on_event(self, node: SentinelNode, group: Group, event: str) -> None:
-        """Take note of an event that a Sentinel has logged for a group."""
+        """Record an event that a Sentinel has logged for a group."""
         record, now_us = self._record(group.name), self._world.now_us
         if event == "+promoted-slave":
             self._time_failover(record, record.healthy_us, is_replaced=True)
@@ -125,7 +125,7 @@ class Liveness:
             self._records[name] = _Record(name)
         return self._records[name]
 
-    # The periodic look
+    # The periodic check
 
     def _look(self) -> None:
         self._world.after(_PERIOD_US, self._look)
@@ -138,7 +138,7 @@ class Liveness:
                 self._check_recovery(view)
 
     def _follow(self, record: _Record) -> None:
-        """Update the record with what has happened without an event."""
+        """Update the record with state that no event reports: the known nodes, and TILT."""
         groups = self._watching(record.name, self._sentinels)
         seen = {}
         for node, group in groups.items():
@@ -152,7 +152,7 @@ class Liveness:
     # failover-time
 
     def _note_health(self, view: _View) -> None:
-        """Remember a healthy group; start the clock when its primary has failed since."""
+        """Record a healthy group, or schedule the ``failover-time`` check after a failure."""
         record = view.record
         old = record.primary
         if old is not None and old.state is not State.UP:
@@ -165,7 +165,7 @@ class Liveness:
             record.healthy_us = self._world.now_us
 
     def _is_healthy(self, view: _View) -> bool:
-        """Whether the primary serves, and every Sentinel could lead a failover at once."""
+        """Return whether the primary accepts writes and any Sentinel could lead a failover."""
         groups = view.groups.values()
         if not view.has_majority or any(each.failover.is_active for each in groups):
             return False
@@ -180,7 +180,9 @@ class Liveness:
         return all(any(node in ready for node in self._known(each)) for each in groups)
 
     def _time_failover(self, record: _Record, healthy_us: int, is_replaced: bool) -> None:
-        """Judge the time since the primary of a healthy group failed, if nothing else has."""
+        """Check ``failover-time`` for a healthy group's failed primary, unless other faults
+        occurred.
+        """
         old, now_us = record.primary, self._world.now_us
         if old is None or record.healthy_us != healthy_us:
             return
@@ -204,7 +206,10 @@ class Liveness:
             self._run.checkers.fail("failover-time", said)
 
     def _felt_us(self, machines: Sequence[Node], detection_us: int) -> int:
-        """Until when a fault was felt among these; one that is down, until that was detected."""
+        """Return the last time at which a fault affected these hosts.
+
+        A host that is down counts as a fault until ``detection_us`` after its failure.
+        """
         running = [each for each in machines if each.state is State.UP]
         return max(
             max(self._calm.since_us(each, running), self._calm.resolves_since_us(each))
@@ -216,7 +221,10 @@ class Liveness:
     # liveness and agreement
 
     def _check_recovery(self, running: _View, is_last: bool = False) -> None:
-        """Judge a group whose bound has passed. At the end of a run, count one that was faster."""
+        """Check ``liveness`` and ``agreement`` for a group once their time limits have passed.
+
+        At the end of a run (``is_last``), a group that has recovered early also counts as checked.
+        """
         record, now_us = running.record, self._world.now_us
         changed_us = self._calm.changed_us()
         for check, find_problem in (("liveness", self._outage), ("agreement", self._disorder)):
@@ -241,7 +249,10 @@ class Liveness:
                 return
 
     def _can_recover(self, view: _View, since_us: int) -> bool:
-        """Whether these machines can do without the others, which have been down since then."""
+        """Return whether the hosts in ``view`` can recover without the group's other hosts.
+
+        The missing data nodes must have been down since ``since_us``.
+        """
         if not view.groups or not view.has_majority:
             return False
         missing = [
@@ -264,7 +275,7 @@ class Liveness:
         return any(self._was_current_us(each) >= max(0, oldest_us) for each in replicas)
 
     def _was_current_us(self, node: DataNode) -> int:
-        """When a server last replicated, by its INFO. Negative if a restart has left it empty."""
+        """Return when a server last replicated, by its INFO; negative if it restarted empty."""
         lines = text(node.ask_now("INFO", "replication")).split()
         facts = dict(line.split(":", 1) for line in lines if ":" in line)
         down_s = int(facts.get("master_link_down_since_seconds", 0))
@@ -274,7 +285,7 @@ class Liveness:
         return -1 if is_empty else self._world.now_us
 
     def _outage(self, view: _View) -> str:
-        """Why the group does not serve writes by exactly one primary; "" if it does."""
+        """Return why the group lacks a single agreed, writable primary, or "" if it has one."""
         named = {node.name: self._name_of(group) for node, group in view.groups.items()}
         if len(set(named.values())) != 1:
             return ", ".join(f"{node} names {primary}" for node, primary in named.items())
@@ -290,7 +301,9 @@ class Liveness:
         return ""
 
     def _disorder(self, view: _View) -> str:
-        """As ``_outage``, and all other servers must replicate from the primary."""
+        """Return the result of ``_outage``, or else which server does not follow the primary, or
+        "".
+        """
         if problem := self._outage(view):
             return problem
         primary = self._name_of(view.any_group)
@@ -309,7 +322,7 @@ class Liveness:
     # The end of a run
 
     def unsettled(self) -> str:
-        """What the checks still wait for; "" if each group has recovered or cannot recover."""
+        """Return what the checks still wait for, or "" if each group has recovered or never can."""
         if self._unsettled is None:
             self._unsettled = next(filter(None, map(self._pending, self._records.values())), "")
         return self._unsettled
@@ -329,13 +342,13 @@ class Liveness:
         return "" if is_equal else f"the offsets in {record.name} differ"
 
     def finish(self) -> None:
-        """The run has reached its end."""
+        """Check each group's recovery a last time, at the end of the run."""
         for record in self._records.values():
             view = self._view(record, self._running())
             if view.groups:
                 self._check_recovery(view, is_last=True)
 
-    # Who belongs to a group
+    # Group membership
 
     def _running(self) -> set[str]:
         return {name for name, each in self._run.machines.items() if each.state is State.UP}
@@ -350,7 +363,7 @@ class Liveness:
         return {n: n.sentinel.groups[name] for n in started if name in n.sentinel.groups}
 
     def _members(self, record: _Record, groups: dict[SentinelNode, Group]) -> list[DataNode]:
-        """The servers that these Sentinels know, or have forgotten without being told to."""
+        """Return the data nodes that these Sentinels know, or have forgotten without a reset."""
         found = {each.name for group in groups.values() for each in self._known(group)}
         for node in groups:
             seen = record.seen.get(node.sentinel.settings.my_id, {})
@@ -362,7 +375,7 @@ class Liveness:
         return [self._run.nodes[name] for name in names if name in self._run.nodes]
 
     def _latest_primary(self, view: _View) -> DataNode | None:
-        """The primary by the latest election; None if its address belongs to no server."""
+        """Return the primary with the greatest config epoch, or None if no node has its address."""
         latest = max(view.groups.values(), key=lambda group: group.config_epoch)
         return self._run.nodes.get(self._name_of(latest))
 
@@ -375,7 +388,7 @@ def _failover_limit_us(view: _View) -> int:
 
 
 def _bound_us(check: str, group: Group) -> int:
-    """The bound of ``liveness`` or ``agreement``, as derived above."""
+    """Return the time limit of ``liveness`` or ``agreement``; the module docstring derives it."""
     settings, periods = group.settings, group.shared.periods
     bound_ms = 3 * periods.info_ms + settings.down_after_ms
     bound_ms += min(periods.election_ms, settings.failover_timeout_ms)
@@ -385,7 +398,7 @@ def _bound_us(check: str, group: Group) -> int:
 
 
 def serves(node: DataNode) -> bool:
-    """Whether a server answers like a healthy primary when it is asked directly."""
+    """Return whether a server is an unpaused primary that answers PING, bypassing the network."""
     engine = node.engine
     takes_writes = engine.role == "master" and not engine.pause.reasons
     return takes_writes and node.ask_now("PING") == "PONG"

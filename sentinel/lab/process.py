@@ -1,8 +1,9 @@
-"""A Sentinel as a program of a simulated machine.
+"""A Sentinel process on a simulated host.
 
-It is a server like the others (``pyredis/sim/program.py``) with the machine of ``machine.py``
-inside. Its file lies on a disk that forgets what was not synced. What the machine sends leaves at
-the end of the batch, behind every sync: if the power fails before, nobody has heard of the vote.
+It is an ordinary simulated server (``pyredis/sim/program.py``) that drives the state machine of
+``machine.py``. Its configuration file is on a simulated disk, which loses unsynced data in a power
+failure. Messages leave at the end of a batch, after every sync, so a vote that a power failure
+erases was never sent.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _TABLES: Final = Tables(command_table)
 
 
 class SentinelNode(Node):
-    """A machine on which a Sentinel runs."""
+    """A simulated host that runs a Sentinel."""
 
     def __init__(
         self,
@@ -41,7 +42,7 @@ class SentinelNode(Node):
         number: int,
         directives: Iterable[str] = (),
     ) -> None:
-        """``directives`` are the lines of its configuration file."""
+        """Create the host. ``directives`` are the lines of its configuration file."""
         super().__init__(world, network, trace, name, number, self._run, directives)
         self.on_news: Callable[[SentinelNode], None] | None = (
             None  # it has logged or saved something
@@ -54,30 +55,30 @@ class SentinelNode(Node):
 
     @property
     def sentinel(self) -> Sentinel:
-        """What it believes, in the present life or the last."""
+        """The state machine of the running Sentinel process, or of the last one if none runs."""
         return self.life_program.machine
 
 
 class SentinelProgram(EngineProgram):
-    """One life of a Sentinel. Also the ``Shell`` and the ``Surroundings`` of its machine."""
+    """One Sentinel process, from start to exit; also its ``Shell`` and ``Surroundings``."""
 
     parts: Parts
 
     def __init__(self, node: SentinelNode, tables: Tables) -> None:
-        """Raises FatalConfigError."""
+        """Create the process. Raise FatalConfigError if its configuration is invalid."""
         self._node = node
         self._has_news = False
         super().__init__(node, tables, is_sentinel=True)
         self.service = self.parts.service
 
     def make_parts(self) -> Parts:
-        """Those of a Sentinel."""
+        """Create the state machine, and return the server node that drives it."""
         settings = Settings(port=self.config.port, requirepass=self.config.requirepass)
         self.machine = Sentinel(settings, self._node.clock, self.rng, self)
         return Parts(self.engine, self.machine, self)
 
     def start(self) -> None:
-        """Read what the file tells of groups, and begin to watch. Raises LineError."""
+        """Load the ``sentinel`` lines, listen, and start monitoring. May raise LineError."""
         self.machine.load(self.service.now_ms, self.config.sentinel_lines)
         self._node.listen(self.config.port)
         self.service.start()
@@ -88,7 +89,7 @@ class SentinelProgram(EngineProgram):
         super().log(level, text)
 
     def report(self) -> None:
-        """Tell the observer that something was logged."""
+        """Call the host's ``on_news`` callback if lines were logged since the last call."""
         if self._has_news:
             self._has_news = False
             if self._node.on_news is not None:
@@ -97,12 +98,12 @@ class SentinelProgram(EngineProgram):
     # The shell
 
     def save(self, lines: Sequence[tuple[str, str]]) -> None:
-        """Rewrite the configuration file. Raises OSError."""
+        """Rewrite the configuration file on the simulated disk. Raise OSError on failure."""
         users = self.parts.acl.config_lines
         rewrite_file(self._node.path, self.config, self._node.files, users=users, sentinel=lines)
 
     def resolve(self, name: str) -> None:
-        """Look up the address of a machine, and deliver the answer in a later batch."""
+        """Look up a name in the simulated DNS, and deliver ``Resolved`` in a later batch."""
         node = self._node
         life = node.life
 
@@ -113,7 +114,7 @@ class SentinelProgram(EngineProgram):
         node.network.look_up(node.host, name, deliver)
 
     def run_script(self, job: int, argv: tuple[str, ...]) -> None:
-        """Pretend to run a program: it takes a moment, and ends well."""
+        """Simulate a script: log the call, and report exit status 0 within 50 ms."""
         node, deliver = self._node, self.service.deliver
         node.log("notice", f"script {' '.join(argv)}")
         node.world.after(0, node.later, deliver, ScriptStarted(job, 1000 + job))
@@ -121,14 +122,14 @@ class SentinelProgram(EngineProgram):
         node.world.after(duration_us, node.later, deliver, ScriptEnded(job, 0))
 
     def kill_script(self, job: int) -> None:
-        """None runs for that long."""
+        """Do nothing: simulated scripts end long before their timeout."""
 
     def exit(self, status: int) -> None:
-        """End the process at once."""
+        """End the simulated process at once, by raising ProcessEnd."""
         raise ProcessEnd(f"exit {status}")
 
     # The surroundings
 
     def can_run(self, path: str) -> bool:
-        """Every program is there."""
+        """Return True: in the simulator every script is executable."""
         return True

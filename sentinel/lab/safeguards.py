@@ -1,10 +1,10 @@
-"""What keeps a group safe, each by its name, and what the code is like without it.
+"""Sentinel's safeguards, which can be switched off by name to show why each is needed.
 
     pyredis lab run FILE --without majority
     pyredis lab campaign --sentinels --without majority
 
-The functions below take the place of those that protect. The checks (``checks.py``) notice every
-one of them sooner or later: that is the exercise.
+Each function here is a deliberately faulty replacement for one in the real code; ``SAFEGUARDS``
+says which. With any of them in place, the simulator's checks eventually report a violation.
 """
 
 from __future__ import annotations
@@ -31,58 +31,58 @@ _advance_epoch = Failover._advance_epoch
 
 
 def without_votes(sentinel: Sentinel) -> list[tuple[str, str]]:
-    """The file does not tell the epoch of the last vote."""
+    """Return the configuration lines without ``leader-epoch``, so a restart forgets the vote."""
     return [line for line in _write(sentinel) if line[0] != "sentinel leader-epoch"]
 
 
 def without_config_epoch(sentinel: Sentinel) -> list[tuple[str, str]]:
-    """The file does not tell which election has made the primary."""
+    """Return the configuration lines without ``config-epoch``, so a restart resets it to 0."""
     return [line for line in _write(sentinel) if line[0] != "sentinel config-epoch"]
 
 
 def whoever_asks(last: Ballot, epoch_current: int, epoch_asked: int) -> bool:
-    """Everybody gets the vote who asks in the present epoch."""
+    """Grant every vote request that is not from an older epoch, even after voting in this one."""
     return epoch_current <= epoch_asked
 
 
 def only_the_quorum(group: Group) -> int:
-    """As many votes as the quorum says, though there may be two such groups."""
+    """Require only ``quorum`` votes, so two disjoint sets of Sentinels can each elect a leader."""
     return group.settings.quorum
 
 
 def more_than_half_of_the_living(group: Group) -> int:
-    """Those who do not answer do not count."""
+    """Require a majority of only those Sentinels that are not SDOWN, and the quorum."""
     living = 1 + sum(not peer.is_down for peer in group.peers.values())
     return max(majority(living), group.settings.quorum)
 
 
 def in_the_old_epoch(attempt: Failover, steps: int) -> None:
-    """Another attempt does not begin another epoch."""
+    """Reuse the current epoch for every failover attempt after the first."""
     _advance_epoch(attempt, steps if attempt._group.shared.epoch == 0 else 0)
 
 
 def the_current_epoch(group: Group) -> int:
-    """Votes are requested and granted in the current epoch, which other groups advance."""
+    """Request and grant votes in the current epoch, which other groups' elections advance."""
     return group.shared.epoch
 
 
 def always_at_work(group: Group, reply: object) -> bool:
-    """A candidate that has given up is waited for, so a lost election stalls its group."""
+    """Keep waiting for a candidate that has given up, so a lost election stalls its group."""
     return False
 
 
 def even_after_a_restart(group: Group, node: Node, new: Report, has_restarted: bool) -> bool:
-    """Every change of role to primary counts as a promotion."""
+    """Treat a replica that restarts as a primary as if it had been promoted."""
     return new.is_primary and group.primary.is_down and node.info_ms is not None
 
 
 def all_at_once(group: Group, now_ms: int) -> None:
-    """Nobody waits for a turn."""
+    """Skip the election delay, so that all Sentinels become candidates at once."""
     group.turn.start_ms = now_ms
 
 
 def at_first_sight(group: Group, now_ms: int) -> int:
-    """One Sentinel's own view is enough."""
+    """Declare ODOWN on this Sentinel's own SDOWN, as if the quorum were 1."""
     quorum, group.settings.quorum = group.settings.quorum, 1
     try:
         return _agree(group, now_ms)
@@ -91,45 +91,45 @@ def at_first_sight(group: Group, now_ms: int) -> int:
 
 
 def no_doubt(tilt: Tilt, now_ms: int, calendar_ms: int, due_ms: int | None) -> bool:
-    """Time is never lost."""
+    """Ignore stalls and clock jumps, and so never enter TILT mode."""
     return False
 
 
 def by_priority_only(group: Group, replica: Node) -> tuple[int, str]:
-    """How much of the data it has does not matter."""
+    """Rank replicas by priority and run ID only, ignoring how much data they have."""
     return replica.report.priority, replica.run_id
 
 
 def at_once(group: Group, now_ms: int, since_ms: int) -> bool:
-    """The last INFO is good enough, however old."""
+    """Select a replica without waiting for a fresh INFO."""
     return True
 
 
 def even_with_priority_0(
     group: Group, now_ms: int, replica: Node, is_forced: bool = False
 ) -> str | None:
-    """A replica that is never to be promoted is one like the others."""
+    """Treat a replica with priority 0 as eligible for promotion."""
     reason = _objection(group, now_ms, replica, is_forced)
     return None if reason == "its priority is 0" else reason
 
 
 def whoever_speaks_last(group: Group, message: Hello) -> bool:
-    """Every hello is believed, also one that is older than what we know."""
+    """Adopt the primary in any hello message, even one with an older config epoch."""
     return not group.primary.is_at(message.primary_host, message.primary_port)
 
 
 def nothing_new(group: Group, message: Hello) -> bool:
-    """No hello is believed."""
+    """Never adopt the configuration in a hello message."""
     return False
 
 
 def nobody_is_sane(group: Group, now_ms: int) -> bool:
-    """No server is told that it is wrong."""
+    """Never consider the primary healthy, so no server is reconfigured outside a failover."""
     return False
 
 
 def same_text(instance: Instance, host: str, port: int, run_id: str = "") -> bool:
-    """A server is recognised only by the name that it was added with, or by its IP address."""
+    """Recognize a server only by the name that it was added with, or by its IP address."""
     return port == instance.port and host.lower() in (instance.host.lower(), instance.ip)
 
 

@@ -1,7 +1,9 @@
-"""How Sentinels replace a primary, for the judge of lost writes (``pyredis/sim/judge.py``).
+"""The model of Sentinel failovers that the lost-write checker uses (``pyredis/sim/judge.py``).
 
-A replica *could take over* if its priority is not 0, and if it ran and was reachable for all
-Sentinels from before the failover began. The rules read the Sentinels' events, not their state.
+The checker needs to know why a server was promoted, and which other replicas could have been. A
+replica could have been promoted if the leader knew it, its priority is not 0, and it was up and
+reachable from before the failover began. The model relies on the Sentinels' logged events, not on
+their own view of the replicas.
 """
 
 from __future__ import annotations
@@ -18,14 +20,14 @@ if TYPE_CHECKING:
     from pyredis.sim.clients import Client
     from pyredis.sim.server import DataNode
 
-_RECONNECT_US: Final = 4 * US_PER_S  # a Sentinel needs so long to trust a replica again
+_RECONNECT_US: Final = 4 * US_PER_S  # time until a replica that has returned is eligible again
 
 
 class _Choice(NamedTuple):
     """A ``+selected-slave`` event."""
 
     time_us: int
-    begun_us: int  # of the failover
+    begun_us: int  # when the failover started
     sentinel: SentinelNode
     group: str
     old: str  # the primary that is replaced
@@ -33,12 +35,12 @@ class _Choice(NamedTuple):
 
 
 class GroupSuccession(Succession):
-    """The rules of groups that Sentinels watch."""
+    """The ``Succession`` model for groups that Sentinels monitor."""
 
     is_automatic = True
 
     def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
-        """How a server that has just been promoted was chosen."""
+        """Return how ``node``, which has just been promoted, was chosen."""
         plain = super().election(node, old, since_us)
         choice = self._choice(node, 0)
         if plain.is_named:
@@ -48,7 +50,10 @@ class GroupSuccession(Succession):
         return self._election(node, choice)
 
     def reelection(self, node: DataNode, since_us: int) -> Election | None:
-        """The election, if a Sentinel selected a server that has been a primary since then."""
+        """Return the election that selected ``node`` again after ``since_us``, or None.
+
+        This covers a server that was already a primary when a Sentinel selected it.
+        """
         choice = self._choice(node, since_us + 1)
         return None if choice is None else self._election(node, choice)
 
@@ -90,7 +95,7 @@ class GroupSuccession(Succession):
         )
 
     def _suspected_us(self, choice: _Choice) -> int:
-        """The earliest time at which a fault can have caused the SDOWN before this failover."""
+        """Return the earliest time at which a fault can have caused this failover's SDOWN."""
         group = choice.sentinel.sentinel.groups.get(choice.group)
         down_after_us = 0 if group is None else group.settings.down_after_ms * US_PER_MS
         sdown = f"+sdown master {choice.group} "
@@ -99,7 +104,7 @@ class GroupSuccession(Succession):
         return sdown_us - 2 * down_after_us - US_PER_S
 
     def obstacle(self, client: Client) -> str:
-        """Why the Sentinels cannot elect a leader; "" if they can."""
+        """Return why the Sentinels cannot elect a leader for the client's group, or ""."""
         sentinels = self._sentinels()
         running = [each for each in sentinels if each.state is State.UP]
         if not running:
@@ -118,7 +123,7 @@ class GroupSuccession(Succession):
         return [cast(SentinelNode, self.run.machines[name]) for name in self.run.watchers()]
 
     def _choice(self, node: DataNode, since_us: int) -> _Choice | None:
-        """The last time that a Sentinel selected this server, if that was since then."""
+        """Return the latest selection of ``node`` by any Sentinel since ``since_us``, or None."""
         found = []
         for sentinel in self._sentinels():
             begun_us: dict[str, int] = {}  # by group
@@ -139,7 +144,7 @@ class GroupSuccession(Succession):
         return max(found, key=lambda choice: choice.time_us, default=None)
 
     def _replicas_known_to(self, choice: _Choice) -> set[str]:
-        """The servers that the Sentinel had as members of the group: configured or discovered."""
+        """Return the names of the replicas that the leader knew when its failover started."""
         lines = self.run.scenario.directives(choice.sentinel.name)
         known = {
             self.run.node_at(*words[3:5])
