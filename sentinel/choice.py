@@ -189,9 +189,7 @@ def candidates(
 
 
 def ranking(group: Group, now_ms: int, eligible: list[Node]) -> list[str]:
-    """Return lines for SENTINEL WHY: the ``eligible`` servers in order, then the others with
-    reasons.
-    """
+    """Describe the ``eligible`` servers in order, then why each other replica is not eligible."""
     lines = []
     for rank, node in enumerate(eligible, 1):
         report = node.report

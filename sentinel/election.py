@@ -181,10 +181,9 @@ def back_off(group: Group, now_ms: int) -> None:
 
 
 def start_failover(group: Group, now_ms: int) -> int:
-    """Start a failover if the primary is ODOWN and all delays have passed. Return the next
-    deadline.
+    """Start a failover if the primary is ODOWN and all delays have passed.
 
-    Redis: ``sentinelStartFailoverIfNeeded``.
+    Return the next deadline. Redis: ``sentinelStartFailoverIfNeeded``.
     """
     turn = group.turn
     if not group.primary.is_down:
@@ -220,10 +219,10 @@ def _log_delay(group: Group, now_ms: int, free_ms: int) -> None:
 
 
 def is_first_candidate(group: Group) -> bool:
-    """Return whether our ID is the smallest among the candidates with votes in our failover's
-    epoch.
+    """Return whether we have the smallest ID of the candidates in our failover's epoch.
 
-    A forced failover needs no majority, so this breaks the tie between two simultaneous ones.
+    Only candidates with a known vote count. A forced failover needs no majority, so this breaks the
+    tie between two simultaneous ones.
     """
     return all(group.shared.settings.my_id <= leader for leader in _votes(group))
 

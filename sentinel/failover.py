@@ -255,8 +255,9 @@ class Failover:
     # One method per state. Each returns its next deadline, or NEVER.
 
     def wait_start(self, now_ms: int) -> int:
-        """Count the votes, and continue as the leader or abort (Redis:
-        ``sentinelFailoverWaitStart``).
+        """Count the votes, then continue as the leader or abort.
+
+        Redis: ``sentinelFailoverWaitStart``.
         """
         group, shared = self._group, self._group.shared
         leader = election.count(group, now_ms)
@@ -307,6 +308,7 @@ class Failover:
             return end_ms
         if group.odown_since_ms is not None:
             self.is_coordinated = False
+        # An ODOWN primary cannot hand over, so in that case this is now an ordinary failover.
         eligible = candidates(group, now_ms, self.is_coordinated, self.is_forced)
         eligible = [node for node in eligible if node not in self._rejected]
         if group.primary.holds_writes and eligible and now_ms < end_ms:

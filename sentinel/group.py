@@ -204,17 +204,16 @@ class Group:
         self.greet()
 
     def greet(self) -> None:
-        """Make a hello message to every member due now (Redis:
-        ``sentinelForceHelloUpdateForMaster``).
+        """Schedule an immediate hello message to every member.
+
+        Redis: ``sentinelForceHelloUpdateForMaster``.
         """
         for instance in self.members():
             instance.greeted_ms = 0
         self.wake()
 
     def reset(self, now_ms: int) -> None:
-        """Handle SENTINEL RESET: forget replicas, peers and any failover, and reconnect to the
-        primary.
-        """
+        """Handle SENTINEL RESET: forget replicas, peers and any failover, and reconnect."""
         self.failover.give_up(now_ms)
         for instance in [*self.replicas.values(), *self.peers.values()]:
             self.drop(instance)

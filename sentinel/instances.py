@@ -123,9 +123,7 @@ class Node(Instance):
         return self.rebooted_ms is not None and self.link.pong_ms <= self.rebooted_ms
 
     def expect_change(self, now_ms: int) -> None:
-        """Request INFO now and then at short intervals, because the server's state is about to
-        change.
-        """
+        """Request INFO now and then at short intervals, because a change is expected."""
         self.asked_ms = 0
         self.change_since_ms = now_ms
 

@@ -78,11 +78,10 @@ def is_descendant(group: Group, node: Node) -> bool:
 
 
 def is_stranger(group: Group, node: Node) -> bool:
-    """Return whether an unrelated server (a *stranger*) seems to have taken over a replica's
-    address.
+    """Return whether an unrelated server seems to have taken over a replica's address.
 
-    That is so if nothing links the process to this group, and either the host name that led to its
-    address no longer resolves, or its replication ID belongs to another group.
+    Nothing links such a *stranger* to this group, and either the host name that led to its address
+    no longer resolves, or its replication ID belongs to another group.
 
     Differs from Redis: it makes any server at a known address a replica, which erases its data.
     """

@@ -50,9 +50,7 @@ class Sentinel:
     """The state machine of one Sentinel, with all the groups that it monitors."""
 
     def __init__(self, settings: Settings, clock: Clock, rng: Rng, around: Surroundings) -> None:
-        """Create the state machine. ``clock`` is read only to detect wall clock jumps
-        (``tilt.py``).
-        """
+        """Create the state machine. ``clock`` is read only to detect wall clock jumps."""
         self.settings = settings
         if not settings.my_id:
             settings.my_id = f"{rng.getrandbits(160):040x}"
@@ -184,10 +182,9 @@ class Sentinel:
             self._read_ms = self._turn_ms
 
     def look_at_clock(self, now_ms: int) -> None:
-        """Detect time in which this process did not run or read its links, before any timeout is
-        checked.
+        """Detect time in which this process did not run, or did not read its links.
 
-        A long gap starts TILT mode (``tilt.py``).
+        Call this before checking any timeout. A long gap starts TILT mode (``tilt.py``).
 
         Differs from Redis: the gap is also subtracted from each server's silence, so that a short
         stall of Sentinel itself causes no SDOWN.
@@ -212,9 +209,7 @@ class Sentinel:
                 link.forgive_silence(now_ms, late_ms if link.refusals else max(late_ms, unread_ms))
 
     def tend(self, now_ms: int) -> None:
-        """Run the rules of every group that was woken or is due, then due scripts and delayed
-        saves.
-        """
+        """Run the rules of every group that was woken or is due, then scripts and delayed saves."""
         agenda, awake = self._agenda, self.shared.awake
         self._tended_ms = now_ms
         while agenda and agenda[0][0] <= now_ms:
@@ -239,8 +234,7 @@ class Sentinel:
     # Messages from other Sentinels
 
     def hello(self, now_ms: int, payload: bytes) -> None:
-        """Process a hello message, received from a peer directly or through a server's hello
-        channel.
+        """Process a hello message, from a peer directly or from a server's hello channel.
 
         The channel also delivers our own messages. Malformed messages and unknown groups are
         ignored.

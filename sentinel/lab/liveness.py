@@ -180,9 +180,7 @@ class Liveness:
         return all(any(node in ready for node in self._known(each)) for each in groups)
 
     def _time_failover(self, record: _Record, healthy_us: int, is_replaced: bool) -> None:
-        """Check ``failover-time`` for a healthy group's failed primary, unless other faults
-        occurred.
-        """
+        """Check ``failover-time``, if the loss of the primary was the only recent fault."""
         old, now_us = record.primary, self._world.now_us
         if old is None or record.healthy_us != healthy_us:
             return
@@ -301,8 +299,9 @@ class Liveness:
         return ""
 
     def _disorder(self, view: _View) -> str:
-        """Return the result of ``_outage``, or else which server does not follow the primary, or
-        "".
+        """Return why the group has an outage or a server that does not follow its primary.
+
+        Return "" if it has neither.
         """
         if problem := self._outage(view):
             return problem
