@@ -1,18 +1,19 @@
-"""Scripts of clients, in Lua 5.1: EVAL and its kin, and function libraries.
+"""Lua 5.1 scripting: EVAL, EVALSHA and their variants, and function libraries (FCALL).
 
-Reading order, simple to complex:
+Suggested reading order:
 
-    shebang.py     the first line of a script or library: engine, name, flags
-    bytecode.py    what is changed in compiled chunks before they run
-    arithmetic.py  what Lua cannot compute: bits, floats in bytes, chance
-    convert.py     Python's replies as Lua values
-    lua/*.lua      the Lua side: walls, the redis table, the libraries
-    sandbox.py     one Lua state: memory, compiling, running
-    run.py         the run of one script, and what it may do
-    calls.py       redis.call: from a script into the engine
-    functions.py   libraries and their functions
-    manager.py     what the engine holds: script cache, libraries, the running script
+    shebang.py     parses the first line of a script or library: engine, name, flags
+    bytecode.py    rewrites compiled chunks before they run
+    arithmetic.py  what Lua 5.1 lacks: bit operations, float packing, Redis' random numbers
+    convert.py     converts replies to Lua values
+    lua/*.lua      the Lua side: the sandbox, the redis table, the libraries
+    sandbox.py     one Lua state: memory limit, compiling, running
+    run.py         the state and permissions of one script execution
+    calls.py       redis.call: runs a script's command in the engine
+    api.py         the other Python functions that Lua can call
+    functions.py   function libraries
+    manager.py     the engine's component: script cache, libraries, the running script
 
-Nothing here is imported before the first script comes, but for the manager: lupa takes
-longer to load than the rest of the server.
+Only the manager and the small modules it needs are imported before the first script arrives,
+because lupa takes longer to import than the rest of the server.
 """

@@ -1,7 +1,7 @@
-"""The callables behind the ``redis`` table and the libraries, all but redis.call.
+"""The Python functions behind the ``redis`` table and the Lua libraries, except redis.call.
 
-Each is called from Lua with Lua's values, and returns plain values. None raises: what a script
-can do wrong is checked on the Lua side, and the types of arguments are certain here.
+Each is called from Lua with Lua values and returns plain values. None of them raises: the Lua side
+validates the arguments, so their types are guaranteed here.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ _UNKNOWN = b"ERR Invalid command passed to redis.acl_check_cmd()"
 
 
 def version_number(version: str) -> int:
-    """7.2.4 as 0x00070204."""
+    """Encode a version as an integer, for example 7.2.4 as 0x00070204."""
     major, minor, patch = (int(part) for part in version.split("."))
     return major << 16 | minor << 8 | patch
 
 
 def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, Callable[..., Any]]:
-    """The callables by the names that the Lua side knows. Long, since it holds all of them."""
+    """Return the API functions, keyed by the names that the Lua side uses."""
     engine = scripting.engine
     started_ns = engine.clock_ns()
 
@@ -54,7 +54,7 @@ def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, C
             scripting.fast_calls = scripting.screened_calls = False
 
     def count_error(text: bytes, counted: bool) -> None:
-        """An error is inside a reply; ``counted`` if it is that of a command, handed on."""
+        """Record an error nested in the reply; ``counted`` if its command already counted it."""
         if not counted:
             engine.stats.count_error(Error(text))
         if scripting.run is not None:

@@ -1,11 +1,11 @@
-"""Arithmetic that Lua 5.1 lacks: 32-bit operations, floats in bytes, and Redis' random numbers.
+"""Arithmetic that Lua 5.1 lacks: 32-bit operations, float packing and Redis' random numbers.
 
-The functions are called from Lua with numbers, and cannot fail. Whole numbers arrive as ints, all
-others as floats. Bit operations wrap their arguments to 32 bits, rounding half to even, and their
-results are signed (BitOp's semantics).
+These functions are called from Lua with numbers and cannot fail. Whole numbers arrive as ints, all
+others as floats. Bit operations follow Lua BitOp: arguments are rounded half to even and wrapped to
+32 bits, and results are signed.
 
-Random numbers come from the 48-bit linear congruential generator of the C library's
-lrand48, which Redis carries along so that math.random is alike on all platforms.
+Random numbers come from the 48-bit linear congruential generator of C's lrand48, which Redis
+bundles so that math.random behaves identically on all platforms.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _EXACT: Final = 2.0**51  # beyond it BitOp's conversion depends on the bits of a
 
 
 def wrap(number: Number) -> int:
-    """To 32 bits, unsigned. A double too large for an exact answer gets BitOp's own."""
+    """Convert a number to an unsigned 32-bit integer, matching BitOp even for huge doubles."""
     if type(number) is int and -(1 << 51) <= number <= 1 << 51:
         return number & _WORD
     if -_EXACT < number < _EXACT:
@@ -37,7 +37,7 @@ def wrap(number: Number) -> int:
 
 
 def signed(word: int) -> int:
-    """32 bits read as a signed integer."""
+    """Interpret an unsigned 32-bit word as a signed integer."""
     return word - (1 << 32) if word & _SIGN else word
 
 
@@ -54,7 +54,7 @@ def _rotate(word: int, by: int) -> int:
 
 
 def _tohex(number: Number, width: Number) -> bytes:
-    """The last digits of the number; capital ones for a negative width."""
+    """Return the last abs(width) hex digits of a number, in upper case if width is negative."""
     digits = signed(wrap(width))
     text = b"%08X" % wrap(number) if digits < 0 else b"%08x" % wrap(number)
     return text[8 - min(abs(digits), 8) :]
@@ -80,7 +80,7 @@ BIT_OPERATIONS: Final[dict[str, Callable[..., Any]]] = {
 
 
 def pack_double(number: Number) -> bytes:
-    """A float in MessagePack's form: in four bytes where those hold it, else in eight."""
+    """Encode a MessagePack float: as float32 if that is lossless, otherwise as float64."""
     value = float(number)
     try:
         short = struct.pack(">f", value)
@@ -94,7 +94,7 @@ def pack_double(number: Number) -> bytes:
 
 
 def pack_float(number: Number, size: int) -> bytes:
-    """A float in so many bytes (4 or 8), the highest first; infinite if it is too large."""
+    """Pack a big-endian float of `size` bytes (4 or 8). Overflow yields infinity."""
     try:
         return struct.pack(">f" if size == 4 else ">d", number)
     except OverflowError:
@@ -102,16 +102,16 @@ def pack_float(number: Number, size: int) -> bytes:
 
 
 def unpack_double(raw: bytes) -> float:
-    """Four or eight bytes as the float they are."""
+    """Unpack a big-endian float of 4 or 8 bytes."""
     value: float = struct.unpack(">f" if len(raw) == 4 else ">d", raw)[0]
     return value
 
 
-# Chance
+# Random numbers
 
 
 class RandomNumbers:
-    """lrand48: X' = X * 25214903917 + 11 modulo 2**48, of which the upper 31 bits are used."""
+    """The lrand48 generator: X' = X * 25214903917 + 11 modulo 2**48; yields the top 31 bits."""
 
     __slots__ = ("state",)
 
@@ -119,11 +119,11 @@ class RandomNumbers:
         self.state = 0x1234ABCD330E
 
     def seed(self, number: Number) -> None:
-        """srand48, for whatever a script passes as a seed."""
+        """Seed the generator like srand48. Infinity and NaN count as 0."""
         whole = int(number) if math.isfinite(number) else 0
         self.state = (whole & _WORD) << 16 | 0x330E
 
     def random31(self) -> int:
-        """The next 31 bits."""
+        """Return the next pseudo-random 31-bit integer."""
         self.state = (self.state * 0x5DEECE66D + 0xB) & 0xFFFFFFFFFFFF
         return self.state >> 17

@@ -1,31 +1,31 @@
-"""What is changed in compiled Lua chunks before they run: calls, and functions with ``...``.
+"""Rewrites compiled Lua chunks before they run, to remove tail calls and guard vararg functions.
 
 Tail calls. An error message names the line that called the failing function: "script: f1d2..., on
-@user_script:3". In ``return redis.call(...)`` the call is a tail call, so Lua forgets the caller
-before a function written in Lua can fail. (In real Redis redis.call is a C function, which leaves
+@user_script:3". In ``return redis.call(...)`` the call is a tail call, so Lua discards the caller's
+frame before a function written in Lua can fail. (In Redis, redis.call is a C function, which leaves
 its caller on the stack.) A tail call is the instruction TAILCALL A B, always followed by RETURN A.
-An ordinary CALL A B with an open number of results, then RETURN A with an open number of values,
-does the same and keeps the frame. The two differ in the opcode alone.
+An ordinary CALL A B with a variable number of results, followed by the same RETURN A, is equivalent
+but keeps the frame. The two differ only in the opcode.
 
-Room on the stack. Lua 5.1 makes sure that the stack has room for a function's registers, and only
-then fills in the named parameters that the caller left out, if the function takes ``...``. So its
-registers can end beyond the stack by as many slots as there are named parameters (CVE-2014-5461).
-Six slots lie there for emergencies, and calling a metamethod uses up to four of them. Hence a
-function with more than three named parameters gets two instructions more, which come first:
+Stack overflow in vararg functions (CVE-2014-5461). For a function that takes ``...``, Lua 5.1 first
+reserves stack space for its registers and only then fills in the named parameters that the caller
+omitted. The registers can thus overrun the stack by as many slots as there are named parameters.
+The stack has six spare slots, and a metamethod call uses up to four of them. A vararg function with
+more than three named parameters therefore gets a prologue of two instructions:
 
-    VARARG  R+1 0      copy all of ``...``; this looks again whether the stack is large enough
-    SETLIST R 0 1      store what was copied in the table R. There is none, R is nil, so all
-                       this does is to put the top of the stack back where it belongs
+    VARARG  R+1 0      copy all of ``...``, which checks the stack size again
+    SETLIST R 0 1      store the copies in table R. R is nil, so the only effect is to
+                       restore the top of the stack
 
-With more than seven named parameters the damage is done before the first instruction, so such a
-function is refused. Where the body does not mention ``...`` there is no danger: Lua then makes the
-table ``arg``, and looks at the stack again on the way.
+With more than seven named parameters the overflow happens before the first instruction, so such a
+function is rejected. A function whose body does not use ``...`` is safe: Lua then creates the table
+``arg``, and checks the stack again while doing so.
 
-Not every word of the code is an instruction. A SETLIST whose field C is 0 is followed by a plain
-number, as in constructors of more than 25,550 elements.
+Not every code word is an instruction. A SETLIST whose C field is 0 is followed by a plain number,
+which occurs in table constructors with more than 25,550 elements.
 
-Source: "A No-Frills Introduction to Lua 5.1 VM Instructions"; lundump.c and ldo.c of Lua 5.1.5. The
-layout of a chunk is that of the machine it was made on.
+Sources: "A No-Frills Introduction to Lua 5.1 VM Instructions"; lundump.c and ldo.c of Lua 5.1.5. A
+chunk uses the byte order and integer sizes of the host that compiled it.
 """
 
 from __future__ import annotations
@@ -47,18 +47,18 @@ _FIXED_BYTES: Final = {0: 0, 1: 1, 3: 8}  # constants: nil, boolean, number
 _STRING: Final = 4
 
 _CALL, _TAILCALL, _SETLIST, _VARARG = 28, 29, 34, 37
-_OPCODE_AT: Final = 0 if _LITTLE else 3  # in a word; the two upper bits of that byte are others'
+_OPCODE_AT: Final = 0 if _LITTLE else 3  # the byte of a word whose low 6 bits are the opcode
 _OPCODES: Final = bytes(byte & 0x3F for byte in range(256))
 _ORDINARY: Final = bytes(byte - (byte & 0x3F == _TAILCALL) for byte in range(256))
 
-_HAS_DOTS, _MAKES_ARG = 2, 4  # bits of a function's third byte about the frame
+_HAS_DOTS, _MAKES_ARG = 2, 4  # bits of a function's is_vararg byte
 _NAMED_SAFE: Final = 3
 _PROLOGUE_WORDS: Final = 2
 _FUNCTIONS_AT_A_STRETCH: Final = 5000  # some 20 milliseconds
 
 
 class TooManyNamed(Exception):
-    """A function with ``...`` has more named parameters than are safe; ``line`` says where."""
+    """Raised for a vararg function, defined at ``line``, with too many named parameters."""
 
     def __init__(self, line: int) -> None:
         super().__init__(line)
@@ -66,14 +66,15 @@ class TooManyNamed(Exception):
 
 
 class Interrupted(Exception):
-    """The script that wanted the chunk is to end."""
+    """Raised when the script that is loading the chunk must terminate."""
 
 
 def adapted(dump: bytes, may_go_on: Callable[[], bool] = lambda: True) -> bytes:
-    """The chunk as it may run. O(n).
+    """Return a dumped chunk rewritten as the module docstring describes. O(n).
 
-    A chunk can hold a million functions, so ``may_go_on`` is asked now and then. Raises Interrupted
-    if it says no, TooManyNamed, and ValueError for what is no chunk.
+    A chunk can contain a million functions, so ``may_go_on`` is polled periodically. Raises
+    Interrupted if it returns False, TooManyNamed for an unsafe vararg function, and ValueError if
+    ``dump`` is not a valid chunk.
     """
     if not dump.startswith(HEADER):
         raise ValueError("not a chunk of this Lua")
@@ -84,14 +85,14 @@ def adapted(dump: bytes, may_go_on: Callable[[], bool] = lambda: True) -> bytes:
 
 
 def _prologue(named: int) -> bytes:
-    """The two instructions; the register after the parameters belongs to ``arg``, and is nil."""
+    """Return the vararg prologue. The register after the parameters is ``arg``, which is nil."""
     copy = _VARARG | (named + 1) << 6
     store = _SETLIST | named << 6 | 1 << 14
     return _WORD.pack(copy) + _WORD.pack(store)
 
 
 def _with_ordinary_calls(code: bytes) -> bytes:
-    """The instructions of a function without tail calls."""
+    """Return a function's instructions with every TAILCALL replaced by CALL."""
     opcodes = code[_OPCODE_AT::4].translate(_OPCODES)
     if _TAILCALL not in opcodes:
         return code
@@ -108,14 +109,14 @@ def _with_ordinary_calls(code: bytes) -> bytes:
 
 
 class _Rewriter:
-    """Goes through a dump from its start to its end, and gathers what it becomes."""
+    """A single pass over a dumped chunk that collects the pieces of the rewritten chunk."""
 
     def __init__(self, dump: bytes, may_go_on: Callable[[], bool]) -> None:
         self.dump = dump
         self.may_go_on = may_go_on
         self.functions = 0
         self.at = len(HEADER)
-        self.taken = 0  # so much of the dump is in `pieces`
+        self.taken = 0  # the offset up to which the dump has been copied to `pieces`
         self.pieces: list[bytes] = []
 
     def chunk(self) -> bytes:
@@ -136,7 +137,7 @@ class _Rewriter:
         self.taken = end
 
     def _function(self) -> None:
-        """Rewrite the function that starts here, and all inside it."""
+        """Rewrite the function at the current offset, including its nested functions."""
         self.functions += 1
         if not self.functions % _FUNCTIONS_AT_A_STRETCH and not self.may_go_on():
             raise Interrupted
@@ -174,7 +175,7 @@ class _Rewriter:
             self._replace(start, self.at, _INT.pack(count) + prologue + ordinary)
 
     def _names(self, words_before: int) -> None:
-        """What messages need: the line of each instruction, the life of locals, upvalues."""
+        """Shift the debug information (line numbers, scopes of locals) past the prologue."""
         start = self.at
         count = self._int()
         if words_before:

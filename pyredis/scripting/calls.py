@@ -1,12 +1,12 @@
-"""redis.call: from a script into the engine.
+"""redis.call and redis.pcall: run a script's command in the engine.
 
-A command called by a script passes the checks that are Redis' for scripts, then the gates that
-concern the server as a whole, then runs as part of the script's unit of effects. The common
-case (a plain command, nobody watching) is spelled out, for scripts live on it; the rest goes
-through ``Engine.call``.
+A command called by a script first passes Redis' checks for scripts, then the server-wide admission
+checks (gates), and then runs as part of the script's atomic unit of propagated effects. The common
+case, an ordinary command with no MONITOR, ACL restriction or gate involved, has an inlined fast
+path because it dominates script run time. All other calls go through ``Engine.call``.
 
-The returned callable never raises. It returns a plain value for Lua, or a mark and the text or
-the elements that belong to it (``lua/redis.lua`` knows the marks).
+The callable never raises. It returns either a plain Lua value, or a tag followed by a text or list
+elements (``lua/redis.lua`` interprets the tags).
 """
 
 from __future__ import annotations
@@ -33,19 +33,19 @@ _ARITY: Final = "ERR Wrong number of args calling Redis command from script"
 _NOSCRIPT: Final = "ERR This Redis command is not allowed from script"
 _READ_ONLY: Final = "ERR Write commands are not allowed from read-only scripts."
 _STALE: Final = "ERR Can not execute the command on a stale replica"
-_SHORT: Final = 100  # a list of up to so many plain values is passed on value by value
-_LONG: Final = 1000  # one of more strings than that goes in slices
+_SHORT: Final = 100  # a list of up to this many plain values is returned as multiple values
+_LONG: Final = 1000  # a list of more strings than this is fetched in slices
 _WRITING: Final = frozenset(("write", "may_replicate"))
 _ABSENT: Final = object()
 _STRINGS: Final = {bytes}
 _PLANS_MAX: Final = 2000
-_LIGHT: Final = 4096  # a string up to this long needs no look at Lua's memory
+_LIGHT: Final = 4096  # strings up to this length skip the check of Lua's memory limit
 
 Plan = tuple[Any, ...]
 
 
 def arguments(args: tuple[Any, ...]) -> tuple[bytes, ...] | None:
-    """Arguments as a request has them; None if one is neither a string nor a number."""
+    """Convert Lua values to command arguments; return None if any is not a string or number."""
     texts = tuple(map(argument, args))
     return None if None in texts else texts  # type: ignore[return-value]
 
@@ -53,9 +53,9 @@ def arguments(args: tuple[Any, ...]) -> tuple[bytes, ...] | None:
 def make_call(
     scripting: Scripting, sandbox: Sandbox
 ) -> tuple[Callable[..., Any], Callable[[Any, int], Any]]:
-    """The callable for one Lua state, and one that takes its arguments as a table.
+    """Return two implementations of redis.call for a Lua state: variadic, and taking a table.
 
-    This is long since it holds several functions, which find their names fastest in a closure.
+    The helpers are nested functions because closure variables are the fastest to look up.
     """
     engine = scripting.engine
     ctx, ks, stats = engine.ctx, engine.ks, engine.stats
@@ -65,14 +65,14 @@ def make_call(
     plans: dict[bytes, Plan] = {}
 
     def plan_for(name: Any) -> Plan | None:
-        """How to run a command without further questions, None when some are left."""
+        """Build and cache a command's fast-path data; return None if it needs the slow path."""
         if type(name) is not bytes:
             return None
         entry = engine.table.find((name,))
         if entry is None or entry.children or "noscript" in entry.spec.flags:
             return None
         if len(plans) > _PLANS_MAX:
-            plans.clear()  # somebody is trying all spellings
+            plans.clear()  # bound the cache: a script can vary the case of command names
         writes = bool(_WRITING & entry.spec.flags)
         plan = (entry, entry.handler, entry.arity_min - 1, entry.arity_max - 1, writes)
         plans[name] = plan
@@ -182,11 +182,11 @@ def make_call(
         return entry, None
 
     def converted(reply: Any) -> Any:
-        """A reply as what Lua gets."""
+        """Convert a command's reply to the value, or the tagged values, that Lua receives."""
         if scripting.verdict:
             return END, 0
         if type(reply) is Block:
-            reply = reply.given_up()  # a script cannot wait
+            reply = reply.given_up()  # a script cannot block, so the command times out
         kind = type(reply)
         if kind is int:
             return reply
@@ -224,7 +224,7 @@ def make_call(
         return (LIST, 0, *reply) if len(reply) <= _SHORT else sandbox.table_from(reply)
 
     def call_table(args: Any, count: int) -> Any:
-        """The same for many arguments."""
+        """Run a command whose `count` arguments are in a Lua table, which is faster for many."""
         given = tuple(args.values())
         if len(given) != count:  # nil was among them
             return converted(Error(BAD_ARGUMENTS))

@@ -1,6 +1,7 @@
-"""Values between Python and Lua, as Redis converts them.
+"""Converts values between Python and Lua, following Redis' conversion rules.
 
-A script sees a reply in the protocol it chose (redis.setresp), whatever its client speaks:
+A script receives replies in the protocol it selected with redis.setresp, regardless of the client's
+protocol:
 
     reply             RESP2 script            RESP3 script
     bytes, int        string, number          the same
@@ -14,8 +15,8 @@ A script sees a reply in the protocol it chose (redis.setresp), whatever its cli
     big number        string                  {big_number=...}
     verbatim          string                  {verbatim_string={format=..., string=...}}
 
-The bridge to Lua takes bytes, numbers, booleans, None, lists and dicts; `nested` makes these
-of everything, for lupa's table_from.
+lupa's table_from accepts bytes, numbers, booleans, None, lists and dicts. `nested` converts every
+reply to these types.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ _LISTS: Final = frozenset((list, tuple, PushReply, Replies))
 
 
 def argument(value: Any) -> bytes | None:
-    """What redis.call passes on for a Lua value; None for one that is no argument."""
+    """Convert a Lua string or number to a command argument; return None for any other type."""
     kind = type(value)
     if kind is bytes:
         text: bytes = value
@@ -60,9 +61,9 @@ def argument(value: Any) -> bytes | None:
 
 
 def nested(reply: Reply, resp3: bool) -> Any:
-    """A reply as values that lupa turns into Lua's. O(size).
+    """Convert a reply to nested Python values that lupa can pass to Lua. O(size).
 
-    Raises TypeError for what is no reply, or one that is encoded already.
+    Raises TypeError for a reply that is already encoded (``Wire``).
     """
     kind = type(reply)
     if kind is bytes or kind is int:
@@ -107,7 +108,7 @@ def nested(reply: Reply, resp3: bool) -> Any:
 
 
 def size_bytes(value: Any) -> int:
-    """About what a nested value takes in Lua. O(size)."""
+    """Estimate the Lua memory needed for a result of `nested`, in bytes. O(size)."""
     kind = type(value)
     if kind is bytes:
         return 40 + len(value)

@@ -1,11 +1,11 @@
-"""Function libraries: code that clients leave with the server, to call by name.
+"""Function libraries (FUNCTION LOAD, FCALL): code stored on the server and called by name.
 
-A library's code runs once when it is loaded, and registers functions. Names of functions are
-unique in the server. Loading is all or nothing: what a library registers goes into a new
-``Library`` first, and takes its place among the others only when everything is right.
+A library's code runs once, when it is loaded, and registers functions. Function names are unique
+across the server. Loading is atomic: functions are first registered in a new ``Library``, which is
+installed only after all checks have passed.
 
-FUNCTION DUMP is a row of RDB records, one a library (opcode 245 and the code as a string), then
-version and checksum as in a DUMP of a value.
+The payload of FUNCTION DUMP is one RDB record per library (opcode 245 and the code as a string),
+followed by a version and checksum as in DUMP.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _NOT_GENUINE: Final = "ERR DUMP payload version or checksum are wrong"
 
 @dataclass(frozen=True, slots=True)
 class Function:
-    """A callable of a library; ``callback`` is Lua's."""
+    """A function registered by a library. ``callback`` is the Lua function."""
 
     name: bytes
     callback: Any
@@ -41,7 +41,7 @@ class Function:
 
 @dataclass(slots=True)
 class Library:
-    """A name, its code, and the functions that running the code registered."""
+    """A function library: its name, its source code and the functions it registered."""
 
     name: bytes
     text: bytes
@@ -50,7 +50,7 @@ class Library:
     def register(
         self, name: bytes, callback: Any, description: bytes | None, flags: list[bytes]
     ) -> str | None:
-        """Take a function in; returns what is wrong with it, None if nothing is."""
+        """Add a function to the library. Return an error message, or None on success."""
         if not is_name(name):
             return BAD_NAME
         if name in self.functions:
@@ -63,7 +63,7 @@ class Library:
 
 
 class Libraries:
-    """All libraries of a server. Changes are all or nothing, and raise Error when nothing."""
+    """All function libraries of a server. A change that fails raises Error and has no effect."""
 
     def __init__(self, scripting: Scripting) -> None:
         self._scripting = scripting
@@ -71,16 +71,16 @@ class Libraries:
         self.functions: dict[bytes, Function] = {}
 
     def find(self, name: bytes) -> Function | None:
-        """The function of that name. Case does not matter."""
+        """Return the function with this name or with its lower-case form, or None."""
         found = self.functions.get(name)
         return found if found is not None else self.functions.get(name.lower())
 
     def texts(self) -> list[bytes]:
-        """The code of each library: what files and replicas are given."""
+        """Return the source code of each library, as written to RDB and AOF files."""
         return [library.text for library in self.libraries.values()]
 
     def undo(self) -> Callable[[], None]:
-        """What brings back the libraries that are there now."""
+        """Return a callback that restores the current libraries after a flush."""
         libraries, functions = self.libraries, self.functions
 
         def bring_back() -> None:
@@ -89,7 +89,7 @@ class Libraries:
         return bring_back
 
     def load(self, text: bytes, replace: bool) -> bytes:
-        """FUNCTION LOAD; returns the library's name."""
+        """Load a library (FUNCTION LOAD) and return its name. Raises Error."""
         name, code = read_library(text)
         if name in self.libraries and not replace:
             raise Error(b"ERR Library '%b' already exists" % name)
@@ -99,19 +99,19 @@ class Libraries:
         return name
 
     def delete(self, name: bytes) -> None:
-        """FUNCTION DELETE."""
+        """Delete a library (FUNCTION DELETE). Raises Error if it does not exist."""
         if name not in self.libraries:
             raise Error("ERR Library not found")
         self._drop(name)
 
     def flush(self) -> None:
-        """FUNCTION FLUSH: all libraries, and the Lua state they live in."""
+        """Delete all libraries and discard their Lua state (FUNCTION FLUSH)."""
         self.libraries = {}
         self.functions = {}
         self._scripting.forget_functions()
 
     def dump(self) -> bytes:
-        """FUNCTION DUMP."""
+        """Return the serialized payload of all libraries (FUNCTION DUMP)."""
         encoder = Encoder(compresses=True)
         records = [
             b"%c%b" % (FUNCTION, encoder.string(library.text))
@@ -121,7 +121,7 @@ class Libraries:
         return payload + crc64(payload).to_bytes(CHECKSUM_BYTES, "little")
 
     def restore(self, payload: bytes, policy: Policy) -> None:
-        """FUNCTION RESTORE. Raises Error, leaving everything as it was."""
+        """Load the libraries in a payload (FUNCTION RESTORE). On Error, nothing is changed."""
         if not is_genuine(payload):
             raise Error(_NOT_GENUINE)
         self.put_all(_texts(payload[: -_VERSION_BYTES - CHECKSUM_BYTES]), policy)
@@ -143,12 +143,12 @@ class Libraries:
         self._put(list(fresh.values()))
 
     def _functions_of(self, names: Iterable[bytes]) -> set[bytes]:
-        """The functions of those of these libraries that there are."""
+        """Return the function names of the named libraries, ignoring unknown libraries."""
         found = [self.libraries[name].functions for name in names if name in self.libraries]
         return set().union(*found)
 
     def _check_names(self, fresh: list[Library], leaving: Container[bytes]) -> None:
-        """Raises Error for a function that is there twice, or already and is not to go."""
+        """Raise Error if a new function name is duplicated, or exists and is not in `leaving`."""
         taken: set[bytes] = set()
         for library in fresh:
             for name in library.functions:
@@ -169,7 +169,7 @@ class Libraries:
 
 
 def _texts(records: bytes) -> list[bytes]:
-    """The codes of the libraries in a dump. Raises Error."""
+    """Return the source code of each library in a FUNCTION DUMP payload. Raises Error."""
     source = Source(records)
     texts = []
     try:

@@ -1,15 +1,15 @@
-"""What a server knows of scripts: the cache, the libraries, and the script that runs.
+"""The scripting component: the script cache, the function libraries and the running script.
 
-There are two Lua states, one for EVAL and one for functions, each made when it is first
-needed. At most one script runs; while it does, ``run`` says which.
+There are two Lua states, one for EVAL and one for functions, each created on first use. At most one
+script runs at a time, and ``run`` describes it.
 
-A script that runs for longer than ``busy-reply-threshold`` makes the server *busy*. From then
-on the count hook of Lua lets the shell look after other clients between instructions
-(``Engine.poll_clients``), and a gate turns all but a few commands away. SCRIPT KILL condemns
-the script, unless it has written: then only SHUTDOWN NOSAVE is left.
+A script that runs longer than ``busy-reply-threshold`` makes the server *busy*. From then on, Lua's
+count hook serves other clients between instructions (``Engine.poll_clients``), and all but a few
+commands are rejected with a BUSY error. SCRIPT KILL terminates the script unless it has written, in
+which case only SHUTDOWN NOSAVE can stop it.
 
-Scripts that only EVAL brought are dropped, least recently used first, beyond 500, as from
-Redis 7.4 on; those of SCRIPT LOAD stay.
+As in Redis 7.4 and later, at most 500 scripts cached by EVAL are kept, with LRU eviction. Scripts
+added by SCRIPT LOAD are never evicted.
 """
 
 from __future__ import annotations
@@ -63,16 +63,16 @@ _STOPPED: Final = b"ERR The server is shutting down."
 _LOAD_LIMIT_NS: Final = 500_000_000
 _LOAD_TIMEOUT: Final = b"ERR FUNCTION LOAD timeout"
 _POLL_INTERVAL_NS: Final = 1_000_000
-_TIME_STANDS_MS: Final = 5000  # for scripts that may take as long as they like
+_TIME_STANDS_MS: Final = 5000  # how long TIME stays frozen if busy-reply-threshold is off
 _NEVER: Final = 1 << 62
-_SLOW_NS, _FAST_NS = 50_000_000, 10_000  # between two looks at the clock
-_SOON: Final = 100  # instructions to the next look when they are slow
-_CACHED_MAX: Final = 500  # scripts that EVAL brought
+_SLOW_NS, _FAST_NS = 50_000_000, 10_000  # bounds on the time between two calls of `tick`
+_SOON: Final = 100  # the hook interval when instructions are slow
+_CACHED_MAX: Final = 500  # scripts cached by EVAL
 _LEVELS: Final = ("debug", "verbose", "notice", "warning")
 
 
 class Script(NamedTuple):
-    """A cached script: its text, its flags (None in the mode of old), what Lua made of it."""
+    """A cached script: its SHA1, source, flags (None without a shebang) and compiled chunk."""
 
     sha: bytes
     text: bytes
@@ -81,7 +81,7 @@ class Script(NamedTuple):
 
 
 class ScriptSession(Session):
-    """By it come the commands that scripts call."""
+    """The internal client session in which the commands called by scripts run."""
 
     __slots__ = ()
 
@@ -89,7 +89,7 @@ class ScriptSession(Session):
 
 
 class Scripting:
-    """All scripting of one engine."""
+    """The scripting state of one engine: script cache, function libraries and running script."""
 
     def __init__(self, engine: Engine, guard: Guard, saver: Saver, evictor: Evictor) -> None:
         self.engine = engine
@@ -99,15 +99,15 @@ class Scripting:
         self.scripts: dict[bytes, Script] = {}
         self.evicted_scripts = 0
         self.run: Run | None = None
-        self.failures = 0  # by how many errors the last run failed, beside one it raised
-        self.fast_calls = True  # redis.call may take the short way
-        self.screened_calls = False  # or may where the screen of the script's client lets it pass
-        self.deadline_ns = _NEVER  # when to look after other clients
-        self.verdict = b""  # the text that the running script is to end with
-        self._looked_ns = 0  # when Lua last asked whether to go on
+        self.failures = 0  # errors in the last run's reply, excluding a raised one
+        self.fast_calls = True  # redis.call may use the fast path
+        self.screened_calls = False  # it may if the caller's fast-path filter passes the call
+        self.deadline_ns = _NEVER  # when to serve other clients next
+        self.verdict = b""  # if set, the error that terminates the running script
+        self._looked_ns = 0  # when `tick` was last called
         self.session = ScriptSession(0, engine.ks.dbs[0], Address("?:0", "?:0"), engine.steady_ms)
         self._by_text: dict[bytes, Script] = {}
-        self._evictable: dict[bytes, None] = {}  # of EVAL, the least recently used first
+        self._evictable: dict[bytes, None] = {}  # cached by EVAL, least recently used first
         self._eval: Sandbox | None = None
         self._functions: Sandbox | None = None
         self._libraries: Libraries | None = None
@@ -157,15 +157,15 @@ class Scripting:
         return Sandbox(offer, for_functions, self.engine.config.lua_enable_deprecated_api)
 
     def forget_functions(self) -> None:
-        """The libraries are gone, and their Lua state with them."""
+        """Discard the Lua state of the function libraries, after they have been flushed."""
         self._functions = None
 
     # Cache
 
     def cache(self, text: bytes, keep: bool) -> Script:
-        """The script of that text, compiled if it is new. Raises Error if it is none.
+        """Return the cached script with this source, compiling and caching it if it is new.
 
-        ``keep``: it is not to be dropped for want of room.
+        ``keep`` exempts the script from LRU eviction. Raises Error if the script is invalid.
         """
         script = self._by_text.get(text)
         if script is None:
@@ -176,7 +176,7 @@ class Scripting:
                 chunk, problem = self._eval_sandbox().compile(code, b"@user_script")
             if chunk is None:
                 raise Error(b"ERR Error compiling script (new function): " + problem)
-            from hashlib import sha1  # late, as Lua is
+            from hashlib import sha1  # imported lazily, like lupa
 
             script = Script(sha1(text).hexdigest().encode(), text, flags, chunk)
             self.scripts[script.sha] = self._by_text[text] = script
@@ -195,7 +195,7 @@ class Scripting:
             self.evicted_scripts += 1
 
     def flush(self) -> None:
-        """SCRIPT FLUSH: all scripts, and their Lua state."""
+        """Empty the script cache and discard its Lua state (SCRIPT FLUSH)."""
         self.scripts = {}
         self._by_text = {}
         self._evictable = {}
@@ -206,7 +206,11 @@ class Scripting:
     def evaluate(
         self, ctx: Context, script: Script, keys: int, args: tuple[bytes, ...], read_only: bool
     ) -> Reply:
-        """Run a cached script; returns its reply, an Error included. Raises Error as well."""
+        """Run a cached script and return its reply. The first ``keys`` of ``args`` are keys.
+
+        An error that a failed command has already counted in the statistics is returned; any other
+        Error is raised.
+        """
         if script.sha in self._evictable:
             del self._evictable[script.sha]
             self._evictable[script.sha] = None
@@ -228,7 +232,7 @@ class Scripting:
         read_only: bool,
         argv: tuple[bytes, ...],
     ) -> Reply:
-        """Run a function of a library; as ``evaluate``."""
+        """Run a library function and return its reply. Errors are handled as in ``evaluate``."""
         flags = function.flags
         self._check_flags(ctx.session, flags, read_only)
         run = Run(
@@ -244,7 +248,7 @@ class Scripting:
         return self._perform(ctx, run, self._function_sandbox(), function.callback, keys, args)
 
     def flags_of(self, entry: Entry, argv: list[bytes]) -> frozenset[str]:
-        """The flags of a request. What a script or function declares takes the command's place."""
+        """Return a command's flags, adjusted by those that its script or function declares."""
         flags = entry.spec.flags
         if "scripting" not in entry.spec.categories:
             return flags
@@ -259,7 +263,7 @@ class Scripting:
         return flags if allows_oom(declared) else flags | {"denyoom"}
 
     def _declared(self, name: str, argv: list[bytes]) -> frozenset[str] | None:
-        """The flags of the script or function that a request is to run, None without any."""
+        """Return the flags declared by the script or function that a command runs, or None."""
         if name == "EVAL":
             try:
                 return read_script(argv[1])[0]
@@ -274,9 +278,9 @@ class Scripting:
         return None
 
     def _check_flags(self, caller: Session, flags: frozenset[str], read_only: bool) -> None:
-        """What can be refused before a script with flags has started. Raises Error.
+        """Raise Error if a script with these flags may not start in the current server state.
 
-        What our primary or the log brings was accepted before.
+        Commands from the primary or the AOF are exempt, because they were accepted earlier.
         """
         if caller.trusted:
             return
@@ -344,7 +348,7 @@ class Scripting:
         return outcome[1] if outcome[0] == PLAIN else self._reply(run, outcome)
 
     def _reply(self, run: Run, outcome: Any) -> Reply:
-        """The reply of a script that has returned no plain value. Raises its error."""
+        """Return the reply of a script whose result is not a plain value, or raise its Error."""
         mark = outcome[0]
         if mark == WIRE:
             if run.errors:
@@ -364,7 +368,7 @@ class Scripting:
         raise error
 
     def _gates(self) -> tuple[Gate, ...]:
-        """What the commands of a script have to pass: the gates of the server."""
+        """Return the server's admission checks, with the OOM check replaced by that for scripts."""
         full = self._evictor.out_of_memory
         return tuple(
             [self._out_of_memory if gate == full else gate for gate in self.engine.gates.now]
@@ -373,23 +377,27 @@ class Scripting:
     def _out_of_memory(
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
     ) -> Any:
-        """A script is judged by the state at its start, and may go on once it has written."""
+        """Apply the OOM check, using the state at script start. A script that wrote is exempt."""
         run = self.run
         refused = self._evictor.full and run is not None and not run.allow_oom and not run.wrote
         return Error(OOM) if refused and "denyoom" in entry.spec.flags else None
 
     def passes(self, name: bytes, arguments: tuple[Any, ...]) -> bool:
-        """Whether a call may take the short way although the server has gates."""
+        """Return whether the caller's fast-path filter lets this call skip the admission checks."""
         screen = self.run.caller.screen if self.run is not None and self.screened_calls else None
         try:
             return screen is not None and screen.passes(name, arguments)
         except (AttributeError, TypeError):
-            return False  # numbers of Lua are among the arguments that it looks at
+            return False  # the filter expects bytes, but an argument is a Lua number
 
     # The running script
 
     def overdue(self, now_ns: int) -> bool:
-        """The deadline is past: serve other clients. Returns whether the script is to end."""
+        """Handle a passed deadline by serving other clients; return whether the script must end.
+
+        The first call logs a warning and makes the server busy. While a library is loading, the
+        deadline is the FUNCTION LOAD timeout instead.
+        """
         run, engine = self.run, self.engine
         if self._loading is not None:
             self.verdict = _LOAD_TIMEOUT
@@ -410,12 +418,12 @@ class Scripting:
             self._serve_others()
             if engine.exit_status is not None:
                 self.verdict = _STOPPED
-        engine.ks.unit.time_us = 0  # TIME moves on, for the script may be waiting by it
+        engine.ks.unit.time_us = 0  # let TIME advance: the script may be polling it
         self.deadline_ns = engine.clock_ns() + _POLL_INTERVAL_NS
         return bool(self.verdict)
 
     def _serve_others(self) -> None:
-        """Let the shell look after other clients; the script notices nothing but TIME."""
+        """Serve other clients, preserving the script's execution context."""
         engine, ctx = self.engine, self.engine.ctx
         saved = ctx.session, ctx.db, ctx.argv, engine.running
         try:
@@ -429,7 +437,10 @@ class Scripting:
         self.engine.log("warning", "The slow script has ended.")
 
     def kill(self, function: bool) -> None:
-        """SCRIPT KILL or FUNCTION KILL. Raises Error when there is nothing to kill, or no way."""
+        """Ask the running script to terminate (SCRIPT KILL, or FUNCTION KILL if ``function``).
+
+        Raises Error if no script is running, if it has written, or if it is of the other kind.
+        """
         run = self.run
         if run is None:
             raise Error("NOTBUSY No scripts in execution right now.")
@@ -439,13 +450,14 @@ class Scripting:
             raise Error(_busy_text(run))
         self.verdict = _KILLED
 
-    # What the Lua side asks for
+    # Callbacks from Lua
 
     def tick(self) -> int | None:
-        """Lua has counted its instructions, and asks whether to go on.
+        """Check the deadline on behalf of Lua's instruction count hook.
 
-        Returns None for yes, 0 for no, and else after how many instructions to ask again from now
-        on: there are scripts of which a few thousand take seconds. Nothing that needs memory.
+        Return None to continue, 0 to terminate, or a new hook interval in instructions. The
+        interval adapts because in some scripts a few thousand instructions take seconds. The result
+        never requires Lua to allocate memory.
         """
         try:
             now_ns = self.engine.clock_ns()
@@ -463,16 +475,16 @@ class Scripting:
             return 0
 
     def limit_propagation(self, since: int, targets: int) -> None:
-        """redis.set_repl: the commands since then are only for some, or for nobody."""
+        """Restrict the propagation of the effects from index ``since`` on (redis.set_repl)."""
         kind = "aof" if targets == REPLICATE_AOF else "replicas" if targets else "none"
         self.engine.ks.unit.limit(since, kind)
 
     def log(self, level: int, text: bytes) -> None:
-        """redis.log."""
+        """Write a script's message to the server log (redis.log)."""
         self.engine.log(_LEVELS[level], text.decode("utf-8", "surrogateescape"))
 
     def defect(self, where: str) -> Error:
-        """A failure of ours inside a script: the script gets an error, the log the whole story."""
+        """Log the internal exception being handled, and return an error for the script."""
         hidden = self.engine.config.hide_user_data_from_log
         for line in (f"=== BUG REPORT: {where} failed in a script", *story(hidden)):
             self.engine.log("warning", line)
@@ -482,7 +494,7 @@ class Scripting:
     # Libraries
 
     def load_library(self, library: Library, code: bytes) -> Library:
-        """Run a library's code, which fills the library. Raises Error."""
+        """Run a library's code, which registers its functions, and return it. Raises Error."""
         sandbox = self._function_sandbox()
         chunk, problem = sandbox.compile(code, b"@user_function")
         if chunk is None:
@@ -506,55 +518,55 @@ class Scripting:
     def register(
         self, name: bytes, callback: Any, description: bytes | None, flags: list[bytes]
     ) -> str | None:
-        """redis.register_function, called while a library is loaded."""
+        """Implement redis.register_function. Return an error message, or None on success."""
         if self._loading is None:
             return "redis.register_function can only be called on FUNCTION LOAD command"
         return self._loading.register(name, callback, description, flags)
 
-    # Facts for INFO and MEMORY STATS
+    # Statistics for INFO and MEMORY STATS
 
     @property
     def number_of_cached_scripts(self) -> int:
-        """Scripts that EVALSHA can name."""
+        """The number of scripts in the cache used by EVALSHA."""
         return len(self.scripts)
 
     @property
     def number_of_libraries(self) -> int:
-        """Function libraries."""
+        """The number of function libraries."""
         return 0 if self._libraries is None else len(self._libraries.libraries)
 
     @property
     def number_of_functions(self) -> int:
-        """Functions of all libraries."""
+        """The number of functions in all libraries."""
         return 0 if self._libraries is None else len(self._libraries.functions)
 
     @property
     def used_bytes(self) -> int:
-        """What scripts, functions and their Lua states take."""
+        """The memory used by scripts, functions and their Lua states, in bytes."""
         return (
             self.eval_vm_bytes + self.function_vm_bytes + self.scripts_bytes + self.functions_bytes
         )
 
     @property
     def eval_vm_bytes(self) -> int:
-        """What the Lua state of EVAL takes."""
+        """The memory used by the Lua state for EVAL, in bytes."""
         return 0 if self._eval is None else self.engine.host.lua_bytes(self._eval.used_bytes())
 
     @property
     def function_vm_bytes(self) -> int:
-        """What the Lua state of functions takes."""
+        """The memory used by the Lua state for functions, in bytes."""
         if self._functions is None:
             return 0
         return self.engine.host.lua_bytes(self._functions.used_bytes())
 
     @property
     def scripts_bytes(self) -> int:
-        """What the cache of EVAL takes beside its Lua state, about."""
+        """The approximate memory used by the script cache outside Lua, in bytes."""
         return sum(len(script.text) + 300 for script in self.scripts.values())
 
     @property
     def functions_bytes(self) -> int:
-        """What the libraries take beside their Lua state, about."""
+        """The approximate memory used by the function libraries outside Lua, in bytes."""
         if self._libraries is None:
             return 0
         return sum(
@@ -564,5 +576,5 @@ class Scripting:
 
 
 def _busy_text(run: Run) -> str:
-    """What other clients are answered while a script keeps the server busy."""
+    """Return the BUSY error that other clients receive while this script runs."""
     return BUSY_FUNCTION if run.is_function else BUSY_SCRIPT

@@ -1,4 +1,4 @@
-"""The run of one script: who runs what, what it may do, and what it has done."""
+"""The state of one script execution, and the result codes shared with the Lua side."""
 
 from __future__ import annotations
 
@@ -11,31 +11,31 @@ REPLICATE_AOF, REPLICATE_REPLICAS = 1, 2
 REPLICATE_ALL = REPLICATE_AOF | REPLICATE_REPLICAS
 
 PLAIN, WIRE, REPLIED, FAILED = range(4)
-"""How a script has ended: with a plain value, a reply encoded already, an error that it returned,
+"""How a script ended: with a plain value, an already encoded reply, an error that it returned,
 or one that it raised."""
 
 STATUS, ERROR, LIST, WAITING, END = range(1, 6)
-"""What redis.call gives back beside plain values: the text of a status or of an error, the elements
-of a short list, a value that is to be fetched; or the script is to end."""
+"""Tags for the results of redis.call other than plain values: a status text, an error text, the
+elements of a short list, a value that Lua must fetch, or a signal to terminate the script."""
 
 
 NO_MEMORY = b"not enough memory"
 
 HOOK_INTERVAL = 20_000
-"""Instructions between two looks at the clock: about a tenth of a millisecond."""
+"""The number of Lua instructions between timeout checks: about 0.1 ms."""
 
 
 def allows_oom(flags: frozenset[str] | None) -> bool:
-    """Whether a script may go on though memory is short."""
+    """Return whether these script flags allow running while memory usage exceeds maxmemory."""
     return flags is not None and not flags.isdisjoint(("allow-oom", "no-writes"))
 
 
 class Run:
-    """State of a script from its first instruction to its last.
+    """The state of one execution of a script or function.
 
-    ``name`` is the script's SHA1 or the function's name. FUNCTION STATS wants ``argv``, the
-    request, and ``input``, the bytes that it came in. ``flags`` is None in the mode without a
-    shebang.
+    ``name`` is the script's SHA1 or the function's name. ``argv`` (the calling command) and
+    ``input`` (the bytes it arrived in) are kept for FUNCTION STATS. ``flags`` is None for a script
+    without a shebang.
     """
 
     __slots__ = (
@@ -71,10 +71,10 @@ class Run:
         self.read_only = read_only
         self.allow_oom = allows_oom(flags)
         self.one_slot = flags is not None and "allow-cross-slot-keys" not in flags  # in a cluster
-        self.first_key: bytes | None = None  # declared or used: it tells which slot that is
+        self.first_key: bytes | None = None  # declared or accessed; determines the hash slot
         self.started_ns = started_ns
         self.argv = argv
         self.input = input
         self.replicate = REPLICATE_ALL  # what redis.set_repl chose
         self.wrote = False  # a write command ran: the script cannot be killed any more
-        self.errors: list[bool] = []  # in the reply: whether each had been counted before
+        self.errors: list[bool] = []  # for each error in the reply, whether already counted

@@ -1,14 +1,14 @@
-"""One Lua state: memory, compiling, running. The walls themselves are ``lua/sandbox.lua``.
+"""One Lua state: its memory limit, compiling and running. ``lua/sandbox.lua`` does the isolation.
 
-The state gets callables of Python and nothing else of it. lupa has to offer no eval, no
-builtins and no attributes, so even an object that slipped through would be opaque.
+The only Python objects that the state receives are callables. lupa is configured without eval,
+builtins or attribute access, so even a leaked object would be opaque.
 
-Memory. Lua's allocator refuses to exceed ``MEMORY_MAX_BYTES``, which a script meets as the
-error "not enough memory". That error must only arise while Lua code runs: raised from a
-conversion in Python it would jump over Python's own frames, which then keep the interpreter's
-lock for ever, or find nobody to catch it and end the process. So Lua calls Python only while it
-has used less than a limit that lies ``RESERVE_BYTES`` lower, and small results rely on the
-reserve. A large one waits here until Lua has made room and fetches it.
+Lua's allocator refuses to exceed ``MEMORY_MAX_BYTES``, which a script sees as the error "not enough
+memory". That error must only occur while Lua code is running. If raised during a conversion in
+Python, it would either longjmp over Python frames, which would then hold the GIL forever, or be
+uncaught and abort the process. Lua therefore calls Python only while at least ``RESERVE_BYTES`` are
+free, and small results fit in that reserve. A large result is held here until Lua has freed enough
+memory and fetches it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from pyredis.scripting.run import FAILED, HOOK_INTERVAL, NO_MEMORY, WAITING
 
 MEMORY_MAX_BYTES: Final = 1 << 30
 RESERVE_BYTES: Final = 32 << 20
-_FEW: Final = 1000  # so many keys and arguments are passed directly
+_FEW: Final = 1000  # up to this many keys and arguments are passed directly
 _CHUNKS: Final = ("sandbox", "redis", "cjson", "cmsgpack", "struct", "bit", "functions")
 
 
@@ -32,7 +32,7 @@ def _no_attributes(target: object, name: object, setting: bool) -> NoReturn:
 
 
 class Sandbox:
-    """A Lua state with the Redis libraries; ``offer`` says what its Lua side may call."""
+    """A Lua state with the Redis libraries. ``offer`` returns the functions that Lua may call."""
 
     def __init__(
         self,
@@ -72,27 +72,27 @@ class Sandbox:
         )
 
     def fits(self, bytes_wanted: int) -> bool:
-        """Whether there is room for so much now."""
+        """Return whether Lua can allocate this many bytes without using the reserve."""
         return self.used_bytes() + bytes_wanted < MEMORY_MAX_BYTES - RESERVE_BYTES
 
     def _has_room(self, bytes_wanted: int) -> bool:
-        """The same while no script runs: garbage is collected to find out."""
+        """Return whether the bytes fit, collecting garbage if needed. Use only between scripts."""
         if self.fits(bytes_wanted):
             return True
         self.lua.gccollect()
         return self.fits(bytes_wanted)
 
     def wait(self, value: Any, bytes_wanted: int, items: int = 0) -> tuple[int, int, int]:
-        """Keep a value until Lua has made room for it and fetches it.
+        """Hold a large value until Lua has freed memory for it and fetches it.
 
-        Returns what Lua gets for it. ``items``: the value is a list of so many strings, to be
-        fetched in slices.
+        Return (WAITING, kilobytes needed, items) for Lua. If ``items`` is nonzero, the value is a
+        list of that many strings, to be fetched in slices.
         """
         self._waiting = iter(value) if items else value
         return WAITING, bytes_wanted // 1024 + 1, items
 
     def _adapt(self, dump: bytes) -> bytes | tuple[None, int]:
-        """The chunk as it may run, or None and the line of what is refused; 0: the script ends."""
+        """Return the rewritten chunk, (None, line) if it is rejected, or (None, 0) if killed."""
         try:
             return adapted(dump, lambda: self._tick() != 0)
         except TooManyNamed as error:
@@ -124,7 +124,7 @@ class Sandbox:
         return tuple(islice(self._waiting, count))
 
     def compile(self, text: bytes, name: bytes) -> tuple[Any, bytes]:
-        """A chunk, or None and why not."""
+        """Compile Lua source. Return (chunk, b"") on success and (None, message) on failure."""
         if not self._has_room(20 * len(text)):
             return None, NO_MEMORY
         try:
@@ -136,10 +136,10 @@ class Sandbox:
     def run(
         self, chunk: Any, as_function: bool, resp3: bool, keys_count: int, args: tuple[bytes, ...]
     ) -> tuple[Any, ...]:
-        """Run a chunk (or a function of a library) with its keys and arguments.
+        """Run a chunk or a library function. The first ``keys_count`` of ``args`` are keys.
 
-        Returns a mark and what belongs to it, see ``finish`` in ``lua/redis.lua``. An interrupt
-        (a ``BaseException`` that is no ``Exception``) ends the chunk and is raised again.
+        Return a result tag followed by its data; see ``finish`` in ``lua/redis.lua``. An interrupt
+        (a ``BaseException`` that is not an ``Exception``) ends the chunk and is re-raised.
         """
         work = self._function if as_function else self._script
         bytes_wanted = sum(map(len, args)) + 100 * len(args) if args else 0
@@ -160,7 +160,7 @@ class Sandbox:
         return outcome if type(outcome) is tuple else (outcome, None)
 
     def load(self, chunk: Any) -> bytes | None:
-        """Run the chunk of a library; the text of an error, if there was one."""
+        """Run a library's chunk. Return the error message, or None on success."""
         try:
             problem: bytes | None = self._library(chunk)
         except self.errors as error:

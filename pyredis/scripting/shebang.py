@@ -1,7 +1,8 @@
-"""The first line of a script or library: ``#!lua name=mylib flags=no-writes,allow-oom``.
+"""Parses the shebang of a script or library, such as ``#!lua flags=no-writes,allow-oom``.
 
-A script without it runs in the mode of old: whatever it does is checked when it does it. With
-it, what the flags do not promise is assumed, and refused before the script has started.
+A script without a shebang runs in compatibility mode: each command is checked when it is called.
+With a shebang, the script is assumed to do everything that its flags do not rule out (for example,
+to write unless it has ``no-writes``), and is refused before it starts if that is not allowed.
 """
 
 from __future__ import annotations
@@ -21,18 +22,18 @@ _NAME: Final = re.compile(rb"[A-Za-z0-9_]+\Z")
 
 
 def is_name(name: bytes) -> bool:
-    """Whether a library or a function may be called that."""
+    """Return whether ``name`` is a valid library or function name."""
     return _NAME.match(name) is not None
 
 
 def parse_flags(names: list[bytes]) -> frozenset[str] | None:
-    """The flags of that name, None when one is unknown."""
+    """Return the flag names as a lower-case set, or None if any of them is unknown."""
     texts = [name.decode("latin-1").lower() for name in names]
     return frozenset(texts) if all(text in FLAGS for text in texts) else None
 
 
 def _first_line(text: bytes, problem: str) -> tuple[list[bytes], bytes]:
-    """The words of the first line, and the rest with its line break. Raises Error."""
+    """Return the words of the first line, and the rest including the line break. Raises Error."""
     end = text.find(b"\n")
     if end < 0:
         raise Error(problem)
@@ -44,9 +45,10 @@ def _first_line(text: bytes, problem: str) -> tuple[list[bytes], bytes]:
 
 
 def read_script(text: bytes) -> tuple[frozenset[str] | None, bytes]:
-    """Flags of a script, None in the mode of old, and its code with all its lines.
+    """Return (flags, code) of a script. The flags are None if it has no shebang.
 
-    Raises Error for a line it cannot make sense of.
+    The shebang line is left blank in the code, to preserve line numbers. Raises Error for an
+    invalid shebang.
     """
     if not text.startswith(b"#!"):
         return None, text
@@ -67,7 +69,7 @@ def read_script(text: bytes) -> tuple[frozenset[str] | None, bytes]:
 
 
 def read_library(text: bytes) -> tuple[bytes, bytes]:
-    """Name and code of a function library. Raises Error."""
+    """Return (name, code) of a function library. Raises Error for an invalid shebang."""
     if not text.startswith(b"#!"):
         raise Error("ERR Missing library metadata")
     words, code = _first_line(text, "ERR Invalid library metadata")

@@ -1,25 +1,28 @@
-"""The order of a large sorted set: its entries (score, member), cut into blocks of a few hundred.
+"""The ordered entries (score, member) of a large sorted set, stored in blocks of a few hundred.
 
-A search through sorted tuples follows two pointers at each step, to the tuple and to its score,
-and in a large set both miss the cache. So a block is an array of doubles beside a list of members.
-A search bisects the doubles, and looks at members only among equal scores. The block is found in
-the same way, among the last entries of all blocks but the last:
+A binary search over sorted tuples follows two pointers per step, to the tuple and to its score, and
+in a large set both miss the CPU cache. Each block is therefore an array of doubles with a parallel
+list of members. A search bisects the doubles and compares members only when scores are equal. The
+block itself is found in the same way, by searching the last entry of every block except the final
+one:
 
     scores        [1 2 2]  [2 5]  [7 8 9]
     members       [x a b]  [c k]  [e d f]
     last_scores        2      5
     last_members       b      k
 
-A block has from a quarter of `block_max` entries to all of it, unless it is the only one. When it
-leaves these bounds it is cut anew, a short one together with its neighbour.
+A block holds between `block_max` / 4 and `block_max` entries, unless it is the only block. A block
+that becomes too long is split; one that becomes too short is redistributed with a neighbour.
 
-Ranks need the number of entries before a block. A binary indexed tree (Fenwick) over the lengths
-of the blocks gives it in O(log n), and follows each write in O(log n). It is built when a rank is
-wanted that lies neither in the first nor in the last block, so a queue or a top ten never pays for
-it. Cutting drops it; building it takes a step for each block, 0.7 ms for a million entries. A block
-that was cut takes at least an eighth of `block_max` single writes until it is cut again.
+Computing a rank requires the number of entries before a block. A Fenwick tree (binary indexed tree)
+over the block lengths provides it in O(log n) and is updated in O(log n) per write. The tree is
+built on the first rank lookup outside the first and last blocks, so a set used as a queue or a
+top-ten list never pays for it. Redistributing blocks discards the tree; rebuilding it takes one
+step per block, 0.7 ms for a million entries. A redistributed block absorbs at least `block_max` / 8
+single writes before it is redistributed again.
 
-Words: `block` is the number of a block, `at` a place inside it. Rank intervals are half-open.
+A position is a pair (`block`, `at`): the index of a block and an index within it. Rank intervals
+are half-open.
 """
 
 from __future__ import annotations
@@ -36,14 +39,20 @@ BLOCK_MAX: Final = 512
 
 
 class Blocks:
-    """Entries in order, no two of them equal. Methods are O(log n) unless they say otherwise."""
+    """A sorted sequence of distinct (score, member) entries.
+
+    Methods are O(log n) unless stated otherwise.
+    """
 
     __slots__ = ("block_max", "last_members", "last_scores", "members", "scores", "size", "tree")
 
     def __init__(
         self, scores: list[float], members: list[bytes], block_max: int = BLOCK_MAX
     ) -> None:
-        """Holds these entries, which are in order. `block_max` is at least 4. O(n)."""
+        """Store entries given as parallel, already sorted lists. O(n).
+
+        `block_max` must be at least 4.
+        """
         self.block_max = block_max
         self.size = len(members)
         self.scores: list[array[float]] = [array("d", scores)]
@@ -55,7 +64,7 @@ class Blocks:
         self._cut(0, 1)
 
     def copy(self) -> Blocks:
-        """Returns an independent order of the same entries. O(n)."""
+        """Return an independent copy. O(n)."""
         twin = Blocks([], [], self.block_max)
         twin.size = self.size
         twin.scores = [block[:] for block in self.scores]
@@ -67,7 +76,7 @@ class Blocks:
     # Writing
 
     def add(self, score: float, member: bytes) -> None:
-        """Inserts an entry that is not there."""
+        """Insert an entry, which must not be present yet."""
         block, at = self._find(score, member)
         members = self.members[block]
         members.insert(at, member)
@@ -79,12 +88,12 @@ class Blocks:
             self._count(block, 1)
 
     def remove(self, score: float, member: bytes) -> bytes:
-        """Removes an entry that is there; returns the object that was stored as its member."""
+        """Remove an existing entry and return the bytes object that was stored as its member."""
         block, at = self._find(score, member)
         return self.pop(block, at)
 
     def pop(self, block: int, at: int) -> bytes:
-        """Removes the entry at a place; returns its member."""
+        """Remove the entry at index `at` of the given block and return its member."""
         members = self.members[block]
         member = members.pop(at)
         del self.scores[block][at]
@@ -95,11 +104,11 @@ class Blocks:
         return member
 
     def pop_last(self) -> bytes:
-        """Removes the highest entry, which is there; returns its member."""
+        """Remove the highest entry and return its member. There must be at least one entry."""
         return self.pop(len(self.last_scores), len(self.members[-1]) - 1)
 
     def remove_range(self, start: int, stop: int) -> None:
-        """Removes the k entries of a rank interval within 0 .. len. O(log n + k)."""
+        """Remove the k entries with ranks in [start, stop), a valid interval. O(log n + k)."""
         if start >= stop:
             return
         block, at = self._place(start)
@@ -117,7 +126,7 @@ class Blocks:
         self._cut(max(0, block - 1), min(last + 2, len(self.members)))
 
     def _shrunk(self, block: int, count: int) -> None:
-        """Restores the invariants after a block has lost so many entries."""
+        """Restore the invariants after `count` entries were removed from a block."""
         members = self.members[block]
         if len(members) * 4 < self.block_max and self.last_scores:
             first = max(0, block - 1)
@@ -129,7 +138,7 @@ class Blocks:
         self._count(block, -count)
 
     def _cut(self, first: int, stop: int) -> None:
-        """Cuts the entries of some blocks into equal ones, at most three quarters full."""
+        """Redistribute blocks [first, stop) into blocks of equal size, at most 3/4 full."""
         scores, members = self.scores[first], self.members[first]
         for block in range(first + 1, stop):
             scores.extend(self.scores[block])
@@ -147,34 +156,34 @@ class Blocks:
     # Reading
 
     def __len__(self) -> int:
-        """Returns the number of entries. O(1)."""
+        """Return the number of entries. O(1)."""
         return self.size
 
     def __iter__(self) -> Iterator[Entry]:
-        """Yields the entries in order; they must not change meanwhile."""
+        """Iterate over the entries in order. They must not be modified during iteration."""
         return zip(chain.from_iterable(self.scores), chain.from_iterable(self.members), strict=True)
 
     def __getitem__(self, rank: int) -> Entry:
-        """Returns the entry of a rank that exists; negative ones count from the end."""
+        """Return the entry at a valid rank. Negative ranks count from the end."""
         block, at = self._place(rank if rank >= 0 else rank + self.size)
         return self.scores[block][at], self.members[block][at]
 
     def entries(self, start: int, stop: int) -> list[Entry]:
-        """Returns the k entries of a rank interval, as far as there are any. O(log n + k)."""
+        """Return the k entries with ranks in [start, stop), clamping `stop`. O(log n + k)."""
         found: list[Entry] = []
         for block, span in self._spans(start, stop):
             found.extend(zip(self.scores[block][span], self.members[block][span], strict=True))
         return found
 
     def members_between(self, start: int, stop: int) -> list[bytes]:
-        """Returns the members of what `entries` returns."""
+        """Return the k members with ranks in [start, stop), clamping `stop`. O(log n + k)."""
         found: list[bytes] = []
         for block, span in self._spans(start, stop):
             found.extend(self.members[block][span])
         return found
 
     def rank(self, score: float, member: bytes) -> int:
-        """Returns how many entries are less than this one, which need not be there."""
+        """Return the number of entries less than (score, member), which need not be present."""
         block, rank = self._find(score, member)
         if block == len(self.last_scores):
             return self.size - len(self.members[block]) + rank
@@ -186,7 +195,7 @@ class Blocks:
         return rank
 
     def _find(self, score: float, member: bytes) -> tuple[int, int]:
-        """Returns the place where an entry is, or belongs."""
+        """Return the position (block, index) where an entry is or would be inserted."""
         lasts = self.last_scores
         block = bisect_left(lasts, score)
         if block < len(lasts) and lasts[block] == score:
@@ -202,7 +211,7 @@ class Blocks:
         return block, at
 
     def _spans(self, start: int, stop: int) -> list[tuple[int, slice]]:
-        """Returns the blocks that a rank interval touches, each with its part of it."""
+        """Return (block, slice) pairs that together cover the ranks in [start, stop)."""
         spans: list[tuple[int, slice]] = []
         left = min(stop, self.size) - start
         if left > 0:
@@ -213,10 +222,10 @@ class Blocks:
                 block, at = block + 1, 0
         return spans
 
-    # The tree of lengths
+    # The Fenwick tree of block lengths
 
     def _place(self, rank: int) -> tuple[int, int]:
-        """Returns the place of a rank within 0 .. len - 1."""
+        """Return the position (block, index) of a rank in 0 .. len - 1."""
         if rank < len(self.members[0]):
             return 0, rank
         last = len(self.last_scores)
@@ -234,7 +243,7 @@ class Blocks:
         return block, rank
 
     def _count(self, block: int, change: int) -> None:
-        """Enters the change of a block's length in the tree, if that is built."""
+        """Record a change in a block's length in the Fenwick tree, if the tree is built."""
         tree = self.tree
         node, end = block + 1, len(tree)
         while node < end:
@@ -242,13 +251,13 @@ class Blocks:
             node += node & -node
 
     def _build_tree(self) -> list[int]:
-        """Builds the tree and returns it. O(blocks)."""
+        """Build and return the Fenwick tree of block lengths. O(blocks)."""
         before = list(accumulate(map(len, self.members[:-1]), initial=0))
         self.tree = [total - before[node & node - 1] for node, total in enumerate(before)]
         return self.tree
 
     def _check(self) -> None:
-        """Asserts every invariant."""
+        """Assert every invariant."""
         lengths = [len(block) for block in self.members]
         assert lengths == [len(block) for block in self.scores]
         assert sum(lengths) == self.size

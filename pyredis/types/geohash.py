@@ -1,24 +1,24 @@
-"""Places on Earth as numbers, such that numbers in a range are places in a rectangle.
+"""Geohashing: encodes coordinates as scores, so that a score range is a rectangle on the map.
 
-Longitude and latitude are halved again and again, 26 times each; the bits that say which half,
-taken in turns and longitude first, make a number of 52 bits, which a double holds exactly: the
-score of a member of a sorted set. Places that share the first 2n bits lie in one *cell* of
-*step* n, and their scores are one range. So the places near a point are found in nine ranges:
-the cell around the point, at a step whose cells are about as large as the search is wide, and
-its neighbours. What does not belong is then found by its distance.
+The longitude and latitude ranges are each halved 26 times. The bits that select the halves are
+interleaved, longitude first, into a 52-bit number, which a double represents exactly and which
+becomes the member's score in a sorted set. Positions that share the first 2n bits lie in one *cell*
+of *step* (precision) n, and their scores form one range. A search therefore reads at most nine
+ranges: the cell containing the center, at a step where cells are about as large as the search area,
+and its neighbours. The candidates are then filtered by distance.
 
-Sources: Niemeyer's geohash, with the bits of Morton's order; the haversine formula on a sphere.
+Sources: Niemeyer's geohash, with bits in Morton order; the haversine formula on a sphere.
 
-Latitudes end at 85.05 degrees, as maps in the Mercator projection do. Positions are the middles
-of cells of step 26, at most 0.6 m from where the place really is. All arithmetic is Redis', in
-its order, so that every digit of a reply and the order of unsorted results is the same; where
-Redis is coarse (cells of step 1 when searching half the world, neighbours met twice) so is this.
+Latitudes are limited to 85.05 degrees, as in the Web Mercator projection. A decoded position is the
+center of a cell of step 26, at most 0.6 m from the original. The arithmetic follows Redis operation
+by operation, so that every digit of a reply and the order of unsorted results match. That includes
+Redis' imprecisions (cells of step 1 when searching half the world, neighbours visited twice).
 
-Interleaving without loops: the binary digits of a number, read in base 4, are its bits with a
-zero between each. Every second digit of the result gives them back.
+Interleaving needs no loop: parsing a number's binary digits in base 4 inserts a zero between its
+bits, and taking every second digit reverses that.
 
-Departure: the distance of antipodes, whose haversine may be rounded to more than 1, is half the
-circumference and not NaN.
+Differs from Redis: the distance between antipodes, whose haversine may round to more than 1, is
+half the circumference instead of NaN.
 """
 
 from __future__ import annotations
@@ -43,34 +43,34 @@ _TEXT_SHIFTS: Final = range(2 * STEP_MAX - 5, 0, -5)
 
 
 class Position(NamedTuple):
-    """A place, in degrees."""
+    """A longitude and latitude, in degrees."""
 
     longitude: float
     latitude: float
 
 
 class Cell(NamedTuple):
-    """A rectangle of places: a column and a row among 2**step each, from the south-west."""
+    """A geohash cell: a column and row in a grid of 2**step by 2**step, from the south-west."""
 
     column: int
     row: int
     step: int
 
     def scores(self) -> tuple[int, int]:
-        """The lowest score in the cell, and the first one behind it."""
+        """Return the half-open range (low, high) of the scores in this cell."""
         bits = _interleave(self.column, self.row)
         unused = 2 * (STEP_MAX - self.step)
         return bits << unused, (bits + 1) << unused
 
     def moved(self, columns: int, rows: int) -> Cell:
-        """The cell so far east and north, around the world in both directions."""
+        """Return the cell that is `columns` east and `rows` north of this one, wrapping around."""
         mask = (1 << self.step) - 1
         column = self.column + columns & mask if columns else self.column
         row = self.row + rows & mask if rows else self.row
         return Cell(column, row, self.step)
 
     def area(self) -> Area:
-        """Its borders."""
+        """Return the bounding coordinates of this cell."""
         size = 1 << self.step
         return Area(
             _WEST + self.column / size * _WIDTH,
@@ -81,7 +81,7 @@ class Cell(NamedTuple):
 
 
 class Area(NamedTuple):
-    """A rectangle of degrees."""
+    """A bounding box, in degrees."""
 
     west: float
     south: float
@@ -99,7 +99,7 @@ def _interleave(column: int, row: int) -> int:
 def cell_at(
     longitude: float, latitude: float, step: int, latitude_max: float = LATITUDE_MAX
 ) -> Cell:
-    """Returns the cell of a place, which has to be on the map."""
+    """Return the cell of the given step that contains the coordinates, which must be valid."""
     size = float(1 << step)
     column = (longitude + LONGITUDE_MAX) / (2 * LONGITUDE_MAX) * size
     row = (latitude + latitude_max) / (2 * latitude_max) * size
@@ -107,17 +107,17 @@ def cell_at(
 
 
 def score_at(longitude: float, latitude: float) -> int:
-    """Returns the score of a place, which has to be on the map."""
+    """Return the 52-bit geohash score of the coordinates, which must be valid."""
     return cell_at(longitude, latitude, STEP_MAX).scores()[0]
 
 
 def on_map(longitude: float, latitude: float) -> bool:
-    """Returns whether there are such degrees."""
+    """Return whether the coordinates are within the supported range."""
     return fabs(longitude) <= LONGITUDE_MAX and fabs(latitude) <= LATITUDE_MAX
 
 
 def position_of(score: float) -> Position:
-    """Returns the place that a score stands for; scores of other origin lead somewhere too."""
+    """Decode a score into a position. Any score yields one, even if it is not a geohash."""
     digits = f"{_bits_of(score):064b}"
     column, row = int(digits[::2], 2), int(digits[1::2], 2)
     west = _WEST + column / _CELLS * _WIDTH
@@ -131,7 +131,7 @@ def position_of(score: float) -> Position:
 
 
 def _bits_of(score: float) -> int:
-    """Returns a score as the unsigned integer that x86 makes of it."""
+    """Convert a score to an unsigned 64-bit integer, as a C cast does on x86."""
     if 0 <= score < 1 << 63:
         return int(score)
     if isfinite(score) and -(1 << 63) <= score < 1 << 64:
@@ -140,9 +140,9 @@ def _bits_of(score: float) -> int:
 
 
 def text_of(score: float) -> bytes:
-    """Returns the geohash as it is known elsewhere, where latitudes reach the poles: 11 letters.
+    """Return the standard 11-character geohash string, whose latitudes range from -90 to 90.
 
-    The last letter would need three more bits and is always 0.
+    The last character would need three more bits than a score has, and is always 0.
     """
     bits = cell_at(*position_of(score), STEP_MAX, _POLE).scores()[0]
     return bytes(_ALPHABET[bits >> shift & 31] for shift in _TEXT_SHIFTS) + b"0"
@@ -152,7 +152,7 @@ def text_of(score: float) -> bytes:
 
 
 def distance_m(a: Position, b: Position) -> float:
-    """Returns the distance along the surface."""
+    """Return the great-circle distance between two positions, in meters."""
     v = sin((b.longitude * _RADIANS - a.longitude * _RADIANS) / 2)
     if v == 0.0:
         return _latitude_distance_m(a.latitude, b.latitude)
@@ -170,7 +170,7 @@ def _latitude_distance_m(a: float, b: float) -> float:
 
 
 class Shape(Protocol):
-    """What a search covers, around its center."""
+    """A search area around a center."""
 
     center: Position
     half_width_m: float
@@ -178,11 +178,11 @@ class Shape(Protocol):
     reach_m: float  # from the center to the farthest point
 
     def distance_m(self, place: Position) -> float | None:
-        """Returns the distance from the center to a place inside, None for one outside."""
+        """Return the distance in meters from the center, or None if `place` is outside."""
 
 
 class Circle:
-    """All places up to a distance, given in a unit of so many meters."""
+    """A circular search area (BYRADIUS). The radius is given in units of `unit_m` meters."""
 
     __slots__ = ("center", "half_height_m", "half_width_m", "reach_m")
 
@@ -191,13 +191,13 @@ class Circle:
         self.reach_m = self.half_width_m = self.half_height_m = radius * unit_m
 
     def distance_m(self, place: Position) -> float | None:
-        """Returns the distance from the center to a place inside, None for one outside."""
+        """Return the distance in meters from the center, or None if `place` is outside."""
         distance = distance_m(self.center, place)
         return None if distance > self.reach_m else distance
 
 
 class Box:
-    """A rectangle along the axes, its width measured at the latitude of each place."""
+    """An axis-aligned search box (BYBOX), whose width is measured at each candidate's latitude."""
 
     __slots__ = ("center", "half_height_m", "half_width_m", "limits_m", "reach_m")
 
@@ -208,7 +208,7 @@ class Box:
         self.reach_m = sqrt((width / 2) * (width / 2) + (height / 2) * (height / 2)) * unit_m
 
     def distance_m(self, place: Position) -> float | None:
-        """Returns the distance from the center to a place inside, None for one outside."""
+        """Return the distance in meters from the center, or None if `place` is outside."""
         width_m, height_m = self.limits_m
         if _latitude_distance_m(place.latitude, self.center.latitude) > height_m:
             return None
@@ -219,9 +219,9 @@ class Box:
 
 
 def cells_to_search(shape: Shape) -> list[Cell]:
-    """Returns the cells whose places may lie inside, in Redis' order: the center's first.
+    """Return the cells that may intersect the shape, in Redis' order, the center cell first.
 
-    A cell may come twice, next to the poles of a very wide search, and so do its places then.
+    In a very wide search near a pole a cell may appear twice, and then so do its members.
     """
     bounds = _bounds(shape)
     step = _step(shape)
@@ -251,11 +251,11 @@ def cells_to_search(shape: Shape) -> list[Cell]:
 
 
 _NEIGHBOURS: Final = ((0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1))
-"""Columns east and rows north, in the order of searching."""
+"""The offsets (columns east, rows north) of the neighbouring cells, in search order."""
 
 
 def _neighbours_reach(cell: Cell, bounds: Area) -> bool:
-    """Returns whether the cell and its neighbours cover the bounds."""
+    """Return whether the cell and its neighbours cover the bounds."""
     return not (
         cell.moved(0, 1).area().north < bounds.north
         or cell.moved(0, -1).area().south > bounds.south
@@ -265,7 +265,7 @@ def _neighbours_reach(cell: Cell, bounds: Area) -> bool:
 
 
 def _bounds(shape: Shape) -> Area:
-    """Returns the rectangle around a shape; a circle is widest on the side of the nearer pole."""
+    """Return the bounding box of a shape, using its width on the side nearer to a pole."""
     longitude, latitude = shape.center
     height = shape.half_height_m / EARTH_RADIUS_M / _RADIANS
     pole_side = latitude - height if latitude < 0 else latitude + height
@@ -278,7 +278,7 @@ def _cos(x: float) -> float:
 
 
 def _step(shape: Shape) -> int:
-    """Returns the step at which nine cells are likely to cover a shape.
+    """Return the step at which nine cells are likely to cover a shape.
 
     Cells get narrower towards the poles, so there they have to be larger.
     """

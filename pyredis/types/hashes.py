@@ -1,14 +1,14 @@
-"""Hash: fields with a value each, kept in the order in which the fields came.
+"""The hash type: a mapping from fields to values, in insertion order.
 
-A dict does the work. `hashtable` is the ratchet behind OBJECT ENCODING: set for ever when a
-field, a value or the number of fields outgrows what Redis keeps in a listpack.
+The fields are stored in a dict. The `hashtable` flag determines what OBJECT ENCODING reports. It is
+set permanently once a field, a value or the number of fields exceeds the listpack limits.
 
-A field may have a *deadline*, the time until which it lives. The first one a hash is given
-makes its `deadlines`, which then stay, so that the hash pays for them from then on and no other
-does. Here they are only kept: an expired field is a field like any other until somebody
-(`pyredis.keyspace.field_expiry`) removes it. Giving a field a value takes its deadline away.
+A field may have a *deadline*, its expiration time (HEXPIRE). The `deadlines` structure is created
+for the first one and then kept, so only hashes that use field expiration pay for it. This module
+only stores deadlines: an expired field remains an ordinary field until
+`pyredis.keyspace.field_expiry` removes it. Overwriting a field clears its deadline by default.
 
-All methods are O(1) unless they say otherwise.
+All methods are O(1) unless stated otherwise.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from pyredis.types.weight import weight, weights
 
 
 class Hash(Keyed):
-    """A hash. Read `fields` freely; write through the methods only."""
+    """A hash. Read `fields` directly, but modify it only through the methods."""
 
     __slots__ = ("deadlines", "fields", "hashtable")
 
     type_name: ClassVar[bytes] = b"hash"
 
     def __init__(self) -> None:
-        """Makes an empty hash."""
+        """Create an empty hash."""
         self.index = self.payload = None
         self.fields: dict[bytes, bytes] = {}
         self.hashtable = False
@@ -38,7 +38,7 @@ class Hash(Keyed):
 
     @classmethod
     def of(cls, fields: Mapping[bytes, bytes], limits: Limits) -> Hash:
-        """Returns a hash of these fields, encoded by the limits. O(n)."""
+        """Return a hash of these fields, with the encoding that the limits call for. O(n)."""
         made = cls()
         held = made.fields = dict(fields)
         longest = max(map(len, [*held, *held.values()]), default=0)
@@ -48,7 +48,7 @@ class Hash(Keyed):
         return made
 
     def copy(self) -> Hash:
-        """Returns an independent hash with the same fields, deadlines and encoding. O(n)."""
+        """Return an independent hash with the same fields, deadlines and encoding. O(n)."""
         twin = Hash()
         twin.fields = self.fields.copy()
         twin.hashtable = self.hashtable
@@ -57,19 +57,19 @@ class Hash(Keyed):
         return twin
 
     def encoding(self, limits: Limits) -> bytes:
-        """Returns the name that OBJECT ENCODING replies."""
+        """Return the encoding name reported by OBJECT ENCODING."""
         if self.hashtable:
             return b"hashtable"
         return b"listpack" if self.deadlines is None else b"listpackex"
 
     def __len__(self) -> int:
-        """Returns the number of fields."""
+        """Return the number of fields."""
         return len(self.fields)
 
     # Writing
 
     def set(self, field: bytes, value: bytes, limits: Limits, keep_deadline: bool = False) -> bool:
-        """Gives a field a value; returns whether the field is new."""
+        """Set a field; return whether it is new. Its deadline is cleared unless `keep_deadline`."""
         fields = self.fields
         new = field not in fields
         if self.payload is not None:
@@ -91,9 +91,10 @@ class Hash(Keyed):
         return new
 
     def update(self, pairs: Sequence[bytes], limits: Limits) -> int:
-        """Sets fields from a flat sequence field, value, ...; returns how many are new. O(k).
+        """Set fields from a flat sequence field, value, ...; return how many are new. O(k).
 
-        More pairs than a listpack may have make a hash table, even if fields repeat.
+        Passing more than `hash-max-listpack-entries` pairs converts the hash to the hashtable
+        encoding, even if fields repeat.
         """
         if len(pairs) // 2 > limits.hash_max_listpack_entries:
             self.hashtable = True
@@ -103,7 +104,7 @@ class Hash(Keyed):
         return len(self.fields) - before
 
     def remove(self, field: bytes) -> bool:
-        """Removes a field; returns whether it was there."""
+        """Remove a field; return whether it was there."""
         if field not in self.fields:
             return False
         if self.payload is not None:
@@ -118,29 +119,32 @@ class Hash(Keyed):
     # Deadlines
 
     def deadline(self, field: bytes) -> int | None:
-        """Returns the Unix time in ms until which a field lives, None if for ever."""
+        """Return the expiration time of a field as Unix time in ms, or None if it has none."""
         return None if self.deadlines is None else self.deadlines.when.get(field)
 
     def expect_deadlines(self) -> None:
-        """Goes over to the form with deadlines, as Redis does before it looks at the fields."""
+        """Switch to the encoding that supports field expiration (`listpackex` for a small hash).
+
+        Redis converts before it looks at the fields, so even if no deadline is set in the end.
+        """
         if self.deadlines is None:
             self.deadlines = Deadlines()
 
     def set_deadline(self, field: bytes, when_ms: int) -> None:
-        """Gives a field that exists a deadline. O(log n)."""
+        """Set the expiration time of an existing field, as Unix time in ms. O(log n)."""
         self.expect_deadlines()
         assert self.deadlines is not None
         self.deadlines.set(field, when_ms)
 
     def persist(self, field: bytes) -> bool:
-        """Takes a field's deadline away; returns whether it had one."""
+        """Remove the expiration time of a field; return whether it had one."""
         return self.deadlines is not None and self.deadlines.discard(field)
 
     def elements_bytes(self) -> int:
-        """Counts what ``payload`` keeps: the weights of fields and values. O(n)."""
+        """Compute ``payload``: the memory used by fields and values, in bytes. O(n)."""
         return weights(self.fields) + weights(self.fields.values())
 
-    # What Keyed asks for
+    # Methods required by Keyed
 
     def _keys(self) -> dict[bytes, bytes]:
         return self.fields
@@ -149,7 +153,7 @@ class Hash(Keyed):
         return not self.hashtable
 
     def _check(self) -> None:
-        """Asserts every invariant."""
+        """Assert every invariant."""
         assert all(type(text) is bytes for pair in self.fields.items() for text in pair)
         assert self.payload is None or self.payload == self.elements_bytes()
         if self.index is not None:

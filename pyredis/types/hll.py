@@ -1,37 +1,37 @@
-"""HyperLogLog: about how many different elements were seen, in at most 12 kB.
+"""HyperLogLog: estimates the number of distinct elements using at most 12 kB.
 
-An element is hashed (MurmurHash64A). The low 14 bits of the hash choose one of 16384 *registers*;
-the *rank* of the rest is the place of its lowest bit that is set, 1 for the last bit. A register
-keeps the highest rank it was shown: n different elements in it make a rank of about log2(n)
-likely. Two counts of different sets merge by taking the higher register of each pair.
+Each element is hashed with MurmurHash64A. The low 14 bits of the hash select one of 16384
+*registers*. The *rank* is the position of the lowest set bit among the remaining bits, counting
+from 1. A register stores the highest rank it has seen, which is about log2(n) after n distinct
+elements. Two HyperLogLogs are merged by taking the maximum of each pair of registers.
 
-Sources: Flajolet et al., "HyperLogLog" (2007); the estimate from all registers together is that
-of Ertl, "New cardinality estimation algorithms for HyperLogLog sketches" (2017), without tables
-or corrections. The standard error is 0.81 %.
+Sources: Flajolet et al., "HyperLogLog" (2007). The estimator is from Ertl, "New cardinality
+estimation algorithms for HyperLogLog sketches" (2017), and needs no tables or bias correction. The
+standard error is 0.81 %.
 
-The value is a string, whose bytes Redis shares with its replicas, files and users, so here they
-are exactly the same:
+The value is a string whose bytes are visible to replicas, RDB files and clients, so the format is
+byte for byte that of Redis:
 
     "HYLL"  encoding (0 dense, 1 sparse)  3 bytes unused  count, 8 bytes  registers
 
-The count is little-endian and holds the last estimate; its highest bit says that it is stale.
-Dense registers have 6 bits each, the first in the lowest bits of the first byte. Sparse ones are
-runs of equal registers, in opcodes:
+The count is the cached cardinality, little-endian; its highest bit marks it as stale. Dense
+registers have 6 bits each, starting at the lowest bits of the first byte. Sparse registers are
+run-length encoded with three opcodes:
 
     00nnnnnn           ZERO   n + 1 registers of 0
     01nnnnnn nnnnnnnn  XZERO  n + 1 registers of 0
     1vvvvvnn           VAL    n + 1 registers of v + 1
 
-A sparse value becomes dense, for good, when a rank passes 32 or it would grow beyond a limit.
-How runs split and join in Redis is part of the format, since the bytes show it.
+A sparse value is permanently converted to dense when a rank exceeds 32 or its size would exceed a
+limit. The way Redis splits and merges runs is visible in the bytes, so it is reproduced too.
 
-Python's way. Reversing the bytes makes dense registers base64, so `binascii` packs and unpacks
-them in C. With every second register masked out each has free bits above it, so the higher one of
-all pairs comes from a few operations on integers of 12 kB. The walk to a register in a sparse
-value skips chunks with regular expressions and sums.
+Three techniques keep this fast in Python. With the bytes reversed, dense registers are base64
+digits, so `binascii` packs and unpacks them in C. Masking out every second register leaves spare
+bits above each one, so the pairwise maximum takes a few operations on 12 kB integers. The search
+for a register in a sparse value skips whole chunks using regular expressions and sums.
 
-Departures: sparse registers must be exactly 16384, where Redis 7.0 lets VALs follow; an XZERO cut
-in half is corrupt; and an infinite estimate is the highest integer.
+Differs from Redis: a sparse value must encode exactly 16384 registers, whereas Redis 7.0 accepts
+trailing VALs; a truncated XZERO is corrupt; and an infinite estimate becomes the maximum integer.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ COUNT_MAX: Final = (1 << 63) - 1
 _INDEX_BITS: Final = 14
 _RANK_MAX: Final = 64 - _INDEX_BITS + 1
 _DENSE_BYTES: Final = HEADER_BYTES + REGISTERS * 6 // 8
-_SPARSE_BYTES_MAX: Final = HEADER_BYTES + REGISTERS * 2  # all of them XZEROs of one
+_SPARSE_BYTES_MAX: Final = HEADER_BYTES + REGISTERS * 2  # worst case: an XZERO per register
 _DENSE, _SPARSE = 0, 1
 _MAGIC: Final = b"HYLL"
 _NO_REGISTERS: Final = b"\x7f\xff"
@@ -62,14 +62,14 @@ _ZERO_MAX: Final = 64  # registers in a ZERO
 _VAL_MAX: Final = 32  # the highest rank in a VAL
 _VAL_RANKS: Final = bytes(range(_VAL_MAX + 1))
 _VAL_RUN_MAX: Final = 4
-_JOINS: Final = 5  # so many opcodes are looked at for equal neighbours after a change
+_JOINS: Final = 5  # opcodes examined for mergeable neighbours after a change
 
 _ONE_BYTE_SPANS: Final = bytes(
     (op & 3) + 1 if op & 0x80 else 0 if op & 0x40 else op + 1 for op in range(256)
 )
-"""How many registers each opcode stands for; 0 for XZERO, where the next byte counts too."""
+"""The run length of each opcode byte; 0 for XZERO, whose length includes the next byte."""
 _XZERO: Final = re.compile(rb"([\x40-\x7f].)", re.DOTALL)
-"""Found where it is: from the beginning of any opcode on, its first byte is no other opcode's."""
+"""Matches XZERO opcodes. Unambiguous from any opcode boundary: no other opcode starts this way."""
 _XZERO_BASE: Final = 0x4000 - 1
 _CHUNK_BYTES: Final = 32
 _TOO_MANY: Final = bytes(REGISTERS + 1)
@@ -77,7 +77,7 @@ _RUNS: Final = tuple(
     bytes([(op >> 2 & 31) + 1 if op & 0x80 else 0]) * span if span else _TOO_MANY
     for op, span in enumerate(_ONE_BYTE_SPANS)
 )
-"""The registers of each opcode; too many for half an XZERO."""
+"""The registers of each opcode byte. A truncated XZERO yields too many, to signal corruption."""
 _OPCODE: Final = re.compile(rb"[^\x40-\x7f]|[\x40-\x7f].", re.DOTALL)
 
 _BASE64: Final = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
@@ -97,43 +97,43 @@ _ALPHA: Final = 0.721347520444481703680  # 1 / (2 ln 2)
 
 
 class Corrupt(ValueError):
-    """The header is right but the registers are not."""
+    """Raised when a HyperLogLog has a valid header but invalid registers."""
 
 
 # The value as a whole
 
 
 def empty() -> bytearray:
-    """Returns a new value without elements."""
+    """Return a new, empty HyperLogLog in the sparse encoding."""
     return bytearray(_EMPTY)
 
 
 def is_valid(value: Bytes) -> bool:
-    """Returns whether the header is right, and for a dense value the length. O(1)."""
+    """Return whether the header is valid and, for a dense value, the length is correct. O(1)."""
     if len(value) < HEADER_BYTES or value[:4] != _MAGIC:
         return False
     return value[4] == _SPARSE or (value[4] == _DENSE and len(value) == _DENSE_BYTES)
 
 
 def is_sparse(value: Bytes) -> bool:
-    """Returns whether the registers are encoded as runs."""
+    """Return whether the value uses the sparse encoding."""
     return value[4] == _SPARSE
 
 
 def known_count(value: Bytes) -> int | None:
-    """Returns the estimate that the value carries, None when it is stale."""
+    """Return the cardinality cached in the header, or None if it is stale."""
     if value[_STALE_AT] & _STALE:
         return None
     return int.from_bytes(value[8:HEADER_BYTES], "little")
 
 
 def remember_count(value: bytearray, count: int) -> None:
-    """Stores an estimate in the value."""
+    """Cache a cardinality in the header."""
     value[8:HEADER_BYTES] = count.to_bytes(8, "little")
 
 
 def forget_count(value: bytearray) -> None:
-    """Marks the stored estimate as stale."""
+    """Mark the cached cardinality as stale."""
     value[_STALE_AT] |= _STALE
 
 
@@ -141,9 +141,9 @@ def forget_count(value: bytearray) -> None:
 
 
 def place_of(element: Bytes) -> tuple[int, int]:
-    """Returns the register that an element belongs to and its rank there. O(length)."""
+    """Hash an element and return (register index, rank). O(length)."""
     size = len(element)
-    h = _SEED ^ size * _M  # cut to 64 bits only where more of them would matter
+    h = _SEED ^ size * _M  # masked to 64 bits only where the excess would matter
     if size >= 8:
         for (k,) in _WORDS(element[: size & -8]):
             k = k * _M & _MASK
@@ -158,9 +158,9 @@ def place_of(element: Bytes) -> tuple[int, int]:
 
 
 def add(value: bytearray, element: Bytes, sparse_max_bytes: int) -> bool:
-    """Adds an element; returns whether a register grew. O(1) dense, O(length) sparse.
+    """Add an element; return whether a register changed. O(1) if dense, O(length) if sparse.
 
-    The caller sees to the stored count. Raises Corrupt.
+    The caller must invalidate the cached cardinality. Raises Corrupt.
     """
     index, rank = place_of(element)
     if value[4] == _DENSE:
@@ -169,7 +169,7 @@ def add(value: bytearray, element: Bytes, sparse_max_bytes: int) -> bool:
 
 
 def _set_dense(value: bytearray, index: int, rank: int) -> bool:
-    """Raises one register to a rank; returns whether it was lower."""
+    """Increase a dense register to `rank` if it is lower; return whether it changed."""
     at = HEADER_BYTES + (index * 6 >> 3)
     shift = index * 6 & 7
     if shift <= 2:
@@ -188,7 +188,7 @@ def _set_dense(value: bytearray, index: int, rank: int) -> bool:
 
 
 _Spot = tuple[int, int]
-"""Where an opcode begins in the value, and the first register it stands for."""
+"""The position of an opcode: its byte offset and the first register it covers."""
 
 _BEGIN: Final[_Spot] = (HEADER_BYTES, 0)
 
@@ -196,10 +196,10 @@ _BEGIN: Final[_Spot] = (HEADER_BYTES, 0)
 def _set_sparse(
     value: bytearray, index: int, rank: int, max_bytes: int, start: _Spot
 ) -> tuple[bool, _Spot]:
-    """Raises one register to a rank, perhaps making the value dense; returns whether it was lower.
+    """Increase a sparse register to `rank` if it is lower, converting to dense if necessary.
 
-    Returns too where the walk to a later register may start, as this one did at `start`.
-    Raises Corrupt.
+    The search begins at `start`. Return whether the register changed, and the position at which a
+    search for a later register may begin. Raises Corrupt.
     """
     if rank > _VAL_MAX:
         return _set_promoted(value, index, rank), _BEGIN
@@ -209,7 +209,7 @@ def _set_sparse(
     old = (op >> 2 & 31) + 1 if op & 0x80 else 0
     if old >= rank:
         return False, start
-    # 2. Replace it by the run in front, the register, and the run behind.
+    # 2. Replace it by the preceding run, the register, and the following run.
     grown = bytes((0x80 | (rank - 1) << 2,))
     if span > 1:
         grown = _run(old, index - first) + grown + _run(old, first + span - 1 - index)
@@ -222,13 +222,13 @@ def _set_sparse(
 
 
 def _locate(value: bytearray, index: int, start: _Spot) -> tuple[_Spot, int, int, int, int, int]:
-    """Returns what there is to know of the opcode of a register.
+    """Find the sparse opcode that covers register `index`. Raises Corrupt.
 
-    That is a spot to start from for later registers, where the opcode before begins, where this
-    one does, its bytes, its first register and its span. Raises Corrupt.
+    Return (start position for later searches, offset of the previous opcode, offset of this opcode,
+    its size in bytes, its first register, its number of registers).
 
-    Chunks are skipped; the walk then begins a whole chunk early. So the opcode before is passed
-    too, and what a change may touch lies behind the start.
+    Whole chunks are skipped first, and the opcode-by-opcode search then begins one chunk early. It
+    thus also passes the previous opcode, and an update cannot modify anything before the start.
     """
     spans = _ONE_BYTE_SPANS
     at, first = start
@@ -276,7 +276,7 @@ def _set_promoted(value: bytearray, index: int, rank: int) -> bool:
 
 
 def _run(rank: int, length: int) -> bytes:
-    """Returns the opcode for a run of registers that is part of an older one; b"" for none."""
+    """Return the opcode for the remainder of a run that was split, or b"" if `length` is 0."""
     if not length:
         return b""
     if rank:
@@ -287,7 +287,7 @@ def _run(rank: int, length: int) -> bytes:
 
 
 def _join(value: bytearray, at: int) -> None:
-    """Joins VALs of one rank, from an opcode on."""
+    """Merge adjacent VAL opcodes of equal rank, starting at offset `at`."""
     for _ in range(_JOINS):
         if at >= len(value):
             return
@@ -307,7 +307,7 @@ def _join(value: bytearray, at: int) -> None:
 
 
 def registers(value: Bytes) -> bytes:
-    """Returns the registers, a byte each. O(1), as it were: always 16384. Raises Corrupt."""
+    """Return all 16384 registers, one byte each. Raises Corrupt."""
     if value[4] == _DENSE:
         return _unpacked(value[: HEADER_BYTES - 1 : -1])
     if len(value) > _SPARSE_BYTES_MAX:
@@ -318,7 +318,7 @@ def registers(value: Bytes) -> bytes:
         if number & 1:
             span = _span_of_xzero(part)
             zeros += span
-            if zeros > REGISTERS:  # before a string made for that takes all memory
+            if zeros > REGISTERS:  # stop before a crafted value exhausts memory
                 raise Corrupt
             runs.append(bytes(span))
         else:
@@ -330,18 +330,18 @@ def registers(value: Bytes) -> bytes:
 
 
 class Union:
-    """The highest of each register among several values."""
+    """An accumulator for the register-wise maximum of several HyperLogLogs."""
 
     __slots__ = ("_even", "_odd", "_sparse", "any_dense")
 
     def __init__(self) -> None:
-        """Makes the union of no values."""
+        """Create an empty union."""
         self.any_dense = False
         self._even = self._odd = 0  # of the dense values: every second register, in 12 bits each
         self._sparse = bytearray(REGISTERS)
 
     def add(self, value: Bytes) -> None:
-        """Takes one more value in. O(length). Raises Corrupt, and is then of no more use."""
+        """Merge a value into the union. O(length). After Corrupt is raised it is unusable."""
         if is_sparse(value):
             _raise_by_opcodes(self._sparse, value)
             return
@@ -351,7 +351,7 @@ class Union:
         self._odd = _higher(self._odd, packed >> 6 & _EVEN_BITS)
 
     def registers(self) -> bytes:
-        """Returns the registers, a byte each."""
+        """Return the registers, a byte each."""
         sparse = bytes(self._sparse)
         if not self.any_dense:
             return sparse
@@ -364,16 +364,16 @@ class Union:
 
 
 def _higher(x: int, y: int) -> int:
-    """Returns the higher register of each pair; they have 12 bits each."""
+    """Return the pairwise maximum of two register vectors, packed at 12 bits per register."""
     # With the bit above each register set in x, subtracting y borrows from that bit only, and it
-    # stays where x >= y. Less itself shifted down, it becomes a mask of the bits below.
+    # stays set where x >= y. Subtracting it shifted right by 6 yields a mask of the register.
     keep = (x | _BITS_ABOVE) - y & _BITS_ABOVE
     keep -= keep >> 6
     return y ^ (x ^ y) & keep
 
 
 def _raise_by_opcodes(found: bytearray, value: Bytes) -> None:
-    """Raises registers to those of a sparse value, without a step for zeros. Raises Corrupt."""
+    """Merge a sparse value's registers into `found`, skipping runs of zeros. Raises Corrupt."""
     if len(value) > _SPARSE_BYTES_MAX:
         raise Corrupt
     index = 0
@@ -393,12 +393,12 @@ def _raise_by_opcodes(found: bytearray, value: Bytes) -> None:
 
 
 def _unpacked(reverse: Bytes) -> bytes:
-    """Returns the registers, a byte each, of their dense bytes in reverse order."""
+    """Unpack dense register data, given in reverse byte order, into one byte per register."""
     return b2a_base64(reverse, newline=False).translate(_FROM_BASE64)[::-1]
 
 
 def make_dense(value: bytearray) -> bool:
-    """Changes the encoding of a sparse value; returns whether it was one. Raises Corrupt."""
+    """Convert a value to the dense encoding; return whether it was sparse. Raises Corrupt."""
     if value[4] == _DENSE:
         return False
     _store_dense(value, registers(value))
@@ -411,10 +411,10 @@ def _store_dense(value: bytearray, new: bytes) -> None:
 
 
 def raise_to(value: bytearray, new: bytes, sparse_max_bytes: int) -> None:
-    """Gives the value these registers, none of which may be lower than its own. Raises Corrupt.
+    """Set all registers of a value to `new`, which must not decrease any. Raises Corrupt.
 
-    A sparse value ends up with the bytes, and the encoding, that raising one register after
-    another gives in Redis. Each step starts from where the last one was: O(length + registers).
+    A sparse value ends up with the same bytes and encoding as when Redis updates the registers one
+    by one. Each update resumes at the previous position: O(length + registers).
     """
     if not is_sparse(value) or new.translate(None, _VAL_RANKS):
         _store_dense(value, new)
@@ -431,9 +431,9 @@ def raise_to(value: bytearray, new: bytes, sparse_max_bytes: int) -> None:
 
 
 def _store_sparse(value: bytearray, new: bytes, max_bytes: int) -> None:
-    """Gives an empty value these registers: the same steps, all at the end of what is there."""
+    """Store registers in an empty value: a fast path of `raise_to` that only appends opcodes."""
     opcodes = bytearray()
-    done, left = 0, 2  # registers, and bytes for the zeros behind them
+    done, left = 0, 2  # registers encoded; bytes needed for the trailing zeros
     for found in _NOT_ZERO.finditer(new):
         index = found.start()
         zeros = _run(0, index - done)
@@ -453,13 +453,13 @@ def _store_sparse(value: bytearray, new: bytes, max_bytes: int) -> None:
 
 
 def _difference(a: bytes, b: bytes) -> bytes:
-    """Returns bytes that are zero where both are equal."""
+    """Return the XOR of two register arrays, which is zero where they are equal."""
     x = int.from_bytes(a, "little") ^ int.from_bytes(b, "little")
     return x.to_bytes(REGISTERS, "little")
 
 
 def describe(value: Bytes) -> bytes:
-    """Returns the opcodes of a sparse value in words: z:length, Z:length, v:rank,length."""
+    """Return a sparse value's opcodes as text: z:length, Z:length and v:rank,length."""
     words = []
     for found in _OPCODE.finditer(value, HEADER_BYTES):
         op, size = found[0][0], len(found[0])
@@ -476,7 +476,7 @@ def describe(value: Bytes) -> bytes:
 
 
 def estimate(all_registers: bytes) -> int:
-    """Returns how many different elements these registers have seen, about."""
+    """Return the cardinality estimate for these registers, given as one byte each."""
     counts: list[int] = []
     left = all_registers
     while left:
@@ -489,12 +489,12 @@ def estimate(all_registers: bytes) -> int:
         z = (z + counts[rank]) * 0.5
     z += REGISTERS * _sigma(counts[0] / REGISTERS)
     if not z:
-        return COUNT_MAX  # no hash sets all registers so high, but somebody's SET can
+        return COUNT_MAX  # all registers at the maximum: only a value crafted with SET
     return min(int(_ALPHA * REGISTERS * REGISTERS / z + 0.5), COUNT_MAX)
 
 
 def _tau(x: float) -> float:
-    """Ertl's tau, for the share of registers below the highest rank."""
+    """Return Ertl's tau function of `x`, the fraction of registers below the maximum rank."""
     if x in (0.0, 1.0):
         return 0.0
     y, z, before = 1.0, 1.0 - x, inf
@@ -507,7 +507,7 @@ def _tau(x: float) -> float:
 
 
 def _sigma(x: float) -> float:
-    """Ertl's sigma, for the share of registers that are still 0."""
+    """Return Ertl's sigma function of `x`, the fraction of registers that are 0."""
     if x == 1.0:
         return inf
     y, z, before = 1.0, x, inf

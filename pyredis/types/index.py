@@ -1,52 +1,51 @@
-"""A side index over the keys of a dict or set: fair random choice and a stateless cursor.
+"""An auxiliary index over the keys of a dict or set: uniform sampling and a stateless cursor.
 
-Python's dict and set offer neither a random element in O(1) nor a position that survives
-writes. `KeyIndex` adds both beside the collection, and is built only when first asked for.
+Python's dict and set provide neither a random element in O(1) nor an iteration position that
+survives writes. `KeyIndex` adds both. It is built on first use.
 
-Vocabulary
-    live    the keys the collection holds now
-    order   list of keys, each at most once; a place is an index into it
-    stale   keys that were deleted but are still listed
+Terms
+    live    the keys currently in the collection
+    order   a list of keys without duplicates; a position (`place`) is an index into it
+    stale   keys that were deleted but are still in `order`
 
     set(order) == live | stale        live & stale == {}
 
-Writes are cheap because nothing is looked up: a new key is appended, a deleted key is only
-marked stale, and a stale key that comes back is unmarked at its old place. A stale entry
-leaves when somebody meets it: the last entry moves into its place (or it was the last itself).
-So there are two kinds of motion only: **a key enters at the right end, and a listed key never
-moves but to the left.**
+Writes are cheap because they never search `order`: a new key is appended, a deleted key is only
+marked stale, and a stale key that is added again is unmarked at its old position. A stale entry is
+removed when an operation encounters it, by moving the last entry into its position. Hence the
+central invariant: **keys enter at the right end, and only ever move to the left.**
 
 The cursor
-    SCAN walks from the right to the left. Its cursor is the number of places not yet visited,
-    so it needs no memory on the server: a page of `count` visits the places
-    cursor-count .. cursor-1 and answers with cursor-count. Zero places left is the end; since
-    no walk can be under way with nothing left to visit, a 0 that comes in means "start", that
-    is len(order). A cursor beyond the list is clamped to its length.
+    SCAN iterates from right to left. The cursor is the number of positions not yet visited, so
+    the server keeps no state: a page of `count` visits positions cursor-count .. cursor-1 and
+    returns cursor-count. A returned 0 means that the scan is complete. No scan in progress has
+    cursor 0, so a 0 from the client means "start", that is, len(order). A cursor beyond the end
+    of the list is clamped to its length.
 
     Guarantee: a key that is live from the first page to the last is returned at least once.
-    Proof: at the start all places are < cursor, so the key's place is. Keys move to the left
-    only, so this stays true between pages, also after clamping, as every place is < len(order).
-    A page either visits the key's place, or leaves it below the new cursor. At cursor 0 no
-    place is below the cursor, so the key was returned on the way. A key may be returned twice,
-    as in Redis: an entry already visited can be moved to the left of the cursor. One that comes
-    or goes during the walk may or may not appear.
+    Proof: initially every position is < cursor, including the key's. Keys only move left, so
+    this remains true between pages, and after clamping, since every position is < len(order).
+    A page either visits the key's position or leaves it below the new cursor. At cursor 0 no
+    position is below the cursor, so the key has been returned. As in Redis, a key may be
+    returned twice (a visited entry can move to the left of the cursor), and a key added or
+    removed during the scan may or may not appear.
 
-    (Redis gets the same guarantee for its hash table from a cursor counted with reversed bits,
-    following Pieter Noordhuis; a dict's slots cannot be seen from Python, hence the list.)
+    (Redis obtains the same guarantee with Pieter Noordhuis' reverse binary cursor over its hash
+    table. A dict's slots are not visible from Python, hence the list.)
 
-Bound
-    When more than half of the entries (plus SLACK) are stale, every `discard` and `pop` sweeps a
-    few places on its own. One round of the sweep takes at most len(order) / SWEEP of them, which
-    keeps len(stale) <= 3/4 * len(order) + SLACK, so no single call is ever long and memory
-    stays within a constant factor of the live keys.
+Bound on stale entries
+    When more than half of the entries (plus SLACK) are stale, every `discard` and `pop` also
+    sweeps a few positions. A full sweep takes at most len(order) / SWEEP such calls, which
+    keeps len(stale) <= 3/4 * len(order) + SLACK. No single call is slow, and memory stays
+    within a constant factor of the number of live keys.
 
-Numbers
-    Whoever draws many keys to look something up by their hashes (eviction) can have these kept
-    beside `order`: a key's own is in the key, somewhere in memory, and a miss of the cache
-    costs more than all the rest. A number is 0 until it is known.
+Cached hashes
+    Eviction samples many keys and looks up data by their hashes. Reading the hash from the key
+    object causes a CPU cache miss that costs more than the rest of the work, so the hashes can
+    be cached in `numbers`, an array parallel to `order`. 0 means not yet computed.
 
-A collection that has built an index keeps it while it lives: throwing the index away and
-building another would change the places under running cursors.
+A collection keeps its index for life, because rebuilding it would change positions and invalidate
+the cursors of scans in progress.
 """
 
 from __future__ import annotations
@@ -64,23 +63,25 @@ SWEEP = 4
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class KeyIndex:
-    """The index of one collection; the owner reports every key that enters or leaves."""
+    """The scan and sampling index of one collection, which must report every key it adds or
+    removes.
+    """
 
     __slots__ = ("numbers", "order", "place", "stale")
 
     def __init__(self, keys: Iterable[bytes] = ()) -> None:
-        """Lists the given distinct keys. O(n)."""
+        """Index the given keys, which must be distinct. O(n)."""
         self.order: list[bytes] = list(keys)
         self.stale: set[bytes] = set()
-        self.place = 0  # where the next sweep goes on
+        self.place = 0  # the position where the next sweep resumes
         self.numbers: array[int] | None = None  # the hashes of the listed keys
 
     def __len__(self) -> int:
-        """Returns the number of live keys. O(1)."""
+        """Return the number of live keys. O(1)."""
         return len(self.order) - len(self.stale)
 
     def add(self, key: bytes) -> None:
-        """Lists a key that was not live. O(1). Adding a live key breaks the index."""
+        """Record a new key. O(1). Adding a key that is already live corrupts the index."""
         if key in self.stale:
             self.stale.remove(key)
         else:
@@ -89,17 +90,17 @@ class KeyIndex:
                 self.numbers.append(hash(key))
 
     def discard(self, key: bytes) -> None:
-        """Marks a live key as deleted. O(1). Discarding a key not listed breaks the index."""
+        """Mark a live key as deleted. O(1). Discarding an unknown key corrupts the index."""
         stale = self.stale
         stale.add(key)
         if len(stale) * 2 > len(self.order) + 2 * SLACK:
             self.tidy(SWEEP)
 
     def spread(self, rng: Random, count: int) -> list[int]:
-        """Returns places that are evenly spread; about `count` of them, or more, have live keys.
+        """Return evenly spaced positions, of which about `count` or more hold live keys.
 
-        They begin with a random one and go round; each key is equally likely to be among them.
-        All places where no more than `count` keys are live. O(count), little in Python.
+        The positions start at a random one and wrap around, so every key is equally likely to be
+        included. If at most `count` keys are live, return all positions. O(count), mostly in C.
         """
         size = len(self.order)
         live = size - len(self.stale)
@@ -107,21 +108,21 @@ class KeyIndex:
             return list(range(size))
         step = live // count
         start = int(rng.random() * size)
-        low = start % step  # as many steps fit before the start as there are places
+        low = start % step  # the first position after wrapping around
         return [*range(start, size, step), *range(low, start, step)]
 
     def draw(self, rng: Random, count: int) -> list[int]:
-        """Returns those places of a `spread` that have live keys; at least one, if there is any."""
+        """Return the positions from `spread` that hold live keys: at least one, if any is live."""
         order, stale = self.order, self.stale
         places = self.spread(rng, count)
         if stale:
             places = [place for place in places if order[place] not in stale]
-        if not places:  # nobody knows where the few live keys are
+        if not places:  # the sample missed the few live keys, so search for them
             places = [place for place, key in enumerate(order) if key not in stale][-count:]
         return places
 
     def numbers_at(self, places: Sequence[int]) -> list[int]:
-        """Returns the hashes of the keys at these places, which are kept from then on. O(k)."""
+        """Return the hashes of the keys at these k positions, and cache them. O(k)."""
         numbers = self.numbers
         if numbers is None:
             numbers = self.numbers = array("q", bytes(8 * len(self.order)))
@@ -134,7 +135,7 @@ class KeyIndex:
         return found
 
     def cut(self, place: int) -> None:
-        """Takes an entry off the list, whatever it is; the last one moves into its place. O(1)."""
+        """Remove the entry at a position, live or stale, by moving the last entry there. O(1)."""
         order, numbers = self.order, self.numbers
         order[place] = order[-1]
         order.pop()
@@ -143,16 +144,17 @@ class KeyIndex:
             numbers.pop()
 
     def clear(self) -> None:
-        """Forgets every key, as when the collection is emptied at once."""
+        """Remove all keys from the index."""
         self.order.clear()
         self.stale.clear()
         self.place = 0
         self.numbers = None
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
-        """Visits `count` >= 1 places; returns the next cursor (0: done) and the live keys seen.
+        """Visit `count` >= 1 positions; return the next cursor (0 at the end) and the live keys.
 
-        Nothing changes. A page may be short or empty before the end. O(count).
+        The index is not modified. A page may be short or empty before the scan is complete.
+        O(count).
         """
         order, stale = self.order, self.stale
         length = len(order)
@@ -165,10 +167,10 @@ class KeyIndex:
         return left, page
 
     def sample(self, rng: Random) -> bytes | None:
-        """Returns a live key, each equally likely, or None when there is none.
+        """Return a uniformly random live key, or None if there is none.
 
-        Stale entries hit on the way are removed, so it ends; expected O(1), since the bound
-        above leaves at least about a quarter of the places live.
+        Stale entries that are drawn are removed, so the loop terminates. Expected O(1), since at
+        least about a quarter of the positions are live.
         """
         order, stale = self.order, self.stale
         while len(order) > len(stale):
@@ -181,9 +183,9 @@ class KeyIndex:
         return None
 
     def pop(self, rng: Random) -> bytes:
-        """Takes out and returns a live key, each equally likely; there must be one.
+        """Remove and return a uniformly random live key, which must exist. Expected O(1).
 
-        The owner deletes the key without reporting it. Expected O(1), as for `sample`.
+        The caller deletes the key from its collection without calling `discard`.
         """
         order, stale = self.order, self.stale
         while True:
@@ -203,7 +205,7 @@ class KeyIndex:
             stale.remove(key)
 
     def sample_many(self, rng: Random, count: int) -> list[bytes]:
-        """Returns `count` independent samples, repeats included; [] when no key is live."""
+        """Return `count` random keys, sampled with replacement, or [] if no key is live."""
         order, random = self.order, rng.random
         if len(order) == len(self.stale):
             return []
@@ -214,9 +216,9 @@ class KeyIndex:
         return [key for key in picked if key is not None]
 
     def tidy(self, budget: int) -> None:
-        """Removes stale entries in at most `budget` steps, going on where it last stopped.
+        """Remove stale entries for at most `budget` steps, resuming where the last call stopped.
 
-        One step drops a stale entry at the right end, or inspects one place. O(budget).
+        A step either drops a stale entry at the right end or inspects one position. O(budget).
         """
         order, stale, place = self.order, self.stale, self.place
         for _ in range(budget):
@@ -239,7 +241,7 @@ class KeyIndex:
         self.place = place
 
     def _check(self, live: AbstractSet[bytes]) -> None:
-        """Asserts every invariant against the keys the owner really holds."""
+        """Assert every invariant against the keys the owner really holds."""
         listed = set(self.order)
         assert len(listed) == len(self.order), "a key is listed twice"
         assert listed == live | self.stale, "listed keys are not live and stale ones together"

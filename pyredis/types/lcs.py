@@ -1,28 +1,28 @@
-"""The longest common subsequence of two strings, and where it lies in them.
+"""The longest common subsequence (LCS) of two strings, and its position in each.
 
-Textbook dynamic programming fills a table L whose cell (i, j) is the length of the answer for
-the first i bytes of ``a`` and the first j of ``b``: N*M cells, each the larger of its neighbours
-to the left and above, or one more than the diagonal one where the bytes are equal. Cell by cell
-that is hopeless in Python. But neighbours differ by 0 or 1, so a row is a bit vector, and a whole
-row follows from the one above in four operations on integers (Crochemore, Iliopoulos, Pinzon and
-Reid 2001; Hyyrö 2004)::
+The textbook dynamic program fills a table L whose cell (i, j) is the LCS length of the first i
+bytes of ``a`` and the first j bytes of ``b``. Each of the N*M cells is the diagonal neighbour plus
+one if the bytes are equal, and otherwise the larger of the left and upper neighbours. Filling it
+cell by cell is too slow in Python. Adjacent cells differ by 0 or 1, however, so a row can be stored
+as a bit vector and computed from the previous row in four integer operations (Crochemore,
+Iliopoulos, Pinzon and Reid 2001; Hyyrö 2004)::
 
     ones  = row & match[c]              match[c]: where the other string has this row's byte c
     total = row + ones                  each carry runs from a match to the next zero
     row   = total | (row - ones)        a zero at j: the length grows from j to j + 1
 
-The number of zeros in the last row is the length of the answer. Rows run over the shorter string,
-so that Python loops least: O(min) steps of O(max / 30) machine words each.
+The number of zeros in the last row is the LCS length. There is one row per byte of the shorter
+string, which minimizes Python iterations: O(min) steps of O(max / 30) machine words each.
 
-Several subsequences may be equally long. Redis takes the one found by walking back from the
-last cell: diagonally where the bytes are equal, else to i - 1 if L(i-1, j) > L(i, j-1), else to
-j - 1. When bytes differ the cell is the larger of these two, so the question is whether
-L(i, j-1) < L(i, j), which is one bit a cell. With rows over ``a`` it is the zero in the row; with
-rows over ``b`` it says that the cell grew against the row above: that is where a carry went.
+Several subsequences may have the maximum length. Redis returns the one found by backtracking from
+the last cell: diagonally if the bytes are equal, else to i - 1 if L(i-1, j) > L(i, j-1), else to j
+- 1. When the bytes differ, the cell equals the larger of those two, so the decision reduces to L(i,
+j-1) < L(i, j), which is one bit per cell. With rows over ``a``, that bit is a zero in the row. With
+rows over ``b``, it means that the cell exceeds the one above it, which is where a carry occurred.
 
-The walk moves along a row until it may leave it. ``stops`` has, for each row, the bits where it
-may, so one row costs the walk a mask and a ``bit_length``, however long the other string is.
-Memory: hardly more than a bit a cell, against the four bytes of Redis' table.
+For each row, ``stops`` marks the columns where backtracking leaves the row, so a row costs one mask
+and one ``bit_length`` regardless of its length. Memory use is little more than one bit per cell,
+compared with four bytes in Redis' table.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ Text = bytes | bytearray
 
 
 class Run(NamedTuple):
-    """A stretch of matching bytes: where it starts in either string, and how long it is."""
+    """A contiguous match: its start offset in each string, and its length."""
 
     start_a: int
     start_b: int
@@ -41,7 +41,7 @@ class Run(NamedTuple):
 
 
 def lcs_length(a: Text, b: Text) -> int:
-    """Returns the length of the longest common subsequence."""
+    """Return the length of the longest common subsequence."""
     short, long = (a, b) if len(a) <= len(b) else (b, a)
     full = (1 << len(long)) - 1
     match = _matches(short, long)
@@ -53,7 +53,7 @@ def lcs_length(a: Text, b: Text) -> int:
 
 
 def lcs_runs(a: Text, b: Text) -> list[Run]:
-    """Returns the subsequence that Redis chooses, as maximal runs, the last one first."""
+    """Return the subsequence that Redis chooses, as maximal runs, the last one first."""
     rows_over_a = len(a) <= len(b)
     short, long = (a, b) if rows_over_a else (b, a)
     stops = _stops(short, long, rows_over_a)
@@ -80,7 +80,7 @@ def lcs_runs(a: Text, b: Text) -> list[Run]:
 
 
 def _matches(short: Text, long: Text) -> dict[int, int]:
-    """Returns for each byte of ``short`` where ``long`` has it: bit j for position j."""
+    """Map each byte of ``short`` to a bit mask of its positions in ``long``."""
     backwards = long[::-1]
     found = {}
     for byte in set(short):
@@ -91,7 +91,7 @@ def _matches(short: Text, long: Text) -> dict[int, int]:
 
 
 def _stops(short: Text, long: Text, rows_over_a: bool) -> list[int]:
-    """Returns for each row the bits of the columns in which the walk back ends its way along it."""
+    """Return, for each row, a bit mask of the columns at which backtracking leaves that row."""
     full = (1 << len(long)) - 1
     match = _matches(short, long)
     row = full

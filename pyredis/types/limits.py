@@ -1,4 +1,7 @@
-"""The directives that bound the small forms of values; the configuration is one of these."""
+"""The configuration directives that limit compact encodings, as a protocol.
+
+The server configuration implements it.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ from typing import Protocol
 
 
 class Limits(Protocol):
-    """How large a value may grow before it changes its form, by type."""
+    """The sizes up to which each data type keeps its compact encoding (listpack or intset)."""
 
     hash_max_listpack_entries: int
     hash_max_listpack_value: int

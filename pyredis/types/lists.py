@@ -1,23 +1,23 @@
-"""Lists: sequences of byte strings that grow and shrink mostly at their ends.
+"""The list type: a sequence of byte strings that is modified mostly at its ends.
 
-Redis packs a small list into one block of memory (listpack) and turns it into a linked list
-of such blocks (quicklist) when it outgrows a limit. CPython has the same pair ready made: a
-small list is a ``list``, compact but with an O(n) head; a large one is a ``deque``, a linked
-list of blocks of 64, O(1) at both ends. What OBJECT ENCODING says is which of them it is.
+Redis packs a small list into one block of memory (listpack) and converts it to a linked list of
+such blocks (quicklist) when it exceeds a limit. CPython offers an equivalent pair. A small list is
+a ``list``, which is compact but O(n) at the head. A large one is a ``deque``, a linked list of
+64-element blocks that is O(1) at both ends. OBJECT ENCODING reports which one is in use.
 
-The limit, `list-max-listpack-size`, is called ``fill`` here as in Redis' quicklist: if
-positive a number of entries, else one of five sizes in bytes (-2: 8192). The size meant is
-that of Redis' listpack, so every list keeps a running ``size``: what it would take there.
-A list goes over when size plus the bytes to be added exceed the limit, and comes back when
-the size falls to half of it. Between the two it stays what it is.
+The limit, `list-max-listpack-size`, is called ``fill`` here, as in Redis' quicklist. A positive
+value is a number of entries; a negative one selects one of five sizes in bytes (-2: 8192). Sizes
+refer to Redis' listpack, so each list tracks ``size``, the bytes it would occupy as a listpack. A
+list converts to a deque when its size plus the bytes being added exceeds the limit, and converts
+back when the size falls to half the limit.
 
-No list of more than LONG entries in deque form can be close to coming back, so it does not
-keep ``size`` (it is None) and its owner may use the deque's methods directly; ``recount``
-is due when it has shrunk to RECOUNT entries.
+A deque of more than LONG entries is far from converting back, so it does not track ``size`` (which
+is None) and callers may use the deque's methods directly. They must call ``recount`` once it has
+shrunk to RECOUNT entries.
 
-Departures from Redis: there a quicklist comes back only when a single block is left, which
-depends on how it was filled; and with limits of 16 kB and more a long list of tiny entries
-comes back later here, at RECOUNT entries.
+Differs from Redis: a quicklist converts back only when a single block is left, which depends on how
+it was filled. Also, with limits of 16 kB or more, a long list of tiny entries converts back later
+here, at RECOUNT entries.
 """
 
 from __future__ import annotations
@@ -44,21 +44,21 @@ _EMPTY_BYTES: Final = 7  # a listpack's header and end mark
 _NODE_BYTES: Final = (4096, 8192, 16384, 32768, 65536)
 _SAFE_BYTES: Final = 8192  # bounds a listpack whose limit is a number of entries
 _NO_LIMIT: Final = 1 << 62
-_FEW: Final = 8  # up to so many removals one by one beat building the list anew
+_FEW: Final = 8  # up to this many, single removals are faster than rebuilding the list
 _HOPS_MAX: Final = 64
 _MANY: Final = 128
 _ENTRY_BYTES_MIN: Final = 2
 
 
 def limits(fill: int) -> tuple[int, int]:
-    """The most bytes and the most entries of a list that stays compact."""
+    """Return the maximum (bytes, entries) of a listpack-encoded list for this ``fill``."""
     if fill < 0:
         return _NODE_BYTES[min(-fill, 5) - 1], _NO_LIMIT
     return _SAFE_BYTES, fill or 1
 
 
 def entry_bytes(value: bytes) -> int:
-    """What an entry takes in a listpack: head, data, and its length once more behind it."""
+    """Return the size of a listpack entry in bytes: header, data and trailing length."""
     size = len(value)
     if size <= 20 and (value.isdigit() or value[:1] == b"-"):
         width = _integer_bytes(value)
@@ -75,15 +75,15 @@ def entry_bytes(value: bytes) -> int:
 
 
 def entries_bytes(values: Sequence[bytes]) -> int:
-    """What all these entries take. Where all are short texts, as is common, that is quick."""
-    if values and min(values) >= b":" and max(map(len, values)) < 64:  # ":" comes behind "9"
+    """Return the total listpack size of the values, with a fast path for short non-numbers."""
+    if values and min(values) >= b":" and max(map(len, values)) < 64:  # ":" sorts after "9"
         return sum(map(len, values)) + 2 * len(values)
     return sum(map(measure(len(values)), values))
 
 
 @mypyc_attr(native_class=False)
 class _Sizes(dict[bytes, int]):
-    """What entries take, found out once for equal ones."""
+    """A cache of ``entry_bytes`` results by value."""
 
     def __missing__(self, value: bytes) -> int:
         size = self[value] = entry_bytes(value)
@@ -91,12 +91,12 @@ class _Sizes(dict[bytes, int]):
 
 
 def measure(count: int) -> Callable[[bytes], int]:
-    """``entry_bytes``, or what is faster for so many values, some of which will be equal."""
+    """Return ``entry_bytes``, or a memoized version of it if ``count`` values justify a cache."""
     return entry_bytes if count < _MANY else _Sizes().__getitem__
 
 
 def _integer_bytes(value: bytes) -> int:
-    """What an entry takes that is stored as an integer, 0 if it cannot be."""
+    """Return the size of a value as a listpack integer, or 0 if it cannot be encoded as one."""
     try:
         number = int(value)
     except ValueError:
@@ -114,10 +114,11 @@ def _integer_bytes(value: bytes) -> int:
 
 
 class List:
-    """A list. Read ``items`` freely; write through the methods.
+    """A list. Read ``items`` directly, but modify it only through the methods.
 
-    A deque whose ``size`` is None may also be written directly, see above. Methods that
-    remove leave the empty list to their caller. Indexes are those of Python, within range.
+    As an exception, a deque whose ``size`` is None may be modified directly (see the module
+    docstring). The caller deletes the key of a list that has become empty. Indexes follow Python's
+    conventions and must be in range.
     """
 
     __slots__ = ("items", "payload", "size")
@@ -125,16 +126,16 @@ class List:
     type_name: Final = b"list"
 
     def __init__(self) -> None:
-        """Makes an empty list."""
+        """Create an empty list."""
         self.items: Items = []
-        self.payload: int | None = None  # see weight.py
+        self.payload: int | None = None  # bytes used by the elements; see weight.py
         self.size: int | None = _EMPTY_BYTES
 
     @classmethod
     def of(cls, values: Sequence[bytes], fill: int) -> List:
-        """A list of these values, in the form that the limit asks for. O(n).
+        """Return a list of these values, with the encoding that ``fill`` calls for. O(n).
 
-        A deque is taken over, not copied, if that is the form.
+        If ``values`` is a long deque, the list takes ownership of it instead of copying it.
         """
         made = cls()
         bytes_max, count_max = limits(fill)
@@ -152,7 +153,7 @@ class List:
         return made
 
     def copy(self) -> List:
-        """An independent list with the same entries and encoding. O(n)."""
+        """Return an independent list with the same entries and encoding. O(n)."""
         twin = List()
         twin.items = self.items.copy()
         twin.size = self.size
@@ -162,17 +163,17 @@ class List:
         return len(self.items)
 
     def __iter__(self) -> Iterator[bytes]:
-        """The entries from head to tail; the list must not change meanwhile."""
+        """Iterate from head to tail. The list must not be modified during iteration."""
         return iter(self.items)
 
     def encoding(self, limits: Limits) -> bytes:
-        """What OBJECT ENCODING says."""
+        """Return the encoding name reported by OBJECT ENCODING."""
         return b"listpack" if type(self.items) is list else b"quicklist"
 
     # Writing
 
     def push_left(self, values: Sequence[bytes], fill: int) -> None:
-        """Adds values at the head, one after the other. O(1) each, in a compact list O(n)."""
+        """Push each value onto the head in turn. O(1) per value; O(n) in a compact list."""
         self._grow(values, fill)
         items = self.items
         if isinstance(items, deque):
@@ -183,25 +184,25 @@ class List:
             items[:0] = reversed(values)
 
     def push_right(self, values: Sequence[bytes], fill: int) -> None:
-        """Adds values at the tail, one after the other. O(1) each."""
+        """Push each value onto the tail in turn. O(1) per value."""
         self._grow(values, fill)
         self.items.extend(values)
 
     def pop_left(self, fill: int) -> bytes:
-        """Removes and returns the head. O(1), in a compact list O(n)."""
+        """Remove and return the head. O(1), in a compact list O(n)."""
         items = self.items
         value = items.popleft() if isinstance(items, deque) else items.pop(0)
         self._shrink((value,), fill)
         return value
 
     def pop_right(self, fill: int) -> bytes:
-        """Removes and returns the tail. O(1)."""
+        """Remove and return the tail. O(1)."""
         value = self.items.pop()
         self._shrink((value,), fill)
         return value
 
     def take_left(self, count: int, fill: int) -> list[bytes]:
-        """Removes and returns up to ``count`` values from the head on. O(count)."""
+        """Remove and return up to ``count`` values, starting at the head. O(count)."""
         items = self.items
         count = min(count, len(items))
         if isinstance(items, deque):
@@ -213,34 +214,35 @@ class List:
         return taken
 
     def take_right(self, count: int, fill: int) -> list[bytes]:
-        """Removes and returns up to ``count`` values from the tail on. O(count)."""
+        """Remove and return up to ``count`` values, starting at the tail. O(count)."""
         items = self.items
         taken = [items.pop() for _ in range(min(count, len(items)))]
         self._shrink(taken, fill)
         return taken
 
     def trim(self, start: int, stop: int, fill: int) -> int:
-        """Keeps the half-open interval only; returns how many values went. O(gone)."""
+        """Keep only the indexes in [start, stop); return the number removed. O(removed)."""
         tail = self.take_right(len(self.items) - max(start, stop), fill)
         head = self.take_left(start, fill)
         return len(head) + len(tail)
 
     def set(self, index: int, value: bytes, fill: int) -> None:
-        """Replaces the value at an index. O(1) near the ends, O(n/64) in the middle."""
+        """Replace the value at an index. O(1) near the ends, O(n/64) in the middle."""
         self._grow((value,), fill)
         old = self.items[index]
         self.items[index] = value
         self._shrink((old,), fill)
 
     def insert(self, index: int, value: bytes, fill: int) -> None:
-        """Puts a value before the index. O(n) from the nearer end."""
+        """Insert a value before the index. O(n), measured from the nearer end."""
         self._grow((value,), fill)
         self.items.insert(index, value)
 
     def remove(self, value: bytes, count: int, fill: int) -> int:
-        """Removes the first ``count`` occurrences, the last if negative, all if 0. O(n).
+        """Remove occurrences of a value, like LREM, and return how many were removed. O(n).
 
-        Returns how many were removed.
+        A positive ``count`` removes that many from the head, a negative one from the tail, and 0
+        removes all.
         """
         items = self.items
         if count == 0:
@@ -281,13 +283,13 @@ class List:
     # Reading
 
     def range(self, start: int, stop: int) -> list[bytes]:
-        """The values of a half-open interval. O(distance from the nearer end + length)."""
+        """Return the values in [start, stop). O(distance from the nearer end + length)."""
         items = self.items
         if isinstance(items, list):
             return items[start:stop]
         behind = len(items) - stop
         if stop - start <= _HOPS_MAX and min(start, behind) > 16 * (stop - start):
-            # Far inside, finding each by itself pays: an index goes by blocks of 64.
+            # Far from both ends, indexing beats iterating: a deque skips 64 entries at a time.
             return [items[index] for index in range(start, stop)]
         if start <= behind:
             return list(islice(items, start, stop))
@@ -296,9 +298,9 @@ class List:
         return found
 
     def positions(self, value: bytes, backwards: bool, compared_max: int) -> Iterator[int]:
-        """Where the value stands, from the head or from the tail on.
+        """Yield the indexes of a value, searching from the head, or the tail if ``backwards``.
 
-        Ends after so many comparisons, 0 for no limit. The search is in C between matches.
+        Stop after ``compared_max`` comparisons (0: no limit). The search between matches runs in C.
         """
         items = self.items
         source: Iterator[bytes] = reversed(items) if backwards else iter(items)
@@ -314,18 +316,18 @@ class List:
             yield last - at if backwards else at
 
     def elements_bytes(self) -> int:
-        """Counts what ``payload`` keeps: the weights of the entries. O(n)."""
+        """Compute ``payload``: the memory used by the entries, in bytes. O(n)."""
         return weights(self.items)
 
-    # Form
+    # Encoding
 
     def recount(self, fill: int) -> None:
-        """For the owner of a long list that has shrunk to RECOUNT entries. O(RECOUNT)."""
+        """Resume tracking ``size`` once a long list has shrunk to RECOUNT entries. O(RECOUNT)."""
         self.size = _EMPTY_BYTES + sum(map(entry_bytes, self.items))
         self._shrink((), fill)
 
     def make_room(self, value: bytes, fill: int) -> None:
-        """Go over if one more value would make it necessary, whether it comes or not."""
+        """Convert to a deque if adding ``value`` would require it, without adding the value."""
         if self.size is not None and isinstance(self.items, list):
             self._go_over(self.size + len(value), len(self.items) + 1, fill)
 
@@ -335,7 +337,7 @@ class List:
             self.items = deque(self.items)
 
     def _grow(self, values: Sequence[bytes], fill: int) -> None:
-        """Accounts for values that are about to be added."""
+        """Update the sizes and the encoding for values that are about to be added."""
         if self.payload is not None:
             self.payload += weights(values)
         size = self.size
@@ -357,7 +359,7 @@ class List:
             self.size = size + added
 
     def _shrink(self, values: Sequence[bytes], fill: int) -> None:
-        """Accounts for values that were just removed."""
+        """Update the sizes and the encoding for values that were just removed."""
         if self.payload is not None:
             self.payload -= weights(values)
         items = self.items
@@ -375,7 +377,7 @@ class List:
                 self.items = list(items)
 
     def _check(self) -> None:
-        """Asserts the invariants that every method keeps."""
+        """Assert every invariant."""
         assert self.payload is None or self.payload == self.elements_bytes()
         if self.size is None:
             assert type(self.items) is deque

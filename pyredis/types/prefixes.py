@@ -1,9 +1,10 @@
-"""Prefixes none of which begins with another, in order.
+"""A sorted, prefix-free set of byte strings: no member is a prefix of another.
 
-In such a set whatever has to do with a string is next to it. A prefix of it is the
-last member that is not behind it: all strings between the two begin with that prefix, too, and so
-cannot be members. Members that begin with the string follow its place, for the same reason. So
-each question is a binary search, however many members there are and however long.
+In such a set, the members related to a string are adjacent to it in sort order. If a member is a
+prefix of the string, it is the last member <= the string: everything between the two starts with
+that prefix too, and so cannot be a member. Likewise, members that start with the string directly
+follow its position. Every query is therefore a binary search, regardless of the number and length
+of the members.
 
     >>> prefixes = Prefixes([b"user:", b"job:"])
     >>> prefixes.of(b"user:17"), prefixes.of(b"use")
@@ -19,12 +20,12 @@ from itertools import pairwise
 
 
 class Prefixes:
-    """The set. Whoever adds a prefix has asked ``overlap`` before."""
+    """A prefix-free set of byte strings. Callers must check ``overlap`` before calling ``add``."""
 
     __slots__ = ("_order",)
 
     def __init__(self, prefixes: Iterable[bytes] = ()) -> None:
-        from sortedcontainers import SortedList  # half a megabyte that few servers need
+        from sortedcontainers import SortedList  # imported lazily: 0.5 MB, rarely needed
 
         self._order = SortedList(prefixes)
 
@@ -35,7 +36,7 @@ class Prefixes:
         yield from self._order
 
     def of(self, text: bytes) -> bytes | None:
-        """The member that a string begins with, None if there is none. O(log n)."""
+        """Return the member that is a prefix of ``text``, or None. O(log n)."""
         place = self._order.bisect_right(text)
         if place:
             prefix: bytes = self._order[place - 1]
@@ -44,7 +45,10 @@ class Prefixes:
         return None
 
     def overlap(self, prefix: bytes) -> bytes | None:
-        """The first member that begins with the prefix or the other way round. O(log n)."""
+        """Return the first member that starts with ``prefix`` or is a prefix of it, or None.
+
+        O(log n).
+        """
         found = self.of(prefix)
         if found is None:
             place = self._order.bisect_left(prefix)
@@ -53,11 +57,11 @@ class Prefixes:
         return found
 
     def add(self, prefix: bytes) -> None:
-        """Take in a prefix that overlaps with no member. O(log n)."""
+        """Add a prefix, which must not overlap any member. O(log n)."""
         self._order.add(prefix)
 
     def remove(self, prefix: bytes) -> None:
-        """Let go of a member. O(log n)."""
+        """Remove a member. O(log n)."""
         self._order.remove(prefix)
 
     def _check(self) -> None:

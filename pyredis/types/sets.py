@@ -1,18 +1,18 @@
-"""Set: different byte strings, kept in the order in which they came.
+"""The set type: distinct byte strings, in insertion order.
 
-The members are the keys of a dict whose values are all None. A dict beats Python's own set
-here: it keeps the order of insertion, which a small set of Redis shows, and which makes every
-reply the same from run to run (the order of a Python set of bytes changes with the seed of
-their hashes); it takes less memory up to some thousand members; it is listed three times as
-fast. Intersections and the like run through `filter`, whose loop is in C as well.
+The members are the keys of a dict whose values are all None. A dict is preferable to Python's set
+here. It preserves insertion order, as a small Redis set does, which also makes replies reproducible
+(the order of a Python set of bytes depends on the hash seed). It uses less memory up to a few
+thousand members, and listing it is three times as fast. Intersections and differences use `filter`,
+whose loop also runs in C.
 
-`form` is the ratchet behind OBJECT ENCODING: it only grows while the set lives.
+`form` is the encoding that OBJECT ENCODING reports. It only ever moves down this table:
 
-    INTSET      every member is a 64-bit integer in its shortest spelling; listed in numeric order
-    LISTPACK    few and short members; listed in the order of insertion
+    INTSET      every member is a 64-bit integer in canonical form; listed in numeric order
+    LISTPACK    few and short members; listed in insertion order
     HASHTABLE   all others
 
-All methods are O(1) unless they say otherwise.
+All methods are O(1) unless stated otherwise.
 """
 
 from __future__ import annotations
@@ -33,34 +33,34 @@ HASHTABLE: Final = 2
 _NAMES: Final = (b"intset", b"listpack", b"hashtable")
 
 _NESTED_MAX: Final = 100
-_INTSET_MAX: Final = 1 << 30  # whatever the configuration says
+_INTSET_MAX: Final = 1 << 30  # hard limit, regardless of the configuration
 
 _integer_like: Final = re.compile(rb"(?:0|-?[1-9][0-9]{0,18})\Z").match
 
 
 def is_integer(member: bytes) -> bool:
-    """Returns whether an intset can hold the member."""
+    """Return whether an intset can hold the member."""
     if not _integer_like(member):
         return False
     return len(member) < 19 or -(1 << 63) <= int(member) < 1 << 63
 
 
 class Set(Keyed):
-    """A set. Read `members` freely; write through the methods only."""
+    """A set. Read `members` directly, but modify it only through the methods."""
 
     __slots__ = ("form", "members")
 
     type_name: ClassVar[bytes] = b"set"
 
     def __init__(self) -> None:
-        """Makes an empty set; the first `add` settles its form."""
+        """Create an empty set. The first `add` determines its encoding."""
         self.index = self.payload = None
         self.members: dict[bytes, None] = {}
         self.form = INTSET
 
     @classmethod
     def of(cls, members: Iterable[bytes], limits: Limits) -> Set:
-        """Returns a set of these members in the smallest form that the limits allow. O(n)."""
+        """Return a set of these members in the most compact encoding the limits allow. O(n)."""
         made = cls()
         held = made.members = dict.fromkeys(members)
         size = len(held)
@@ -73,7 +73,10 @@ class Set(Keyed):
 
     @classmethod
     def grown(cls, members: Iterable[bytes], limits: Limits) -> Set:
-        """As `of`, but as if they were added one by one: a full intset becomes no listpack."""
+        """Return a set encoded as if the members had been added one at a time.
+
+        Unlike in `of`, an intset that overflows becomes a hashtable, never a listpack.
+        """
         made = cls.of(members, limits)
         count = limits.set_max_intset_entries + 1
         is_beyond = made.form == LISTPACK and len(made.members) >= count
@@ -82,24 +85,24 @@ class Set(Keyed):
         return made
 
     def copy(self) -> Set:
-        """Returns an independent set with the same members and form. O(n)."""
+        """Return an independent set with the same members and encoding. O(n)."""
         twin = Set()
         twin.members = self.members.copy()
         twin.form = self.form
         return twin
 
     def encoding(self, limits: Limits) -> bytes:
-        """Returns the name that OBJECT ENCODING replies."""
+        """Return the encoding name reported by OBJECT ENCODING."""
         return _NAMES[self.form]
 
     def __len__(self) -> int:
-        """Returns the number of members."""
+        """Return the number of members."""
         return len(self.members)
 
     # Writing
 
     def add(self, members: Sequence[bytes], limits: Limits) -> int:
-        """Adds members; returns how many are new. O(k)."""
+        """Add members; return how many are new. O(k)."""
         if self.form < HASHTABLE and len(members) > 1:
             self._expect(members, limits)
         held = self.members
@@ -118,7 +121,7 @@ class Set(Keyed):
         return len(held) - before
 
     def _expect(self, members: Sequence[bytes], limits: Limits) -> None:
-        """Chooses the form for so many members in one call, as if all of them were new."""
+        """Choose the encoding ahead of a bulk insert, assuming that all members are new."""
         count = len(members)
         if self.form == INTSET:
             if self.members:
@@ -130,9 +133,9 @@ class Set(Keyed):
             self.form = HASHTABLE
 
     def _make_room(self, member: bytes, limits: Limits) -> None:
-        """Leaves a small form if it cannot take this new member.
+        """Convert to a larger encoding if the current one cannot hold this new member.
 
-        O(n) at most once in a set's life, when an intset becomes something else.
+        Converting an intset is O(n), and happens at most once per set.
         """
         size = len(self.members)
         longest = len(member)
@@ -151,7 +154,7 @@ class Set(Keyed):
             self.form = HASHTABLE
 
     def remove(self, member: bytes) -> bool:
-        """Removes a member; returns whether it was there."""
+        """Remove a member; return whether it was there."""
         if member not in self.members:
             return False
         del self.members[member]
@@ -162,7 +165,7 @@ class Set(Keyed):
         return True
 
     def pop(self, rng: Random) -> bytes:
-        """Removes and returns a member, each equally likely; the set must not be empty."""
+        """Remove and return a uniformly random member. The set must not be empty."""
         index = self.index
         if index is None:
             index = self.index_for_sampling()
@@ -176,18 +179,18 @@ class Set(Keyed):
         return member
 
     def pop_many(self, rng: Random, count: int) -> list[bytes]:
-        """Removes and returns `count` members, at most all, in random order. O(count)."""
+        """Remove and return up to `count` random members. O(count)."""
         pop = self.pop
         return [pop(rng) for _ in range(min(count, len(self.members)))]
 
     def elements_bytes(self) -> int:
-        """Counts what ``payload`` keeps: the weights of the members. O(n)."""
+        """Compute ``payload``: the memory used by the members, in bytes. O(n)."""
         return weights(self.members)
 
-    # What Keyed asks for
+    # Methods required by Keyed
 
     def listing(self) -> list[bytes]:
-        """Returns the members as Redis lists them: an intset in numeric order. O(n log n)."""
+        """Return the members as Redis lists them: an intset in numeric order. O(n log n)."""
         if self.form == INTSET:
             return sorted(self.members, key=int)
         return list(self.members)
@@ -199,7 +202,7 @@ class Set(Keyed):
         return self.form < HASHTABLE
 
     def _check(self) -> None:
-        """Asserts every invariant."""
+        """Assert every invariant."""
         assert set(self.members.values()) <= {None}
         assert all(type(member) is bytes for member in self.members)
         assert self.payload is None or self.payload == self.elements_bytes()
@@ -209,16 +212,17 @@ class Set(Keyed):
             self.index._check(self.members.keys())
 
 
-# Algebra. The results are iterators over different members, lazy where that helps.
+# Set algebra. The results are iterables of distinct members, lazy where that helps.
 
 
 def intersection(sets: Sequence[Set]) -> Iterable[bytes]:
-    """Yields the members that all sets have, in the order of the smallest.
+    """Return the members common to all sets, in the order of the smallest set.
 
-    O(n * m) for n members of the smallest and m sets; stopping early saves the rest.
+    O(n * m) for m sets, the smallest of which has n members. The result is lazy, so a caller that
+    stops early pays less.
     """
     smallest, *others = sorted(dict.fromkeys(sets), key=len)
-    common: Iterable[bytes] = smallest.members  # no copy: who stops early shall not pay for all
+    common: Iterable[bytes] = smallest.members  # not copied: the caller may stop early
     if not others or smallest.form == INTSET:
         common = smallest.listing()
     return sifted(common, [other.members for other in others])
@@ -227,10 +231,10 @@ def intersection(sets: Sequence[Set]) -> Iterable[bytes]:
 def sifted(
     members: Iterable[bytes], others: Iterable[Container[bytes]], wanted: bool = True
 ) -> Iterable[bytes]:
-    """Yields those members that are in all others, or in none of them unless ``wanted``.
+    """Return the members that are in all of ``others``, or in none if ``wanted`` is false.
 
-    Lazy for the first hundred. Iterators in iterators use up the stack, and a request can name a
-    million sets.
+    The result is lazy, but is materialized after every hundredth container: nested iterators
+    consume stack space, and a command can name a million sets.
     """
     keep = filter if wanted else filterfalse
     for number, other in enumerate(others, 1):
@@ -241,7 +245,7 @@ def sifted(
 
 
 def union(sets: Sequence[Set]) -> Iterable[bytes]:
-    """Returns the members of any set; numbers in their order if there is nothing else. O(n)."""
+    """Return the union of the sets, in numeric order if all of them are intsets. O(n)."""
     found: dict[bytes, None] = {}
     for each in sets:
         found |= each.members
@@ -251,10 +255,10 @@ def union(sets: Sequence[Set]) -> Iterable[bytes]:
 
 
 def difference(first: Set, others: Sequence[Set]) -> Iterable[bytes]:
-    """Yields the members of the first set that no other has, in its order.
+    """Return the members of the first set that are in no other set, in the first set's order.
 
-    Either each member is looked for in each set, or all that goes is put together first;
-    what looks cheaper is done, so it never takes more than O(all members).
+    Either each member is looked up in each set, or the union of the others is built first. The
+    cheaper method is chosen, so the cost never exceeds O(total members).
     """
     kept = first.listing()
     members = [other.members for other in dict.fromkeys(others)]

@@ -1,22 +1,22 @@
-"""Consumer groups of a stream: who was given which entry and has not acknowledged it yet.
+"""Stream consumer groups, which track the entries that were delivered but not yet acknowledged.
 
-A *group* has a place in the stream, ``last_id``: its consumers get the entries behind that.
-An entry that was given to a consumer is *pending* until somebody acknowledges it. It is in
-two lists then, that of the group and that of its one owner; they share the ``Nack``, which says
-the owner, the time of the last delivery and how often it was delivered.
+A group has a position in the stream, ``last_id``, and its consumers receive the entries after it. A
+delivered entry is *pending* until it is acknowledged. It is then in two pending entries lists
+(PELs): the group's and the owning consumer's. Both refer to the same ``Nack``, which records the
+owner, the last delivery time and the delivery count.
 
-A list of pending entries (``Pending``) is asked for one of them, and for those from an ID on,
-in order. Most come in the order of their IDs and go soon after, the oldest first. They are in
-blocks of some hundred, in order, so both steps of a search are a ``bisect``, and what comes or
-goes in the middle moves the pointers of one block. A dict would find them faster, but clients
-choose the IDs, and Python's hash of an integer is no secret: IDs could be made to collide.
+A PEL (``Pending``) supports lookup by ID and ordered iteration from an ID. Most entries arrive in
+ID order and are removed soon afterwards, oldest first. They are stored in sorted blocks of a few
+hundred, so both steps of a lookup are a ``bisect``, and inserting or removing in the middle moves
+the pointers of only one block. A dict would be faster, but clients choose the IDs and Python's
+integer hash is predictable, which would allow a hash flooding attack.
 
-``entries_read`` counts the entries of the stream up to the group's place, -1 if unknown. The
-*lag* is what is missing to the number of entries ever added. Both are not always known:
-entries may have been deleted in front of the group, or an ID set by hand.
+``entries_read`` counts the stream's entries up to the group's position, or is -1 if unknown. The
+*lag* is the number of entries ever added minus ``entries_read``. Either may be unknown, if unread
+entries were deleted or the group's ID was set manually.
 
-Times are Unix times in ms. A consumer is *seen* whenever it asks for entries, and *active*
-when it gets some (-1: it never did).
+Times are Unix times in ms. A consumer's ``seen_ms`` is when it last requested entries, and
+``active_ms`` is when it last received any (-1 if never).
 """
 
 from __future__ import annotations
@@ -30,29 +30,29 @@ if TYPE_CHECKING:
     from pyredis.types.streams import Stream
 
 UNKNOWN: Final = -1
-"""Stands for ``entries_read`` that is unknown."""
+"""The value of ``entries_read`` when it is unknown."""
 COUNT_MAX: Final = (1 << 63) - 1
-"""Where counters stop: no command takes more, so logs and replicas could not either."""
+"""The maximum of counters. No command accepts more, so a larger value could not be propagated."""
 
 # Sizes as measured: a pending entry is in two lists, which share its ID and its Nack.
 _GROUP_BYTES: Final = 600
 _CONSUMER_BYTES: Final = 450
 _PENDING_BYTES: Final = 180
 
-_BLOCK: Final = 500  # pending entries; up to twice as many if they come in the middle
+_BLOCK: Final = 500  # entries per block; up to twice as many after inserts in the middle
 _first = itemgetter(0)
 
 
 def one_more(count: int) -> int:
-    """What a counter is when it has counted once more."""
+    """Return ``count`` + 1, saturating at COUNT_MAX."""
     return min(count + 1, COUNT_MAX)
 
 
 class Nack:
-    """One pending entry: who has it, since when, and how many times it was delivered.
+    """The state of a pending entry: its owner, last delivery time and delivery count.
 
-    The consumer is known by name only. A reference would close a circle, and what is in a
-    circle is not freed with its key but when the garbage collector comes, which is rare.
+    The consumer is stored by name. A reference would create a cycle, which would not be freed when
+    the key is deleted but only by the garbage collector, which runs rarely.
     """
 
     __slots__ = ("consumer", "delivered", "time_ms")
@@ -64,14 +64,14 @@ class Nack:
 
 
 class Pending:
-    """Pending entries in the order of their IDs."""
+    """A pending entries list (PEL): a mapping from entry ID to ``Nack``, sorted by ID."""
 
     __slots__ = ("_count", "_ids", "_nacks")
 
     def __init__(self) -> None:
-        """Makes an empty list."""
+        """Create an empty list."""
         self._ids: list[list[int]] = []  # the blocks, none of them empty
-        self._nacks: list[list[Nack]] = []  # of the same entries
+        self._nacks: list[list[Nack]] = []  # parallel to _ids
         self._count = 0
 
     def __len__(self) -> int:
@@ -81,7 +81,7 @@ class Pending:
         return self.get(entry_id) is not None
 
     def get(self, entry_id: int) -> Nack | None:
-        """The Nack of an entry, None if it is not pending. O(log n)."""
+        """Return the Nack of an entry, or None if it is not pending. O(log n)."""
         if not self._ids:
             return None
         block, at = self._find(entry_id)
@@ -89,7 +89,7 @@ class Pending:
         return self._nacks[block][at] if at < len(ids) and ids[at] == entry_id else None
 
     def add(self, entry_id: int, nack: Nack) -> None:
-        """Adds an entry, or gives one another Nack. O(1) behind all others, else O(log n)."""
+        """Add an entry or replace its Nack. O(1) for a new highest ID, otherwise O(log n)."""
         ids, nacks = self._ids, self._nacks
         if not ids or entry_id > ids[-1][-1]:
             if not ids or len(ids[-1]) >= _BLOCK:
@@ -112,7 +112,7 @@ class Pending:
             del ids[block][_BLOCK:], nacks[block][_BLOCK:]
 
     def remove(self, entry_id: int) -> None:
-        """Removes an entry that is pending. O(log n)."""
+        """Remove an entry that is pending. O(log n)."""
         block, at = self._find(entry_id)
         assert self._ids[block][at] == entry_id
         del self._ids[block][at], self._nacks[block][at]
@@ -121,15 +121,15 @@ class Pending:
             del self._ids[block], self._nacks[block]
 
     def first(self) -> int:
-        """The lowest ID. Raises IndexError if there is none."""
+        """Return the lowest ID. Raise IndexError if the list is empty."""
         return self._ids[0][0]
 
     def last(self) -> int:
-        """The highest ID. Raises IndexError if there is none."""
+        """Return the highest ID. Raise IndexError if the list is empty."""
         return self._ids[-1][-1]
 
     def items(self, start: int = 0) -> Iterator[tuple[int, Nack]]:
-        """The entries from an ID on, in order. Those given already may be removed meanwhile."""
+        """Yield (ID, Nack) in order from ``start``. Entries already yielded may be removed."""
         if not self._ids:
             return
         block, at = self._find(start)
@@ -138,12 +138,12 @@ class Pending:
             at = 0
 
     def _find(self, entry_id: int) -> tuple[int, int]:
-        """The block where an ID belongs, and its place there. There must be a block."""
+        """Return (block, index) where an ID is or would be. The list must not be empty."""
         block = max(0, bisect_right(self._ids, entry_id, key=_first) - 1)
         return block, bisect_left(self._ids[block], entry_id)
 
     def _check(self) -> None:
-        """Asserts the invariants that every method keeps."""
+        """Assert every invariant."""
         assert all(self._ids)
         assert [*map(len, self._ids)] == [*map(len, self._nacks)]
         assert max(map(len, self._ids), default=0) <= 2 * _BLOCK
@@ -153,12 +153,12 @@ class Pending:
 
 
 class Consumer:
-    """A member of a group."""
+    """A consumer in a consumer group, with its own pending entries list."""
 
     __slots__ = ("active_ms", "name", "pending", "seen_ms")
 
     def __init__(self, name: bytes, seen_ms: int) -> None:
-        """Makes a consumer that was never active and has nothing pending."""
+        """Create a consumer that was never active and has nothing pending."""
         self.name = name
         self.seen_ms = seen_ms
         self.active_ms = -1
@@ -166,19 +166,19 @@ class Consumer:
 
 
 class Group:
-    """A consumer group. ``consumers`` are by name, in no order."""
+    """A consumer group. ``consumers`` maps names to consumers, in no particular order."""
 
     __slots__ = ("consumers", "entries_read", "last_id", "pending")
 
     def __init__(self, last_id: int, entries_read: int = UNKNOWN) -> None:
-        """Makes a group without consumers."""
+        """Create a group without consumers."""
         self.last_id = last_id
         self.entries_read = entries_read
         self.consumers: dict[bytes, Consumer] = {}
         self.pending = Pending()
 
     def copy(self) -> Group:
-        """An independent group with the same consumers and pending entries. O(n)."""
+        """Return an independent group with the same consumers and pending entries. O(n)."""
         twin = Group(self.last_id, self.entries_read)
         for name, consumer in self.consumers.items():
             other = twin.consumers[name] = Consumer(name, consumer.seen_ms)
@@ -190,7 +190,7 @@ class Group:
         return twin
 
     def give(self, entry_id: int, consumer: Consumer, now_ms: int) -> Nack:
-        """Makes an entry pending for a consumer, whoever had it before, as delivered once."""
+        """Make an entry pending for a consumer, with delivery count 1, replacing any owner."""
         nack = self.pending.get(entry_id)
         if nack is None:
             nack = Nack(consumer.name, now_ms)
@@ -203,14 +203,14 @@ class Group:
         return nack
 
     def hand_over(self, entry_id: int, nack: Nack, consumer: Consumer) -> None:
-        """Makes a consumer the owner of an entry that is pending."""
+        """Transfer ownership of a pending entry to a consumer."""
         if nack.consumer != consumer.name:
             self.consumers[nack.consumer].pending.remove(entry_id)
             nack.consumer = consumer.name
             consumer.pending.add(entry_id, nack)
 
     def forget(self, entry_id: int) -> bool:
-        """Makes an entry pending no more; False if it was not."""
+        """Remove an entry from the group's and its owner's PEL; return whether it was pending."""
         nack = self.pending.get(entry_id)
         if nack is None:
             return False
@@ -219,14 +219,14 @@ class Group:
         return True
 
     def dismiss(self, consumer: Consumer) -> int:
-        """Removes a consumer and forgets its entries; returns how many they were."""
+        """Remove a consumer and its pending entries; return the number of those entries."""
         for entry_id, _ in consumer.pending.items():
             self.pending.remove(entry_id)
         del self.consumers[consumer.name]
         return len(consumer.pending)
 
     def advance(self, stream: Stream, entry_id: int) -> None:
-        """Moves the place on to an entry that is being delivered."""
+        """Advance ``last_id`` to an entry that is being delivered, and update ``entries_read``."""
         unread_gone = self.last_id < stream.first_id or stream.has_deleted_from(self.last_id)
         if self.entries_read != UNKNOWN and not unread_gone:
             self.entries_read = one_more(self.entries_read)
@@ -236,23 +236,23 @@ class Group:
         self.last_id = entry_id
 
     def lag(self, stream: Stream) -> int | None:
-        """How many entries the group has not been given yet, None if that is unknown."""
+        """Return the number of entries not yet delivered to the group, or None if unknown."""
         if not stream.length:
             return 0
         if self.last_id < stream.first_id and stream.max_deleted_id < stream.first_id:
-            return stream.length  # all there is lies ahead
+            return stream.length  # every existing entry is unread
         if self.entries_read != UNKNOWN and not stream.has_deleted_from(self.last_id):
             return stream.entries_added - self.entries_read
         before = stream.entries_before(self.last_id)
         return None if before is None else stream.entries_added - before
 
     def memory_bytes(self) -> int:
-        """What the group takes, about. O(1): names count as short, lists as well filled."""
+        """Estimate the group's memory in bytes, assuming short names and full blocks. O(1)."""
         pending, consumers = len(self.pending), len(self.consumers)
         return _GROUP_BYTES + consumers * _CONSUMER_BYTES + pending * _PENDING_BYTES
 
     def _check(self) -> None:
-        """Asserts that the group and its consumers agree on who has what."""
+        """Assert that the group's PEL is consistent with its consumers' PELs."""
         self.pending._check()
         owned = 0
         for name, consumer in self.consumers.items():

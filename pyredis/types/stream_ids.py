@@ -1,10 +1,11 @@
-"""IDs of stream entries: a time in ms and a sequence number, each of 64 bits.
+"""Stream entry IDs: a time in ms and a sequence number, 64 bits each.
 
-An ID is kept as one integer, ``ms << 64 | seq``. Integers order as IDs do, the next ID is
-``+ 1`` and the one before ``- 1``, so searching and stepping need no code of their own. It
-takes 40 bytes where a pair would take 130.
+An ID is stored as one integer, ``ms << 64 | seq``. These integers sort like IDs, and the next and
+previous IDs are ``+ 1`` and ``- 1``, so searching and stepping need no special code. The integer
+uses 40 bytes, whereas a tuple would use 130.
 
-Redis reads the two numbers as C's strtoull does, see `parse_unsigned`, and a NUL ends the text.
+As in Redis, both numbers are parsed like C's strtoull does (see `parse_unsigned`), and a NUL byte
+ends the text.
 """
 
 from __future__ import annotations
@@ -20,12 +21,12 @@ TEXT_MAX: Final = 127
 
 
 def format_id(entry_id: int) -> bytes:
-    """The ID as Redis writes it: ``1526919030474-55``."""
+    """Format an ID as Redis does: ``1526919030474-55``."""
     return b"%d-%d" % (entry_id >> 64, entry_id & SEQ_MAX)
 
 
 def parse_id(text: bytes, seq_missing: int = 0) -> int | None:
-    """The ID in a text, None if it is none. Without a sequence number it gets ``seq_missing``."""
+    """Parse an ID; return None if invalid. The sequence number defaults to ``seq_missing``."""
     parts = split_id(text)
     if parts is None:
         return None
@@ -35,7 +36,10 @@ def parse_id(text: bytes, seq_missing: int = 0) -> int | None:
 
 
 def split_id(text: bytes) -> tuple[bytes, bytes | None] | None:
-    """The texts before and behind the first dash, None for one too long to be an ID."""
+    """Split an ID at its first dash into (ms, seq); return None if the text is too long.
+
+    ``seq`` is None if there is no dash.
+    """
     if len(text) > TEXT_MAX:
         return None
     ms, dash, seq = text.split(b"\0", 1)[0].partition(b"-")

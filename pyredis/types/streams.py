@@ -1,34 +1,34 @@
-"""Streams: a log of entries, each a list of fields and values under an ID that only grows.
+"""The stream type: a log of entries, each a list of fields and values, with increasing IDs.
 
-Redis keeps a radix tree of *nodes*, each a block of up to a hundred entries, found by the ID
-of its first one. Here the nodes are in a plain list, ordered by that ID, and in a node
+Redis keeps a radix tree of *nodes*, each a block of up to a hundred entries, keyed by the ID of its
+first entry. Here the nodes are in a plain list sorted by that ID, and each node has
 
     ids      the IDs of its entries, ascending
-    entries  for each of them a flat tuple: field, value, field, value ...
+    entries  a flat tuple per entry: field, value, field, value ...
 
-so that both steps of a search are a ``bisect``. Appending is O(1). A range of k entries costs
-O(log n + k), deleting one O(log n) and the moving of at most a node's pointers. Trimming frees
-whole nodes; what it shifts in the list of nodes is 8 bytes for each hundred entries.
+so both steps of a lookup are a ``bisect``. Appending is O(1). Reading k entries costs O(log n + k).
+Deleting one costs O(log n) plus moving at most one node's pointers. Trimming frees whole nodes, and
+shifts only 8 bytes per hundred entries in the list of nodes.
 
-Approximate trimming (``~``) stops at the first node that it cannot free as a whole, and how
-many entries go depends on where nodes begin and end. So their boundaries are Redis': a node
-is full when it has `stream-node-max-entries` entries, deleted ones included, or when its
-listpack would outgrow `stream-node-max-bytes`. ``body_bytes`` is kept for that purpose: what
-a node takes in such a listpack beside two counters. The listpack starts with a *master
-entry*, the field names of the first one. Entries with the same fields store only values there;
-here they share the names' objects. `pyredis.types.stream_ids` explains how IDs are written.
+Approximate trimming (``~``) stops at the first node that cannot be freed entirely, so its result
+depends on the node boundaries. These therefore match Redis': a node is full when it has
+`stream-node-max-entries` entries, including deleted ones, or when its listpack would exceed
+`stream-node-max-bytes`. For this purpose ``body_bytes`` tracks the node's listpack size, excluding
+two counters. The listpack starts with a *master entry*, the field names of the first entry. In
+Redis, entries with the same fields store only their values; here they share the name objects.
+`pyredis.types.stream_ids` describes how IDs are represented.
 
-Beside entries a stream remembers ``last_id``, the greatest ID ever; ``entries_added``, how
-many ever; and ``max_deleted_id``, the greatest ID that XDEL took. From them
-``entries_before`` reckons how many entries had been added up to an ID, if that is known:
-that is what groups derive their lag from. A stream may be empty, with or without groups.
+A stream also records ``last_id``, the greatest ID ever added; ``entries_added``, the number of
+entries ever added; and ``max_deleted_id``, the greatest ID removed by XDEL. From these,
+``entries_before`` computes, where possible, how many entries had been added up to a given ID, which
+consumer groups use for their lag. A stream may be empty, with or without groups.
 
-Departures from Redis: a deleted entry is gone at once, while there it stays in its listpack
-until the node goes; only the number of those (``deleted``) and the last ID ever (``last_id``)
-are kept of them. `radix_nodes` counts the nodes a radix tree would have from a sample.
+Differs from Redis: a deleted entry is freed immediately instead of staying in its listpack until
+the node is freed. The node keeps only the number of deleted entries (``deleted``) and its greatest
+ID (``last_id``). `radix_nodes` estimates the size of the radix tree from a sample.
 
-Memory, measured with entries of one field and a value of 10 bytes: 165 bytes an entry, of which
-43 are the value, 72 the tuple and 40 the ID.
+An entry with one field and a 10-byte value uses 165 bytes (measured): 43 for the value, 72 for the
+tuple and 40 for the ID.
 """
 
 from __future__ import annotations
@@ -54,10 +54,10 @@ NODE_MAX_BYTES: Final = 1 << 30
 """No node, and no entry, may be larger than this."""
 
 _LISTPACK_BYTES: Final = 7  # its header and end mark
-_ZERO_BYTES: Final = 2  # a small integer, such as the mark behind the master entry
+_ZERO_BYTES: Final = 2  # a small integer, such as the terminator of the master entry
 _SAMPLE: Final = 256  # nodes from which the shape of the radix tree is estimated
 _KEY_BYTES: Final = 16
-_ID_BYTES: Final = 48  # an int of up to 120 bits, as IDs of our time are
+_ID_BYTES: Final = 48  # an int of up to 120 bits, enough for IDs with a current timestamp
 _TUPLE_BYTES: Final = 40  # without the pointers in it
 _POINTER_BYTES: Final = 8
 _NODE_BYTES: Final = 368  # a node, its two lists, and their place in the list of nodes
@@ -66,7 +66,7 @@ _first_id = attrgetter("first_id")
 
 
 def integer_bytes(number: int) -> int:
-    """What an integer takes in a listpack. Differences of IDs wrap around as in C."""
+    """Return the size of an integer in a listpack. ID differences wrap to 64 bits, as in C."""
     if 0 <= number < 128:
         return 2
     number = (number + (1 << 63) & SEQ_MAX) - (1 << 63)
@@ -78,16 +78,16 @@ def integer_bytes(number: int) -> int:
 
 
 class Node:
-    """A run of entries. Read its attributes freely; write through the stream.
+    """A block of consecutive entries. Read attributes directly; modify it through the stream.
 
-    ``first_id`` is that of the entry it began with, ``fields`` are that one's names, and
-    ``last_id`` is the greatest it ever had: all of these may have been deleted since.
+    ``first_id`` and ``fields`` are the ID and field names of the node's original first entry, and
+    ``last_id`` is the greatest ID it ever held. Those entries may have been deleted since.
     """
 
     __slots__ = ("body_bytes", "deleted", "entries", "fields", "first_id", "ids", "last_id")
 
     def __init__(self, first_id: int, fields: Fields) -> None:
-        """An empty node for an entry with this ID and these field names."""
+        """Create an empty node whose first entry will have this ID and these field names."""
         self.first_id = first_id
         self.last_id = first_id
         self.fields = fields
@@ -103,11 +103,11 @@ class Node:
 
     @property
     def size(self) -> int:
-        """What the node takes as a listpack, in bytes."""
+        """The size that the node would have as a Redis listpack, in bytes."""
         return self.body_bytes + integer_bytes(len(self.ids)) + integer_bytes(self.deleted)
 
     def add(self, entry_id: int, content: Fields) -> None:
-        """Put an entry behind all others. O(fields)."""
+        """Append an entry. O(fields)."""
         names = content[0::2]
         first_id = self.first_id
         size = 2 + integer_bytes((entry_id >> 64) - (first_id >> 64))
@@ -132,7 +132,7 @@ class Node:
         self.last_id = entry_id
 
     def payload_of(self, start: int, stop: int) -> int:
-        """What the entries at these places take. Names shared with the node are the node's."""
+        """Return the bytes used by the entries in [start, stop), excluding shared field names."""
         names = self.fields
         total = 0
         for content in self.entries[start:stop]:
@@ -141,30 +141,30 @@ class Node:
         return total + (_ID_BYTES + 2 * _POINTER_BYTES) * len(self.ids[start:stop])
 
     def frame_bytes(self) -> int:
-        """What the node takes without entries."""
+        """Return the bytes used by the node itself, including the shared field names."""
         names = self.fields
         size = _NODE_BYTES + _TUPLE_BYTES + _POINTER_BYTES * len(names)
         return size + weights(names)
 
     def drop(self, start: int, stop: int) -> None:
-        """Delete the entries at these places."""
+        """Delete the entries at the indexes in [start, stop)."""
         self.deleted += stop - start
         del self.ids[start:stop]
         del self.entries[start:stop]
 
     def drop_these(self, doomed: Sequence[int]) -> None:
-        """Delete the entries with these IDs, in order. O(entries)."""
+        """Delete the entries with these IDs, which are in ascending order. O(entries)."""
         self.drop_at({bisect_left(self.ids, entry_id) for entry_id in doomed})  # IDs could collide
 
     def drop_at(self, places: set[int]) -> None:
-        """Delete the entries at these places. O(entries)."""
+        """Delete the entries at these indexes. O(entries)."""
         self.deleted += len(places)
         kept = [at for at in range(len(self.ids)) if at not in places]
         self.entries = [self.entries[at] for at in kept]
         self.ids = [self.ids[at] for at in kept]
 
     def copy(self) -> Node:
-        """An independent node with the same entries."""
+        """Return an independent node with the same entries."""
         twin = Node(self.first_id, ())
         twin.last_id = self.last_id
         twin.fields = self.fields
@@ -176,10 +176,10 @@ class Node:
 
 
 class Stream:
-    """A stream. Read its attributes freely; entries are written through the methods.
+    """A stream. Read attributes directly, but modify entries only through the methods.
 
-    ``nodes`` are in order of their first IDs; a node without entries left may be among them.
-    ``groups`` are by name, in no order.
+    ``nodes`` is sorted by first ID and may contain empty nodes. ``groups`` maps names to consumer
+    groups, in no particular order.
     """
 
     __slots__ = (
@@ -196,32 +196,32 @@ class Stream:
     may_be_empty: Final = True
 
     def __init__(self) -> None:
-        """Makes an empty stream without groups."""
+        """Create an empty stream without groups."""
         self.nodes: list[Node] = []
         self.length = 0
         self.last_id = 0
         self.max_deleted_id = 0
         self.entries_added = 0
         self.groups: dict[bytes, Group] = {}
-        self.payload: int | None = None  # see weight.py
+        self.payload: int | None = None  # bytes used by the elements; see weight.py
 
     def __len__(self) -> int:
         return self.length
 
     def __bool__(self) -> bool:
-        return True  # also an empty stream is a value
+        return True  # an empty stream still exists as a value
 
     def __iter__(self) -> Iterator[tuple[int, Fields]]:
-        """All entries with their IDs, in order; the stream must not change meanwhile."""
+        """Yield (ID, content) in order. The stream must not be modified during iteration."""
         for node in self.nodes:
             yield from zip(node.ids, node.entries, strict=True)
 
     def encoding(self, limits: Limits) -> bytes:
-        """What OBJECT ENCODING says."""
+        """Return the encoding name reported by OBJECT ENCODING."""
         return b"stream"
 
     def copy(self) -> Stream:
-        """An independent stream with the same entries and groups. O(n)."""
+        """Return an independent stream with the same entries and groups. O(n)."""
         twin = Stream()
         twin.nodes = [node.copy() for node in self.nodes]
         twin.length = self.length
@@ -236,9 +236,9 @@ class Stream:
     def append(
         self, entry_id: int, content: Fields, node_max_entries: int, node_max_bytes: int
     ) -> None:
-        """Adds an entry, whose ID must be greater than ``last_id``. O(fields).
+        """Append an entry, whose ID must be greater than ``last_id``. O(fields).
 
-        The limits are those of nodes, 0 for none.
+        The two limits bound the size of a node; 0 means no limit.
         """
         nodes = self.nodes
         if nodes:
@@ -264,7 +264,10 @@ class Stream:
         self.last_id = entry_id
 
     def delete(self, entry_id: int) -> bool:
-        """Removes an entry and remembers that; False if there is none. O(log n + node)."""
+        """Delete an entry and update ``max_deleted_id``; return whether the entry existed.
+
+        O(log n + node size).
+        """
         place = self._find(entry_id)
         if place is None:
             return False
@@ -281,10 +284,10 @@ class Stream:
         return True
 
     def trim_to_length(self, length: int, whole_nodes: bool = False, limit: int = 0) -> int:
-        """Removes the first entries until so many are left; returns how many went.
+        """Remove the oldest entries until ``length`` remain (MAXLEN); return the number removed.
 
-        With ``whole_nodes`` only nodes that go entirely; with a ``limit``, no more entries
-        than that. O(nodes).
+        With ``whole_nodes``, only entire nodes are removed. A nonzero ``limit`` caps the number of
+        entries removed. O(nodes).
         """
 
         return self._trim(
@@ -296,7 +299,10 @@ class Stream:
         )
 
     def trim_below(self, min_id: int, whole_nodes: bool = False, limit: int = 0) -> int:
-        """Removes the entries with IDs below ``min_id``; otherwise as ``trim_to_length``."""
+        """Remove the entries with IDs below ``min_id`` (MINID); return the number removed.
+
+        ``whole_nodes`` and ``limit`` work as in ``trim_to_length``.
+        """
         return self._trim(
             lambda node: node.last_id < min_id,
             lambda node: bisect_left(node.ids, min_id),
@@ -312,7 +318,7 @@ class Stream:
         limit: int,
         length_min: int = -1,
     ) -> int:
-        """Frees nodes from the first on while ``all_of`` them may go, then a part of one."""
+        """Free leading nodes while ``all_of(node)``, then ``part_of(node)`` entries of the next."""
         removed = freed = 0
         for node in self.nodes:
             count = len(node.ids)
@@ -343,11 +349,11 @@ class Stream:
         whole_nodes: bool = False,
         limit: int = 0,
     ) -> list[int]:
-        """Removes the first entries that may go, as trimming does; returns their IDs.
+        """Trim the oldest entries whose IDs satisfy `may_go`, skipping others; return the IDs.
 
-        Until `length` are left, and none from `min_id` on. With `whole_nodes` only from nodes
-        that trimming would free entirely, and with a `limit` from the first ones with together
-        no more entries than that. What may not go is passed over. O(entries passed).
+        Trimming stops when `length` entries remain or `min_id` is reached. With `whole_nodes`, it
+        only touches nodes that ordinary trimming would free entirely. With a `limit`, it only
+        touches leading nodes that hold at most that many entries in total. O(entries visited).
         """
         gone: list[int] = []
         nodes: list[Node] = []
@@ -386,37 +392,37 @@ class Stream:
         return sum(node.frame_bytes() + node.payload_of(0, len(node.ids)) for node in self.nodes)
 
     def groups_bytes(self) -> int:
-        """What the consumer groups take, about. O(groups)."""
+        """Return the approximate memory used by the consumer groups, in bytes. O(groups)."""
         return sum(group.memory_bytes() for group in self.groups.values())
 
     def _weigh(self, nodes: Sequence[Node], sign: int) -> None:
-        """Accounts for nodes that are about to go (-1) or have come (1)."""
+        """Add (``sign`` 1) or subtract (-1) the memory of these nodes in ``payload``."""
         if self.payload is not None:
             for node in nodes:
                 self.payload += sign * (node.frame_bytes() + node.payload_of(0, len(node.ids)))
 
     def _weigh_part(self, node: Node, start: int, stop: int) -> None:
-        """Accounts for entries that are about to go from a node that stays."""
+        """Subtract from ``payload`` the entries in [start, stop) of a node, before removal."""
         if self.payload is not None:
             self.payload -= node.payload_of(start, stop)
 
     # References
 
     def is_referenced(self, entry_id: int) -> bool:
-        """Whether a group has an entry still before it, or pending. O(groups)."""
+        """Return whether any group has not yet read the entry, or has it pending. O(groups)."""
         return any(
             group.last_id < entry_id or entry_id in group.pending for group in self.groups.values()
         )
 
     def forget(self, entry_id: int) -> int:
-        """Makes an entry pending in no group any more; returns in how many it was. O(groups)."""
+        """Remove an entry from the PEL of every group; return how many had it. O(groups)."""
         return sum([group.forget(entry_id) for group in self.groups.values()])
 
     # Reading
 
     @property
     def first_id(self) -> int:
-        """The ID of the first entry there is, 0 if there is none."""
+        """The ID of the first existing entry, or 0 if the stream is empty."""
         for node in self.nodes:
             if node.ids:
                 return node.ids[0]
@@ -424,14 +430,14 @@ class Stream:
 
     @property
     def top_id(self) -> int:
-        """The ID of the last entry there is, 0 if there is none."""
+        """The ID of the last existing entry, or 0 if the stream is empty."""
         for node in reversed(self.nodes):
             if node.ids:
                 return node.ids[-1]
         return 0
 
     def get(self, entry_id: int) -> Fields | None:
-        """The content of an entry, None if there is none. O(log n)."""
+        """Return the fields and values of an entry, or None if it does not exist. O(log n)."""
         place = self._find(entry_id)
         return None if place is None else self.nodes[place[0]].entries[place[1]]
 
@@ -439,7 +445,7 @@ class Stream:
         return self._find(entry_id) is not None
 
     def _find(self, entry_id: int) -> tuple[int, int] | None:
-        """Which node has an entry, and at which place in it."""
+        """Return (node index, index within the node) of an entry, or None if it does not exist."""
         at = bisect_right(self.nodes, entry_id, key=_first_id) - 1
         if at < 0:
             return None
@@ -450,9 +456,9 @@ class Stream:
     def range(
         self, start: int = 0, end: int = ID_MAX, count: int = 0, reverse: bool = False
     ) -> list[tuple[int, Fields]]:
-        """The entries from ``start`` to ``end``, both included; at most ``count`` unless it is 0.
+        """Return (ID, content) for the IDs from ``start`` to ``end``, inclusive. O(log n + k).
 
-        With ``reverse`` from the last one on. O(log n + k).
+        A nonzero ``count`` limits the number of entries. ``reverse`` starts at the highest ID.
         """
         found: list[tuple[int, Fields]] = []
         nodes = self.nodes
@@ -475,17 +481,17 @@ class Stream:
                 break
         return found
 
-    # Reckoning
+    # Counters for consumer group lag and XINFO
 
     def has_deleted_from(self, start: int) -> bool:
-        """Whether XDEL may have left a gap among the entries from an ID on."""
+        """Return whether XDEL may have left a gap among the entries with IDs >= ``start``."""
         deleted_id = self.max_deleted_id
         if not self.length or not deleted_id or deleted_id < self.first_id:
             return False
         return start <= deleted_id
 
     def entries_before(self, entry_id: int) -> int | None:
-        """How many entries had been added with that one, None where that is unknown."""
+        """Return how many entries were ever added up to and including this ID; None if unknown."""
         if not self.entries_added:
             return 0
         if not self.length and entry_id <= self.last_id:
@@ -501,21 +507,21 @@ class Stream:
         return None
 
     def radix_nodes(self) -> int:
-        """How many nodes Redis' radix tree would have, estimated from a sample. O(sample)."""
+        """Estimate from a sample how many nodes Redis' radix tree would have. O(sample)."""
         sample = self.nodes[:_SAMPLE]
         keys = [node.first_id.to_bytes(_KEY_BYTES, "big") for node in sample]
         return _radix_tree_size(keys) * len(self.nodes) // len(keys) if keys else 1
 
-    # What other parts of the server ask of a value
+    # Interface common to all value types
 
     def digest_parts(self) -> Iterable[bytes]:
-        """What DEBUG DIGEST chains: of each entry its ID, fields and values."""
+        """Yield the input for DEBUG DIGEST: the ID, fields and values of each entry."""
         for entry_id, content in self:
             yield format_id(entry_id).replace(b"-", b".")
             yield from content
 
     def _check(self) -> None:
-        """Asserts the invariants that every method keeps."""
+        """Assert every invariant."""
         previous = -1
         for node in self.nodes:
             assert previous < node.first_id
@@ -532,10 +538,10 @@ class Stream:
 
 
 def _radix_tree_size(keys: Sequence[bytes], depth: int = 0) -> int:
-    """The nodes of the radix tree of sorted keys that agree in their first ``depth`` bytes.
+    """Return the node count of a radix tree of sorted keys that share their first ``depth`` bytes.
 
-    A node for what they have in common next, one where they part, and those below it. A key
-    by itself has a node for the rest of it and a leaf.
+    The tree has a node for any further common prefix, a node where the keys diverge, and the
+    subtrees below it. A single key has a node for its remaining bytes and a leaf.
     """
     shared = depth
     while shared < _KEY_BYTES and keys[0][shared] == keys[-1][shared]:

@@ -1,12 +1,12 @@
-"""What byte strings take in CPython's memory.
+"""The memory footprint (*weight*) of byte strings in CPython.
 
-A ``bytes`` object has 33 bytes beside its content, and the allocator deals in units of 16, so
-one of n bytes takes n + 33 rounded up to them. Those of no or one byte exist once in a process
-and weigh nothing.
+A ``bytes`` object has 33 bytes of overhead and the allocator works in units of 16, so a string of n
+bytes uses n + 33 rounded up to a multiple of 16. Strings of length 0 or 1 are shared within the
+process and count as 0.
 
-Collections keep the sum of their elements' weights in ``payload`` while somebody wants it
-(``pyredis.memory.ledger``): None until it is first counted, then kept in step by every method that
-adds or removes. While it is None that costs a comparison.
+Collections track the total weight of their elements in ``payload`` for ``pyredis.memory.ledger``.
+It is None until first computed; from then on every method that adds or removes elements updates it.
+While it is None, the only cost is one comparison.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from typing import Final
 
 UNIT_BYTES: Final = 16
 OBJECT_BYTES: Final = 56
-"""What a byte string in a list takes beside its content, at most."""
-_REQUEST_BYTES: Final = 160  # an empty list, a pair with it, a place in a queue
+"""The maximum overhead of a byte string stored in a list, in bytes."""
+_REQUEST_BYTES: Final = 160  # an empty list, a 2-tuple that holds it, and a queue slot
 
 
 def weight(data: bytes) -> int:
-    """What a byte string takes."""
+    """Return the memory used by a byte string, in bytes."""
     size = len(data)
     return size + 48 & -16 if size > 1 else 0
 
 
 def weights(items: Iterable[bytes]) -> int:
-    """What all of them take together. O(n)."""
+    """Return the total memory used by the byte strings, in bytes. O(n)."""
     return sum([size + 48 & -16 for size in map(len, items) if size > 1])
 
 
 def request_weight(argv: Sequence[bytes]) -> int:
-    """What a request takes that is kept for later. O(arguments)."""
+    """Return the memory used by a queued command, in bytes. O(arguments)."""
     return _REQUEST_BYTES + 8 * len(argv) + weights(argv)

@@ -1,18 +1,18 @@
-"""XXH3: the 64-bit hash of Yann Collet's xxHash family that DIGEST shows, with seed 0.
+"""XXH3 with seed 0: the 64-bit hash from Yann Collet's xxHash family that DIGEST returns.
 
-Short inputs (up to 240 bytes) are mixed in 16-byte pieces, by one of four recipes. Longer ones
-run through eight *accumulators* of 64 bits. A *stripe* is 64 bytes, a lane of 8 bytes for each
-accumulator; lanes are mixed with a *secret*, 192 bytes that are part of the algorithm, of which
-each stripe uses a window 8 bytes further on. After 16 stripes (a *block*) the accumulators are
-scrambled, and at the end merged into one number.
+Short inputs (up to 240 bytes) are mixed by dedicated routines, chosen by length. Longer inputs pass
+through eight 64-bit *accumulators*. A *stripe* is 64 bytes of input, one 8-byte lane per
+accumulator. Lanes are mixed with the *secret*, a 192-byte constant; each stripe uses a window of it
+that starts 8 bytes after the previous one. The accumulators are scrambled after every 16 stripes (a
+*block*), and finally merged into one number.
 
-What happens to an accumulator within a block is addition only: for each stripe its neighbour's
-lane, and the product of the two halves of (lane xor secret). So a block can be done sum by sum
-instead of stripe by stripe, and that is what makes it fast enough in Python: the xor for the
-whole block is one operation on large integers, a sum of products is one `sum(map(mul, ...))`,
-and only one reduction to 64 bits is left for each accumulator. About 20 us a KiB.
+Within a block, accumulators are only added to: each stripe contributes the neighbouring lane and
+the product of the two halves of (lane xor secret). A block can therefore be processed accumulator
+by accumulator instead of stripe by stripe, which makes it fast enough in Python. The xor of the
+whole block is one big-integer operation, a sum of products is one `sum(map(mul, ...))`, and each
+accumulator is reduced to 64 bits only once. This takes about 20 us per KiB.
 
-Source: the xxHash specification, XXH3 chapter. Nothing is left out but seeds and own secrets.
+Source: the XXH3 chapter of the xxHash specification. Only seeds and custom secrets are omitted.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def _read(data: bytes | bytearray, at: int, size: int = 8) -> int:
 
 
 def _windows(first: int, count: int) -> int:
-    """The secret's windows for so many stripes, one behind the other, as a number."""
+    """Return the secret's windows for `count` stripes, concatenated into one integer."""
     windows = (_SECRET[at : at + _STRIPE_BYTES] for at in range(first, first + 8 * count, 8))
     return int.from_bytes(b"".join(windows), "little")
 
@@ -72,7 +72,7 @@ _HALVES: Final = tuple(Struct(f"<{16 * count}I") for count in range(_STRIPES + 1
 
 
 def xxh3_64(data: bytes | bytearray) -> int:
-    """The hash of the data, 0 to 2**64 - 1. O(n)."""
+    """Return the XXH3 hash of the data, in the range 0 to 2**64 - 1. O(n)."""
     size = len(data)
     if size > 240:
         return _long(data)
@@ -98,7 +98,7 @@ def xxh3_64(data: bytes | bytearray) -> int:
 
 
 def _fold(a: int, b: int) -> int:
-    """The halves of a product of 128 bits, put together."""
+    """Multiply two 64-bit numbers and return the xor of the two halves of the product."""
     product = a * b
     return (product & _MASK) ^ (product >> 64)
 
@@ -111,7 +111,7 @@ def _avalanche(value: int) -> int:
 
 
 def _old_avalanche(value: int) -> int:
-    """XXH64's."""
+    """Apply the final bit mixing (avalanche) of XXH64."""
     value ^= value >> 33
     value = value * _PRIME64_2 & _MASK
     value ^= value >> 29
@@ -128,7 +128,7 @@ def _strong_avalanche(value: int, size: int) -> int:
 
 
 def _mix(data: bytes | bytearray, at: int, secret_at: int) -> int:
-    """16 bytes with 16 of the secret."""
+    """Mix 16 bytes of input with 16 bytes of the secret."""
     return _fold(
         _read(data, at) ^ _read(_SECRET, secret_at),
         _read(data, at + 8) ^ _read(_SECRET, secret_at + 8),
@@ -136,7 +136,7 @@ def _mix(data: bytes | bytearray, at: int, secret_at: int) -> int:
 
 
 def _of_17_to_128(data: bytes | bytearray) -> int:
-    """Pieces from both ends, towards the middle."""
+    """Hash 17 to 128 bytes by mixing 16-byte pieces from both ends towards the middle."""
     size = len(data)
     total = size * _PRIME64_1
     for pair in range((size - 1) // 32 + 1):
@@ -182,7 +182,7 @@ def _long(data: bytes | bytearray) -> int:
 
 
 def _add(sums: list[int], stripes: bytes | bytearray, count: int, windows: int) -> None:
-    """Add so many stripes to the accumulators, which may outgrow their 64 bits."""
+    """Add `count` stripes to the accumulators, without reducing them to 64 bits."""
     lanes = _LANES[count].unpack(stripes)
     keys = int.from_bytes(stripes, "little") ^ windows
     halves = _HALVES[count].unpack(keys.to_bytes(len(stripes), "little"))

@@ -1,29 +1,29 @@
-"""Sorted set: members with a score each, ordered by (score, member).
+"""The sorted set type: members with a score each, ordered by (score, member).
 
-Redis pairs a hash table with a skip list whose links count what they jump over (Pugh, with the
-widths for ranks). Python code that hops from node to node is slow, while `bisect` and moving a
-block of pointers run in C, so here
+Redis pairs a hash table with a skip list (Pugh) whose links store their span, for computing ranks.
+Following links node by node is slow in Python, whereas `bisect` and moving a block of pointers run
+in C, so this module uses:
 
     scores  dict, member -> score                        ZSCORE, membership
     order   sorted entries (score, member)               ranks, ranges, both ends
 
-`order` is one plain list of tuples up to LIST_MAX entries, which is smaller for few entries and
-needs no search for a block. Beyond that it is `Blocks` (blocks.py), for good. Comparing tuples
-orders by score and then by the bytes of the member, as Redis does.
+Up to LIST_MAX entries, `order` is a plain list of tuples, which is smaller and needs no block
+lookup. Beyond that it is permanently converted to `Blocks` (blocks.py). Tuples compare by score and
+then by the bytes of the member, which is Redis' order.
 
-Below, "O(log n)" counts comparisons; on top comes one move of a few hundred pointers.
+"O(log n)" below counts comparisons; a write also moves a few hundred pointers.
 
-Words: an entry is (score, member); a rank counts entries from the lowest, 0 first; rank intervals
-are half-open and lie within 0 .. len. A score is never NaN (the caller refuses it), may be
-infinite, and 0.0 == -0.0. A small set forgets the sign of zero, because a listpack stores
-integral scores as integers; a large one replies "-0", as Redis does.
+An entry is (score, member). A rank is a zero-based index from the lowest entry. Rank intervals are
+half-open and lie within 0 .. len. A score is never NaN (the caller rejects it) but may be infinite,
+and 0.0 == -0.0. As in Redis, a small set drops the sign of zero, because a listpack stores integral
+scores as integers, while a large set replies "-0".
 
-Memory with 100 000 members of 12 bytes: 139 bytes an entry, of which 45 are the member, 24 the
-score, 52 the slot in `scores` (30 to 60 as the dict fills and grows) and 18 the place in `order`.
-A KeyIndex adds 8.
+With 100 000 members of 12 bytes, an entry uses 139 bytes: 45 for the member, 24 for the score, 52
+for the slot in `scores` (30 to 60, depending on the dict's load) and 18 in `order`. A KeyIndex adds
+8.
 
-`skiplist` is the ratchet behind OBJECT ENCODING: set for ever when the set outgrows what Redis
-keeps in a listpack. It is a compatibility label, except for ZSCAN and the sign of zero.
+The `skiplist` flag determines what OBJECT ENCODING reports. It is set permanently once the set
+exceeds the listpack limits. Its only other effects are on ZSCAN and the sign of zero.
 """
 
 from __future__ import annotations
@@ -41,17 +41,17 @@ from pyredis.types.blocks import Blocks, Entry
 from pyredis.types.index import KeyIndex
 from pyredis.types.weight import weight, weights
 
-# What `ZSet.add` did; SAME alone is false.
+# Results of `ZSet.add`. Only SAME is falsy.
 SAME: Final = 0
 MOVED: Final = 1
 NEW: Final = 2
 
-LIST_MAX: Final = 1024  # measured: from about here on a plain list is no faster
-_FEW: Final = 4  # up to so many pops one by one beat cutting out a slice
+LIST_MAX: Final = 1024  # measured: above this size a plain list is no faster than Blocks
+_FEW: Final = 4  # up to this many, single pops are faster than deleting a slice
 
 
 class LexBound(NamedTuple):
-    """One end of a range of members: a member, or (edge = -1, +1) the end of the whole order."""
+    """One end of a lexicographic range: a member, or `-` / `+` if `edge` is -1 / +1."""
 
     member: bytes
     exclusive: bool
@@ -63,7 +63,7 @@ LEX_MAX: Final = LexBound(b"", False, +1)
 
 
 def parse_lex_bound(text: bytes) -> LexBound:
-    """Returns the bound spelled as -, +, [member or (member; raises ValueError for the rest."""
+    """Parse a lexicographic bound: -, +, [member or (member. Raise ValueError otherwise."""
     first = text[:1]
     if first == b"[" or first == b"(":
         return LexBound(text[1:], first == b"(")
@@ -75,16 +75,16 @@ def parse_lex_bound(text: bytes) -> LexBound:
 
 
 def parse_score_bound(text: bytes) -> tuple[float, bool]:
-    """Returns (score, exclusive) of a bound like 1.5, (1.5 or +inf; raises ValueError."""
+    """Parse a bound such as 1.5, (1.5 or +inf into (score, exclusive), or raise ValueError."""
     if text[:1] == b"(":
         return parse_range_double(text[1:]), True
     return parse_range_double(text), False
 
 
 def in_order(scores: Iterable[float], members: Iterable[bytes]) -> tuple[list[float], list[bytes]]:
-    """Returns scores and their members, both in the order of the entries. O(n log n).
+    """Return the scores and the members as parallel lists sorted by (score, member). O(n log n).
 
-    Floats alone are sorted much faster than tuples, so equal scores are settled afterwards.
+    Floats sort much faster than tuples, so ties are resolved in a second pass.
     """
     numbers, names = list(scores), list(members)
     places = sorted(range(len(numbers)), key=numbers.__getitem__)
@@ -94,24 +94,24 @@ def in_order(scores: Iterable[float], members: Iterable[bytes]) -> tuple[list[fl
         if start >= stop:
             stop = bisect_right(rising, rising[start], start)
             places[start:stop] = sorted(places[start:stop], key=names.__getitem__)
-            if rising[start] == 0.0:  # equal, but each has its sign
+            if rising[start] == 0.0:  # 0.0 and -0.0 are equal, but each must keep its sign
                 rising[start:stop] = [numbers[place] for place in places[start:stop]]
     return rising, [names[place] for place in places]
 
 
 class ZSet:
-    """A sorted set. Read `scores` freely; write through the methods only."""
+    """A sorted set. Read `scores` directly, but modify it only through the methods."""
 
     __slots__ = ("index", "order", "payload", "scores", "skiplist")
 
     type_name: ClassVar[bytes] = b"zset"
 
     def __init__(self) -> None:
-        """Makes an empty set."""
+        """Create an empty set."""
         self.scores: dict[bytes, float] = {}
         self.order: list[Entry] | Blocks = []
         self.skiplist = False
-        self.payload: int | None = None  # see weight.py
+        self.payload: int | None = None  # bytes used by the elements; see weight.py
         self.index: KeyIndex | None = None  # built by the first ZSCAN of a large set
 
     @classmethod
@@ -121,9 +121,9 @@ class ZSet:
         max_entries: int,
         max_value: int,
     ) -> ZSet:
-        """Returns a set of these members, encoded by the given limits; the last score counts.
+        """Return a set of these (member, score) pairs, encoded according to the listpack limits.
 
-        O(n log n), less when the pairs come in order.
+        If a member repeats, its last score wins. O(n log n), less if the pairs are sorted.
         """
         scores = dict(pairs)
         skiplist = len(scores) > max_entries or max(map(len, scores), default=0) > max_value
@@ -134,7 +134,7 @@ class ZSet:
 
     @classmethod
     def taking(cls, scores: dict[bytes, float], skiplist: bool) -> ZSet:
-        """Returns a set that takes over this dict, encoded as said. O(n log n)."""
+        """Return a set with the given encoding that takes ownership of `scores`. O(n log n)."""
         zset = cls()
         zset.scores = scores
         zset.skiplist = skiplist
@@ -145,7 +145,7 @@ class ZSet:
         return zset
 
     def copy(self) -> ZSet:
-        """Returns an independent set with the same entries and encoding. O(n)."""
+        """Return an independent set with the same entries and encoding. O(n)."""
         twin = ZSet()
         twin.scores = self.scores.copy()
         twin.order = self.order.copy()
@@ -153,13 +153,14 @@ class ZSet:
         return twin
 
     def encoding(self, limits: object) -> bytes:
-        """Returns the name that OBJECT ENCODING replies; the limits have had their say before."""
+        """Return the encoding name reported by OBJECT ENCODING. `limits` is unused."""
         return b"skiplist" if self.skiplist else b"listpack"
 
     def outgrow(self, member: bytes, max_entries: int, max_value: int) -> None:
-        """Sets `skiplist` if adding this new member breaks a limit. O(1).
+        """Switch to the skiplist encoding if adding this new member would exceed a limit. O(1).
 
-        To be called before `add`, as Redis converts first; needless once `skiplist` is set.
+        Call this before `add`, because Redis converts first. It is unnecessary once `skiplist` is
+        set.
         """
         if len(self.scores) >= max_entries or len(member) > max_value:
             self.skiplist = True
@@ -167,7 +168,7 @@ class ZSet:
     # Writing
 
     def add(self, member: bytes, score: float) -> int:
-        """Sets a member's score; returns NEW, MOVED (it had another score) or SAME. O(log n)."""
+        """Set a member's score; return NEW, MOVED (it had another score) or SAME. O(log n)."""
         if not self.skiplist:
             score += 0.0  # turns -0.0 into 0.0
         scores, order = self.scores, self.order
@@ -200,7 +201,7 @@ class ZSet:
         return MOVED
 
     def remove(self, member: bytes) -> bool:
-        """Removes a member; returns whether it was there. O(log n)."""
+        """Remove a member; return whether it was there. O(log n)."""
         score = self.scores.pop(member, None)
         if score is None:
             return False
@@ -216,7 +217,7 @@ class ZSet:
         return True
 
     def pop(self, highest: bool) -> Entry:
-        """Removes and returns the lowest or highest entry; the set must not be empty. O(log n)."""
+        """Remove and return the lowest or highest entry; the set must not be empty. O(log n)."""
         order = self.order
         if isinstance(order, list):
             member = order.pop(-1 if highest else 0)[1]
@@ -229,7 +230,7 @@ class ZSet:
         return self.scores.pop(member), member
 
     def pop_many(self, highest: bool, count: int) -> list[Entry]:
-        """Removes and returns up to `count` entries of one end, the outermost first. O(count)."""
+        """Remove and return up to `count` entries from one end, outermost first. O(count)."""
         length = len(self.scores)
         count = min(count, length)
         if count <= _FEW:
@@ -239,7 +240,7 @@ class ZSet:
         return self.remove_rank_range(0, count)
 
     def remove_rank_range(self, start: int, stop: int) -> list[Entry]:
-        """Removes and returns the k entries of a rank interval, lowest first. O(log n + k)."""
+        """Remove and return the k entries of a rank interval, lowest first. O(log n + k)."""
         if start >= stop:
             return []
         members = self.members_by_rank(start, stop)
@@ -256,41 +257,42 @@ class ZSet:
         return [(scores.pop(member), member) for member in members]
 
     def elements_bytes(self) -> int:
-        """Counts what ``payload`` keeps: the weights of the members. O(n)."""
+        """Compute ``payload``: the memory used by the members, in bytes. O(n)."""
         return weights(self.scores)
 
     # Reading
 
     def __len__(self) -> int:
-        """Returns the number of members. O(1)."""
+        """Return the number of members. O(1)."""
         return len(self.scores)
 
     def __iter__(self) -> Iterator[Entry]:
-        """Yields the entries in order; the set must not change meanwhile."""
+        """Iterate over the entries in order. The set must not be modified during iteration."""
         return iter(self.order)
 
     def rank(self, member: bytes) -> int | None:
-        """Returns how many entries come before this member's, None for a stranger. O(log n)."""
+        """Return the zero-based rank of a member, or None if it is not in the set. O(log n)."""
         score = self.scores.get(member)
         return None if score is None else self._place(score, member)
 
     def range_by_rank(self, start: int, stop: int) -> list[Entry]:
-        """Returns the k entries of a rank interval. O(log n + k)."""
+        """Return the k entries of a rank interval. O(log n + k)."""
         order = self.order
         return order[start:stop] if isinstance(order, list) else order.entries(start, stop)
 
     def members_by_rank(self, start: int, stop: int) -> list[bytes]:
-        """Returns the k members of a rank interval. O(log n + k)."""
+        """Return the k members of a rank interval. O(log n + k)."""
         order = self.order
         if isinstance(order, list):
             return [member for _, member in order[start:stop]]
         return order.members_between(start, stop)
 
     def score_bounds(self, low: float, lowex: bool, high: float, highex: bool) -> tuple[int, int]:
-        """Returns the rank interval of the scores between two bounds. O(log n).
+        """Return the rank interval of the scores between two bounds. O(log n).
 
-        An exclusive low bound is the next double, inclusive; so is an inclusive high bound,
-        exclusive. No entry of a score is less than that with the empty member.
+        `lowex` and `highex` make the bounds exclusive. To get a half-open interval, an exclusive
+        low bound and an inclusive high bound are replaced by the next larger double. The search
+        uses the empty member, which sorts first among equal scores.
         """
         if lowex and low == inf:
             start = len(self.scores)
@@ -303,17 +305,17 @@ class ZSet:
         return start, max(start, stop)
 
     def lex_bounds(self, low: LexBound, high: LexBound) -> tuple[int, int]:
-        """Returns the rank interval of the members between two bounds. O(log n).
+        """Return the rank interval of the members between two lexicographic bounds. O(log n).
 
-        All scores should be equal. With different scores, members that happen to be in order
-        are found as well, and otherwise the result is some interval, as in Redis. A member with
-        a zero byte behind it is the next possible one, which settles exclusion.
+        All scores should be equal. Otherwise the result is correct if the members happen to be in
+        lexicographic order, and unspecified if not, as in Redis. To exclude a member, the search
+        uses its immediate successor: the member followed by a zero byte.
         """
         start = self._lex_place(low, low.exclusive)
         return start, max(start, self._lex_place(high, not high.exclusive))
 
     def _lex_place(self, bound: LexBound, after: bool) -> int:
-        """Returns how many entries lie before the bound, its own member counted if `after`."""
+        """Return the number of entries before the bound, including its member if `after`."""
         order = self.order
         if bound.edge or not self.scores:
             return len(order) if bound.edge > 0 else 0
@@ -324,24 +326,24 @@ class ZSet:
         return bisect_left(order, member, key=itemgetter(1))
 
     def _place(self, score: float, member: bytes) -> int:
-        """Returns the number of entries less than this one."""
+        """Return the number of entries less than this one."""
         order = self.order
         if isinstance(order, list):
             return bisect_left(order, (score, member))
         return order.rank(score, member)
 
     def sample(self, rng: Random) -> Entry:
-        """Returns an entry, each equally likely; the set must not be empty. O(log n)."""
+        """Return a uniformly random entry. The set must not be empty. O(log n)."""
         return self.order[int(rng.random() * len(self.scores))]
 
     def sample_many(self, rng: Random, count: int) -> list[Entry]:
-        """Returns `count` independent samples, repeats included. O(count log n)."""
+        """Return `count` random entries, sampled with replacement. O(count log n)."""
         order, random = self.order, rng.random
         length = len(order)
         return [order[int(random() * length)] for _ in range(count)] if length else []
 
     def sample_distinct(self, rng: Random, count: int) -> list[Entry]:
-        """Returns `count` different entries in random order, or all of them when there are fewer.
+        """Return `count` different entries in random order, or all of them when there are fewer.
 
         O(count log n); O(n) when count is large.
         """
@@ -354,10 +356,11 @@ class ZSet:
         return [order[rank] for rank in rng.sample(range(length), count)]
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[Entry]]:
-        """Returns the next cursor (0: done) and a page of entries; `count` >= 1.
+        """Return the next cursor (0 at the end) and a page of entries. `count` must be at least 1.
 
-        A small set comes whole and in order, whatever the cursor. A large one goes through a
-        KeyIndex, with its guarantee; the first call builds it in O(n), then O(count).
+        A small set is returned whole and in order, regardless of the cursor. A large one uses
+        `KeyIndex.scan`, which provides the SCAN guarantees. The first call builds the index in
+        O(n); later calls are O(count).
         """
         if not self.skiplist:
             return 0, list(self.order)
@@ -368,7 +371,7 @@ class ZSet:
         return cursor, [(scores[member], member) for member in members]
 
     def _check(self) -> None:
-        """Asserts every invariant."""
+        """Assert every invariant."""
         order = list(self.order)
         assert order == sorted(order), "entries are out of order"
         assert len(order) == len(self.scores)

@@ -1,7 +1,7 @@
--- The `bit` library: bitwise operations on 32 bits, as BitOp has them.
+-- The `bit` library: 32-bit bitwise operations, compatible with Lua BitOp.
 --
--- Lua 5.1 has no bitwise operators, and doing them with arithmetic costs more than asking
--- Python. What is a number Lua decides: Python gets numbers only, one or two of them.
+-- Lua 5.1 has no bitwise operators, and emulating them with arithmetic is slower than calling
+-- Python. The arguments are validated here, so Python receives only one or two numbers.
 
 local box = ...
 local host, bad_argument = box.host, box.bad_argument

@@ -1,7 +1,7 @@
--- Puts a Lua state together. Runs once, with everything of Lua still in reach.
+-- Sets up a Lua state. Runs once, while the full Lua standard library is still accessible.
 --
--- Returns what the server calls: compile a text, run a script, load a library, run one of
--- its functions.
+-- Returns the server's four entry points: compile source, run a script, run a library function,
+-- and load a library.
 
 local sources, callables, hook_interval, memory_limit_kb, deprecated_api, for_functions = ...
 

@@ -1,14 +1,14 @@
--- The `cjson` library: JSON from and to Lua values, as lua-cjson 2.1 does it.
+-- The `cjson` library: JSON encoding and decoding, compatible with lua-cjson 2.1.
 --
--- Theory. In Lua 5.1 the fast things are those done by one C call: string.find with a
--- pattern to skip to the end of a string, table.concat to join pieces (it prints numbers
--- with 14 digits, which is the library's default too), gsub with a table to escape. Both
--- directions are recursive descents around these. What an error message needs (the name of
--- the token met instead) is found out only once there is an error.
+-- In Lua 5.1, work is fast when a single C call does it: string.find with a pattern skips to the
+-- end of a string, table.concat joins pieces (it prints numbers with 14 digits, which is also the
+-- library's default), and gsub with a table escapes characters. The encoder and decoder are
+-- recursive descents built on these. Details for an error message, such as the name of the
+-- unexpected token, are computed only after an error has occurred.
 --
--- Null is `cjson.null`. A table is an array when all its keys are positive integers; `{}` is
--- an object. Settings belong to an instance (`cjson.new`), and outlive the script that made
--- them, as they do in Redis.
+-- Null is `cjson.null`. A table is an array if all its keys are positive integers; `{}` is an
+-- object. Settings belong to an instance (`cjson.new`) and, as in Redis, outlive the script that
+-- changed them.
 
 local box = ...
 local null, fail = box.null, box.fail
@@ -32,14 +32,14 @@ local unescapes = {
   [116] = "\t",
 }
 
--- Whatever the settings say: there Redis is out of stack.
+-- Hard limits regardless of the settings: at these depths Redis runs out of Lua stack.
 local ENCODE_DEPTH_MAX, DECODE_DEPTH_MAX = 7997, 7998
 
 local PLAIN_KEY = '^"([^"\\%z]*)"[ \t\n\r]*:[ \t\n\r]*()'
 local PLAIN_STRING = '^"([^"\\%z]*)"()'
 
--- Marks tables that came from arrays, when that is asked for. Scripts can get it, and give it
--- to tables of theirs; they must not be able to change it, for all scripts have the same one.
+-- Optionally marks tables decoded from arrays. Scripts can obtain it and set it on their own
+-- tables, but must not be able to modify it, because all scripts share it.
 local array_mt = box.protect({})
 
 -- Decoding of \u escapes
@@ -54,7 +54,7 @@ local function utf8(code)
     0x80 + floor(code / 64) % 64, 0x80 + code % 64)
 end
 
--- The text of the \u escape at a backslash and where it ends, nil when it is not one.
+-- Decode the \u escape at a backslash. Return its text and its end, or nil if it is invalid.
 local function unicode(text, at)
   local digits = match(text, "^u(%x%x%x%x)", at + 1)
   if not digits then return nil end
@@ -73,7 +73,7 @@ local function new()
     decode_depth = 1000, precision = 14, keep_buffer = true, encode_invalid = false,
     decode_invalid = true, decode_array_mt = false,
   }
-  local number_format = nil  -- set when it is not what concat does
+  local number_format = nil  -- set only if it differs from concat's format
 
   -- Encoding
 
@@ -90,11 +90,11 @@ local function new()
       end
       return value ~= value and "nan" or value > 0 and "inf" or "-inf"
     end
-    -- concat could do the latter, but a million of them at a stretch.
+    -- concat could convert numbers too, but would do a million without being interruptible.
     return number_format and format(number_format, value) or tostring(value)
   end
 
-  -- The length of an array, nil for an object.
+  -- Return the length of an array, or nil if the table is an object.
   local function array_length(value)
     local max, items = 0, 0
     for key in next, value do
@@ -183,9 +183,9 @@ local function new()
     return concat(out)
   end
 
-  -- Decoding. All these functions take the text that is being read, and a place in it.
+  -- Decoding. All these functions take the input text and a position in it.
 
-  -- Where a string starting at a quote ends, or what is wrong with it and where.
+  -- Return the end of the string that starts at a quote, or an error and its position.
   local function string_problem(text, at)
     at = at + 1
     while true do
@@ -220,8 +220,8 @@ local function new()
     return tonumber(sub(text, at, last)), last
   end
 
-  -- The number at a place and where it ends, nil when there is none. Like strtod it takes the
-  -- longest beginning that is a number.
+  -- Return the number at a position and its end, or nil if there is none. Like strtod, parse the
+  -- longest prefix that is a number.
   local function number_at(text, at)
     local digits, after = match(text, "^(%-?%d+)()", at)
     if digits then
@@ -253,7 +253,7 @@ local function new()
     [93] = "T_ARR_END", [123] = "T_OBJ_BEGIN", [125] = "T_OBJ_END",
   }
 
-  -- The token at a place, for an error message, and where the message should point.
+  -- Return the token at a position, for an error message, and the position to report.
   local function met(text, at)
     local b = byte(text, at)
     if not b then return "T_END", at end
@@ -301,7 +301,7 @@ local function new()
     end
   end
 
-  -- The byte after blanks, and where it is.
+  -- Return the first byte after whitespace, and its position.
   local function skip(text, at)
     local b = byte(text, at)
     if b == 32 or b == 10 or b == 13 or b == 9 then
@@ -311,7 +311,7 @@ local function new()
     return b, at
   end
 
-  -- A key with escapes, or an error; and where its value begins.
+  -- Parse a key that has escapes, or raise an error. Return it and the position of its value.
   local function key_at(text, b, at)
     if b ~= 34 then expected(text, "object key string", at) end
     local start, key = at, nil
@@ -325,7 +325,7 @@ local function new()
 
   local array_at, object_at
 
-  -- The value at a place and where the text goes on after it.
+  -- Parse the value at a position. Return it and the position after it.
   local function value_at(text, b, at, depth)
     if b == 34 then
       local value, after = string_at(text, at)
@@ -414,7 +414,7 @@ local function new()
     return value
   end
 
-  -- Settings: each function sets what it is given and returns what holds.
+  -- Settings: each function applies its arguments, if any, and returns the current values.
 
   local function complain(at, name, problem)
     fail("bad argument #" .. at .. " to '" .. name .. "' (" .. problem .. ")")
@@ -434,7 +434,7 @@ local function new()
     return whole
   end
 
-  -- A boolean, or one of a few words; the word `truth` means true.
+  -- Parse a setting that is a boolean or one of `words`. The word `truth` means true.
   local function choice(at, name, value, words, truth)
     if type(value) == "boolean" then return value and truth or "off" end
     if type(value) ~= "string" then

@@ -1,11 +1,11 @@
--- The `cmsgpack` library: MessagePack from and to Lua values, as lua-cmsgpack 0.4.0 does it.
+-- The `cmsgpack` library: MessagePack encoding and decoding, compatible with lua-cmsgpack 0.4.0.
 --
--- A table whose keys are exactly 1 to n is an array, any other a map; tables nested deeper
--- than 16 become nil, and so does what MessagePack has no type for. A whole number is an
--- integer of the shortest form, another one a float if a float can hold it. Of the newer
--- types (bin, ext) the library knows nothing.
+-- A table whose keys are exactly 1 to n is an array; any other is a map. Tables nested deeper
+-- than 16, and values without a MessagePack type, become nil. A whole number uses the shortest
+-- integer format; any other number uses float32 if that is lossless. The newer types (bin, ext)
+-- are not supported.
 --
--- Source: github.com/msgpack/msgpack, spec.md. Floats are taken apart by Python.
+-- Source: github.com/msgpack/msgpack, spec.md. Floats are packed and unpacked by Python.
 
 local box = ...
 local host, fail, bad_argument = box.host, box.fail, box.bad_argument
@@ -45,7 +45,7 @@ local function packed_integer(n)
   return eight(0xd3, n)
 end
 
--- The head of something that has a length: short form, then 8 (0 for none), 16, 32 bits.
+-- Return the header for length n: the short form, or 8 (if h8 is given), 16 or 32 bits.
 local function head(n, short, short_max, h8, h16, h32)
   if n <= short_max then return char(short + n) end
   if h8 and n < 256 then return char(h8, n) end
@@ -53,7 +53,7 @@ local function head(n, short, short_max, h8, h16, h32)
   return four(h32, n)
 end
 
--- How many elements an array has, nil for what is no array.
+-- Return the number of elements of an array, or nil if the table is not an array.
 local function array_size(t)
   local max, items = 0, 0
   for key in next, t do
@@ -106,7 +106,8 @@ local function pack(...)
   return concat(out)
 end
 
--- Unpacking: each function gets the text and a place, and returns a value and the next place.
+-- Unpacking: each function takes the text and a position, and returns a value and the next
+-- position.
 
 local function missing() fail("Missing bytes in input.") end
 
@@ -129,9 +130,9 @@ end
 
 local unpack_value
 
--- So deep may arrays and maps nest: there Redis is out of stack.
+-- The maximum nesting of arrays and maps: at this depth Redis runs out of Lua stack.
 local DEPTH_MAX = 3999
-local depth = 0  -- of what is being read
+local depth = 0  -- current nesting depth while unpacking
 
 local function descend(where)
   depth = depth + 1
@@ -225,12 +226,12 @@ function unpack_value(text, at)
   return read(text, at)
 end
 
--- Up to `limit` values (0 for all) from an offset; `place` says whether the next offset, or -1
--- at the end, is to come first.
+-- Unpack up to `limit` values (0 for all) from an offset. If `place` is set, the first result is
+-- the next offset, or -1 at the end.
 local function unpack_some(text, limit, offset, place)
   local size = #text
   if limit < 0 or offset < 0 then
-    -- The message names the length in the limit's stead, as the original's does.
+    -- The message shows the length instead of the limit, as lua-cmsgpack does.
     fail("Invalid request to unpack with offset of " .. offset .. " and limit of " .. size .. ".")
   elseif offset > size then
     fail("Start offset " .. offset .. " greater than input length " .. size .. ".")
@@ -253,7 +254,7 @@ local function number_argument(at, name, count, value)
     error("bad argument #" .. at .. " to '" .. name .. "' (number expected, got "
       .. (count < at and "no value" or type(value)) .. ")", 3)
   end
-  return number == number and floor(number) or -2147483648  -- what C makes of NaN
+  return number == number and floor(number) or -2147483648  -- the result of C's cast of NaN
 end
 
 return {

@@ -1,8 +1,8 @@
 -- Loading of function libraries.
 --
--- A library's text runs once, and may do nothing then but register functions and write to
--- the log: its globals are only these. Each function is handed to the server with what was
--- said about it; the server keeps it and calls it later, when the globals are the usual ones.
+-- A library's code runs once, and at that time may only register functions and write to the log:
+-- no other globals are visible. Each function is passed to the server with its description and
+-- flags. The server stores it and calls it later, with the usual globals.
 
 local box, api = ...
 local host, protect, complain = box.host, box.protect, api.complain

@@ -1,12 +1,12 @@
--- The `redis` table, and the way a script is run.
+-- The `redis` table, and the code that runs a script.
 --
--- A call goes to Python as it is. What comes back is one plain value (a string, an integer,
--- false for null, a table made by Python for a nested reply), or a mark and what it marks: the
--- text of a status or an error, which become tables here, or the elements of a short list.
--- What is large waits in Python until there is room for it.
+-- A call is passed to Python unchanged. The result is either one plain value (a string, an
+-- integer, false for null, or a table that Python built for a nested reply), or a tag followed by
+-- data: the text of a status or error, which becomes a table here, or the elements of a short
+-- list. A large reply is held in Python until Lua has memory for it.
 --
--- A script's result goes the other way as text: what is not a plain value is encoded here
--- into the bytes of the reply, which spares Python a walk through tables that are not its own.
+-- A script's result that is not a plain value is encoded as RESP here, so that Python does not
+-- have to traverse Lua tables.
 
 local box = ...
 local host, shown, globals = box.host, box.shown, box.globals
@@ -20,10 +20,10 @@ local begin, tidy = box.begin, box.tidy
 
 -- Calls
 
-local STATUS, ERROR, LIST, WAITING = 1, 2, 3, 4  -- a fifth mark says that the script is to end
+local STATUS, ERROR, LIST, WAITING = 1, 2, 3, 4  -- a fifth tag terminates the script
 local NO_MEMORY = "ERR not enough memory"
 
--- A reply that waits: so many kilobytes, and how many elements if it is a long plain list.
+-- Fetch a reply held in Python, given its size in kB and, for a long flat list, its length.
 local function fetched(wanted_kb, items)
   if not box.room(wanted_kb) then return nil end
   if items == 0 then return host.take() end
@@ -58,7 +58,7 @@ end
 
 local redis = {}
 
--- The way to Python takes time by the square of the number of arguments, so many go as a table.
+-- A call into Python is quadratic in its number of arguments, so many are passed as a table.
 local MANY = 50
 
 function redis.call(...)
@@ -77,7 +77,7 @@ end
 
 -- The other functions
 
--- An error of the API itself is a table, without a position.
+-- Raise an error of the API itself: a table, without a source position.
 local function complain(text) error({err = text}, 0) end
 
 function redis.log(...)
@@ -110,7 +110,7 @@ function redis.error_reply(...)
     return {err = "ERR wrong number or type of arguments"}
   end
   text = gsub(text, "^%-", "")
-  -- One word is a text without a code.
+  -- A single word is a message without an error code.
   return {err = find(text, " ", 1, true) and text or "ERR " .. text}
 end
 
@@ -148,7 +148,7 @@ redis.LOG_DEBUG, redis.LOG_VERBOSE, redis.LOG_NOTICE, redis.LOG_WARNING = 0, 1, 
 redis.REPL_NONE, redis.REPL_AOF, redis.REPL_SLAVE, redis.REPL_REPLICA, redis.REPL_ALL = 0, 1, 2, 2, 3
 redis.REDIS_VERSION, redis.REDIS_VERSION_NUM = host.version()
 
--- What functions do not have: leftovers of older Redis, and of its debugger.
+-- Available to EVAL but not to functions: remnants of older Redis versions and the debugger.
 local only_eval = {
   breakpoint = function() return false end,
   debug = function() end,
@@ -163,7 +163,7 @@ end
 
 local encode
 
--- Each writes its head last, when it knows the size.
+-- Each encoder writes its header last, once the size is known.
 local function encode_map(out, map, resp3, script3, room)
   local head, size = #out + 1, 0
   out[head] = ""
@@ -199,7 +199,7 @@ end
 
 local function bulk(text) return format("$%d\r\n", #text) .. text .. "\r\n" end
 
--- A table with one of some fields stands for a reply of that type; the order is Redis'.
+-- A table with a special field encodes a reply of that type. Fields are tested in Redis' order.
 local function encode_table(out, value, resp3, script3, room)
   local field = rawget(value, "err")
   if type(field) == "string" then
@@ -269,8 +269,8 @@ function encode(out, value, resp3, script3, room)
   end
 end
 
--- How deep a reply may nest: Redis has stack for so many arrays, and uses thrice as much
--- for a map.
+-- The maximum nesting of a reply. Redis has Lua stack for this many arrays; a map uses three
+-- times as much.
 local ROOM = 7995
 
 local function encoded(value, resp3)
@@ -279,13 +279,13 @@ local function encoded(value, resp3)
   return concat(out)
 end
 
--- Runs
+-- Running a script
 
 local PLAIN, WIRE, REPLIED, FAILED = 0, 1, 2, 3
 local NO_TEXT = "ERR unknown error"
 
--- The message handler: says where, while the stack still stands. A message that names a
--- place inside our own code is made to name the caller's.
+-- The message handler: records the error position before the stack is unwound. A position inside
+-- our own code is replaced by the caller's.
 local function on_error(e)
   local place = box.place()
   e = shown(e)
@@ -310,7 +310,7 @@ local function on_error(e)
   return failure
 end
 
--- What the server gets: a mark and what belongs to it.
+-- Build the result for the server: a tag followed by its data.
 local function finish(resp3, ok, value)
   local kind = type(value)
   if not ok then
@@ -350,7 +350,7 @@ local function released(...)
   return ...
 end
 
--- Keys and arguments come one by one, or wait in Python if they are many.
+-- Keys and arguments are passed individually or, if there are many, fetched from Python.
 local function fetched_arguments(keys_count, args_count)
   local keys = box.gather(keys_count)
   return keys, box.gather(args_count)
@@ -364,7 +364,7 @@ end
 
 local function run_function(callback, resp3, wait, keys_count, ...)
   begin()
-  if box.loading then box.show_globals(nil) end  -- that load was ended before it could do so
+  if box.loading then box.show_globals(nil) end  -- a library load was aborted before restoring them
   local keys, args = (wait and fetched_arguments or split)(keys_count, ...)
   return released(finish(resp3, xpcall(function()
     local value = callback(keys, args)

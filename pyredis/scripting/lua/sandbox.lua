@@ -1,30 +1,29 @@
--- The walls of a Lua state in which scripts of clients run.
+-- The sandbox of a Lua state that runs client scripts.
 --
--- Theory. Plain Lua 5.1 cannot make a table read-only, so what scripts may read but not
--- change (the libraries, their globals) is shown to them through *proxies*: empty tables
--- whose metatable looks the key up in the real one and refuses assignments. The functions
--- that would reach around a metatable (rawset, table.insert, next ...) know the proxies and
--- treat them as if the refusal were built in. The real tables are upvalues of this chunk,
--- which nobody can reach without the debug library.
+-- Lua 5.1 cannot make a table read-only, so whatever scripts may read but not modify (the
+-- libraries and the globals) is exposed through *proxies*: empty tables whose metatable looks
+-- keys up in the real table and rejects assignments. The functions that bypass metatables
+-- (rawset, table.insert, next ...) are wrapped to treat proxies as read-only tables. The real
+-- tables are upvalues of this chunk, which are unreachable without the debug library.
 --
--- Every chunk a client sends gets `env`, the proxy of the real globals, as its environment.
--- The table that Lua itself calls the globals is emptied: the bridge to Python looks names
--- up there (outside any protected call), so it must stay a plain table.
+-- Every client chunk gets `env`, the proxy of the real globals, as its environment. Lua's own
+-- globals table is emptied. It must remain a plain table, because the bridge to Python looks
+-- names up in it outside any protected call.
 --
--- Bytecode is a way out of any sandbox of Lua 5.1, so nothing that a client brings is loaded
--- unless it is text. What is loaded passes through `adapt`: Python takes the chunk's own dump
--- and changes a few instructions. `bytecode.py` says which, and why.
+-- Crafted bytecode can escape any Lua 5.1 sandbox, so clients may load only source text. Compiled
+-- chunks pass through `adapt`, in which Python rewrites a few instructions of the chunk's dump;
+-- see `bytecode.py`.
 --
--- Lua 5.1.5 can be made to write where it must not, or to use up the stack of the process.
--- Where that is so, a function of ours looks at the arguments first: unpack, the functions
--- that take patterns, string.rep, table.insert.
+-- Some functions of Lua 5.1.5 can be made to write out of bounds or overflow the C stack. These
+-- are wrapped to validate their arguments first: unpack, the pattern matching functions,
+-- string.rep and table.insert.
 --
--- Memory. When it is short Lua raises an error, which ends whatever runs. It must not end a
--- function of Python halfway, so Python is called only while there is a reserve (`room`).
+-- Memory. When it runs out, Lua raises an error that aborts whatever is running. It must not
+-- abort a Python function midway, so Python is called only while a reserve is free (`room`).
 --
--- Time. A count hook asks the server every so many instructions whether the script may go on.
--- If not, the hook raises an error, and all places where a script can catch an error raise it
--- again. So it is over at once, wherever it is, also inside our libraries.
+-- Time. A count hook periodically asks the server whether the script may continue. If not, the
+-- hook raises an error, which every function that can catch errors re-raises. The script thus
+-- ends immediately, even inside our libraries.
 
 local host, hook_interval, memory_limit_kb, deprecated_api = ...
 
@@ -38,7 +37,7 @@ local dump, concat = string.dump, table.concat
 local getinfo, sethook = debug.getinfo, debug.sethook
 local floor, max, min = math.floor, math.max, math.min
 
-local INTERNAL = "=(redis)"  -- the source of all chunks of ours
+local INTERNAL = "=(redis)"  -- the source name of all internal chunks
 
 local box = {host = host, memory_limit_kb = memory_limit_kb}
 
@@ -68,8 +67,8 @@ box.null = null
 
 local ended = false  -- the running script must stop; it cannot catch errors any more
 
--- What a script may be shown of an error: anything but an object of Python. An interrupt of
--- the Python program, such as Ctrl-C, ends the script; the server raises it again afterwards.
+-- Sanitize an error for a script, which must never see a Python object. A Python interrupt, such
+-- as Ctrl-C, ends the script, and the server re-raises it afterwards.
 local function shown(e)
   if type(e) ~= "userdata" or e == null then return e end
   if host.is_interrupt(e) then ended = true end
@@ -86,8 +85,8 @@ end
 
 local bad_argument = box.bad_argument
 
--- The first frame from a level on that is not ours, its level, and the last one of ours before
--- it. `thread` is a coroutine that an error has ended, if it is not the running one.
+-- Return the first non-internal frame at or above `level`, its level, and the last internal frame
+-- before it. `thread`, if given, is a failed coroutine to inspect instead of the running one.
 local function outside(level, thread)
   local function frame(at)
     if thread then return getinfo(thread, at, "Sln") end
@@ -101,31 +100,31 @@ local function outside(level, thread)
   return info, level, ours
 end
 
--- Raise an error from any depth inside a library, at the place that called the library. Who
--- knows how many frames of the library are between says so: a look at each takes the longer
--- the deeper it lies.
+-- Raise an error from any depth inside a library, attributed to the library's caller. Pass
+-- `frames`, the number of library frames to skip, if it is known: inspecting a frame takes time
+-- proportional to its depth.
 function box.fail(message, frames)
   local _, level = outside(2 + (frames or 0))
   error(message, level)
 end
 
--- For a message handler: the innermost place in the client's own code.
+-- For a message handler: return the innermost position in the client's own code.
 function box.place()
   local info, level = outside(3)
   while info and info.currentline <= 0 do info, level = outside(level + 1) end
   return info
 end
 
--- The error that was raised at a level. Lua says in the message where that was. If it was in a
--- function of ours that stands for one in C, the message is to name the place that called it,
--- or none if that was C, too.
+-- Correct the position in the message of an error raised at `level`. If it arose in an internal
+-- function that replaces a C function, the message must name the calling position, or none if the
+-- caller is a C function too.
 local function placed(e, level, thread)
   e = shown(e)
   if type(e) ~= "string" or sub(e, 1, 8) ~= "(redis):" then return e end
   local info, at, ours = outside(level, thread)
-  if at == level then info, at, ours = outside(level + 1, thread) end  -- by a function in C
+  if at == level then info, at, ours = outside(level + 1, thread) end  -- raised by a C function
   local message = match(e, "^%(redis%):%d+: (.*)")
-  if ours and ours.namewhat == "method" then  -- then the object does not count
+  if ours and ours.namewhat == "method" then  -- self is not counted as an argument
     message = gsub(message, "^bad argument #(%d+)", function(count)
       return "bad argument #" .. count - 1
     end)
@@ -142,14 +141,14 @@ end
 
 -- Time
 
-local ENDED = {err = "the script has been ended"}  -- the server knows the text for the client
+local ENDED = {err = "the script has been ended"}  -- the server supplies the client's message
 local tick = host.tick
 local hook
 
 -- Ask the server whether to go on. It may serve other clients before it answers.
 function hook()
   local answer = tick()
-  if not answer or ended then return end  -- once is enough: nothing can hold that error up
+  if not answer or ended then return end  -- raise only once: the error cannot be caught
   if answer > 0 then return sethook(hook, "", answer) end
   ended = true
   error(ENDED, 0)
@@ -170,13 +169,14 @@ end
 local STEP_KB = 1000  -- one such step of the collector takes about a millisecond
 
 local function collect()
-  for _ = 1, 2 do  -- the first cycle may have begun before things were given up
+  for _ = 1, 2 do  -- the first cycle may have begun before references were dropped
     while not collectgarbage("step", STEP_KB) do hook() end
   end
 end
 
--- Whether there is room for so much more, and for a reserve. May collect garbage to find out.
--- That must have freed an eighth of the memory, or else all time would go into looking for room.
+-- Return whether `wanted_kb` fit in addition to the reserve, collecting garbage if necessary. A
+-- collection must free an eighth of the memory, or the script would spend all its time
+-- collecting.
 local function room(wanted_kb)
   if collectgarbage("count") + wanted_kb <= memory_limit_kb then return true end
   collect()
@@ -199,7 +199,7 @@ local function with_reserve(work)
   end
 end
 
--- redis.call looks for itself, and numbers need no memory.
+-- Exempt from the reserve check: redis.call does its own, and numbers need no memory.
 local without_reserve = {
   call = true, call_table = true, clock = true, is_interrupt = true, random31 = true, tick = true,
 }
@@ -210,8 +210,8 @@ for name, work in next, host do
   end
 end
 
--- A list that Python holds, in slices: between two of them the script can be interrupted.
--- (Lua takes long for a string when it has many others that look alike to its hash.)
+-- Fetch a list held by Python in slices, so that the script can be interrupted in between.
+-- (Interning a string is slow in Lua when many others have the same hash.)
 local SLICE = 100
 
 function box.gather(items)
@@ -225,7 +225,7 @@ end
 
 -- Catching errors
 
--- pcall gives the text of an error reply, as its callers expect since before there were tables.
+-- pcall returns an error reply as a string, for scripts written before errors were tables.
 local function settle(ok, ...)
   if ok then return true, ... end
   local e = shown((...))
@@ -237,7 +237,7 @@ local function settle(ok, ...)
   return false, e
 end
 
--- xpcall takes no arguments for the function, so they wait here.
+-- xpcall cannot pass arguments to the function, so they are stored here.
 local waiting, waiting_count, waiting_1, waiting_2, waiting_3
 
 local function call_waiting()
@@ -262,21 +262,21 @@ local function protected_call(...)
   return settle(xpcall(call_waiting, handler))
 end
 
--- After a script: the next one must find room, and should not have to clean up.
+-- Clean up after a script, so that the next one has free memory and need not collect first.
 local untidy_kb = memory_limit_kb / 4
 
 function box.tidy()
-  if waiting then  -- of a pcall that was too deep
+  if waiting then  -- left by a pcall that overflowed the stack
     waiting, waiting_1, waiting_2, waiting_3 = nil, nil, nil, nil
   end
   if collectgarbage("count") <= untidy_kb then return end
   shown((select(2, pcall(collect))))
-  local kept_kb = collectgarbage("count")  -- by cached scripts, and by functions
+  local kept_kb = collectgarbage("count")  -- retained by cached scripts and functions
   untidy_kb = min(max(memory_limit_kb / 4, 1.5 * kept_kb), memory_limit_kb)
 end
 
--- xpcall's handler runs when the stack is unwound. Lua would run it before that, and if the
--- error was the hook's, still inside the hook: there nothing could interrupt it.
+-- Run xpcall's handler after the stack is unwound. Lua would run it earlier, and for an error
+-- raised by the hook still inside the hook, where nothing could interrupt it.
 local function handled(theirs, ok, ...)
   if ok then return true, ... end
   if ended then error(ENDED, 0) end
@@ -303,7 +303,7 @@ local function created(name, f)
   return co
 end
 
--- An error has ended a coroutine, whose stack still stands.
+-- Process the result of a resume. The stack of a failed coroutine can still be inspected.
 local function resumed(co, ok, ...)
   if ok then return true, ... end
   local e = placed((...), 0, co)
@@ -345,7 +345,7 @@ local safe_coroutine = {
 local globals = {}
 local env = protect(globals)
 
--- The message of a compiler that has forgotten how to read bytecode.
+-- Return the syntax error that a Lua without a bytecode loader reports for a binary chunk.
 local function no_bytecode(name)
   local _, message = loadstring("\1", name)
   return (gsub(message, "char%(1%)", "char(27)"))
@@ -393,7 +393,7 @@ local function load_pieces(f, name)
   return compile(concat(pieces), name or "=(load)")
 end
 
--- What would reach around a proxy
+-- Wrappers for the functions that would bypass a proxy
 
 local function safe_next(t, key)
   if type(t) ~= "table" then bad_argument(1, "next", "table", 1, t) end
@@ -445,7 +445,7 @@ local safe_table = {
     if type(t) ~= "table" then bad_argument(1, "insert", "table", 1, t) end
     if real_of[t] then error(READONLY, 0) end
     if select("#", ...) == 2 then
-      -- Lua's own moves all elements from there on, also where there are none.
+      -- The built-in shifts every index from this position on, even those without an element.
       local at = tonumber((...))
       if at and not (at > LOWEST_PLACE and at < 2 ^ 31) then
         error("bad argument #2 to 'insert' (position out of bounds)", 2)
@@ -471,7 +471,7 @@ local function safe_collectgarbage(option, argument)
   error("bad argument #1 to 'collectgarbage' (invalid option '" .. tostring(option) .. "')", 2)
 end
 
--- Math: chance is the server's, so that a simulated one repeats itself.
+-- Math: random numbers come from the server, so that simulations are reproducible.
 
 local safe_math = {}
 for name, value in next, math do safe_math[name] = value end
@@ -502,7 +502,7 @@ end
 
 -- The globals
 
-local STACK_MAX = 8000  -- so many values a function in C can have
+local STACK_MAX = 8000  -- the maximum number of stack values of a C function
 local INT_MIN, INT_MAX = -2 ^ 31, 2 ^ 31 - 1
 
 globals._G = env
@@ -536,8 +536,8 @@ globals.type = type
 globals.unpack = function(...)
   local t, first, last = ...
   if first ~= nil or last ~= nil then
-    -- Lua's own cuts both to 32 bits, computes how many results there are in 32 bits as well,
-    -- and trusts what comes out.
+    -- The built-in truncates both bounds to 32 bits and computes the number of results in 32
+    -- bits, without checking for overflow.
     first, last = tonumber(first) or 1, tonumber(last) or type(t) == "table" and #t or 0
     if not (first >= INT_MIN and first <= INT_MAX and last >= INT_MIN and last <= INT_MAX
       and last - first < STACK_MAX) then
@@ -552,14 +552,14 @@ globals.xpcall = function(...)
   return handled(theirs, xpcall(f, handler))
 end
 
--- Text
+-- Strings
 
 local safe_string = {}
 for name, value in next, string do safe_string[name] = value end
 local rep = string.rep
 
 function safe_string.rep(...)
-  -- Lua's own goes round once for each copy, deaf to the count hook, before it finds out.
+  -- The built-in loops once per copy before it fails, and the count hook cannot interrupt it.
   local text, count = ...
   if type(text) == "number" then text = tostring(text) end
   if type(text) == "string" and tonumber(count) then
@@ -569,8 +569,8 @@ function safe_string.rep(...)
   return rep(...)
 end
 
--- Lua matches a pattern recursively, a level deeper for each repetition in it. The stack of
--- the process holds some 50,000 levels.
+-- Lua matches patterns recursively, one level per repetition operator. The C stack holds about
+-- 50,000 levels.
 local PATTERN_BYTES_FREE, REPETITIONS_MAX = 10000, 5000
 
 local function check_pattern(pattern)
@@ -617,7 +617,7 @@ debug.getmetatable("").__index = safe_string
 debug.getmetatable("").__metatable = protect{__index = globals.string}
 setmetatable(globals, {__index = real_of[metatable_of_env].__index})
 
--- lua-enable-deprecated-api. All functions of ours share one environment, known by it.
+-- lua-enable-deprecated-api. Internal functions are recognised by their shared environment.
 if deprecated_api then
   local internal_env = getfenv(1)
 
@@ -637,13 +637,13 @@ if deprecated_api then
   end
 
   function globals.newproxy(of)
-    -- A metatable of its own could have a finalizer, which runs when no script does.
+    -- A metatable could have a finalizer, which would run outside any script.
     if of then error("newproxy with a metatable is not available", 2) end
     return newproxy(false)
   end
 end
 
--- While a library is being loaded, its globals are others.
+-- Replace the visible globals while a library is being loaded.
 function box.show_globals(others)
   box.loading = others ~= nil
   getmetatable(env).__index = others or globals

@@ -1,7 +1,7 @@
--- The `struct` library: numbers and strings to bytes and back, by a format.
+-- The `struct` library: packs numbers and strings into bytes, and back, according to a format.
 --
--- A format is a row of options. `<` and `>` choose the byte order, `!n` an alignment (fields
--- then are at multiples of their size, up to n); the others are fields:
+-- A format is a sequence of options. `<` and `>` select the byte order, and `!n` the alignment
+-- (fields then start at multiples of their size, at most n). The other options are fields:
 --
 --     b B  h H  l L  T     integers of 1, 2, 8 and 8 bytes, signed or not; T is size_t
 --     in In                an integer of n bytes (4 without n)
@@ -11,10 +11,10 @@
 --                          number before it says
 --     x                    a byte of padding
 --
--- Of an integer longer than eight bytes the others are zero, and are not read.
+-- In an integer longer than eight bytes, the extra bytes are written as zero and not read.
 --
--- Source: Roberto Ierusalimschy, struct library for Lua 5.1, and what Redis' copy does. Floats
--- are taken apart by Python.
+-- Source: Roberto Ierusalimschy's struct library for Lua 5.1, and the behaviour of Redis' copy.
+-- Floats are packed and unpacked by Python.
 
 local box = ...
 local host, fail, bad_argument = box.host, box.fail, box.bad_argument
@@ -32,7 +32,7 @@ local function complain(at, name, problem)
   fail("bad argument #" .. at .. " to '" .. name .. "' (" .. problem .. ")")
 end
 
--- A string; numbers count.
+-- Convert a string or number argument to a string.
 local function text_of(value)
   if type(value) == "number" then return tostring(value) end
   return type(value) == "string" and value or nil
@@ -64,13 +64,13 @@ local function control(format, option)
     while power < alignment do power = power * 2 end
     if power ~= alignment then fail("alignment " .. alignment .. " is not a power of 2") end
     format.alignment = alignment
-  elseif option ~= " " and format.name ~= "size" then  -- size overlooks what it does not know
+  elseif option ~= " " and format.name ~= "size" then  -- struct.size ignores unknown options
     complain(1, format.name, "invalid format option '" .. option .. "'")
   end
 end
 
--- The next field: its option, its size, and where it begins when `position` is free. Nil at
--- the end.
+-- Return the next field's option, size and aligned start at or after `position`, or nil at the
+-- end of the format.
 local function next_field(format, position)
   while true do
     local option = sub(format.form, format.at, format.at)
@@ -122,7 +122,7 @@ local function packed_float(number, size, big)
 end
 
 local function unpacked_integer(text, first, size, big, signed)
-  local high, low = 0, 0  -- 32 bits each: the sum must be rounded once only
+  local high, low = 0, 0  -- 32 bits each, so that the sum is rounded only once
   local read = min(size, 8)
   for at = read, 1, -1 do
     local b = byte(text, big and first + size - at or first + at - 1)
