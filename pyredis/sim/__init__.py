@@ -1,1 +1,1 @@
-"""Virtual time, network and disk: the same core under one seed."""
+"""The lab: a deterministic simulator that runs pyredis on virtual time, networks and disks."""

@@ -1,8 +1,8 @@
-"""Calls of another server for which a process waits, as MIGRATE does.
+"""Blocking calls from one simulated server to another, as MIGRATE makes them.
 
-A simulated process cannot wait in the middle of a batch. So the called one works at once, and the
-caller is held for as long as the call would have taken. If the called process cannot work now, or
-the way there or back is blocked, the caller gets no reply, and is held until its patience is over.
+A simulated process cannot block in the middle of a batch. So the target runs the requests at once,
+and the caller is then suspended for as long as the call would have taken. If the target cannot run
+now, or a route is blocked, the caller gets no reply and is suspended until its timeout.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 
 
 class Call:
-    """A ``Line`` between two machines."""
+    """A blocking connection (``Line``) between two simulated hosts."""
 
     def __init__(self, caller: Node, host: str, port: int, timeout_ms: int) -> None:
-        """Raises LookupError for an unknown host, OSError if it does not answer."""
+        """Connect. Raises LookupError for an unknown host, and OSError on a timeout or refusal."""
         self._caller = caller
         self._timeout_us = timeout_ms * US_PER_MS
         network = caller.network
@@ -42,11 +42,11 @@ class Call:
         raise TimeoutError
 
     def _pass_through(self) -> None:
-        """Something goes there, and something comes back."""
+        """Suspend the caller for one network round trip."""
         self._caller.hold(sum(way.delay_us(way.draw(), 0) for way in self._ways))
 
     def send(self, data: bytes) -> None:
-        """Send requests, which are answered at once."""
+        """Run RESP requests on the target at once, and queue the replies for ``read_line``."""
         reader = ReplyReader()  # a request looks like a reply that is a list
         reader.receive(data)
         requests = [[word for word in each if isinstance(word, bytes)] for each in reader.replies()]
@@ -55,11 +55,11 @@ class Call:
             self._lines.append(b"-" + reply.encode() if isinstance(reply, Failure) else b"+")
 
     def read_line(self) -> bytes:
-        """The first line of the next reply: an error, or an empty one that stands for success."""
+        """Return the next reply: an error line, or b"+" for success. Raises TimeoutError."""
         if not self._lines:
             self._wait_in_vain()
         return self._lines.pop(0)
 
     def close(self) -> None:
-        """The replies have come, or are not waited for."""
+        """End the call, charging the caller one round trip for the requests and replies."""
         self._pass_through()

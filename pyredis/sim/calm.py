@@ -1,7 +1,7 @@
-"""Who has felt a fault, and when: what checks have to know that expect things to go well.
+"""The fault history of a run: which nodes and routes were affected by faults, and until when.
 
-They know what no server can know: which machines run, and which routes are open. An algorithm
-promises something only to those who can reach each other, and only a while after the last fault.
+Liveness checks need this global view, which no server has. An algorithm guarantees progress only to
+nodes that can reach each other, and only some time after the last fault.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pyredis.sim.node import Node, State
 
 
 class Calm:
-    """The machines and the network of one run."""
+    """Queries about the current and past faults of a run's hosts and network."""
 
     def __init__(self, machines: Mapping[str, Node], network: Network) -> None:
         self._machines = machines
@@ -23,19 +23,19 @@ class Calm:
 
     @property
     def is_lossy(self) -> bool:
-        """Whether the network itself makes servers look dead."""
+        """Whether packet loss, a rate limit or long delays can make healthy servers look dead."""
         settings = self._network.settings
         return bool(settings.loss_ppm or settings.rate_bytes_s or settings.delay_max_us > SLOW_US)
 
     @property
     def is_whole(self) -> bool:
-        """Whether all machines run, and no route is blocked or slow."""
+        """Whether all nodes are running and no route is blocked or slow."""
         return all(each.state is State.UP for each in self._machines.values()) and not any(
             route.is_faulty for route in self._network.routes.values()
         )
 
     def changed_us(self) -> int:
-        """When something has last happened to anybody."""
+        """Return the latest time at which a fault or an operator's command affected the run."""
         return max(
             *(max(each.calm_us, each.commanded_us) for each in self._machines.values()),
             *(each.host.resolver.changed_us for each in self._machines.values()),
@@ -43,7 +43,7 @@ class Calm:
         )
 
     def since_us(self, node: Node, others: Iterable[Node]) -> int:
-        """Since when no fault has been felt at a machine, nor between it and these others."""
+        """Return since when a node and its routes to and from ``others`` have been fault-free."""
         now_us = node.world.now_us
         if node.state is not State.UP:
             return now_us
@@ -51,12 +51,12 @@ class Calm:
         return max([node.calm_us, *(now_us if each.is_faulty else each.calm_us for each in felt)])
 
     def prompt_since_us(self, node: Node, others: Collection[Node]) -> int:
-        """As ``since_us``, but a packet that was lost or slow also counts as a fault."""
+        """Return the time of ``since_us``, but also count lost or slow packets as faults."""
         late = (each.late_us for each in self._routes(node, others))
         return max([self.since_us(node, others), *late])
 
     def reached(self, node: Node, others: Iterable[Node]) -> list[Node]:
-        """Those of the others that run, and have open routes to and from a machine now."""
+        """Return those of ``others`` that are running and have open routes to and from ``node``."""
         return [
             each
             for each in others
@@ -69,12 +69,16 @@ class Calm:
         return [routes[way] for way in ways if way in routes]
 
     def resolves_since_us(self, node: Node) -> int:
-        """Since when the resolver of a machine has been healthy; the present time if it is not."""
+        """Return since when a node's resolver has been healthy; the current time if it is not."""
         resolver = node.host.resolver
         return resolver.changed_us if resolver.is_healthy else node.world.now_us
 
     def stable(self, since_us: int) -> set[str]:
-        """Machines that run and reach each other, all without a fault since then."""
+        """Return nodes that have run and reached each other without faults since ``since_us``.
+
+        The set is found greedily, by removing the node with the most faulty routes until none is
+        left.
+        """
         left = {
             each.name
             for each in self._machines.values()

@@ -1,12 +1,12 @@
-"""Random scenarios: every seed gives another deployment, another load and other faults.
+"""Random scenarios for plain replication: each seed gives a deployment, a load and faults.
 
-A campaign runs thousands of them. Each is short, since many short runs meet more combinations than
+A campaign runs thousands of them. Each is short, since many short runs cover more combinations than
 a few long ones. Each server has its own persistence settings. A run has three phases:
 
-1. Faults, and in most runs an operator: planned switches that may fail, restarts in turn, erased
-   disks.
+1. Faults and, in most runs, operator actions: planned switches (FAILOVER) that may fail, rolling
+   restarts, erased disks.
 2. The faults are over. Within a bound that follows from the settings, each replica must have the
-   data of its primary again (``recovery.py``). Nothing has been repaired yet.
+   data of its primary again (``recovery.py``), without any repair by the operator.
 3. The operator gives every server a new role. Then all data must become equal, and be saved.
 
 ``pyredis lab campaign --seeds 1..1000`` runs them; ``--show`` prints the scenario of a seed.
@@ -37,7 +37,7 @@ _SYNC_US: Final = 1500 * US_PER_MS  # a retry after a second, and the sync of th
 
 
 def random_scenario(seed: int) -> Scenario:
-    """The scenario of a seed, with its faults as steps. Run it with the same seed."""
+    """Generate the scenario of a seed, with its faults as steps. Run it with the same seed."""
     rng = World(seed).stream("campaign")
     count = (2, 3, 3, 3, 4, 5)[rng.randrange(6)]
     nodes = tuple(_NAMES[:count])
@@ -79,13 +79,13 @@ def random_scenario(seed: int) -> Scenario:
 
 
 def _bound_us(config: Iterable[Directive], count: int) -> int:
-    """How long recovery may take: a dead link times out, then a chain syncs from the top down."""
+    """Return the time limit for recovery: a dead link times out, then a chain syncs top down."""
     timeouts = (each.text.split() for each in config if each.text.startswith("repl-timeout "))
     return max(int(words[1]) for words in timeouts) * US_PER_S + count * _SYNC_US
 
 
 def _operations(nodes: tuple[str, ...], rng: Random, end_us: int) -> Iterator[Step]:
-    """What an operator does while the faults last."""
+    """Yield up to two random operator procedures that overlap with the faults."""
     operations = (_switch, _switch, _restart_in_turn, _replace_disk)
     for _ in range(rng.randrange(3)):
         time_us = rng.randrange(_FAULTS_FROM_US, end_us - 2 * US_PER_S)
@@ -93,7 +93,7 @@ def _operations(nodes: tuple[str, ...], rng: Random, end_us: int) -> Iterator[St
 
 
 def _switch(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
-    """FAILOVER to a replica that may stall or die; the operator may force or abort it."""
+    """Yield a FAILOVER to a replica that may stall or die; it may be forced or aborted."""
     primary, target = nodes[:2]
     timeout = "TIMEOUT", str(rng.randrange(50, 1000))
     forms = (timeout, ("TO", target, *timeout), ("TO", target, "FORCE", *timeout))
@@ -109,7 +109,7 @@ def _switch(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]
 
 
 def _restart_in_turn(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
-    """Restart each server, as in an upgrade, without waiting for it to catch up."""
+    """Yield a rolling restart, as in an upgrade, that does not wait for servers to catch up."""
     order = list(nodes)
     rng.shuffle(order)
     for node in order:
@@ -118,7 +118,7 @@ def _restart_in_turn(nodes: tuple[str, ...], rng: Random, time_us: int) -> Itera
 
 
 def _replace_disk(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
-    """A server comes back with an empty disk."""
+    """Yield steps that kill a random server and restart it with an empty disk."""
     node = nodes[rng.randrange(len(nodes))]
     yield Step(time_us, ("kill", node))
     yield Step(time_us + 1, ("erase", node))
@@ -126,7 +126,7 @@ def _replace_disk(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator
 
 
 def _config(nodes: tuple[str, ...], rng: Random) -> Iterator[tuple[str, str]]:
-    """Who replicates whom, and settings of replication and persistence."""
+    """Yield (node, directive) pairs for a random topology and replication and disk settings."""
 
     def one_of(*choices: str) -> str:
         return choices[rng.randrange(len(choices))]
@@ -152,7 +152,7 @@ def _config(nodes: tuple[str, ...], rng: Random) -> Iterator[tuple[str, str]]:
 
 
 def _saved(config: Iterable[Directive]) -> Iterator[Expectation]:
-    """A server with save points must save in time, even if its calendar was set."""
+    """Yield expectations that each server with save points saves, even after a wall clock jump."""
     for each in config:
         if each.text.startswith("save ") and each.text != 'save ""':
             condition = ("info", each.node, "persistence", "rdb_changes_since_last_save", "==", "0")
@@ -186,7 +186,7 @@ def _loads(nodes: tuple[str, ...], rng: Random, end_us: int) -> Iterator[Load]:
 
 
 def _repair(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
-    """After the faults: one primary, and a tree of replicas."""
+    """Yield steps that heal the network and arrange the servers in a random replication tree."""
     order = list(nodes)
     rng.shuffle(order)
     yield Step(time_us, ("heal",))

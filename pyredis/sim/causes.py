@@ -29,7 +29,7 @@ _ELECTED: Final = (Start.PROMOTION, Start.REELECTION)
 
 
 class _End(NamedTuple):
-    """The last event in the line of terms that inherited a write from one term."""
+    """The last event in the chain of primaries that inherited a write from one primary."""
 
     time_us: int  # _NEVER_US if the last term still has the write
     term: Term
@@ -48,9 +48,9 @@ class Inquiry:
         self._trail = copies.trails.get(self._write, [])
 
     def missing_on(self, primary: Term) -> Verdict | None:
-        """Why a primary that serves the client lacks the write.
+        """Return the verdict on why a primary that serves the client lacks the write.
 
-        None if that is no loss: the primary has not replaced one that had the write.
+        Return None if that is no loss, because the primary has not replaced one that had the write.
         """
         if not self._trail:
             return self._never_on_a_primary()
@@ -62,14 +62,14 @@ class Inquiry:
         return self._by_rival(since)
 
     def deleted(self) -> Verdict | None:
-        """The verdict if the last primary with the write deleted it; else None."""
+        """Return the verdict if the last primary with the write deleted it, and None otherwise."""
         if not self._trail:
             return None
         end = self._last_end()
         return end.verdict if self._write in end.term.deleted else None
 
     def missing_everywhere(self) -> Verdict:
-        """Why no server has the write, when no primary that serves the client explains it."""
+        """Return the verdict on a write that no server has, if no serving primary explains it."""
         if not self._trail:
             return self._never_on_a_primary()
         end = self._last_end()
@@ -98,7 +98,7 @@ class Inquiry:
     # The write was in the lineage of the primary
 
     def _after(self, holder: Term, since: list[Term]) -> Verdict | None:
-        """Judge the event that followed the last term with the write."""
+        """Judge the event that followed the term of the last primary with the write."""
         deletion = holder.deleted.get(self._write)
         if deletion is not None and (not since or deletion.time_us <= since[0].start_us):
             return self._by_move() if self._succession.moves_keys else self._deletion(holder)
@@ -163,7 +163,7 @@ class Inquiry:
         )
 
     def _owner_before(self, term: Term) -> Term:
-        """The primary with the write that a term has replaced."""
+        """Return the term of the primary that had the write and that ``term`` replaced."""
         inherited = next((each for each in term.lineage() if self._is_in(each.held)), None)
         if inherited is not None:
             return inherited
@@ -180,7 +180,7 @@ class Inquiry:
     # The write was never in the lineage of the primary
 
     def _by_rival(self, since: list[Term]) -> Verdict | None:
-        """Judge how these terms, which never had the write, displaced a primary that had it."""
+        """Judge how these primaries, which never had the write, displaced a primary that had it."""
         writer = self._trail[-1]
         victor = next((each for each in since if self._write in each.overwrote), None)
         if victor is None or victor.shard != writer.shard:
@@ -212,7 +212,7 @@ class Inquiry:
         return Verdict(None, f"{why}, which no failover had chosen")
 
     def _concerns(self, term: Term) -> bool:
-        """Whether a term began with a failover away from a primary that had the write."""
+        """Return whether a term began with a failover away from a primary that had the write."""
         if term.start not in _ELECTED or term.election is None:
             return False
         holders = list(self._trail)
@@ -247,7 +247,7 @@ class Inquiry:
         return max(map(self._end, reversed(self._trail)), key=lambda end: end.time_us)
 
     def _end(self, term: Term) -> _End:
-        """Follow the write from a term through its successors."""
+        """Follow the write from one primary through its successors, and return the last event."""
         while True:
             deletion = term.deleted.get(self._write)
             heirs = [each for each in term.children if each.start is not Start.BOOT]
@@ -263,10 +263,10 @@ class Inquiry:
 
 
 def _before_restarts(term: Term) -> Term:
-    """The term in which the server became the primary that it still is."""
+    """Return the term in which the server became a primary, skipping its later restarts."""
     return next(each for each in term.lineage() if each.start is not Start.RESTART)
 
 
 def _rank(heir: Term) -> tuple[bool, int]:
-    """Of the successors of a term, a promoted replica prevails over the restarted primary."""
+    """Return the sort key among a primary's successors: a promoted replica beats a restart."""
     return heir.start in _ELECTED, heir.start_us

@@ -6,18 +6,18 @@ linearizability.)
 
     equal-data    Two servers with the same (replid, offset) have the same data and TTLs, even if
                   they were there at different times.
-    same-stream   The byte at an offset of a history is the same on all servers.
+    same-stream   All servers have the same byte at each offset of a replication stream.
     wait          WAIT never counts more replicas than have the client's last write at that moment.
     lost-write    Each acknowledged write that is gone has a cause from a closed list. See
                   ``judge.py``.
     takeover      A new primary has the writes of a primary that hands over, and those of every
                   replica that could have taken over. A violation is reported as lost-write.
-    full-sync     No replica gets a full copy if the backlog has all that it needs.
+    full-sync     No replica gets a full sync if the backlog has all that it needs.
     restart       After a restart, a server has the first n writes that it had before. With an
                   append-only file n is as large as the fsync policy guarantees; after a shutdown
                   that saved, all writes are there.
     defect        No server reports a bug, and no replica refuses the stream of its primary.
-    down          At the end no server has ended by itself.
+    down          At the end, no server has exited unexpectedly.
     client        Every client was served.
 
 ``checks_made`` counts how often each check had something to compare.
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from pyredis.sim.succession import Succession
 
 EVERYSEC_US: Final = 2 * US_PER_S
-"""The writes of so much time may be lost with ``appendfsync everysec``: in a power cut, or, if the
+"""Writes of this period may be lost with ``appendfsync everysec``: in a power cut, or, if the
 server delays writes to the file because a sync is slow, when the process ends."""
 
 
@@ -94,16 +94,16 @@ class Checkers:
     # During the run
 
     def on_history(self, node: DataNode) -> None:
-        """A server has a new replication id, or has granted a full sync."""
+        """Check new full syncs. Called when a server grants one or changes replication ID."""
         if node.parts.replication.primary.full_syncs != self._full_syncs.get(node.name, 0):
             self._check_need(node)
 
     def on_copy(self, node: DataNode) -> None:
-        """A server has the data of its primary now, from a full sync."""
+        """Record that a replica has completed a full synchronization."""
         self._copied[node.name] = node.life
 
     def _check_need(self, node: DataNode) -> None:
-        """A full sync was granted: check that a partial one was impossible."""
+        """Check that a partial resynchronization was impossible for each full sync just granted."""
         primary = node.parts.replication.primary
         self._full_syncs[node.name] = primary.full_syncs
         history, backlog = primary.history, primary.backlog
@@ -132,7 +132,7 @@ class Checkers:
                 )
 
     def on_end(self, node: DataNode) -> None:
-        """A server ends: save its ledgers, to compare them after the restart."""
+        """Save the ledgers of a server that is exiting, to compare them after its restart."""
         self.judge.copies.on_end(node)
         self._before[node.name] = ledgers(node.engine)
         self._disks[node.name] = node.disk
@@ -151,7 +151,7 @@ class Checkers:
         self._full_syncs.pop(node.name, None)
 
     def on_ready(self, node: DataNode) -> None:
-        """A server has loaded its data after a restart."""
+        """Check that a server that has loaded its files has the writes that it had to keep."""
         self.checks_made["defect"] += 1
         before = self._before.get(node.name)
         self.judge.copies.on_ready(node, "" if before is None else self._what_a_restart_lost(node))
@@ -181,7 +181,7 @@ class Checkers:
         return self._disks[node.name] is not node.disk
 
     def _what_a_restart_lost(self, node: DataNode) -> str:
-        """Why a server may have less data after its restart, in words."""
+        """Describe how a server went down, and why its files may lack writes."""
         config = node.engine.config
         if self._is_erased(node):
             policy = "and its disk was erased"
@@ -228,16 +228,16 @@ class Checkers:
                 return
 
     def mark(self, side: Side) -> Mark:
-        """The position of a server that is replying; part of ``Observer``."""
+        """Return the replication state of a server that is replying; implements ``Observer``."""
         node = side.owner
         assert isinstance(node, DataNode)
         history = node.parts.replication.history
         return Mark(node.name, self._now_us(), history.replid, history.offset)
 
     def on_wait(self, client: Client, node: str, number: int, count: int) -> None:
-        """A server replies to WAIT that so many replicas have the client's last write.
+        """Check a WAIT reply, which claims that ``count`` replicas have the client's last write.
 
-        A replica that has lost the write in a power cut still counts, as long as the server cannot
+        A replica that has lost the write in a power cut still counts, as long as the primary cannot
         know that.
         """
         key = client.ledger
@@ -267,12 +267,12 @@ class Checkers:
         return not missing_writes(bitmap(node.engine.ks.dbs[0].data.get(key, b"")), [number])
 
     def _held_before(self, node: DataNode, key: bytes, number: int) -> bool:
-        """Whether it had the write when its last life ended."""
+        """Return whether a server had the write when its process last ended."""
         held = self._before.get(node.name, {}).get(writer_of(key), b"")
         return not missing_writes(held, [number])
 
     def _lost_replicas(self, node: DataNode) -> set[str]:
-        """The replicas whose connection is lost, while the server still has it as open."""
+        """Return the replicas whose connection is broken without the primary knowing yet."""
         return {
             session.wire.peer.host.name
             for session in node.parts.replication.primary.replicas
@@ -280,9 +280,9 @@ class Checkers:
         }
 
     def compare(self) -> int:
-        """Compare the data of servers that are at the same position now.
+        """Compare the data of servers that now have the same replication ID and offset.
 
-        Returns the number of keys, which says how expensive that was.
+        Return the number of keys compared, as a measure of the cost.
         """
         alike: dict[tuple[str, int], list[DataNode]] = {}
         for node in self._nodes.values():
@@ -293,14 +293,14 @@ class Checkers:
         return sum(map(self._check_data, several))
 
     def sample(self) -> None:
-        """Compare the data and the streams of all servers, also with those of earlier times."""
+        """Compare each server's data and replication stream with all that were recorded so far."""
         for node in self._nodes.values():
             if node.state is State.UP and comparable(node.parts):
                 self._check_stream(node)
                 self._check_data(node)
 
     def _check_data(self, node: DataNode) -> int:
-        """Compare the data with others at the same position. Returns the number of keys."""
+        """Compare a server's data with any seen at the same offset. Return the key count."""
         history = node.parts.replication.history
         position = history.replid, history.offset
         if self._last_digest.get(node.name) == position:
@@ -335,7 +335,7 @@ class Checkers:
         self._compare_stream(node, history.replid, first + shared, data[shared:])
 
     def _compare_stream(self, node: DataNode, replid: str, first: int, data: bytes) -> None:
-        """Compare a piece of a history with the known bytes of it, and record the others."""
+        """Compare a piece of a replication stream with the recorded bytes, and record new bytes."""
         if not data:
             return
         if replid not in self._streams:
@@ -394,7 +394,7 @@ class Checkers:
                     self.fail("lost-write", f"{node.name} serves a stale ledger of {client.name}")
 
     def _check_servers(self, exempt: Collection[str]) -> None:
-        """Check that no server has ended by itself."""
+        """Check that no server has exited without a fault or command that caused it."""
         self.checks_made["down"] += len(self._nodes)
         for node in self._nodes.values():
             if node.state is State.DOWN and node.ended_by_itself and node.name not in exempt:
@@ -413,7 +413,7 @@ class Checkers:
 
 
 def comparable(parts: Parts) -> bool:
-    """Whether the data belong to its (replid, offset) now."""
+    """Return whether a server's replication ID and offset currently determine its data."""
     replication = parts.replication
     if parts.saver.loading is not None or replication.intake is not None:
         return False

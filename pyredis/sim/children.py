@@ -1,9 +1,9 @@
-"""The child processes of a simulated server: a job runs at once, and its effects come later.
+"""Simulated child processes (fork): a job runs at once, and its effects appear later.
 
-A forked child sees the data as they were at the fork. In virtual time no data change during a call,
-so the job is simply called when the child starts. What it writes to the disk is recorded and done
-at the end of the child (see ``storage.py``). What it writes into a pipe can be read bit by bit. The
-child ends after a random time. A pipe holds 64 KB: when it is full, the child waits for the reader.
+A forked child sees the data as of the fork. In the simulator no data changes during a call, so the
+job is simply called when the child starts. Its disk writes are recorded and applied when the child
+exits, after a random time (see ``storage.py``). Its output to a pipe becomes readable in pieces. A
+pipe holds 64 KB; when it is full, the child waits for the reader.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _READABLE_US: Final = 20
 
 
 class SimChildren:
-    """A ``Children`` of one life of a server."""
+    """The ``Children`` interface for one simulated server process."""
 
     def __init__(
         self,
@@ -37,7 +37,7 @@ class SimChildren:
         process_id: int,
         run: Callable[[Callable[[], None]], None],
     ) -> None:
-        """``run`` makes a call as a batch of the server, as soon as that can run."""
+        """``run`` schedules a callback as a batch of the server, as soon as the server can run."""
         self.report = ChildReport()
         self.min_us, self.max_us = 20_000, 300_000  # how long a job takes
         self.slept_us = 0  # what the running job has slept
@@ -59,14 +59,14 @@ class SimChildren:
         self._on_readable: Callable[[], None] | None = None
         self._call_is_due = False
 
-    # The port
+    # The ``Children`` interface
 
     def start(self, title: str, job: Job) -> int:
-        """Run a job. Its effects and its end come later."""
+        """Start a child that runs ``job``, and return its process ID."""
         return self._begin(lambda process_id: job(process_id, self._report_keys))
 
     def start_stream(self, title: str, job: StreamJob) -> int:
-        """The same for a job that writes into a pipe."""
+        """Start a child whose job writes to a pipe, and return its process ID."""
         pieces: list[bytes] = []
         process_id = self._begin(
             lambda process_id: job(process_id, self._report_keys, pieces.append)
@@ -76,16 +76,16 @@ class SimChildren:
         return process_id
 
     def poll(self) -> ChildEnd | None:
-        """The end of the child, once."""
+        """Return the child's exit status once after it has exited; otherwise return None."""
         end, self._end = self._end, None
         return end
 
     def kill(self) -> None:
-        """Ask the child to end."""
+        """Terminate the child with SIGUSR1, which does not count as an error."""
         self.end(_SIGUSR1)
 
     def read_stream(self, size: int) -> bytes | None:
-        """The bytes in the pipe; None if it is empty now, and b"" at its end."""
+        """Read up to ``size`` bytes from the pipe. Return None if it is empty, and b"" at EOF."""
         pipe = self._pipe
         if pipe is None:
             return b""
@@ -96,7 +96,7 @@ class SimChildren:
         return None
 
     def watch_stream(self, on_readable: Callable[[], None] | None) -> None:
-        """Call ``on_readable`` when there is something to read, or the end."""
+        """Set the callback for when the pipe has data or is at EOF; None removes the callback."""
         self._on_readable = on_readable
         if on_readable is not None and self._readable():
             self._call_reader_soon()
@@ -111,7 +111,7 @@ class SimChildren:
                 self._number = 0
                 self._end = ChildEnd(1)
 
-    # The simulation's side
+    # Called by the simulator
 
     def end(self, signal: int) -> None:
         """End the child by a signal. Its recorded effects are lost."""
@@ -124,7 +124,7 @@ class SimChildren:
             self._end = ChildEnd(0, signal, excused=signal == _SIGUSR1)
 
     def abandon(self) -> None:
-        """The server has ended, and the child with it: only a part of its effects is done."""
+        """End the child with its parent, applying disk operations in proportion to elapsed time."""
         steps, self._steps = self._steps, []
         if self._number:
             self._number = 0
@@ -157,7 +157,7 @@ class SimChildren:
         self.report = ChildReport(keys)
 
     def _progress(self, number: int, piece: int) -> None:
-        """A part of the job's time has passed."""
+        """Advance the child with process ID ``number``: fill the pipe, and exit when it is done."""
         if self._number != number:
             return
         pipe = self._pipe

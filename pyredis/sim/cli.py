@@ -3,15 +3,15 @@
     pyredis lab list                              the scenarios that come with pyredis
     pyredis lab run FILE --seed 7 --verbose       one run, every event on the screen
     pyredis lab run FILE --seeds 1..1000          many runs; the seeds that fail are printed
-    pyredis lab run FILE --seed 7 --trace t.lab   the same, with a trace kept
+    pyredis lab run FILE --seed 7 --trace t.lab   one run, with its trace saved
     pyredis lab run FILE --real --server b=redis-server   real processes, b a Redis
     pyredis lab run FILE --real --server sentinels=redis-sentinel --patience 30
     pyredis lab show t.lab --node b --kind log    the trace as text
     pyredis lab replay t.lab                      run it again, and compare all events
     pyredis lab shrink FILE --seed 7 -o small.txt the smallest scenario that still fails
     pyredis lab campaign --seeds 1..1000          random scenarios
-    pyredis lab campaign --sentinels --without majority   what is a majority good for?
-    pyredis lab campaign --sentinels --without-each       the same for all safeguards, as a table
+    pyredis lab campaign --sentinels --without majority   with one safeguard disabled
+    pyredis lab campaign --sentinels --without-each       a table for all safeguards
     pyredis lab campaign --cluster --seeds 1..100 random clusters
 
 Exit status: 0 for success, 1 if a run has failed, 2 for mistakes in arguments and files.
@@ -49,7 +49,7 @@ _SEEDS_MAX = 10_000_000
 
 
 class LabError(Exception):
-    """A mistake in the arguments or files of the user."""
+    """An error in the user's arguments or files."""
 
 
 def main(
@@ -57,7 +57,7 @@ def main(
     program: str = "pyredis lab",
     kinds: Sequence[Kind] = (),
 ) -> int:
-    """Entry point; returns the exit status. ``kinds`` are those that scenarios may name."""
+    """Run ``pyredis lab`` and return the exit status. ``kinds`` are the available plug-ins."""
     options = _parser(program).parse_args(arguments)
     options.kinds = kinds
     try:
@@ -70,7 +70,7 @@ def main(
 
 
 def _runner(options: argparse.Namespace, name: str, without: str | None) -> Runner:
-    """What runs scenarios of that kind, "" for the plain ones."""
+    """Return a runner for the kind ``name`` ("" for plain replication), without some safeguards."""
     kind = next((each for each in options.kinds if each.name == name), None)
     if name and kind is None:
         raise LabError(f"there are no {name} here")
@@ -200,7 +200,7 @@ def _range(text: str) -> range:
 
 
 def _read(name: str) -> tuple[str, Scenario]:
-    """The text of a scenario, and the parsed scenario."""
+    """Return the text and the parsed form of a scenario, given a path or a built-in name."""
     path = Path(name)
     if not path.exists() and (SHIPPED / f"{name}.txt").exists():
         path = SHIPPED / f"{name}.txt"
@@ -222,7 +222,7 @@ def _read(name: str) -> tuple[str, Scenario]:
 
 
 def _warnings(scenario: Scenario) -> Iterator[str]:
-    """Probable mistakes: unknown commands, and steps after the end."""
+    """Yield warnings about probable mistakes: unknown commands, and steps after the end."""
     known = {entry.spec.name.split()[0] for entry in command_table().all()}
     known |= {"SENTINEL"} if scenario.sentinels else set()
     printed = set()
@@ -282,7 +282,7 @@ def _run(options: argparse.Namespace) -> int:
 
 
 def _servers(options: list[str], scenario: Scenario) -> dict[str, list[str]]:
-    """The commands that run instead of this server, by node."""
+    """Parse the ``--server`` options into the command line to run instead of pyredis, by node."""
     servers: dict[str, list[str]] = {}
     for option in options:
         names, equals, program = option.rpartition("=")
@@ -459,7 +459,7 @@ def _campaign(options: argparse.Namespace) -> int:
 
 
 def _miss_each(options: argparse.Namespace) -> int:
-    """A table: the first seed that fails without a safeguard, and does not fail with it."""
+    """Print, for each safeguard, the first seed that fails without it and passes with it."""
     if options.without or options.show:
         raise LabError("--without-each goes without --without and --show")
     protected, status = _runner(options, options.kind, None), 0

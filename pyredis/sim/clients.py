@@ -1,16 +1,16 @@
-"""Simulated clients: real requests over the simulated network, and a ledger of their writes.
+"""Simulated clients, which send real requests and keep track of their acknowledged writes.
 
 A client starts operations at a fixed rate, one at a time: if a reply is late, the next operation
-waits for it. Every second operation is an entry in its *ledger*: ``SETBIT ledger:<client> n 1``
+waits for it. Every second operation writes to the client's *ledger*: ``SETBIT ledger:<client> n 1``
 with n = 0, 1, 2 ... So each write is one bit of a bitmap on the server, and a lost write is a zero
-in it. When the reply comes, the write is *acknowledged*. The client records which server replied,
-and at which offset of its history. If the connection is lost before, the result is unknown.
+bit. A write is *acknowledged* when its reply arrives. The client records which server replied, and
+at which replication offset. If the connection is lost first, the result is unknown.
 
-A client of several servers (``to primary``) sends ROLE to one after the other until it finds a
-primary. It searches again after an error that only a replica gives, or after a timeout.
+A client of several servers (``to primary``) sends ROLE to each in turn until it finds a primary. It
+searches again after a timeout, or after an error such as READONLY.
 
-The client also records the replies to WAIT. At the end of a run, ``problem`` says whether it was
-served at all: a run in which no client could write proves nothing.
+The client also records the replies to WAIT. At the end of a run, ``problem`` says whether the
+client was served at all, because a run in which no client could write proves nothing.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ LEDGER: Final = b"ledger:"
 _TRY_ANOTHER: Final = ("READONLY", "MASTERDOWN", "LOADING", "NOREPLICAS", "UNBLOCKED", "MISCONF")
 """After these errors a client searches for the primary again."""
 _CUT_WAITS_MAX: Final = 3
-"""So many WAITs without a reply may all have been cut off by faults."""
+"""Up to this many unanswered WAITs are tolerated, since faults may have interrupted them all."""
 
 
 class Mark(NamedTuple):
-    """The state of a server when it replied: its replication id and offset, and the time."""
+    """A server's name, replication ID and offset at the time when it sent a reply."""
 
     node: str
     time_us: int
@@ -48,17 +48,17 @@ class Mark(NamedTuple):
 
 
 class Observer(Protocol):
-    """Looks at a server at the moment when it replies to a client."""
+    """The checker that inspects a server at the instant when it replies to a client."""
 
     def mark(self, side: Side) -> Mark:
-        """The state of the server; ``side`` is its end of the connection."""
+        """Return the replication state of the server that owns the endpoint ``side``."""
 
     def on_wait(self, client: Client, node: str, number: int, count: int) -> None:
-        """A server replies to WAIT: ``count`` replicas hold the client's write ``number``."""
+        """Check a WAIT reply, which claims that ``count`` replicas have ledger write ``number``."""
 
 
 class Load(NamedTuple):
-    """The task of a client: a ``load`` line of a scenario."""
+    """The parameters of a simulated client, from a ``load`` statement of a scenario."""
 
     name: str
     targets: tuple[str, ...]
@@ -69,12 +69,12 @@ class Load(NamedTuple):
     end_us: int = NEVER_US
     mix: tuple[str, ...] = ()
     wait: tuple[int, int] | None = None  # the arguments of WAIT: replicas, milliseconds
-    busy_us: tuple[int, int] | None = None  # works so long in each period of so long
-    slot: int | None = None  # in a cluster: where its keys are
+    busy_us: tuple[int, int] | None = None  # duty cycle: active time, period
+    slot: int | None = None  # in a cluster: the hash slot of its keys
 
     @property
     def finds_by_kind(self) -> bool:
-        """Whether it needs Sentinels or the nodes of a cluster to find its server."""
+        """Whether the client finds its server through Sentinels or cluster nodes."""
         return bool(self.group) or self.slot is not None
 
 
@@ -112,7 +112,7 @@ class Client:
         self._host = network.host(load.name)
         self._side: Side | None = None
         self._ready = False  # connected, to a primary if it needs one
-        self._at = 0  # of the targets
+        self._at = 0  # index into the targets
         self._reader = ReplyReader()
         self._awaited: list[Callable[[Reply], None]] = []
         self._deadline_us = 0
@@ -121,7 +121,7 @@ class Client:
         world.at(load.start_us, self._on_time)
 
     def hash_tag(self) -> str:
-        """A part of all keys, in braces, that brings them to one slot of a cluster."""
+        """Return the hash tag, with braces, that all keys contain; "" outside a cluster."""
         return ""
 
     # Operations, at a fixed rate
@@ -160,7 +160,7 @@ class Client:
         self._open(self.load.targets[self._at % len(self.load.targets)], self._port)
 
     def _open(self, target: str, port: int) -> None:
-        """Open a connection to a server, or to whoever knows one."""
+        """Start connecting to a data server or a Sentinel."""
         self._ready = False
         self._reader = ReplyReader()
         self._deadline_us = self._world.now_us + TIMEOUT_US
@@ -176,7 +176,7 @@ class Client:
             side.close()
 
     def opened(self, side: Side) -> None:
-        """The connection is established."""
+        """Start using a new connection, after checking the server's ROLE if a primary is needed."""
         self._greet(side)
         if self.load.finds_primary:
             self._ask([[b"ROLE"]], self._learn_role)
@@ -184,7 +184,7 @@ class Client:
             self._ready = True
 
     def _greet(self, side: Side) -> None:
-        """This is a connection to a server that is to be written to."""
+        """Count a new connection to a data server, and start observing the server's replies."""
         self.connected += 1
         side.peer.on_send = self._on_reply_sent
         self._awaited = []
@@ -196,14 +196,14 @@ class Client:
             self._leave()
 
     def lost(self, side: Side, reason: str) -> None:
-        """The connection is lost. Whether the last operation was done is unknown."""
+        """Try the next server after a lost connection. A pending write stays unacknowledged."""
         if side is self._side:
             self._side = None
             self._awaited = []
             self._at += 1
 
     def drained(self, side: Side) -> None:
-        """All unsent bytes have been sent."""
+        """Do nothing: the client does not track its send queue."""
 
     # Requests and replies
 
@@ -214,7 +214,7 @@ class Client:
         self._side.send(b"".join(map(encode_command, requests)))
 
     def received(self, side: Side, data: bytes) -> None:
-        """Replies have come."""
+        """Parse incoming replies and pass each to the callback that awaits it."""
         side.acknowledge(len(data))
         if side is not self._side:
             return
@@ -228,7 +228,7 @@ class Client:
                 return  # it has left this server
 
     def _on_reply_sent(self, side: Side, data: bytes) -> None:
-        """The server sends a reply. What the reply says must be true at this moment."""
+        """Record the server's state as it sends a reply, and check a WAIT count right then."""
         if side.peer is not self._side:
             return  # too late: the client has left this server
         self._mark = self._observer.mark(side)
@@ -244,7 +244,7 @@ class Client:
                 self._leave()
 
     def _on_ledger_reply(self, reply: Reply) -> None:
-        """The reply to a ledger write."""
+        """Record a successful ledger write as acknowledged, and send WAIT if configured."""
         self._note_error(reply)
         if isinstance(reply, int):
             assert self._mark is not None
@@ -265,7 +265,7 @@ class Client:
     # Results
 
     def problem(self) -> str:
-        """Why the client was not served; "" if it was."""
+        """Return the reason why the client was never served, or "" if it was."""
         if self._world.now_us < self.load.start_us:
             return f"{self.name} did nothing: the run ended before its start"
         if not self.connected:
@@ -284,11 +284,11 @@ class Client:
 
 
 def writer_of(ledger: bytes) -> str:
-    """The client that has that key as its ledger."""
+    """Return the name of the client whose ledger has this key."""
     return ledger[len(LEDGER) :].rpartition(b"}")[2].decode()
 
 
 def missing_writes(ledger: bytes, numbers: Sequence[int]) -> list[int]:
-    """Those of the writes that are not in the ledger, in order. O(numbers)."""
+    """Return the write numbers whose bits are not set in the ledger bitmap. O(len(numbers))."""
     size = len(ledger)
     return [n for n in numbers if n >> 3 >= size or not ledger[n >> 3] & 0x80 >> (n & 7)]

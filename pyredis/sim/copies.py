@@ -43,7 +43,7 @@ DISCARDING: Final = frozenset(
 
 
 class Start(enum.Enum):
-    """How a term began."""
+    """The event with which a server's term as primary began."""
 
     BOOT = "boot"  # the first start, or a restart of a server that was a replica at its end
     RESTART = "restart"  # of the primary of the parent term
@@ -52,7 +52,7 @@ class Start(enum.Enum):
 
 
 class Witness(NamedTuple):
-    """Another server at the beginning of a term."""
+    """The state of another server at the time when a primary's term began."""
 
     held: Writes  # in its memory or, if it is down, possibly in its files
     offered: Writes  # what the election had to consider; empty if it could not take over
@@ -63,14 +63,14 @@ class Witness(NamedTuple):
 
 
 class Deletion(NamedTuple):
-    """A running primary removed a write from its data."""
+    """The record of a running primary removing a write from its data."""
 
     time_us: int
     excuse: Verdict | None
 
 
 class Overwrite(NamedTuple):
-    """A full sync replaced data that had a write."""
+    """The record of a full sync replacing data that contained a write."""
 
     node: str
     time_us: int
@@ -80,7 +80,10 @@ class Overwrite(NamedTuple):
 
 @dataclass(eq=False, slots=True)
 class Term:
-    """One process as a primary. Dicts of single writes have (client, number) as the key."""
+    """The period in which one process is a primary, and what happened to writes during it.
+
+    Dicts of single writes have (client, number) as the key.
+    """
 
     node: str
     start: Start
@@ -100,7 +103,7 @@ class Term:
     overwrote: dict[tuple[str, int], Overwrite] = field(default_factory=dict)
 
     def lineage(self) -> Iterator[Term]:
-        """This term, its parent, and so on."""
+        """Yield this term, then the term whose data it inherited, and so on."""
         term: Term | None = self
         while term is not None:
             yield term
@@ -108,7 +111,7 @@ class Term:
 
 
 class Copy:
-    """The writes of one server."""
+    """The client writes that one server holds, with its role and replication state."""
 
     def __init__(self, node: DataNode) -> None:
         self.node = node
@@ -132,12 +135,12 @@ class Copy:
 
     @property
     def available(self) -> Writes:
-        """What it has in memory or, if it is down, may have in its files."""
+        """The writes that the server has in memory or, if it is down, may have in its files."""
         return self.held if self.is_ready or self.disk is self.node.disk else {}
 
 
 class Copies:
-    """Follows the copies of all writes of a run."""
+    """The tracker of which servers hold which writes throughout a run."""
 
     def __init__(
         self,
@@ -161,7 +164,7 @@ class Copies:
     # Events
 
     def on_command(self, node: Node, argv: list[bytes]) -> None:
-        """A server is about to execute a command from an operator, or from MIGRATE."""
+        """Record a command from an operator or from MIGRATE that a server is about to execute."""
         words = [word.decode("utf-8", "replace").upper() for word in argv]
         if words[0].startswith("RESTORE"):
             del words[2:]  # the payload
@@ -172,7 +175,7 @@ class Copies:
             self.of[node.name].commands.append(command)
 
     def on_ready(self, node: DataNode, ending: str) -> None:
-        """A server has loaded its files. ``ending`` describes the end of its last process."""
+        """Record that a server has loaded its files. ``ending`` says how its last process ended."""
         copy = self.of[node.name]
         was_primary, before = copy.is_primary, copy.term
         copy.is_ready, copy.was_synced, copy.order = True, False, None
@@ -190,7 +193,7 @@ class Copies:
         self.observe(node)
 
     def on_end(self, node: DataNode) -> None:
-        """The process of a server ends."""
+        """Record the final state of a server whose process is ending."""
         self.observe(node)
         copy, config = self.of[node.name], node.engine.config
         if copy.is_ready:
@@ -304,7 +307,7 @@ class Copies:
         return Witness(held, offered, copy.term, is_primary, trouble, copy.order)
 
     def _trouble(self, copy: Copy, since_us: int) -> str:
-        """How a server was lost or cut off since that time; "" if it was not."""
+        """Describe how a server has failed or been cut off since ``since_us``; "" if it has not."""
         node, calm, run = copy.node, self._succession.calm, self._succession.run
         if node.state is State.DOWN:
             return f"{node.name} went down at {seconds(node.ended_us)} ({node.end})"
@@ -328,12 +331,12 @@ class Copies:
         return ""
 
     def _steps(self, copy: Copy) -> Iterator[Step]:
-        """The steps of the scenario since a server took its role."""
+        """Yield the scenario's steps since a server took its current role."""
         steps = self._succession.run.scenario.steps
         return (step for step in steps if copy.role_us <= step.time_us <= self._world.now_us)
 
     def is_stalled(self, node: DataNode, since_us: int) -> bool:
-        """Whether the scenario has given a server a command that can stall it, since that time."""
+        """Return whether a server has received a command that can stall it since ``since_us``."""
         return node.commanded_us > since_us and any(
             self._succession.last_command(node.name, since_us, verb) for verb in _STALLING
         )
@@ -341,7 +344,7 @@ class Copies:
     # Data
 
     def _read(self, copy: Copy, client: Client) -> tuple[int, int]:
-        """Bring ``held`` up to date; returns the writes that were gained and dropped."""
+        """Update ``copy.held`` from the client's ledger; return the writes gained and dropped."""
         value = copy.node.engine.ks.dbs[0].data.get(client.ledger)
         is_string = isinstance(value, (bytes, bytearray, int))
         raw = bitmap(value) if is_string else b""
@@ -393,9 +396,9 @@ class Copies:
             self._on_write(copy, client)
 
     def _discarding(self, copy: Copy, client: Client) -> Command | None:
-        """The command of this batch that deletes or replaces the client's ledger, if any.
+        """Return the command of this batch that deletes or replaces the client's ledger, if any.
 
-        MIGRATE and RESTORE-ASKING are none: they are meant to keep the data.
+        MIGRATE and RESTORE-ASKING do not count, because they are meant to keep the data.
         """
         key = client.ledger.decode().upper()
         commands = copy.commands
@@ -413,7 +416,7 @@ class Copies:
         return None
 
     def _check_replica_deletion(self, copy: Copy, term: Term, client: Client, writes: int) -> None:
-        """Outside a full sync, a replica may drop only what its primary has deleted."""
+        """Check that, outside a full sync, a replica drops only what its primary has deleted."""
         for each in term.lineage():
             writes &= ~each.dropped.get(client.name, 0)
         if writes:
@@ -423,7 +426,7 @@ class Copies:
             )
 
     def _note_full_sync(self, copy: Copy) -> None:
-        """A full sync is complete: record the writes that it has not brought back."""
+        """Record the writes that a completed full sync has not brought back."""
         gone = {name: writes & ~copy.held[name] for name, writes in copy.flushed.items()}
         flushed, copy.flushed = copy.flushed, {}
         if copy.term is None or not any(gone.values()):
@@ -444,7 +447,7 @@ class Copies:
 
 
 def _is_in_full_sync(copy: Copy, position: _Position) -> bool:
-    """Whether a full sync can explain why a replica has dropped data in this batch."""
+    """Return whether a full sync can explain why a replica has dropped data in this batch."""
     node, (role, replid, _, link_up) = copy.node, position
     if role == "master":
         return False
@@ -455,7 +458,7 @@ def _is_in_full_sync(copy: Copy, position: _Position) -> bool:
 
 
 def numbers(writes: int) -> Iterator[int]:
-    """The numbers in a set of writes, ascending."""
+    """Yield the positions of the set bits in a bit set of writes, in ascending order."""
     while writes:
         lowest = writes & -writes
         yield lowest.bit_length() - 1

@@ -1,8 +1,8 @@
-"""Crises drawn at random, for groups with Sentinels and for clusters.
+"""Random fault sequences shared by the Sentinel and cluster campaigns.
 
-In a crisis a primary is lost or seems to be, and right then other things go wrong as well. What can
-go wrong with any machine is here; ``sentinel/lab/campaign.py`` and ``cluster/lab/campaign.py`` add
-what only theirs can do, and choose.
+In a *crisis*, a primary fails or appears to fail, and other faults occur at the same time. This
+module has the faults that apply to any host. ``sentinel/lab/campaign.py`` and
+``cluster/lab/campaign.py`` add their specific faults and choose among all of them.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ _REPAIR: Final = {
     "pause": "resume",
     "fill-disk": "free-disk",
 }
-_WRITE_STEPS: Final = 6  # of which rewriting a configuration file consists
+_WRITE_STEPS: Final = 6  # disk operations in one rewrite of a configuration file
 
 
 class Crises:
-    """Draws faults; all are over by ``end_us``."""
+    """A generator of random fault steps. All faults end by ``end_us``."""
 
     nodes: tuple[str, ...]  # the servers with data
     machines: tuple[str, ...]  # these and all others
@@ -33,22 +33,25 @@ class Crises:
         self.rng = rng
 
     def one_of(self, *choices: Any) -> Any:
-        """One of these, each as likely."""
+        """Return one of the arguments, chosen uniformly at random."""
         return choices[self.rng.randrange(len(choices))]
 
     def until(self, time_us: int, *longest_ms: int) -> int:
-        """When a fault is over that begins then."""
+        """Return a random end time for a fault that starts at ``time_us``.
+
+        The upper bound of its duration is chosen from ``longest_ms``.
+        """
         lasts_us = self.rng.randrange(20, self.one_of(*longest_ms)) * US_PER_MS
         return max(time_us, min(self.end_us, time_us + lasts_us))
 
     def hurt(self, name: str, how: str, time_us: int, *longest_ms: int) -> Iterator[Step]:
-        """A fault of one machine, which is repaired after a while."""
+        """Yield the fault ``how`` (such as "kill") for one host, and its later repair."""
         step = (str(1 + self.rng.randrange(_WRITE_STEPS)),) if how == "cut-write" else ()
         yield Step(time_us, (how, name, *step))
         yield Step(self.until(time_us, *longest_ms), (_REPAIR[how], name))
 
     def lose(self, primary: str, time_us: int) -> Iterator[Step]:
-        """It goes down, and one of its replicas may have missed the last writes."""
+        """Yield a temporary failure of a primary; one replica may have missed the last writes."""
         if self.one_of(True, False):
             behind = self.one_of(*(node for node in self.nodes if node != primary))
             lag_us = self.rng.randrange(50, 1000) * US_PER_MS
@@ -60,14 +63,14 @@ class Crises:
     def cut_off(
         self, primary: str, time_us: int, longest_ms: tuple[int, ...] = (8000,)
     ) -> Iterator[Step]:
-        """It cannot be reached by some, or cannot reach them."""
+        """Yield a temporary one-way or two-way partition between a primary and some other hosts."""
         others = [each for each in self.machines if each != primary]
         some = [each for each in others if self.one_of(True, True, False)] or others
         yield Step(time_us, (self.one_of("partition", "block"), primary, ",".join(some)))
         yield Step(self.until(time_us, *longest_ms), ("heal",))
 
     def split(self, time_us: int) -> Iterator[Step]:
-        """The network falls into two parts."""
+        """Yield a temporary partition of all hosts into two random groups."""
         sides: tuple[list[str], list[str]] = ([], [])
         for each in self.machines:
             sides[self.rng.randrange(2)].append(each)
@@ -76,7 +79,7 @@ class Crises:
             yield Step(self.until(time_us, 3000, 8000), ("heal",))
 
     def repairs(self) -> Iterator[Step]:
-        """All is well again. Who has been told to stop may take a moment."""
+        """Yield the steps that end all faults. Starts are repeated, as a shutdown may take time."""
         yield Step(self.end_us, ("heal",))
         for each in self.machines:
             yield Step(self.end_us, ("cut-write", each, "0"))

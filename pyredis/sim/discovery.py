@@ -1,8 +1,8 @@
-"""A client that finds its primary through Sentinel, as redis-py does.
+"""A simulated client that finds its primary through Sentinel, as redis-py does.
 
-It asks one Sentinel after the other where the primary is, connects there, and works until the
-connection is lost or the server refuses a write. Then it asks again. It does not ask the server for
-its role, so a Sentinel that is behind can send it to a server that was the primary once.
+The client asks each Sentinel in turn for the primary's address, connects there, and works until the
+connection is lost or the server refuses a write. Then it asks again. It does not check the server's
+role, so a Sentinel with an outdated view can send it to a former primary.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class SentinelClient(Client):
-    """A client of a group."""
+    """A client that asks Sentinels for the address of a monitored primary."""
 
     _has_address = False  # the present connection is one to the server that a Sentinel has named
 
@@ -27,7 +27,7 @@ class SentinelClient(Client):
         self._open(self.load.targets[self._at % len(self.load.targets)], SENTINEL_PORT)
 
     def opened(self, side: Side) -> None:
-        """The connection is established: to a Sentinel, or to the primary."""
+        """Ask a newly connected Sentinel for the primary, or start work if this is the primary."""
         if self._has_address:
             self._greet(side)
             self._ready = True

@@ -1,22 +1,22 @@
-"""A disk in memory that loses in a power cut whatever a real disk may lose.
+"""An in-memory disk that, in a power cut, loses whatever a real disk may lose.
 
-What a program can rely on:
+The guarantees to a program:
 
-* The bytes of a file are safe up to its last sync. Of the bytes written since then, a power cut
-  keeps the first n, for any n. Zeros may follow, up to the length that the file had: a file system
-  can record the length before the data.
+* A file's data is durable up to its last sync. Of the bytes written since then, a power cut keeps
+  the first n, for any n. Zeros may follow, up to the length that the file had, because a file
+  system can record the length before the data.
 * A file that was truncated and not synced since then has either its old or its new content.
-* Changes of names (create, rename, remove) are recorded in order, in a journal. Syncing a folder
-  makes its changes durable, and all changes before them. Of the rest, a power cut keeps the first
-  n. If a file's removal is lost, its bytes are still there.
+* Directory changes (create, rename, remove) are recorded in order in a journal. Syncing a directory
+  makes its changes durable, and all earlier ones. Of the rest, a power cut keeps the first n. If a
+  file's removal is lost, its data is still there.
 
-``power_cut`` makes these choices with the random numbers that it is given, so a seed decides them
-all. To cut the power in the middle of an operation, set ``cut_in``: after so many further changes
-the next one raises ``PowerCut``, which is no ``Exception`` and so passes all handlers. Then every
-call fails until ``power_cut``. ``faults`` makes actions fail with an errno. ``room_bytes`` is how
-much more can be written: a longer write is cut short, as on a full disk.
+``power_cut`` makes these choices with the given random generator, so the seed determines them. To
+cut the power in the middle of an operation, set ``cut_in``: after that many further changes, the
+next one raises ``PowerCut``, and so does every call until ``power_cut``. ``faults`` maps actions to
+the errno with which they fail. ``room_bytes`` is the free space: a longer write is partial, as on a
+full disk.
 
-A sync begun by ``sync_later`` ends when the simulation calls ``finish_syncs``.
+A sync started by ``sync_later`` completes when the simulation calls ``finish_syncs``.
 """
 
 from __future__ import annotations
@@ -31,32 +31,32 @@ if TYPE_CHECKING:
 
 
 class PowerCut(BaseException):
-    """The machine has no power. Not an ``Exception``, so no handler of the server catches it."""
+    """A loss of power. It is not an ``Exception``, so the server's handlers do not catch it."""
 
 
 class _File:
-    """The bytes of a file: as programs see them, and as a power cut would leave them."""
+    """A file's content: ``data`` as programs see it, and ``safe`` as of the last sync."""
 
     __slots__ = ("data", "safe", "stale")
 
     def __init__(self, data: bytes = b"") -> None:
         self.data = bytearray(data)
         self.safe = data
-        self.stale = False  # cut since the last sync: ``safe`` is no beginning of ``data``
+        self.stale = False  # truncated since the last sync: ``safe`` is no prefix of ``data``
 
     def sync(self) -> None:
-        """Make all bytes safe."""
+        """Make the current content durable."""
         self.synced(bytes(self.data))
 
     def synced(self, data: bytes) -> None:
-        """A sync has ended that began when the file had this content."""
+        """Complete a sync that started when the file contained ``data``."""
         if not self.stale and len(data) < len(self.safe):
             return  # a sync that began later has ended before
         self.safe = data
         self.stale = not self.data.startswith(data)
 
     def after_power_cut(self, rng: Rng) -> bytes:
-        """The content that is left."""
+        """Return a random content that a power cut could leave."""
         data, safe = bytes(self.data), self.safe
         if self.stale:
             if rng.random() < 0.5:
@@ -73,7 +73,7 @@ _Names = dict[str, _File]
 
 
 class SimOutput:
-    """A file being written."""
+    """A simulated file that is open for writing."""
 
     def __init__(self, disk: SimDisk, file: _File) -> None:
         self._disk = disk
@@ -84,7 +84,7 @@ class SimOutput:
 
     @property
     def size(self) -> int:
-        """How many bytes there are."""
+        """The file size in bytes."""
         return len(self._file.data)
 
     def _act(self, action: str) -> None:
@@ -93,7 +93,7 @@ class SimOutput:
         self._disk.act(action)
 
     def write(self, data: bytes) -> None:
-        """Append bytes, or those that still fit: then it raises OSError (ENOSPC)."""
+        """Append data. On a full disk, write the part that fits and raise OSError (ENOSPC)."""
         self._act("write")
         room = self._disk.room_bytes
         if room is None or room >= len(data):
@@ -106,12 +106,12 @@ class SimOutput:
         raise _failure(errno.ENOSPC)
 
     def sync(self) -> None:
-        """Make all of it safe."""
+        """Make the file's content durable (fsync)."""
         self._act("sync")
         self._file.sync()
 
     def sync_later(self) -> None:
-        """Start to sync the present content; it is safe when ``finish_syncs`` is called."""
+        """Start a background sync of the current content; ``finish_syncs`` completes it."""
         assert not self.syncing
         self.syncing = True
         data = bytes(self._file.data)
@@ -129,7 +129,7 @@ class SimOutput:
         self._disk.pending.append(finish)
 
     def truncate(self, size: int) -> None:
-        """Keep only the first bytes."""
+        """Truncate the file to ``size`` bytes."""
         self._act("truncate")
         file = self._file
         if self._disk.room_bytes is not None:
@@ -138,12 +138,12 @@ class SimOutput:
         file.stale = file.stale or size < len(file.safe)
 
     def close(self) -> None:
-        """Nothing is written to it any more."""
+        """Close the file without syncing it."""
         self._act("close")
 
 
 class SimInput:
-    """A file being read."""
+    """A simulated file that is open for reading."""
 
     def __init__(self, data: bytes) -> None:
         self.size = len(data)
@@ -151,17 +151,17 @@ class SimInput:
         self._at = 0
 
     def read(self, size: int) -> bytes:
-        """The next bytes."""
+        """Read up to ``size`` bytes; return b"" at the end of the file."""
         data = self._data[self._at : self._at + size]
         self._at += len(data)
         return data
 
     def close(self) -> None:
-        """Nothing is read from it any more."""
+        """Do nothing: an input file holds no resources."""
 
 
 class SimDisk:
-    """A ``Disk``. Names of files in folders are kept with the slash."""
+    """An in-memory ``Disk``. A file in a subdirectory is stored under the name "dir/file"."""
 
     def __init__(self, folder: str = "/data") -> None:
         self.folder = folder
@@ -169,7 +169,7 @@ class SimDisk:
         self.faults: dict[str, int] = {}
         self.room_bytes: int | None = None
         self.cut_in: int | None = None
-        self.actions = 0  # that changed something
+        self.actions = 0  # the number of modifying operations so far
         self.pending: list[Callable[[], None]] = []
         self._dead = False
         self._names: _Names = {}
@@ -181,7 +181,7 @@ class SimDisk:
     # Faults
 
     def act(self, action: str) -> None:
-        """Called before each change. Raises OSError or PowerCut."""
+        """Apply the injected faults before a change to the disk. Raises OSError or PowerCut."""
         if self._dead:
             raise PowerCut
         if self.cut_in is not None:
@@ -194,7 +194,7 @@ class SimDisk:
             raise _failure(self.faults[action])
 
     def power_cut(self, rng: Rng) -> None:
-        """Lose what is not safe, and have power again. Files opened before cannot be used."""
+        """Lose a random part of the unsynced changes, invalidate open files, restore power."""
         kept = rng.randint(0, len(self._journal))
         for _, change in self._journal[:kept]:
             change(self._safe_names, self._safe_folders)
@@ -212,37 +212,37 @@ class SimDisk:
         self._dead = False
 
     def kill(self) -> None:
-        """The programs that used the disk were killed: their files are closed, nothing is lost."""
+        """Invalidate the open files of a killed process. No written data is lost."""
         self.pending.clear()
         self.lives += 1
         self.cut_in = None
         self._dead = False
 
     def finish_syncs(self) -> None:
-        """End all syncs that ``sync_later`` has begun."""
+        """Complete all syncs that ``sync_later`` has started."""
         pending, self.pending = self.pending, []
         for finish in pending:
             finish()
 
     def files(self) -> dict[str, bytes]:
-        """The present content of all files, by name."""
+        """Return the current content of all files, by name."""
         return {name: bytes(file.data) for name, file in self._names.items()}
 
-    # The port
+    # The ``Disk`` interface
 
     def sub(self, name: str) -> SimFolder:
-        """A folder inside."""
+        """Return a ``Disk`` for the subdirectory ``name``."""
         return SimFolder(self, name)
 
     def fixed(self) -> SimDisk:
-        """It never moves."""
+        """Return this disk: it does not follow changes of the working directory anyway."""
         return self
 
     def make(self) -> None:
-        """This folder is always there."""
+        """Do nothing: the root directory always exists."""
 
     def make_folder(self, name: str) -> None:
-        """Create a folder if there is none of that name."""
+        """Create the subdirectory ``name`` unless it exists. Raises OSError."""
         if name in self._names:
             raise _failure(errno.ENOTDIR)
         if name not in self._folders:
@@ -250,22 +250,22 @@ class SimDisk:
             self._change(("",), lambda names, folders: folders.add(name))
 
     def names(self, inside: str = "") -> list[str]:
-        """What is in the folder, or in one of its folders."""
+        """Return the sorted entries of the root directory, or of the subdirectory ``inside``."""
         if inside:
             prefix = f"{inside}/"
             return sorted(n.removeprefix(prefix) for n in self._names if n.startswith(prefix))
         return sorted([*(name for name in self._names if "/" not in name), *self._folders])
 
     def exists(self, name: str) -> bool:
-        """Whether there is a file or a folder of that name."""
+        """Return whether a file or directory has this name."""
         return name in self._names or name in self._folders
 
     def size(self, name: str) -> int:
-        """How many bytes a file has."""
+        """Return the size of a file in bytes. Raises OSError if it does not exist."""
         return len(self._find(name).data)
 
     def create(self, name: str) -> SimOutput:
-        """A new file, or an old one emptied."""
+        """Open a file for writing, creating or truncating it."""
         self._check_folder(name)
         self.act("create")
         file = self._names.get(name)
@@ -277,13 +277,13 @@ class SimDisk:
         return SimOutput(self, file)
 
     def append(self, name: str) -> SimOutput:
-        """A file to be written at its end."""
+        """Open a file for appending, creating it if necessary."""
         self._check_folder(name)
         self.act("append")
         return SimOutput(self, self._names.get(name) or self._new(name))
 
     def open(self, name: str) -> SimInput:
-        """A file to be read."""
+        """Open a file for reading. Later writes are not visible to the reader."""
         if self._dead:
             raise PowerCut
         if "open" in self.faults:
@@ -291,7 +291,7 @@ class SimDisk:
         return SimInput(bytes(self._find(name).data))
 
     def rename(self, old: str, new: str) -> None:
-        """Give a file another name."""
+        """Rename a file, replacing any file named ``new``."""
         self._find(old)
         self._check_folder(new)
         self.act("rename")
@@ -302,7 +302,7 @@ class SimDisk:
         self._change((_parent(old), _parent(new)), change)
 
     def remove(self, name: str) -> None:
-        """Take a file away."""
+        """Delete a file. Raises OSError if it does not exist."""
         self._find(name)
         self.act("remove")
 
@@ -312,7 +312,7 @@ class SimDisk:
         self._change((_parent(name),), change)
 
     def sync_folder(self, name: str = "") -> None:
-        """Make the changes of names in a folder durable, and all changes before them."""
+        """Make a directory's entries durable, together with all earlier changes in the journal."""
         self.act("sync_folder")
         last = max((at for at, (where, _) in enumerate(self._journal) if name in where), default=-1)
         for _, change in self._journal[: last + 1]:
@@ -344,7 +344,7 @@ class SimDisk:
 
 
 class SimFolder:
-    """A ``Disk``: a folder of another."""
+    """A subdirectory of a ``SimDisk``, which itself implements ``Disk``."""
 
     def __init__(self, disk: SimDisk, name: str) -> None:
         self._disk = disk
@@ -352,58 +352,58 @@ class SimFolder:
 
     @property
     def folder(self) -> str:
-        """Where it is."""
+        """The full path of this directory."""
         return f"{self._disk.folder}/{self._name}"
 
     def _path(self, name: str) -> str:
         return f"{self._name}/{name}"
 
     def sub(self, name: str) -> SimFolder:
-        """Folders cannot be nested. Raises OSError."""
+        """Raise OSError: simulated directories cannot be nested."""
         raise _failure(errno.EINVAL)
 
     def fixed(self) -> SimFolder:
-        """It never moves."""
+        """Return this directory: it does not follow changes of the working directory anyway."""
         return self
 
     def make(self) -> None:
-        """Create it if it is not there."""
+        """Create this directory unless it exists."""
         self._disk.make_folder(self._name)
 
     def names(self) -> list[str]:
-        """What is in it."""
+        """Return the sorted names of the files in this directory."""
         return self._disk.names(self._name)
 
     def exists(self, name: str) -> bool:
-        """Whether there is a file of that name."""
+        """Return whether this directory has a file with this name."""
         return self._disk.exists(self._path(name))
 
     def size(self, name: str) -> int:
-        """How many bytes a file has."""
+        """Return the size of a file in bytes."""
         return self._disk.size(self._path(name))
 
     def create(self, name: str) -> SimOutput:
-        """A new file, or an old one emptied."""
+        """Open a file for writing, creating or truncating it."""
         return self._disk.create(self._path(name))
 
     def append(self, name: str) -> SimOutput:
-        """A file to be written at its end."""
+        """Open a file for appending, creating it if necessary."""
         return self._disk.append(self._path(name))
 
     def open(self, name: str) -> SimInput:
-        """A file to be read."""
+        """Open a file for reading."""
         return self._disk.open(self._path(name))
 
     def rename(self, old: str, new: str) -> None:
-        """Give a file another name."""
+        """Rename a file within this directory."""
         self._disk.rename(self._path(old), self._path(new))
 
     def remove(self, name: str) -> None:
-        """Take a file away."""
+        """Delete a file from this directory."""
         self._disk.remove(self._path(name))
 
     def sync_folder(self) -> None:
-        """Make the changes of names in it durable."""
+        """Make this directory's entries durable."""
         self._disk.sync_folder(self._name)
 
 

@@ -1,7 +1,7 @@
-"""The conditions of a scenario, checked on a simulation or on real servers.
+"""Evaluation of a scenario's conditions, on a simulation or on real servers.
 
-A condition about something that is missing does not hold, whatever it says. For example, a server
-that is down does not satisfy ``log a lacks "error"``.
+A condition about something that is missing never holds, even if it is negative. For example, a
+server that has no log does not satisfy ``log a lacks "error"``.
 """
 
 from __future__ import annotations
@@ -15,22 +15,25 @@ from pyredis.sim.groups import Asked, count_events, describe, disagreement
 
 
 class Lab(Asked, Protocol):
-    """A run, as conditions see it."""
+    """The full interface that conditions need from a simulated or real run."""
 
     def digest(self, node: str) -> str:
-        """A digest of all data of a node, "" if it does not answer."""
+        """Return the digest of a node's data set, or "" if the node does not reply."""
 
     def position(self, node: str) -> tuple[str, int] | None:
-        """Replication id and offset of a node, None if it does not answer."""
+        """Return a node's replication ID and offset, or None if the node does not reply."""
 
     def count(self, what: str, name: str = "") -> int | str:
-        """A counter, of all clients or of one; a text if there is nothing to count."""
+        """Return the counter ``what``, or a string that explains why there is nothing to count.
+
+        ``name`` selects one client or one check.
+        """
 
     def unsettled(self) -> str:
-        """What the liveness checks still wait for; "" if nothing."""
+        """Describe what the liveness checks are still waiting for; return "" if nothing."""
 
     def labelled(self, label: str) -> Reply:
-        """The reply to a command given before. Raises KeyError if there is none."""
+        """Return the reply that an earlier command stored under ``label``. Raises KeyError."""
 
 
 NOTHING_ACKED: Final = "no write was acknowledged, so none could be lost"
@@ -44,7 +47,7 @@ _COMPARE: Final[dict[str, Callable[[float, float], bool]]] = {
 
 
 def check_condition(words: tuple[str, ...], lab: Lab) -> str:
-    """Why the condition does not hold; "" if it does."""
+    """Evaluate a parsed condition. Return "" if it holds, and the reason otherwise."""
     kind, *args = words
     if kind == "equal":
         return _alike("digests", [(name, lab.digest(name)) for name in args])
@@ -91,7 +94,7 @@ def check_condition(words: tuple[str, ...], lab: Lab) -> str:
 
 
 def compare(found: str, operator: str, value: str) -> str:
-    """Why the comparison does not hold; "" if it does."""
+    """Evaluate ``found OPERATOR value``. Return "" if it holds, and the reason otherwise."""
     if operator == "==":
         holds = found == value
     elif operator == "!=":
@@ -133,9 +136,10 @@ def _judge_log(lines: list[str], node: str, operator: str, value: str) -> str:
 
 
 def _judge_reply(reply: Reply, operator: str, value: str) -> str:
-    """No reply satisfies no condition, not even ``lacks``, unless the value names NOANSWER.
+    """Compare a reply with a value. Return "" if the condition holds, and the reason otherwise.
 
-    In the same way an error satisfies ``!=`` and ``lacks`` only if the value names an error.
+    A missing reply fails every condition, even ``lacks``, unless the value contains NOANSWER. An
+    error reply satisfies ``!=`` and ``lacks`` only if the value contains "(error)".
     """
     if reply is NO_ANSWER and "NOANSWER" not in value:
         return "the server does not answer"

@@ -1,8 +1,8 @@
-"""Random faults: a ``faults`` block of a scenario becomes steps with times, chosen by the seed.
+"""Random faults: the seed expands each ``faults`` block of a scenario into timed steps.
 
-All faults are repaired before the end of the block, so expectations after it can ask for a healthy
-group. There are two exceptions: a clock stays wrong, and a promoted server stays the primary. The
-result is an ordinary scenario, which can be printed, run again and shrunk.
+All faults are repaired by the end of the block, so later expectations can require a healthy group.
+There are two exceptions: a clock stays wrong, and a promoted server stays the primary. The result
+is an ordinary scenario, which can be printed, rerun and shrunk.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _REPAIR: Final = {"kill": "start", "power-off": "start", "pause": "resume", "sto
 
 
 def draw_faults(scenario: Scenario, seed: int) -> Scenario:
-    """The scenario with the faults of this seed as steps, and without ``faults`` blocks."""
+    """Return the scenario with its ``faults`` blocks replaced by the random steps of this seed."""
     world = World(seed)
     steps: list[Step] = []
     for number, block in enumerate(scenario.faults):

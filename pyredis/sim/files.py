@@ -1,9 +1,9 @@
-"""The configuration files of a simulated machine, on a disk that forgets what was not synced.
+"""The configuration files of a simulated host, on a disk that can lose unsynced data.
 
-``SimFiles`` is the ``Files`` that a server gets. It takes the same steps as the real one, in the
-same order: it writes and syncs a temporary file, renames it to the name of the old file, and syncs
-the folder. Without one of these steps, a power cut could bring back the old configuration, or leave
-half of the new one. Then a Sentinel would forget the votes that it has written to its file.
+``SimFiles`` implements the ``Files`` interface. It replaces a file with the same steps as the real
+implementation: write and sync a temporary file, rename it over the old file, and sync the
+directory. If a step were missing, a power cut could bring back the old configuration or leave half
+of the new one, and a Sentinel would forget the votes that it has saved.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class SimFiles:
-    """Files by their full path. Folders cannot be nested."""
+    """Simulated configuration files, addressed by full path. Directories cannot be nested."""
 
     def __init__(self) -> None:
         self.on_action: Callable[[str], None] = lambda action: None  # called before each change
@@ -33,22 +33,22 @@ class SimFiles:
         self.replace(path, content)
 
     def read(self, path: str) -> bytes:
-        """The content. Raises FileNotFoundError."""
+        """Return a file's content. Raises FileNotFoundError."""
         file = self.disk.open(_name(path))
         return file.read(file.size)
 
     def find(self, pattern: str) -> list[str]:
-        """No globs here."""
+        """Return ``[pattern]`` if a file has exactly that path, else []. Globs do not work."""
         return [pattern] if self.disk.exists(_name(pattern)) else []
 
     def open_log(self, path: str) -> None:
-        """The log goes to the trace anyway."""
+        """Do nothing: a simulated server logs to the trace."""
 
     def replace(self, path: str, content: bytes, is_safe: bool = True) -> None:
-        """Replace the content of a file, wholly or not at all.
+        """Replace a file's content atomically. Raises OSError.
 
-        It is safe on return; without ``is_safe`` a power cut may bring the old content back.
-        Raises OSError.
+        With ``is_safe`` the change is durable on return; without it, a power cut may bring back the
+        old content.
         """
         name = _name(path)
         temporary = f"{name}.tmp"
@@ -65,7 +65,7 @@ class SimFiles:
             self.disk.sync_folder(name.rpartition("/")[0])
 
     def power_cut(self, rng: Rng) -> None:
-        """Lose what is not safe."""
+        """Lose a random part of the unsynced changes."""
         self.disk.power_cut(rng)
 
 

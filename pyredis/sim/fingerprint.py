@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def fingerprint(dbs: Iterable[Database]) -> str:
-    """The hash, in hex."""
+    """Return the hex SHA-256 of all state in these databases that replication must preserve."""
     every = [db for db in dbs if db.data]
     print_ = sha256(data_digest(every))
     for db in every:

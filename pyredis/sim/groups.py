@@ -1,7 +1,7 @@
-"""What Sentinels say of a group: conditions like ``agree`` and ``primary``.
+"""Scenario conditions about a group monitored by Sentinels, such as ``agree`` and ``primary``.
 
-They are asked by SENTINEL commands, so Sentinels on real processes can be asked as well. One that
-does not run is not asked; one that runs and does not answer fulfils no condition.
+The conditions use only SENTINEL commands, so they also work on real processes. A Sentinel that is
+down is skipped. One that is up but does not reply makes the condition fail.
 """
 
 from __future__ import annotations
@@ -20,32 +20,35 @@ _MONITOR: Final = re.compile(r"sentinel\s+monitor\s+(\S+)", re.IGNORECASE)
 
 
 class Asked(Protocol):
-    """A run, as these conditions see it."""
+    """The interface through which conditions query a simulated or real run."""
 
     def ask(self, node: str, argv: list[str]) -> Reply:
-        """The reply to a command that does not block, or NO_ANSWER."""
+        """Run a non-blocking command on a node and return the reply, or NO_ANSWER."""
 
     def log(self, node: str) -> list[str]:
-        """All lines of a node's log."""
+        """Return all lines that a node has logged."""
 
     def is_up(self, node: str) -> bool:
-        """Whether its process runs."""
+        """Return whether a node's process exists, running or paused."""
 
     def watchers(self) -> list[str]:
-        """All Sentinels, or all nodes of the cluster, whether they run or not."""
+        """Return the names of all Sentinels or all cluster nodes, including those that are down."""
 
     def node_at(self, host: str, port: str) -> str:
-        """The name of the node at an address; the address if there is none."""
+        """Return the name of the node at an address, or "host:port" if there is none."""
 
 
 def monitored(lines: Iterable[str]) -> list[str]:
-    """The names of the groups in lines of configuration."""
+    """Return the group names of the ``sentinel monitor`` directives among these lines."""
     found = (_MONITOR.match(line) for line in lines)
     return [match[1] for match in found if match is not None]
 
 
 def describe(lab: Asked, kind: str, group: str) -> tuple[str, str]:
-    """What all Sentinels say of a group, and "" behind it; or "" and why there is no such thing."""
+    """Ask all running Sentinels for a group's "primary" or "config-epoch", as ``kind`` says.
+
+    Return ``(value, "")`` if they agree, and ``("", reason)`` otherwise.
+    """
     said: dict[str, str] = {}
     for sentinel in filter(lab.is_up, lab.watchers()):
         fields = _fields(lab.ask(sentinel, ["SENTINEL", "MASTER", group]))
@@ -61,9 +64,9 @@ def describe(lab: Asked, kind: str, group: str) -> tuple[str, str]:
 
 
 def aimed(lab: Asked, words: tuple[str, ...]) -> tuple[str, ...]:
-    """An action, with the server that most Sentinels name in place of ``primary of GROUP``.
+    """Replace ``primary of GROUP`` in an action with the server that most Sentinels name.
 
-    Returns no words if no Sentinel names a server that runs.
+    Return an empty tuple if they name no server, or one that is down.
     """
     if words[1:3] != ("primary", "of"):
         return words
@@ -76,7 +79,11 @@ def aimed(lab: Asked, words: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def disagreement(lab: Asked, group: str) -> str:
-    """Why a group is not in order; "" if its primary is one and all replicas that run follow it."""
+    """Return why the condition ``agree`` fails for a group, or "" if it holds.
+
+    It holds if all Sentinels name one server, that server is a primary, and all running replicas
+    are connected to it.
+    """
     primary, problem = describe(lab, "primary", group)
     if problem:
         return problem
@@ -97,12 +104,12 @@ def disagreement(lab: Asked, group: str) -> str:
 
 
 def count_events(lab: Asked, event: str, nodes: Iterable[str]) -> int:
-    """How often these have logged an event."""
+    """Return the number of log lines of these nodes that contain ``event``."""
     return sum(f"{event} " in f"{line} " for name in nodes for line in lab.log(name))
 
 
 def _fields(reply: Any) -> dict[str, str]:
-    """Names and values, one after the other; empty if the reply is another."""
+    """Convert a flat array of names and values to a dict; return {} for any other reply."""
     if not isinstance(reply, list):
         return {}
     return dict(zip(map(text, reply[::2]), map(text, reply[1::2]), strict=True))

@@ -1,4 +1,4 @@
-"""The process and the machine as a simulated server sees them: sleep, crash, restart, calls."""
+"""The operating system services of a simulated server: sleep, crash, restart, blocking calls."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from pyredis.sim.world import US_PER_MS, US_PER_S
 
 
 class ProcessEnd(BaseException):
-    """The process ends at once. Not an ``Exception``, so no handler of the server catches it."""
+    """An immediate process exit. Not an ``Exception``, so the server's handlers do not catch it."""
 
     def __init__(self, how: str, restart_us: int | None = None, on_purpose: bool = True) -> None:
-        """``on_purpose``: it was asked to end, and could do so in order."""
+        """``on_purpose`` marks a requested exit; ``restart_us`` is the delay of a restart."""
         super().__init__(how)
         self.restart_us = restart_us
         self.on_purpose = on_purpose
@@ -29,18 +29,18 @@ class SimHost(Host):
         hold: Callable[[int], None],
         dial: Callable[[str, int, int], Line],
     ) -> None:
-        """``hold`` suspends the process for some microseconds; ``dial`` calls another one."""
+        """``hold`` blocks the process for some microseconds; ``dial`` connects to a server."""
         self.process_id = process_id
         self.restart_us: int | None = None
         self._hold = hold
         self._dial = dial
 
     def lua_bytes(self, measured: int) -> int:
-        """Nothing: the real value differs from run to run, and the trace must not."""
+        """Return 0: Lua's real memory use varies between runs, and the trace must not."""
         return 0
 
     def show(self, text: str) -> None:
-        """There is no standard output."""
+        """Discard the text: a simulated process has no standard output."""
 
     def sleep(self, duration_s: float) -> None:
         """Suspend the process."""

@@ -38,7 +38,7 @@ _LAG_MAX_US: Final = US_PER_S
 
 
 class Findings(NamedTuple):
-    """The acknowledged writes of a client that are not simply kept."""
+    """A client's acknowledged writes that are lost, unavailable or on only some primaries."""
 
     lost: list[LostWrites]
     unavailable: dict[str, int]  # how many, by a description of the servers that have them
@@ -46,7 +46,7 @@ class Findings(NamedTuple):
 
 
 class Judge:
-    """Judges the writes of one run."""
+    """The checker that finds the lost writes of a run and requires a valid cause for each."""
 
     def __init__(self, succession: Succession, fail: Callable[[str], None]) -> None:
         """``fail`` reports a violation."""
@@ -58,14 +58,17 @@ class Judge:
         self._keys: dict[str, dict[int, frozenset[bytes]]] = {}  # lasting, by client and write
 
     def _on_write(self, copy: Copy, client: Client) -> None:
-        """A primary has executed a write of a client."""
+        """Run the checks that are due whenever a primary has executed a client's write."""
         self._check_value(copy, client)
         self._check_replicas(copy, client)
         if client.load.mix:
             self._check_keys(copy, client)
 
     def _check_replicas(self, copy: Copy, client: Client) -> None:
-        """Otherwise ``not-replicated`` would excuse a primary that has stopped replicating."""
+        """Check that replicas with a healthy link have all writes older than a second.
+
+        Otherwise the cause ``not-replicated`` would excuse a primary that has stopped replicating.
+        """
         node, calm, name = copy.node, self._succession.calm, client.name
         for other in self.copies.of.values():
             replica = other.node
@@ -94,7 +97,7 @@ class Judge:
                 )
 
     def _check_keys(self, copy: Copy, client: Client) -> None:
-        """Data keep their order: a server with a write has the keys that existed at that write."""
+        """Check that a server with a write also has the permanent keys that preceded it."""
         data, held = copy.node.engine.ks.dbs[0].data, copy.held[client.name]
         known, last = self._keys.setdefault(client.name, {}), held.bit_length() - 1
         before = known.get((held ^ 1 << last).bit_length() - 1, frozenset())
@@ -113,7 +116,7 @@ class Judge:
                 return
 
     def _check_value(self, copy: Copy, client: Client) -> None:
-        """Judge the earlier writes that the ledger lacks."""
+        """Judge the client's earlier acknowledged writes that are missing from this primary."""
         assert copy.term is not None
         key = copy.term, client.name
         seen = self._seen.get(key, 0)
@@ -138,7 +141,7 @@ class Judge:
         return self._excused.setdefault((client.name, number), verdict)
 
     def findings(self, client: Client) -> Findings:
-        """The state of the client's acknowledged writes now."""
+        """Return which of the client's acknowledged writes are now lost, unavailable or split."""
         copies = self.copies.of.values()
         for copy in copies:
             self.copies.observe(copy.node)
@@ -171,7 +174,7 @@ class Judge:
     def _judge(
         self, client: Client, number: int, lacking: list[Copy], is_kept: bool
     ) -> Verdict | None:
-        """The verdict on a write that these primaries lack; None if it is not lost by that.
+        """Return the verdict on a write that these primaries lack, or None if that is no loss.
 
         If another primary keeps the write, only the one that the client used last counts.
         """

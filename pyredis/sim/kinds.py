@@ -1,8 +1,8 @@
-"""What the simulator is given from outside: how to run and to judge Sentinels and clusters.
+"""The plug-in interface through which the simulator runs and checks Sentinels and clusters.
 
-``pyredis`` is below ``sentinel`` and ``cluster``, and imports nothing of them. So whoever starts
-the lab hands over a ``Kind`` for each: it makes the machines of that kind that a scenario names,
-checks what they do, and draws random scenarios.
+The simulator lies below the packages ``sentinel`` and ``cluster`` and must not import them. So the
+program that starts the lab passes in a ``Kind`` for each. A ``Kind`` creates the nodes that a
+scenario names, checks their behavior, and generates random scenarios.
 """
 
 from __future__ import annotations
@@ -22,50 +22,50 @@ if TYPE_CHECKING:
 
 
 class Checks(Protocol):
-    """The checks of one run."""
+    """The Sentinel or cluster checks of one run."""
 
     def unsettled(self) -> str:
-        """What the liveness checks still wait for; "" if nothing. The condition ``settled``."""
+        """Describe what the liveness checks are still waiting for; return "" if nothing."""
 
     def finish(self, complete: bool) -> None:
-        """The run is over; ``complete`` says whether it came to its own end."""
+        """Make the final checks. ``complete`` is false if a violation stopped the run early."""
 
 
 class Kind(Protocol):
-    """A kind of server. It has no state, so that other processes can be given it."""
+    """A simulator plug-in for Sentinel or cluster. It is stateless, so workers can receive it."""
 
     @property
     def name(self) -> str:
-        """What a scenario with such servers says of itself: see ``Scenario.kind``."""
+        """The value of ``Scenario.kind`` for scenarios that need this plug-in."""
 
     @property
     def safeguards(self) -> tuple[Safeguard, ...]:
-        """What can be left out."""
+        """The protocol rules that ``--without`` can disable."""
 
     @property
     def client(self) -> type[Client]:
-        """A client that finds its server by way of them."""
+        """The client class that finds its server through Sentinels or cluster nodes."""
 
     def make(self, run: Simulation, name: str, number: int, directives: Iterable[str]) -> Node:
-        """A machine on which it runs."""
+        """Create a simulated host that runs a Sentinel or a cluster node."""
 
     def watch(self, run: Simulation) -> Checks:
-        """Begin to check what they do. Violations go to ``run.checkers``."""
+        """Attach this kind's checks to a run. They report violations to ``run.checkers``."""
 
     def succession(self, run: Simulation) -> Succession:
-        """How they replace primaries, for the judge of lost writes."""
+        """Return this kind's rules for replacing a primary, for the judge of lost writes."""
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
-        """Begin to do what an operator of such servers does: see ``Scenario`` for the words."""
+        """Start an operator's action, such as ``reshard``; ``scenario.py`` describes ``words``."""
 
     def operate_real(self, run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
-        """The same on real processes; yields after each command."""
+        """Perform an operator's action on real processes, yielding after each command."""
 
     def first_files(self, run: RealRun, name: str) -> dict[str, str]:
-        """What a real server finds beside its configuration file: texts, by their names."""
+        """Return a real server's initial files besides its configuration file, as text by name."""
 
     def check_config(self, config: Config) -> None:
-        """Try the lines of a configuration file. Raises LineError."""
+        """Validate a node's configuration. Raises LineError."""
 
     def draw_scenario(self, seed: int) -> Scenario:
-        """The random scenario of a seed."""
+        """Generate the random campaign scenario for a seed."""

@@ -1,12 +1,13 @@
-"""The links that machines ask for, in virtual time: what ``net/driver.py`` does on sockets.
+"""The simulator's driver for the links of a state machine; the counterpart of ``net/driver.py``.
 
-A machine (``pyredis/ports/machine.py``) returns the actions ``Connect``, ``Send``, ``Hold``,
-``Resume`` and ``Close``, and gets the events ``Connected``, ``Received`` and ``Lost``. A held link
-is not read: bytes wait in the network, and with their sender once the window is full.
+A state machine (``pyredis/ports/machine.py``) returns the actions ``Connect``, ``Send``, ``Hold``,
+``Resume`` and ``Close``, and receives the events ``Connected``, ``Received`` and ``Lost``. A link
+on hold is not read: data waits in the network, and at the sender once the window is full.
 
-Names are resolved anew for each link. A lookup that outlives its link serves the next attempt.
+Host names are resolved again for each link. The result of a lookup that outlives its link is used
+for the next attempt.
 
-Links that others open to a machine have the numbers -1, -2, -3 and so on.
+Inbound links are numbered -1, -2, -3 and so on.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ _LATE_ANSWER_US = 2_000_000  # ``LATE_ANSWER_S`` of net/driver.py
 
 
 class Links:
-    """All links of one program. The ``state`` of a link's side is the number of the link."""
+    """The links of one state machine. The ``state`` of a link's ``Side`` is the link number."""
 
     def __init__(self, node: Node, deliver: Callable[[Event], None]) -> None:
         """``deliver`` is called with each event, inside a batch."""
@@ -53,7 +54,7 @@ class Links:
         self._late: dict[str, tuple[str, int]] = {}  # by name: an unused answer, and its expiry
 
     def perform(self, action: Action) -> None:
-        """Carry out an action of a machine."""
+        """Carry out a link action that the state machine has returned."""
         if isinstance(action, Connect):
             node = self._node
             address, expiry_us = self._late.pop(action.host, ("", 0))
@@ -107,23 +108,23 @@ class Links:
         self._sides[action.link] = side
 
     def holds(self, side: Side) -> bool:
-        """Whether that is a link of this machine."""
+        """Return whether the connection is one of this state machine's links."""
         return type(side.state) is int and self._sides.get(side.state) is side
 
     def unsent_bytes(self, number: int) -> int:
-        """What waits to be sent by a link."""
+        """Return the number of bytes in a link's send queue; 0 for an unknown link."""
         found = self._sides.get(number)
         return 0 if found is None else found.unsent_bytes
 
     def give_up(self, number: int, reason: str) -> None:
-        """End a link; the machine hears of it as of any other loss."""
+        """Close a link and deliver a ``Lost`` event for it to the state machine."""
         found = self._sides.get(number)
         if found is not None:
             found.close()
             self._node.later(self.lost, found, reason)
 
     def accepted(self, side: Side) -> None:
-        """Another machine has opened a link."""
+        """Register an inbound connection as a link and deliver ``Connected``."""
         if side.open:
             self._accepted -= 1
             side.state = self._accepted
@@ -131,12 +132,12 @@ class Links:
             self.opened(side)
 
     def opened(self, side: Side) -> None:
-        """A link is there."""
+        """Deliver ``Connected`` for a link that has been established."""
         if type(side.state) is int:
             self._deliver(Connected(side.state, address_of(side)))
 
     def received(self, side: Side, data: bytes) -> None:
-        """Bytes have come."""
+        """Deliver ``Received`` for incoming data, or buffer the data if the link is on hold."""
         if side in self._unread:
             self._unread[side].append(data)
             return
@@ -150,14 +151,14 @@ class Links:
             self.received(side, data)
 
     def lost(self, side: Side, reason: str) -> None:
-        """A link is gone."""
+        """Forget a broken link and deliver ``Lost``."""
         self._unread.pop(side, None)
         if type(side.state) is int and self._sides.pop(side.state, None) is not None:
             self._deliver(Lost(side.state, reason, reason == REFUSED))
 
 
 def address_of(side: Side) -> Address:
-    """The addresses of both ends of a connection, as the program at this end sees them."""
+    """Return the remote and local addresses of a connection, as seen from ``side``."""
     peer, own = side.peer.host.address, side.host.address
     if side.is_ipv6:
         peer, own = f"[{ipv6_of(peer)}]", f"[{ipv6_of(own)}]"

@@ -47,7 +47,7 @@ class Verdict(NamedTuple):
 
 
 class LostWrites(NamedTuple):
-    """The lost writes of one client that have the same verdict."""
+    """The lost writes of one client that share a verdict."""
 
     client: str
     key: str  # of its ledger
@@ -87,14 +87,14 @@ class LostWrites(NamedTuple):
 
 
 def ranges(numbers: Iterable[int]) -> Iterator[tuple[int, int]]:
-    """The first and the last number of each run of consecutive ones."""
+    """Yield (first, last) for each run of consecutive integers in an ascending sequence."""
     for _, run in groupby(enumerate(numbers), key=lambda pair: pair[1] - pair[0]):
         found = [number for _, number in run]
         yield found[0], found[-1]
 
 
 def ledgers(engine: Engine) -> dict[str, bytes]:
-    """The ledgers that a server holds, by client."""
+    """Return the ledger bitmaps (one bit per write) that a server holds, by client name."""
     return {
         writer_of(key): bitmap(value)
         for key, value in engine.ks.dbs[0].data.items()
@@ -103,10 +103,10 @@ def ledgers(engine: Engine) -> dict[str, bytes]:
 
 
 def bitmap(value: Any) -> bytes:
-    """The bytes of a string. A string that looks like a number may be kept as an int."""
+    """Return a string value as bytes; one that looks like a number may be stored as an int."""
     return b"%d" % value if isinstance(value, int) else bytes(value)
 
 
 def seconds(time_us: int) -> str:
-    """A time in seconds, as text."""
+    """Format a time in microseconds as seconds, such as "1.500 s"."""
     return f"{time_us / US_PER_S:.3f} s"

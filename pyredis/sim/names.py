@@ -1,8 +1,8 @@
-"""Host names and addresses: the spellings of a simulated machine, and its resolver.
+"""Host names and addresses in the simulator, and the state of a host's resolver.
 
-All of these reach the machine ``a``, as they would in a network with search domains and IPv6:
+All of these reach the host ``a``, as they would in a network with search domains and IPv6:
 
-    a, A, a.lab, a.svc.lab      names; they resolve to its present IPv4 address
+    a, A, a.lab, a.svc.lab      names; they resolve to its current IPv4 address
     10.0.0.1                    its IPv4 address
     fd00::a00:1                 its IPv6 address, in any valid notation
 
@@ -21,7 +21,7 @@ _PREFIX: Final = int(IPv6Address("fd00::"))
 
 
 class Resolver:
-    """The state of one machine's resolver."""
+    """The injected faults of one host's DNS resolver."""
 
     __slots__ = ("changed_us", "delay_us", "fails")
 
@@ -37,19 +37,19 @@ class Resolver:
 
 
 def first_address(number: int) -> str:
-    """The IPv4 address with which the ``number``-th host of a network starts, counted from 1."""
+    """Return the initial IPv4 address of the ``number``-th host, counted from 1."""
     return f"10.0.{number >> 8}.{number & 255}"
 
 
 @lru_cache(maxsize=1024)
 def ipv6_of(address: str) -> IPv6Address:
-    """The IPv6 address of the machine that has this IPv4 address."""
+    """Return the IPv6 address of the host that has this IPv4 address."""
     return IPv6Address(_PREFIX | int(IPv4Address(address)))
 
 
 @lru_cache(maxsize=1024)
 def is_address(text: str) -> bool:
-    """Whether the text is an IP address, which needs no lookup."""
+    """Return whether the text is an IP address, which needs no lookup."""
     try:
         ip_address(text)
     except ValueError:
@@ -59,7 +59,7 @@ def is_address(text: str) -> bool:
 
 @lru_cache(maxsize=1024)
 def canonical(text: str) -> str:
-    """The short lower-case name for a name; the machine's IPv4 address for an address."""
+    """Normalize a host name to its short lower-case form, and an address to its IPv4 form."""
     if ":" in text and is_address(text):
         number = int(IPv6Address(text)) - _PREFIX
         return str(IPv4Address(number)) if 0 <= number < 1 << 32 else text

@@ -1,30 +1,30 @@
-"""A network of machines: connections that behave like TCP, on routes that can be blocked.
+"""The simulated network: connections that behave like TCP, on routes that can be blocked.
 
 Vocabulary
 
-    host     a machine with a name and an address; its programs listen on ports
-    route    the way from one host to another: its delay, its rate, whether it is blocked. The
-             way back is another route, so a partition can be one-way.
-    side     one end of a connection; the two sides are each other's *peer*
+    host     a computer with a name and an address; its programs listen on ports
+    route    the path from one host to another, with a delay and a rate; it can be blocked. The
+             reverse direction is another route, so a partition can be one-way.
+    side     one endpoint of a connection; the two sides are each other's *peer*
 
-**Delivery.** What a side sends arrives complete and in order, or the connection is lost. The delay
-is random, and the bytes may come in two pieces. A lost packet looks as TCP makes it look: as a
-delay of one retransmission timeout or more (200 ms, then doubled each time). What overtakes earlier
-bytes waits for these with the receiver's kernel, and is read together with them.
+**Delivery.** Data arrives complete and in order, or the connection is lost. The delay is random,
+and a send may arrive in two pieces. As in TCP, a lost packet appears as a delay of at least one
+retransmission timeout (200 ms, doubled on each retry). Data that overtakes earlier data waits in
+the receiver's kernel, and is read together with it.
 
-**Blocked routes** lose nothing either: the bytes wait with the sender. When the route is open
-again, they go at the next retransmission. Since the timeouts double, that can take as long as the
-route was blocked. A connection that gets nothing through for ``give_up_us`` is lost.
+**Blocked routes** lose no data either: it waits at the sender, and is sent at the first
+retransmission after the route reopens. With exponential backoff, that can take as long as the
+route was blocked. A connection that makes no progress for ``give_up_us`` times out.
 
-**Flow control.** At most ``window_bytes`` can be sent that the receiving program has not read. The
+**Flow control.** At most ``window_bytes`` can be in flight or unread by the receiving program. The
 rest stays with the sending program (``unsent_bytes``). This is how a server notices a slow client.
 
-**Ends.** A program *closes* a connection, or dies: its peer hears of that after the last byte. Or a
-connection is *reset*: both sides hear of it at once. Or a machine loses power and its sides
-*vanish*: the peers hear nothing, until the machine is back and answers their packets with a reset.
+**Closing.** If a program closes a connection or dies, the peer is notified after the last byte. On
+a reset, both sides are notified at once. If a host loses power, its sides *vanish*: the peers
+notice nothing until the host is back and answers their packets with a reset.
 
-**Opening.** A SYN is sent, and again after 1, 3, 7 ... seconds if the routes are blocked or the
-machine is off. If the machine is up and no program listens, the connection is refused at once.
+**Opening.** The SYN is retransmitted after 1, 3, 7 ... seconds while a route is blocked or the host
+is off. If the host is up and no program listens, the connection is refused at once.
 """
 
 from __future__ import annotations
@@ -55,23 +55,23 @@ CLOSED: Final = "closed by the other side"
 
 
 class Owner(Protocol):
-    """The program that a side belongs to."""
+    """The callbacks of the program that owns a connection endpoint (``Side``)."""
 
     def opened(self, side: Side) -> None:
-        """A connection that the program asked for is established."""
+        """Handle the establishment of an outgoing connection."""
 
     def received(self, side: Side, data: bytes) -> None:
-        """Bytes have come. The program calls ``side.acknowledge`` when it has read them."""
+        """Handle incoming data. The program calls ``side.acknowledge`` after reading it."""
 
     def lost(self, side: Side, reason: str) -> None:
-        """The connection is lost, or could not be opened."""
+        """Handle a connection that was lost or could not be opened."""
 
     def drained(self, side: Side) -> None:
-        """All unsent bytes have been sent."""
+        """Handle the notification that a connection's send queue has become empty."""
 
 
 class Settings:
-    """How the network behaves. One object for all routes."""
+    """The network parameters that all routes share: delay, loss, rate, window and timeout."""
 
     __slots__ = (
         "delay_max_us",
@@ -91,7 +91,7 @@ class Settings:
         self.give_up_us = 900 * US_PER_S
 
     def set(self, words: Iterable[str]) -> None:
-        """Apply the words of a ``network`` line of a scenario."""
+        """Apply a parsed ``network`` statement: the name of a parameter, followed by its values."""
         what, *values = words
         numbers = [int(value) for value in values]
         if what == "delay":
@@ -107,7 +107,7 @@ class Settings:
 
 
 class Host:
-    """A machine on the network."""
+    """A host on the network, with its address, listening ports and open connections."""
 
     __slots__ = ("address", "machine", "name", "next_port", "ports", "powered", "resolver", "sides")
 
@@ -123,7 +123,7 @@ class Host:
 
 
 class Route:
-    """The way from a host to another."""
+    """The one-way path from one host to another."""
 
     __slots__ = (
         "_bits",
@@ -143,7 +143,7 @@ class Route:
         self.settings = settings
         self.blocked = False
         self.lag_us = 0  # added to every delay while the route is slow
-        self.calm_us = 0  # since when no fault has been felt on it
+        self.calm_us = 0  # the time from which no fault affects this route
         self.late_us = 0  # when the last bytes arrive that took longer than SLOW_US
         self.stalled: dict[Side, None] = {}
         self._bits = world.stream(f"route {source} {target}").getrandbits
@@ -153,11 +153,14 @@ class Route:
 
     @property
     def is_faulty(self) -> bool:
-        """Whether it is blocked or slow."""
+        """Whether the route is blocked or has an injected delay."""
         return self.blocked or self.lag_us > 0
 
     def delay_us(self, bits: int, size: int) -> int:
-        """How long so many bytes take from now; ``bits`` come from ``draw``."""
+        """Return the transit time of ``size`` bytes sent now, and charge them to the rate limit.
+
+        ``bits`` is a random number from ``draw``.
+        """
         settings = self.settings
         low_us = settings.delay_min_us
         delay_us = low_us + ((bits & 0xFFFF) * (settings.delay_max_us - low_us) >> 16)
@@ -176,7 +179,7 @@ class Route:
 
 
 class Side:
-    """One end of a connection."""
+    """One endpoint of a simulated TCP connection."""
 
     __slots__ = (
         "_arrival_us",
@@ -220,9 +223,9 @@ class Side:
         self._queue: list[bytes] = []
         self._arrival_us = 0  # when the last bytes sent will arrive
         self._arriving: list[bytes] | None = None  # ... and these bytes, once some were sent
-        self._stalled: list[bytes | None] | None = None  # waits for the route; None is the close
+        self._stalled: list[bytes | None] | None = None  # held back by a block; None means close
         self._since_us = 0  # when that began
-        self._unacknowledged_bytes = 0  # read here while the way to the peer was blocked
+        self._unacknowledged_bytes = 0  # read here while the route to the peer was blocked
         self._unacknowledged_us = 0  # when that began
         host.sides[self] = None
 
@@ -285,11 +288,11 @@ class Side:
             world.at(time_us, self._arrive, self._arriving)
 
     def _arrive_closed(self) -> None:
-        """The peer hears of the close."""
+        """Notify the peer that this side has closed the connection."""
         self.peer._lose(CLOSED)
 
     def _arrive(self, parts: list[bytes]) -> None:
-        """Bytes reach the peer."""
+        """Deliver data to the peer's owner."""
         peer = self.peer
         if not peer.open:
             if peer.vanished:
@@ -301,7 +304,7 @@ class Side:
         peer.owner.received(peer, data)
 
     def acknowledge(self, size: int) -> None:
-        """The owner has read so many of the received bytes: the peer may send more."""
+        """Record that the owner has read ``size`` bytes, which lets the peer send more."""
         if self.route.blocked:
             if not self._unacknowledged_bytes:
                 give_up_us = self.network.settings.give_up_us
@@ -337,12 +340,12 @@ class Side:
             self._lose(TIMED_OUT)
 
     def _give_up_unacknowledged(self, since_us: int) -> None:
-        """The peer's bytes have come, but no acknowledgement could reach it: it gives up."""
+        """Time out the peer if acknowledgements have been unable to reach it since ``since_us``."""
         if self._unacknowledged_bytes and self._unacknowledged_us == since_us:
             self.peer._lose(TIMED_OUT)
 
     def route_opened(self) -> None:
-        """The route is open again: waiting bytes go at the next retransmission."""
+        """Schedule stalled data for the next retransmission, now that the route is unblocked."""
         if self._stalled is not None:
             passed_us = self.network.world.now_us - self._since_us
             self.network.world.after(_next_retry_us(passed_us), self._resume)
@@ -375,20 +378,20 @@ class Side:
             self._schedule(None, self.route.delay_us(self.route.draw(), 0))
 
     def reset(self) -> None:
-        """Both sides lose the connection at once."""
+        """Reset the connection, notifying both sides at once."""
         for side in (self, self.peer):
             if side.open:
                 side._lose(RESET)
 
     def vanish(self) -> None:
-        """The machine is without power."""
+        """Drop this endpoint without notifying the peer, because the host has lost power."""
         if self.open:
             self._close_here()
             self._stalled = None
             self.vanished = True
 
     def _probe(self, wait_us: int) -> None:
-        """The peer's machine was off: retransmit until it is up and answers with a reset."""
+        """Retransmit to a peer that lost power, until a reset arrives or time is up."""
         if not self.open:
             return
         if self.peer.host.powered and not self.route.blocked and not self.peer.route.blocked:
@@ -456,7 +459,7 @@ class Side:
 
 
 class Network:
-    """All hosts and routes."""
+    """The simulated network: all hosts and the routes between them."""
 
     def __init__(self, world: World, trace: Trace, settings: Settings | None = None) -> None:
         self.world = world
@@ -467,18 +470,18 @@ class Network:
         self._numbers: dict[tuple[str, str], int] = {}
 
     def note(self, *what: str) -> None:
-        """Put something into the trace."""
+        """Add a network event to the trace at the current time."""
         self.trace.add(self.world.now_us, *what)
 
     def host(self, name: str) -> Host:
-        """The machine of that name; a new one if there is none."""
+        """Return the host with this name, creating it if necessary."""
         if name not in self.hosts:
             host = Host(name, first_address(len(self.hosts) // 2 + 1))
             self.hosts[name] = self.hosts[host.address] = host
         return self.hosts[name]
 
     def find(self, text: str) -> Host | None:
-        """The machine with that name or address, in any spelling (``names.py``)."""
+        """Return the host with this name or address in any spelling (``names.py``), or None."""
         return self.hosts.get(text) or self.hosts.get(canonical(text))
 
     def look_up(self, source: Host, name: str, on_answer: Callable[[str | None], None]) -> None:
@@ -498,7 +501,7 @@ class Network:
             answer()
 
     def route(self, source: Host, target: Host) -> Route:
-        """The way between two hosts."""
+        """Return the route from ``source`` to ``target``, creating it if necessary."""
         key = source.name, target.name
         route = self.routes.get(key)
         if route is None:
@@ -526,7 +529,7 @@ class Network:
     # Faults
 
     def readdress(self, name: str) -> None:
-        """Give a machine another address. Its connections are lost, and nobody is told."""
+        """Give a host a new IP address and reset its connections. The change is not announced."""
         host = self.host(name)
         del self.hosts[host.address]
         first, second, *rest = host.address.split(".")
@@ -536,7 +539,7 @@ class Network:
             side.reset()
 
     def block(self, sources: Iterable[str], targets: Iterable[str]) -> None:
-        """Block all routes from the first hosts to the others."""
+        """Block the routes from each of ``sources`` to each of ``targets``."""
         targets = list(targets)
         for source in sources:
             for target in targets:
@@ -546,7 +549,9 @@ class Network:
                         route.blocked, route.calm_us = True, self.world.now_us
 
     def delay(self, sources: Iterable[str], targets: Iterable[str], lag_us: int) -> None:
-        """Add ``lag_us`` to the delay of all routes from the first hosts to the others."""
+        """Add ``lag_us`` to the delay of the routes from each of ``sources`` to each of
+        ``targets``.
+        """
         for source, target in product(sources, targets):
             self.route(self.host(source), self.host(target)).lag_us = lag_us
 
@@ -574,22 +579,23 @@ class Network:
         return len(found)
 
     def is_calm(self, one: str, other: str, since_us: int) -> bool:
-        """Whether no fault has been felt between two hosts since then."""
+        """Return whether both routes between two hosts have been fault-free since ``since_us``."""
         there = self.route(self.host(one), self.host(other))
         back = self.route(self.host(other), self.host(one))
         return all(not way.is_faulty and way.calm_us <= since_us for way in (there, back))
 
 
 def recovered_us(since_us: int, now_us: int) -> int:
-    """When nothing is felt any more of a fault that began then and ends now.
+    """Return the time by which peers have recovered from a fault that lasted from ``since_us``.
 
-    Whoever tries again, and doubles the time between his attempts, may need as long as it lasted.
+    The fault ends at ``now_us``. A peer that retries with exponential backoff may need as long
+    again as the fault lasted.
     """
     return now_us + now_us - since_us
 
 
 def _next_retry_us(passed_us: int) -> int:
-    """How long until the next retransmission, so long after the first failed."""
+    """Return the time until the next retransmission, ``passed_us`` after the first attempt."""
     timeout_us = sum_us = _RTO_US
     while sum_us < passed_us:
         timeout_us = min(2 * timeout_us, _RTO_MAX_US)

@@ -1,20 +1,20 @@
-"""A simulated machine with one process, which can run any program.
+"""A simulated host with one process, which can run any ``Program``.
 
-The states of the process, and what changes them:
+The states of the process and their transitions:
 
     down  --boot-->  up  --kill, power_off, exit-->  down
                      up  --pause-->  paused  --resume-->  up
 
-A paused process (SIGSTOP) does nothing. Its machine still accepts connections and bytes for it,
-and they wait. A process that waits for its disk or sleeps is *held*: events wait in the same way,
-and the output of its last batch is sent when the wait is over.
+A paused process (SIGSTOP) does nothing. Its host still accepts connections and data, and queues
+them. A process that waits for its disk or sleeps is *held*: events are queued in the same way, and
+the output of its last batch is sent when the wait ends.
 
-A *life* lasts from one boot to the end of the process. The disk, the configuration file and the
-clock belong to the machine and stay. For each life a new ``Program`` is made, so nothing is left in
-memory. The data server is the program in ``server.py``.
+A *life* is one incarnation of the process, from boot to exit. The disk, the configuration file and
+the clock belong to the host and survive it. Each life gets a new ``Program``, so no memory
+survives. The program of a data server is in ``server.py``.
 
-A program works in *batches*, like the event loop of a real one: one batch for each event, or one
-for all events that have waited. Work takes no time; a sync of the disk takes ``sync_us``.
+Like a real event loop, a program works in *batches*: one batch for each event, or one for all
+queued events. Computation takes no virtual time; an fsync takes ``sync_us``.
 """
 
 from __future__ import annotations
@@ -45,37 +45,37 @@ OnReply = Callable[[Reply], None]
 
 
 class State(enum.Enum):
-    """What the process is doing."""
+    """The state of a simulated process."""
 
     DOWN = "down"
     UP = "up"
     PAUSED = "paused"
 
 
-_DOWN: Final = State.DOWN  # a member by its name costs a quarter of a microsecond in Python 3.11
+_DOWN: Final = State.DOWN  # looking up an enum member costs 0.25 microseconds in Python 3.11
 _UP: Final = State.UP
 _PAUSED: Final = State.PAUSED
 
 
 class Program(Protocol):
-    """What a process runs in one life.
+    """The code that a simulated process runs from boot to exit.
 
-    Every method but ``ended`` and ``release`` is called inside a batch, and may raise
+    Every method except ``ended`` and ``release`` is called inside a batch, and may raise
     ``ProcessEnd``.
     """
 
     @property
     def hz(self) -> int:
-        """How many times a second ``cron`` is called."""
+        """The number of ``cron`` calls per second."""
 
     def start(self) -> None:
-        """Called first."""
+        """Start the program. This is the first batch after boot."""
 
     def begin_batch(self) -> None:
-        """Called before the events of a batch."""
+        """Prepare for the events of a batch."""
 
     def end_batch(self) -> None:
-        """Called after the events of a batch."""
+        """Finish a batch after its events have been handled."""
 
     def emit(self) -> None:
         """Send the output of the batch. Called after ``end_batch``, when all syncs are done."""
@@ -84,35 +84,35 @@ class Program(Protocol):
         """Do the periodic work."""
 
     def accepted(self, side: Side) -> None:
-        """A client has connected to a port that the node listens on."""
+        """Handle a new connection to a port on which the node listens."""
 
     def opened(self, side: Side) -> None:
-        """A connection that the program asked for is established."""
+        """Handle the establishment of an outgoing connection."""
 
     def received(self, side: Side, data: bytes) -> None:
-        """Bytes have come. The program acknowledges them with ``side.acknowledge``."""
+        """Handle incoming data, and acknowledge it with ``side.acknowledge``."""
 
     def lost(self, side: Side, reason: str) -> None:
-        """A connection is lost, or could not be opened."""
+        """Handle a connection that was lost or could not be opened."""
 
     def drained(self, side: Side) -> None:
-        """All unsent bytes of a connection have been sent."""
+        """Handle the notification that a connection's send queue has become empty."""
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
-        """Run a command from the machine itself; see ``Node.ask``."""
+        """Run a local command, which bypasses the network; see ``Node.ask``."""
 
     def reply_now(self, connection: str) -> None:
-        """Hand out what a command from the machine itself has brought so far."""
+        """Deliver the pending replies of a local connection without waiting for ``emit``."""
 
     def ended(self) -> None:
-        """The process has ended."""
+        """Clean up after the process has ended."""
 
     def release(self) -> None:
-        """The process has ended, or the run is over: give back shared objects."""
+        """Return objects shared between runs. Called when the process or the run ends."""
 
 
 class Node:
-    """A machine with one process."""
+    """A simulated host with a disk, a clock and one process."""
 
     def __init__(
         self,
@@ -124,7 +124,11 @@ class Node:
         make: Callable[[], Program],
         directives: Iterable[str] = (),
     ) -> None:
-        """``make`` makes the program of each life; ``directives`` are its configuration file."""
+        """Create a host whose process is down.
+
+        ``make`` creates the program at each boot; ``directives`` are the lines of the configuration
+        file.
+        """
         self.world = world
         self.network = network
         self.trace = trace
@@ -147,14 +151,14 @@ class Node:
         self.booted_us = 0  # when the last life began
         self.ended_us = 0  # when it ended
         self.paused_us = self.resumed_us = 0  # when its last pause began, and ended
-        self.end = "it was never started"  # and how
+        self.end = "it was never started"  # how the last life ended
         self.commanded_us = -1  # when the scenario last gave it a command
-        self.calm_us = 0  # since when no fault has been felt here; while one lasts, its beginning
+        self.calm_us = 0  # the time from which no fault affects it; during a fault, its start
         self.ended_by_itself = False  # no fault, command or signal has ended it
         self.lines: list[tuple[int, str, str]] = []  # time, level and text of the log
         self.on_defect: Callable[[str], None] = lambda text: None
-        self.on_request: Callable[[Node, list[bytes]], None] | None = None  # before it runs
-        self.on_batch: Callable[[Any], None] | None = None  # after it, before its output
+        self.on_request: Callable[[Node, list[bytes]], None] | None = None  # before each command
+        self.on_batch: Callable[[Any], None] | None = None  # after a batch, before its output
         self.program: Program
         self._make = make
         self._disk_rng = world.stream(f"disk {name}")
@@ -168,7 +172,7 @@ class Node:
     # The process
 
     def boot(self) -> None:
-        """Start the process, with the files that the machine has. Does nothing if it runs."""
+        """Start the process with the files on the host's disk. Do nothing if it already exists."""
         if self.state is not _DOWN:
             return
         self.host.powered = True
@@ -191,20 +195,21 @@ class Node:
         self._run_batch(self.program.start)
 
     def is_in_life(self, life: int) -> bool:
-        """Whether the process with that number still exists."""
+        """Return whether the process that was started by boot number ``life`` still exists."""
         return life == self.life and self.state is not _DOWN
 
     def _cannot_start(self, error: Exception) -> None:
-        """The program does not accept the files that an earlier life has left: a defect."""
+        """Report as a defect that the program rejects the files it wrote before a restart."""
         self.state = _DOWN
         self.end, self.ended_us, self.ended_by_itself = "cannot start", self.world.now_us, True
         self.trace.add(self.world.now_us, "down", self.name, self.end)
         self.on_defect(f"{self.name} cannot start again: {error}")
 
     def kill(self, how: str = "killed", on_purpose: bool = True) -> None:
-        """End the process (SIGKILL). Its machine closes its connections and keeps its files.
+        """End the process (SIGKILL). The host closes its connections and keeps its files.
 
-        ``on_purpose``: the scenario asked for it.
+        ``how`` is the reason shown in the trace. ``on_purpose`` says that the scenario asked for
+        it.
         """
         if self.state is _DOWN:
             return
@@ -214,7 +219,7 @@ class Node:
         self.disk.kill()
 
     def power_off(self) -> None:
-        """The machine loses power. Its peers are not notified, and its disk loses unsafe bytes."""
+        """Cut the host's power. Peers are not notified, and unsynced data may be lost."""
         if self.state is not _DOWN:
             self._stop("power off", on_purpose=True)
         for side in list(self.host.sides):
@@ -225,7 +230,7 @@ class Node:
         self.files.power_cut(self._files_rng)
 
     def erase(self) -> None:
-        """Give the machine an empty disk and its first configuration file. Not while it runs."""
+        """Restore an empty disk and the initial configuration file, if the process is down."""
         if self.state is _DOWN:
             self._install()
 
@@ -236,7 +241,7 @@ class Node:
         self.files.on_action = self._on_disk_action
 
     def fill_disk(self, is_full: bool) -> None:
-        """Have no room for more on the disk, or room enough again."""
+        """Make writes fail with ENOSPC or, if ``is_full`` is false, succeed again."""
         self.disk.room_bytes = self.files.disk.room_bytes = 0 if is_full else None
 
     def _stop(self, how: str, on_purpose: bool) -> None:
@@ -253,14 +258,14 @@ class Node:
         self._is_held = False
 
     def pause(self) -> None:
-        """SIGSTOP."""
+        """Suspend the process (SIGSTOP)."""
         if self.state is _UP:
             self.state, self.paused_us = _PAUSED, self.world.now_us
             self.disturb()
             self.trace.add(self.world.now_us, "pause", self.name)
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Continue a paused process (SIGCONT) and handle its queued events."""
         if self.state is _PAUSED:
             self.state, self.resumed_us = _UP, self.world.now_us
             self.calm_us = recovered_us(self.calm_us, self.world.now_us)
@@ -268,16 +273,19 @@ class Node:
             self._run_inbox()
 
     def disturb(self, duration_us: int = 0) -> None:
-        """A fault begins, or something that can look like one; perhaps its duration is known."""
+        """Record that a fault, or a stall that resembles one, affects this node from now on.
+
+        ``duration_us`` is its length, if known. The checks use the record to excuse timeouts.
+        """
         self.calm_us = self.world.now_us + duration_us
 
     def release(self) -> None:
-        """The run is over: give back shared objects."""
+        """Return the program's shared objects at the end of the run."""
         if self.state is not _DOWN:
             self.program.release()
 
     def hold(self, duration_us: int) -> None:
-        """Suspend the process for so long, from the end of the present batch."""
+        """Block the process for ``duration_us``, starting at the end of the current batch."""
         self._held_until_us = max(self._held_until_us, self.world.now_us) + duration_us
 
     def _on_disk_action(self, action: str) -> None:
@@ -288,13 +296,13 @@ class Node:
     def log(self, level: str, text: str) -> None:
         """Write a line to the program's log."""
         if self.disk.defer(lambda: self.log(level, text)):
-            return  # a child's line, to be written when the child has come so far
+            return  # logged by a child process: deferred together with the child's disk writes
         self.lines.append((self.world.now_us, level, text))
         self.trace.add(self.world.now_us, "log", self.name, level, text)
         if text.startswith(_DEFECTS):
             self.on_defect(f"{self.name}: {text}")
 
-    # Events. Each is a batch, now or when the process goes on.
+    # Events. Each runs in a batch, now or when the process continues.
 
     def listen(self, port: int) -> None:
         """Accept connections to a port until the process ends."""
@@ -305,28 +313,30 @@ class Node:
         self.later(self.program.accepted, side)
 
     def received(self, side: Side, data: bytes) -> None:
-        """Bytes have come."""
+        """Pass incoming data to the program, or queue it while the process cannot run."""
         if self.state is _UP and not self._is_held:
             self._run_batch(self.program.received, side, data)
         else:
             self._inbox.append((self.program.received, side, data))
 
     def opened(self, side: Side) -> None:
-        """A connection that the program asked for is established."""
+        """Tell the program that an outgoing connection is established."""
         self.later(self.program.opened, side)
 
     def lost(self, side: Side, reason: str) -> None:
-        """A connection is lost, or could not be opened."""
+        """Tell the program that a connection was lost or could not be opened."""
         self.later(self.program.lost, side, reason)
 
     def drained(self, side: Side) -> None:
-        """All unsent bytes of a connection have been sent."""
+        """Tell the program that a connection's send queue has become empty."""
         self.later(self.program.drained, side)
 
     # Batches
 
     def later(self, call: Callable[..., None], *args: Any) -> None:
-        """Make a call as a batch, as soon as the process can run; never if it ends before."""
+        """Run ``call(*args)`` in a batch as soon as the process can run; drop it if the process
+        ends.
+        """
         if self.state is _UP and not self._is_held:
             if not self._in_batch:
                 self._run_batch(call, *args)
@@ -336,7 +346,7 @@ class Node:
             self._inbox.append((call, *args))
 
     def _run_batch(self, call: Callable[..., None], *args: Any) -> None:
-        """Make a call. Send the output, or keep it while the process is held."""
+        """Run ``call(*args)`` as one batch, and send the output unless the process is blocked."""
         program = self.program
         self._in_batch = True
         try:
@@ -362,7 +372,7 @@ class Node:
             self._in_batch = False
 
     def _run_inbox(self) -> None:
-        """Handle the events that have waited, as one batch."""
+        """Handle all queued events as one batch."""
         if self._is_held or self.state is not _UP:
             return
         inbox, self._inbox = self._inbox, []
@@ -402,7 +412,7 @@ class Node:
             self._run_inbox()
 
     def _defect(self) -> None:
-        """The program has raised an unexpected error: report it, and end the process."""
+        """Report the program's unexpected exception as a defect, and kill the process."""
         text = "\n".join(story(hidden=False))
         self.on_defect(f"{self.name}: {text}")
         self.kill("defect", on_purpose=False)
@@ -424,10 +434,10 @@ class Node:
     # Commands from outside the network
 
     def ask(self, argv: list[bytes], on_reply: OnReply, connection: str = "") -> bool:
-        """Send the program a command from its own machine; False if the process is down.
+        """Send the program a command, bypassing the network. Return False if the process is down.
 
         Commands with the same ``connection`` name share a connection. ``on_reply`` is called with
-        the reply, perhaps at once. It is not called if the process or the connection ends before.
+        the reply, possibly at once. It is not called if the process or the connection ends first.
         """
         if self.state is _DOWN:
             return False
@@ -435,9 +445,10 @@ class Node:
         return True
 
     def answer(self, requests: list[list[bytes]], connection: str) -> list[Reply]:
-        """The replies to another process that waits for them; fewer if this one cannot reply.
+        """Run the requests of a blocking call from another node (MIGRATE) and return the replies.
 
-        They are known as soon as the work is done; the caller waits until they could have come.
+        Replies are missing if this process cannot run now. They are returned without delay; the
+        caller simulates the waiting time.
         """
         found: list[Reply] = []
         if self.state is _UP and not self._is_held and not self._in_batch:
@@ -453,9 +464,9 @@ class Node:
             self.program.command(argv, found.append, connection)
 
     def ask_now(self, *args: str | bytes) -> Reply:
-        """The reply to a command that does not block; NO_ANSWER if the program cannot reply now.
+        """Run a non-blocking command and return its reply, or NO_ANSWER if the process cannot run.
 
-        One that is held for a moment only, as by a sync of a fast disk, does reply.
+        A process that is blocked for at most a millisecond, as by a fast fsync, does reply.
         """
         found: list[Reply] = []
         if self._can_reply():

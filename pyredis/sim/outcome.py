@@ -18,7 +18,7 @@ from pyredis.sim.world import US_PER_S
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """A check or an expectation that failed. The shrinker keeps the ``kind``."""
+    """A failed check or expectation. The shrinker preserves its ``kind``."""
 
     kind: str
     text: str
@@ -45,15 +45,15 @@ class Outcome:
 
     @property
     def succeeded(self) -> bool:
-        """Whether nothing failed."""
+        """Whether the run had no violation."""
         return not self.violations
 
     def refused(self, time_us: int, node: str, argv: Iterable[str], why: str) -> None:
-        """Note that a server has refused a command of the scenario."""
+        """Add a remark that a server has refused one of the scenario's commands."""
         self.remarks.append(f"refused at {time_us / US_PER_S:g}s {node}: {' '.join(argv)}: {why}")
 
     def lines(self, name: str) -> Iterator[str]:
-        """The result as text; ``name`` is for a scenario without a title."""
+        """Yield the result as lines of text; ``name`` is shown if the scenario has no title."""
         scenario = self.scenario
         yield f"{scenario.title or name}: seed {self.seed}, {scenario.end_us / US_PER_S:g} s"
         for violation in self.violations:
@@ -67,11 +67,11 @@ class Outcome:
         yield from self.lost_lines()
 
     def lost_lines(self) -> Iterator[str]:
-        """A line for the lost writes of each client with the same verdict."""
+        """Yield one line for each group of lost writes that share a client and a verdict."""
         return (f"  lost: {each}" for each in self.lost)
 
     def as_json(self) -> str:
-        """The result as one line of JSON. Times are in seconds."""
+        """Return the result as one line of JSON. Times are in seconds."""
         found: dict[str, Any] = {
             "scenario": self.scenario.source,
             "title": self.scenario.title,

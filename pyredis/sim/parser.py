@@ -1,8 +1,8 @@
-"""From the text of a scenario file to a ``Scenario``.
+"""The parser of scenario files.
 
-The README of this folder has the language: statements, actions, conditions. Here each statement has
-a method; actions and conditions are parsed by ``_action`` and ``_condition``, which return words
-with names resolved and times in microseconds (see ``Step``). ``render.py`` is the way back.
+The README of this package describes the language: statements, actions and conditions. Each
+statement has a method here. ``_action`` and ``_condition`` return tuples of words, with names
+resolved and times in microseconds (see ``Step``). ``render.py`` does the reverse conversion.
 
 An error names the file, the line, what was expected, and what was found instead.
 """
@@ -74,12 +74,12 @@ _ACTIONS_ON_NODE: Final = (
 
 
 def parse_scenario(text: str, source: str = "scenario") -> Scenario:
-    """The scenario that a file describes. Raises ScenarioError."""
+    """Parse the text of a scenario file; ``source`` names it in errors. Raises ScenarioError."""
     return _Parser(source).parse(text)
 
 
 class _Parser:
-    """Reads the statements one after the other."""
+    """A parser that builds a ``Scenario`` statement by statement."""
 
     def __init__(self, source: str) -> None:
         self.source = source
@@ -151,7 +151,7 @@ class _Parser:
         )
 
     def _last_us(self) -> int:
-        """When the last step, fault, load or expectation ends."""
+        """Return the time at which the last step, fault, load or expectation ends."""
         times = [step.time_us for step in self.steps]
         times += [block.end_us for block in self.faults]
         times += [load.end_us for load in self.loads if load.end_us < NEVER_US]
@@ -191,7 +191,7 @@ class _Parser:
             self.nodes.append(self._new_name(words.next("a name")))
 
     def _cluster(self, words: Words) -> None:
-        """``3 x 2``, or the nodes of each shard as ``{a1,a2} {b1,b2}``, or nothing."""
+        """Parse a ``cluster`` statement: ``3 x 2``, shards such as ``{a1,a2} {b1}``, or nothing."""
         if self.is_cluster:
             self._fail("one cluster only")
         self.is_cluster = True
@@ -220,7 +220,7 @@ class _Parser:
             self.sentinels.append(self._new_name(words.next("a name")))
 
     def _monitor(self, words: Words) -> None:
-        """Lines for the configuration files of all Sentinels so far."""
+        """Parse a ``monitor`` statement into directives for all Sentinels declared so far."""
         group = self._new_name(words.next("a group's name"))
         if group in self._groups():
             self._fail("a name not used before", group)
@@ -314,7 +314,7 @@ class _Parser:
         self._add_load(Load(name, targets, finds_primary, group, mix=DEFAULT_MIX), words)
 
     def _loads_of_cluster(self, name: str, target: str, words: Words) -> None:
-        """``slot N``, or ``cluster``: a client for each shard, whose names get its letter."""
+        """Parse a load to ``slot N`` (one client) or to ``cluster`` (one client for each shard)."""
         load = Load(name, tuple(self._known_nodes()), finds_primary=True, mix=CLUSTER_MIX)
         if target == "slot":
             load = load._replace(slot=self._slot(words.next("a slot")))
@@ -503,7 +503,7 @@ class _Parser:
         self._fail(f"an action ({known}, {rest})", verb)
 
     def _operation(self, verb: str, words: Words) -> tuple[str, ...]:
-        """An action of a cluster's operator, by its form in ``OPERATIONS``."""
+        """Parse a cluster operator's action according to its syntax in ``OPERATIONS``."""
         found = [verb]
         for part in OPERATIONS[verb]:
             if part == "SLOTS":
@@ -603,7 +603,7 @@ class _Parser:
         )
 
     def _of(self, counter: str, words: Words) -> tuple[str, ...]:
-        """The ``of NAME`` behind a counter, if there is one."""
+        """Parse the optional ``of NAME`` that follows a counter."""
         if counter == "checks":
             words.require("of")
             name = words.next("the kind of a check")
@@ -628,7 +628,7 @@ class _Parser:
     def _comparison(
         self, words: list[str], operators: tuple[str, ...] = OPERATORS, counter: bool = False
     ) -> tuple[str, str]:
-        """Operator and value. The value for a counter must be a number."""
+        """Parse an operator and a value. A counter must be compared with a number."""
         operator = words[0] if words else ""
         if operator not in operators:
             self._fail("one of " + " ".join(operators), operator)
@@ -669,13 +669,13 @@ class _Parser:
         return name
 
     def _machine(self, name: str) -> str:
-        """A server of any kind."""
+        """Return ``name`` if it is a declared data node or Sentinel; fail otherwise."""
         if name not in self._machines():
             self._fail("one of " + ", ".join(self._machines()), name)
         return name
 
     def _host(self, name: str) -> str:
-        """A node or a client."""
+        """Return ``name`` if it is a declared node or client; fail otherwise."""
         if name not in (*self._known_nodes(), *self._hosts()):
             self._fail("one of " + ", ".join(self._hosts()), name)
         return name
@@ -688,5 +688,5 @@ class _Parser:
         return tuple(dict.fromkeys(map(member, names)))
 
     def _number(self, text: str) -> float:
-        """The value of the text, or -1 if it is no number."""
+        """Parse a number; return -1 if the text is not one."""
         return float(text) if len(text) < 20 and _NUMBER.fullmatch(text) else -1.0

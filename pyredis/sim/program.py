@@ -1,11 +1,11 @@
-"""What all simulated servers share: an engine, its clients, its output, its timer.
+"""The code shared by all simulated servers: an engine with its clients, output and timer.
 
-This is ``net/server.py`` and ``net/driver.py`` in virtual time. An ``EngineProgram`` feeds the
-engine the bytes from the network, a batch for each event, and sends the output. The engine runs
-unchanged and does not notice the difference. Commands take no time.
+This is the simulator's counterpart of ``net/server.py`` and ``net/driver.py``. An ``EngineProgram``
+feeds network input to the engine, one batch for each event, and sends the output. The engine runs
+unchanged. Commands take no virtual time.
 
-A process does not end as soon as the engine has ended. Its event loop runs on for a moment, and
-what comes then still reaches the engine. So a run shows whether the engine ignores it.
+A process does not exit as soon as the engine has shut down. Its event loop runs a little longer,
+and input still reaches the engine. So a run tests that the engine ignores such input.
 """
 
 from __future__ import annotations
@@ -40,14 +40,14 @@ _RETRY_US: Final = 100  # the shortest time until a deadline, so that time alway
 
 
 class Tables:
-    """Command tables to be used again, since making one is the slowest part of a boot."""
+    """A pool of reusable command tables, since building one is the slowest part of a boot."""
 
     def __init__(self, make: Callable[[Iterable[tuple[str, str]]], Table]) -> None:
         self._make = make
         self._free: list[Table] = []
 
     def take(self, renamed: list[tuple[str, str]]) -> Table:
-        """A table as good as new. Raises ValueError for bad new names of commands."""
+        """Return a new or reset table. Raises ValueError for an invalid ``rename-command``."""
         if renamed or not self._free:
             return self._make(renamed)
         table = self._free.pop()
@@ -55,13 +55,13 @@ class Tables:
         return table
 
     def give_back(self, table: Table, renamed: list[tuple[str, str]]) -> None:
-        """Have another server use the table."""
+        """Return a table to the pool, unless it has renamed commands."""
         if not renamed:
             self._free.append(table)
 
 
 class LocalConnection:
-    """A connection that a scenario opens from the server's own machine."""
+    """A connection for a scenario's commands, which bypasses the simulated network."""
 
     def __init__(self, keep: bool) -> None:
         self.keep = keep  # open after the first reply
@@ -70,10 +70,10 @@ class LocalConnection:
 
 
 class EngineProgram:
-    """One life of a server: a ``Program``. A subclass says how it starts, and what it links to."""
+    """A ``Program`` that runs an engine. Subclasses supply the components and the startup."""
 
     def __init__(self, node: Node, tables: Tables, is_sentinel: bool = False) -> None:
-        """Reads the configuration file. Raises FatalConfigError."""
+        """Load the node's configuration file and build the engine. Raises FatalConfigError."""
         self._machine = node
         self._tables = tables
         self._local: dict[str, Session] = {}
@@ -94,20 +94,20 @@ class EngineProgram:
         )
         self.parts = self.make_parts()
         engine.cron_jobs.remove(self.parts.metrics.cron)  # they measure the real machine
-        # Called for each batch, so without a detour.
+        # Bound directly, to save a call in each batch.
         self.begin_batch, self.end_batch = engine.begin_batch, engine.end_batch
         engine.config_path = node.path
         self.parts.guard.start(node.files)
-        # Each part counts its links by itself, so each has its own.
+        # Each component numbers its links independently, so each needs its own ``Links``.
         self._links = [(user, Links(node, user.deliver)) for user in self.parts.link_users]
 
     @property
     def hz(self) -> int:
-        """How many times a second ``cron`` is called."""
+        """The number of ``cron`` calls per second."""
         return self.config.hz
 
     def log(self, level: str, text: str) -> None:
-        """Write a line to the log, if ``loglevel`` lets it pass."""
+        """Write a line to the log if its level is at least ``loglevel``."""
         if _LEVELS.index(level) >= _LEVELS.index(self.config.loglevel):
             self._machine.log(level, text)
 
@@ -116,33 +116,35 @@ class EngineProgram:
         self._machine.hold(duration_us)
 
     def ended(self) -> None:
-        """The process has ended."""
+        """Record that the process has ended, so that pending timers do nothing."""
         self._has_ended = True
 
     def release(self) -> None:
-        """Give back the command table."""
+        """Return the command table to the pool."""
         self._tables.give_back(self._table, self.config.renamed_commands)
 
-    # What a subclass has to say
+    # Methods for subclasses to override
 
     def start(self) -> None:
-        """Called first."""
+        """Start the server. This is the first batch after boot."""
         raise NotImplementedError
 
     def make_parts(self) -> Parts:
-        """What the server consists of, around ``engine``."""
+        """Create the server's components around ``engine``."""
         raise NotImplementedError
 
     def ending(self) -> None:
-        """The engine has ended; the process will in a moment."""
+        """Hook for subclasses, called when the engine has shut down and the process is about to
+        exit.
+        """
 
     def report(self) -> None:
-        """A batch is over, and its output is sent: tell the observers what is new."""
+        """Hook for subclasses to notify the checkers after a batch's output has been sent."""
 
     # Links
 
     def _links_of(self, side: Side) -> Links:
-        """Those that a side belongs to; the first for one that was closed a moment ago."""
+        """Return the ``Links`` that own a connection; the first ones if it has just been closed."""
         for _, links in self._links[1:]:
             if links.holds(side):
                 return links
@@ -151,18 +153,18 @@ class EngineProgram:
     # Connections
 
     def accepted(self, side: Side) -> None:
-        """A client has connected."""
+        """Create a session for a client that has connected."""
         if side.open:
             session = self.engine.connect(address_of(side))
             session.wire = side
             side.state = session
 
     def opened(self, side: Side) -> None:
-        """A link of a machine is established."""
+        """Tell a state machine that its outgoing link is established."""
         self._links_of(side).opened(side)
 
     def received(self, side: Side, data: bytes) -> None:
-        """Bytes have come for a session or a link."""
+        """Pass incoming data to the session or state machine that owns the connection."""
         session = side.state
         if type(session) is Session:
             side.acknowledge(len(data))
@@ -171,7 +173,7 @@ class EngineProgram:
             self._links_of(side).received(side, data)
 
     def lost(self, side: Side, reason: str) -> None:
-        """The connection of a session or a link is lost."""
+        """Disconnect the session, or notify the state machine, whose connection was lost."""
         self._unsent.pop(side, None)
         session = side.state
         if type(session) is Session:
@@ -181,7 +183,7 @@ class EngineProgram:
             self._links_of(side).lost(side, reason)
 
     def drained(self, side: Side) -> None:
-        """All output of a session has been sent."""
+        """Continue sending a session's output, now that its send queue is empty."""
         self._unsent.pop(side, None)
         session = side.state
         if type(session) is Session:
@@ -263,7 +265,7 @@ class EngineProgram:
     # Time
 
     def cron(self) -> None:
-        """Do the periodic work of the engine and of the shell."""
+        """Run the engine's periodic tasks; enforce output buffer limits and the idle timeout."""
         self.engine.cron()
         for side in list(self._unsent):
             session = side.state
@@ -283,10 +285,10 @@ class EngineProgram:
             self._timer_ms = None
             self._machine.later(_nothing)
 
-    # Commands from the machine itself
+    # Local commands
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
-        """Run a command from the machine itself; see ``Node.ask``."""
+        """Run a local command, which bypasses the network; see ``Node.ask``."""
         session = self._local.get(connection)
         if session is None or session.closing or not connection:
             session = self.engine.connect(Address("127.0.0.1:0", f"127.0.0.1:{self.config.port}"))
@@ -298,7 +300,7 @@ class EngineProgram:
         self.engine.feed(session, encode_command(argv))
 
     def reply_now(self, connection: str) -> None:
-        """Hand out what the commands of a local connection have brought so far."""
+        """Deliver the pending replies of a local connection without waiting for ``emit``."""
         self._send(self._local[connection])
 
     def _deliver_replies(self, connection: LocalConnection, session: Session, data: bytes) -> None:
@@ -314,12 +316,12 @@ class EngineProgram:
 
 
 def _raise_again(session: Session) -> None:
-    """A real server would close the client and go on. Here a defect ends the run."""
+    """Re-raise a command's exception to fail the run; a real server would only close the client."""
     raise
 
 
 def _nothing() -> None:
-    """A batch without events. Its end does what is due."""
+    """Do nothing. Scheduling this forces an empty batch, whose end runs the timers that are due."""
 
 
 def _is_idle(session: Session, steady_ms: int, timeout_ms: int) -> bool:
@@ -329,7 +331,7 @@ def _is_idle(session: Session, steady_ms: int, timeout_ms: int) -> bool:
 
 
 def _hooks(tables: Tables, config: Config) -> dict[str, Callable[[tuple[str, ...]], None]]:
-    """The checks for directives that are no settings."""
+    """Return the loader's handlers for directives that are not plain settings."""
 
     def check_user(words: tuple[str, ...]) -> None:
         table = tables.take([])

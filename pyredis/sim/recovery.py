@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def unsettled(nodes: Mapping[str, DataNode], node_at: Callable[[str, str], str]) -> str:
-    """What has not recovered yet; "" if everything has. ``node_at`` names a host and port."""
+    """Describe what has not recovered, or return "". ``node_at`` maps host and port to a name."""
     for node in nodes.values():
         if node.state is State.DOWN:
             continue
@@ -38,7 +38,7 @@ def unsettled(nodes: Mapping[str, DataNode], node_at: Callable[[str, str], str])
 def _primary_of(
     node: DataNode, nodes: Mapping[str, DataNode], node_at: Callable[[str, str], str]
 ) -> DataNode | None:
-    """The primary at the top of a chain of replicas; None for a circle or a server that is down."""
+    """Return the primary atop a replica chain; None for a cycle or a server that is down."""
     for _ in nodes:
         address = node.parts.replication.address
         if address is None:

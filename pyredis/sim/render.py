@@ -1,4 +1,4 @@
-"""Scenarios as text again: for reports, and to save scenarios that were shrunk."""
+"""Conversion of scenarios back to text, for reports and for saving shrunk scenarios."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyredis.sim.world import US_PER_S
 
 
 def render(scenario: Scenario) -> str:
-    """The scenario as a file. ``parse_scenario`` gives the same scenario from it."""
+    """Return the text of a scenario file that ``parse_scenario`` reads back as this scenario."""
     lines: list[str] = []
     if scenario.title:
         lines.append(f"title {scenario.title}")
@@ -44,7 +44,7 @@ def render(scenario: Scenario) -> str:
 
 
 def show_time(time_us: int) -> str:
-    """A time in the largest unit that gives a whole number."""
+    """Format a time in the largest unit that gives a whole number."""
     for unit in ("h", "m", "s", "ms"):
         if time_us and time_us % UNITS_US[unit] == 0:
             return f"{time_us // UNITS_US[unit]}{unit}"
@@ -52,7 +52,7 @@ def show_time(time_us: int) -> str:
 
 
 def show_action(words: tuple[str, ...]) -> str:
-    """An action as it is written in a file."""
+    """Format an action in the syntax of scenario files."""
     verb, *args = words
     if verb == "command":
         node, label, *argv = args
@@ -74,7 +74,7 @@ def show_action(words: tuple[str, ...]) -> str:
 
 
 def show_expectation(each: Expectation) -> str:
-    """An expectation as it is written in a file."""
+    """Format an expectation in the syntax of scenario files."""
     text = show_condition(each.words)
     if each.until_us is not None:
         return f"always from {show_time(each.time_us or 0)} until {show_time(each.until_us)} {text}"
@@ -86,7 +86,7 @@ def show_expectation(each: Expectation) -> str:
 
 
 def show_condition(words: tuple[str, ...]) -> str:
-    """A condition as it is written in a file."""
+    """Format a condition in the syntax of scenario files."""
     if words[0] == "command":
         _, node, operator, value, *argv = words
         return f"{node}: {' '.join(map(_quoted, argv))} {operator} {_quoted(value)}"
@@ -134,6 +134,6 @@ def _shown_load(load: Load) -> str:
 
 
 def with_steps(scenario: Scenario, steps: Iterable[Step]) -> Scenario:
-    """The scenario with further steps, and without random faults."""
+    """Return a copy of the scenario with ``steps`` merged in by time and no ``faults`` blocks."""
     merged = sorted([*scenario.steps, *steps], key=lambda step: step.time_us)
     return replace(scenario, steps=tuple(merged), faults=())

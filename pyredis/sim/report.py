@@ -20,7 +20,7 @@ MIN_SEEDS: Final = 100
 
 
 class Report:
-    """Sums up the outcomes of a campaign."""
+    """The accumulated statistics of a campaign."""
 
     def __init__(self) -> None:
         self.seeds = self.failed = 0
@@ -31,7 +31,7 @@ class Report:
         self._totals: Counter[str] = Counter()
 
     def add(self, outcome: Outcome) -> None:
-        """Count one run."""
+        """Add the outcome of one run to the statistics."""
         self.seeds += 1
         self.failed += not outcome.succeeded
         self._checks.update(outcome.checks_made)
@@ -54,7 +54,7 @@ class Report:
         return not self.failed and not self.rare_checks
 
     def lines(self) -> Iterator[str]:
-        """The report as text. The last line has the numbers of seeds."""
+        """Yield the report as lines of text. The last line gives the total and failed seeds."""
         for title, unit, seeds, counts in (
             ("check", "times", self._applied, self._checks),
             ("cause of a loss", "writes", self._arose, self._writes),

@@ -1,4 +1,4 @@
-"""Runs, one or many, of one kind of servers, and perhaps without some of their safeguards."""
+"""Execution of simulations for one or many seeds, optionally with safeguards disabled."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ _BATCH: Final = 20
 
 
 class Runner(NamedTuple):
-    """How all runs are made. Other processes can be given it."""
+    """The settings for a series of runs. It can be pickled for worker processes."""
 
     kind: Kind | None = None  # of the Sentinels, or of the cluster's nodes
     left_out: tuple[str, ...] = ()  # names of safeguards
 
     @property
     def safeguards(self) -> tuple[Safeguard, ...]:
-        """All that there are."""
+        """All safeguards of this runner's kind, whether enabled or not."""
         return () if self.kind is None else self.kind.safeguards
 
     def run(
@@ -47,15 +47,15 @@ class Runner(NamedTuple):
     def run_seeds(
         self, scenario: Scenario, seeds: Sequence[int], jobs: int = 1
     ) -> Iterator[Outcome]:
-        """The outcomes of a scenario for these seeds, in order."""
+        """Run a scenario with each seed in ``jobs`` processes; yield the outcomes in seed order."""
         return self._spread(partial(_the_same, scenario), seeds, jobs)
 
     def run_campaign(self, seeds: Sequence[int], jobs: int = 1) -> Iterator[Outcome]:
-        """The outcomes of random scenarios of this kind, in order."""
+        """Run each seed's random scenario in ``jobs`` processes; yield the outcomes in order."""
         return self._spread(self.draw, seeds, jobs)
 
     def draw(self, seed: int) -> Scenario:
-        """The random scenario of a seed."""
+        """Generate the random campaign scenario for a seed."""
         return random_scenario(seed) if self.kind is None else self.kind.draw_scenario(seed)
 
     def _spread(
@@ -73,7 +73,7 @@ class Runner(NamedTuple):
                 for outcomes in pool.map(partial(self._run_batch, draw), batches):
                     yield from outcomes
             finally:
-                pool.shutdown(cancel_futures=True)  # whoever asked may have seen enough
+                pool.shutdown(cancel_futures=True)  # the caller may stop iterating early
 
     def _run_batch(self, draw: Callable[[int], Scenario], seeds: Iterable[int]) -> list[Outcome]:
         tables = Tables(command_table)

@@ -1,9 +1,8 @@
-"""Safeguards: what an algorithm does so that faults do no harm, each by its name.
+"""Safeguards: named protocol rules that a run can disable to show what they protect against.
 
-A run can leave some of them out, to show what they are for: ``pyredis lab run FILE --without
-NAME``. Nothing in the algorithm asks whether it is to protect itself. A safeguard names the
-function that does it, and one that does the same work without the protection. That one takes its
-place for the time of a run.
+``pyredis lab run FILE --without NAME`` disables one. The algorithms contain no switches for this.
+Instead, a safeguard names the function that implements the rule and a replacement that lacks it,
+and the replacement is patched in for the duration of the run.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from typing import Any, NamedTuple
 
 
 class Safeguard(NamedTuple):
-    """One protection, and what the code is like without it."""
+    """A protocol rule, and the patch that disables it."""
 
     name: str
     purpose: str  # one sentence
@@ -26,7 +25,7 @@ class Safeguard(NamedTuple):
 
 @contextmanager
 def without(safeguards: Iterable[Safeguard]) -> Iterator[None]:
-    """Leave these out. The whole process does without them until the end of the block."""
+    """Disable these safeguards, in the whole process, for the duration of a ``with`` block."""
     changes = [
         change
         for each in safeguards

@@ -1,10 +1,10 @@
-"""A scenario: the servers, the clients, what happens to them, and what must be true.
+"""The data model of a scenario: servers, clients, timed actions and expectations.
 
-Users write scenarios as text; the README of this folder describes the language, and ``parser.py``
-reads it. The campaign builds scenarios directly. ``render.py`` turns both into text again.
+Users write scenarios as text. The README of this package describes the language, and ``parser.py``
+reads it. Campaigns build scenarios directly. ``render.py`` converts a scenario back to text.
 
-Actions and conditions are tuples of words, close to what is in the file: easy to compare, to
-change (the shrinker does that) and to print.
+Actions and conditions are tuples of words, close to the text of the file. That makes them easy to
+compare, to print, and for the shrinker to change.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ OPERATIONS: Final[dict[str, tuple[str, ...]]] = {
     "del-node": ("NODE",),
     "repair": (),
 }
-"""What an operator does with a cluster, and the arguments: see ``cluster/lab/operator.py``."""
+"""The operator's actions on a cluster, with their syntax: see ``cluster/lab/operator.py``."""
 CHECKS: Final = (
     *("equal-data", "same-stream", "wait", "lost-write", "full-sync", "restart", "defect"),
     *("takeover", "down", "client"),
@@ -49,25 +49,25 @@ GROUP_CHECKS: Final = (
     *("vote", "leader", "config-epoch", "quorum", "false-alarm", "split-vote", "choice"),
     *("candidacy", "failover-time", "liveness", "agreement"),
 )
-"""Those that are made where there are Sentinels, too: see ``sentinel/lab/checks.py``."""
+"""The additional checks in runs with Sentinels: see ``sentinel/lab/checks.py``."""
 CLUSTER_CHECKS: Final = (
     *("vote", "winner", "epoch", "minority", "replaced", "false-alarm", "choice"),
     *("failover-time", "moved-write", "whole-move", "one-owner", "served", "agreement", "repair"),
 )
-"""Those that are made in a cluster, too: see ``cluster/lab/checks.py``."""
+"""The additional checks in cluster runs: see ``cluster/lab/checks.py``."""
 
 
 class ScenarioError(Exception):
-    """A scenario file has a mistake. The text names the file and the line."""
+    """An error in a scenario file. The message names the file and the line."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """An action at a time. ``words`` are those of the file, with names resolved.
+    """An action scheduled for a virtual time. ``words`` is the parsed action.
 
-    A command is ``("command", node, label, argument, ...)``. A partition is
-    ``("block", sources, targets)`` for one way and ``("partition", ones, others)`` for both ways,
-    with commas between the names. Times are in microseconds.
+    A command is ``("command", node, label, argument, ...)``. A partition is ``("block", sources,
+    targets)`` for one direction and ``("partition", ones, others)`` for both, with comma-separated
+    names. Times are in microseconds.
     """
 
     time_us: int
@@ -86,7 +86,7 @@ class Directive:
 
 @dataclass(frozen=True, slots=True)
 class Faults:
-    """A block of random faults."""
+    """A ``faults random`` statement: which kinds of fault to inject, where, and how often."""
 
     kinds: tuple[str, ...]
     every_us: tuple[int, int]  # the shortest and the longest time from one fault to the next
@@ -112,7 +112,7 @@ class Expectation:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """All statements of a file."""
+    """A parsed scenario: nodes, configuration, clients, steps and expectations."""
 
     source: str
     title: str = ""
@@ -126,26 +126,29 @@ class Scenario:
     expectations: tuple[Expectation, ...] = ()
     end_us: int = 0
     is_cluster: bool = False  # the servers are nodes of a cluster
-    shards: tuple[tuple[str, ...], ...] = ()  # those that it has from the beginning
+    shards: tuple[tuple[str, ...], ...] = ()  # the cluster's initial shards
 
     @property
     def kind(self) -> str:
-        """The kind of servers that is needed beyond plain ones; "" if none is."""
+        """The plug-in that it needs: "cluster", "sentinels", or "" for plain replication."""
         if self.is_cluster:
             return "cluster"
         return "sentinels" if self.sentinels else ""
 
     @property
     def machines(self) -> tuple[str, ...]:
-        """All servers."""
+        """The names of all data nodes and Sentinels."""
         return self.nodes + self.sentinels
 
     def directives(self, node: str) -> list[str]:
-        """The lines of a node's configuration file."""
+        """Return the scenario's configuration lines for a node."""
         return [each.text for each in self.config if each.node == node]
 
     def judged_by_itself(self) -> set[str]:
-        """The servers that it expects to be down, and the clients whose writes it counts."""
+        """Return the nodes and clients that are exempt from the default checks at the end of a run.
+
+        These are the nodes in a ``down`` expectation and the clients in an ``acked`` expectation.
+        """
         names: set[str] = set()
         for first, *rest in (each.words for each in self.expectations):
             if first == "down":

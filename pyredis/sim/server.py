@@ -1,10 +1,11 @@
-"""The data server as a program of a simulated machine: loading, children, replication.
+"""The data server as a simulated program: loading, child processes and replication.
 
-A ``Server`` is one life of the process; ``program.py`` has what it shares with other servers. This
-is ``net/startup.py`` in virtual time. Children take a random time.
+A ``Server`` is one incarnation of the process, and the simulator's counterpart of
+``net/startup.py``. ``program.py`` has the code that it shares with other kinds of server. Child
+processes take a random time.
 
-A ``DataNode`` is the machine on which it runs. It keeps what outlives the process: its observers,
-and the numbers of synchronisations.
+A ``DataNode`` is the host on which it runs. The host keeps what outlives the process: the checkers'
+callbacks and the synchronization counters.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ PORT: Final = 6379
 
 
 class DataNode(Node):
-    """A machine on which a data server runs."""
+    """A simulated host that runs a data server."""
 
     def __init__(
         self,
@@ -57,21 +58,21 @@ class DataNode(Node):
         return self.server
 
     def make_server(self, tables: Tables) -> Server:
-        """The program of a new life. Raises FatalConfigError."""
+        """Create the program for a new boot. Raises FatalConfigError."""
         return Server(self, tables)
 
     @property
     def engine(self) -> Engine:
-        """The engine of the present life, or of the last one."""
+        """The engine of the current process, or of the last one if the node is down."""
         return self.server.engine
 
     @property
     def parts(self) -> Parts:
-        """What the server consists of."""
+        """The server's components: replication, persistence, ACL and others."""
         return self.server.parts
 
     def count(self, what: str) -> int:
-        """How many full or partial synchronisations it has granted, in all lives."""
+        """Return the "full-syncs" or "partial-syncs" that this node has served, across restarts."""
         full = what == "full-syncs"
         total = self.full_syncs if full else self.partial_syncs
         if self.state is not State.DOWN:
@@ -80,18 +81,18 @@ class DataNode(Node):
         return total
 
     def end_child(self) -> None:
-        """SIGKILL for the child."""
+        """Kill the server's child process (SIGKILL), if there is one."""
         if self.state is not State.DOWN:
             self.server.children.end(SIGKILL)
 
 
 class Server(EngineProgram):
-    """One life of a data server."""
+    """One incarnation of a simulated data server, from boot to exit."""
 
     parts: Parts
 
     def __init__(self, node: DataNode, tables: Tables) -> None:
-        """Raises FatalConfigError."""
+        """Build the server from the node's configuration file. Raises FatalConfigError."""
         super().__init__(node, tables)
         self._node = node
         self._history = ("", 0)  # the replid and the full syncs so far
@@ -114,7 +115,7 @@ class Server(EngineProgram):
             parts.replication.begin_as_replica(*config.replicaof)
 
     def make_parts(self) -> Parts:
-        """Those of a data node."""
+        """Create the components of a data server."""
         return Parts(self.engine)
 
     def start(self) -> None:
@@ -165,7 +166,7 @@ class Server(EngineProgram):
             self._node.on_copy(self._node)
 
     def ended(self) -> None:
-        """The process has ended."""
+        """Notify the observer of the exit, save the sync counters and abandon the child process."""
         node, primary = self._node, self.parts.replication.primary
         if node.on_end is not None:
             node.on_end(node)
@@ -175,7 +176,7 @@ class Server(EngineProgram):
         self.children.abandon()
 
     def sleep(self, duration_us: int) -> None:
-        """Suspend the process, or its child if that is at work."""
+        """Block the process or, if called from a child's job, lengthen that job."""
         if self.children.working:
             self.children.slept_us += duration_us
         else:
@@ -184,14 +185,14 @@ class Server(EngineProgram):
     # For the observers
 
     def ending(self) -> None:
-        """Note whether all data were saved."""
-        # Without save points nothing is saved, and a copy from a primary is no change.
+        """Record on the node whether this shutdown has persisted all data."""
+        # Without save points nothing is saved, and a full sync does not count as a change.
         snapshot = bool(self.config.save) and not self.parts.saver.changes
         saved = self.parts.aof.on if self.config.appendonly else snapshot
         self._node.saved_all = saved and not self.engine.exit_status
 
     def report(self) -> None:
-        """Report a new history."""
+        """Call ``on_history`` if the replication ID or the number of full syncs has changed."""
         replication, node = self.parts.replication, self._node
         history = replication.history.replid, replication.primary.full_syncs
         if history != self._history:

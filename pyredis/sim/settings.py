@@ -1,7 +1,7 @@
-"""Checks the ``config`` lines of a scenario before a run, so that errors name the line.
+"""Validation of a scenario's ``config`` lines before a run, so that errors name the line.
 
-The lines of a node are its configuration file, and are read as one. New names of commands and the
-rules of users are checked, too: a server would notice mistakes there only when it starts.
+The lines of each node are loaded as a configuration file. ``rename-command`` and ``user``
+directives are checked too, although a server would notice errors in them only when it starts.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ _PATH = "/node.conf"
 
 
 def check_config(scenario: Scenario, nodes: Iterable[str], kind: Kind | None = None) -> None:
-    """Read the configuration of these nodes. Raises ScenarioError, which names the line.
+    """Validate the configuration of these nodes. Raises ScenarioError, which names the line.
 
-    ``kind`` knows the lines of Sentinels; without it these are not looked at.
+    ``sentinel`` directives are checked only if ``kind`` is given.
     """
     for node in nodes:
         lines = [each for each in scenario.config if each.node == node]
@@ -50,7 +50,7 @@ def _mistake(scenario: Scenario, wrong: Directive, reason: str) -> ScenarioError
 
 
 def _hooks(config: Config) -> dict[str, Hook]:
-    """The checks for directives that are no settings."""
+    """Return the loader's validators for directives that are not plain settings."""
     table = cache(command_table)
 
     def rename(words: tuple[str, ...]) -> None:

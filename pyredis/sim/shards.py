@@ -1,7 +1,7 @@
-"""What the nodes of a cluster say of it: the conditions ``agree``, ``served`` and ``owner``.
+"""Scenario conditions about a cluster: ``agree``, ``served`` and ``owner``.
 
-They are asked by commands that Redis has, too. One that does not run is not asked; one that runs
-and does not answer fulfils no condition.
+The conditions use only standard Redis commands, so they also work on real processes. A node that is
+down is skipped. A node that is up but does not reply satisfies no condition.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class Member(NamedTuple):
 
 
 def members(lab: Asked, node: str) -> list[Member]:
-    """Who is in the cluster as a node sees it; nobody if it does not answer."""
+    """Return a node's view of the cluster from CLUSTER NODES; [] if it does not reply."""
     reply = lab.ask(node, ["CLUSTER", "NODES"])
     lines = [] if isinstance(reply, Failure) else list(map(read_line, text(reply).splitlines()))
     names = {line.id: lab.node_at(line.host, str(line.port)) for line in lines}
@@ -41,7 +41,7 @@ def members(lab: Asked, node: str) -> list[Member]:
 
 
 def unserved(lab: Asked, nodes: list[str]) -> str:
-    """Which slots take no writes; "" if all do."""
+    """Describe the hash slots that no healthy primary serves; return "" if all are served."""
     missing = (1 << SLOTS) - 1
     for node in filter(lab.is_up, nodes):
         if not _is_ok(lab.ask(node, ["CLUSTER", "INFO"])):
@@ -58,7 +58,11 @@ def _is_ok(reply: Reply) -> bool:
 
 
 def disagreement(lab: Asked, nodes: list[str]) -> str:
-    """In what the nodes that run differ, or are not well; "" if all is as it should be."""
+    """Return why the condition ``agree`` fails for a cluster, or "" if it holds.
+
+    It holds if all running nodes report ``cluster_state:ok`` and have the same view of each other,
+    and all running replicas are connected.
+    """
     living = list(filter(lab.is_up, nodes))
     known: dict[str, tuple[str, Member]] = {}
     for node in living:
@@ -86,7 +90,7 @@ def _shown(member: Member) -> str:
 
 
 def owner(lab: Asked, nodes: list[str], slot: int) -> tuple[str, str]:
-    """Who has a slot, as all nodes that run say; or "" and why that cannot be said."""
+    """Return ``(name, "")`` if all running nodes agree on a slot's owner, else ``("", reason)``."""
     said: dict[str, str] = {}
     for node in filter(lab.is_up, nodes):
         found = [member.name for member in members(lab, node) if member.slots >> slot & 1]

@@ -51,7 +51,7 @@ _GRAINS_US: Final = (US_PER_S, 100 * US_PER_MS, 10 * US_PER_MS, US_PER_MS)
 
 
 def signature(violation: Violation, scenario: Scenario) -> tuple[str, ...]:
-    """Two failures with the same signature are the same failure."""
+    """Return a key that identifies a failure regardless of the names and numbers in its message."""
     if violation.kind != "expectation":
         names = {*scenario.machines, *(load.name for load in scenario.loads)}
         said = [word.strip(",:;()") for word in violation.text.split()]
@@ -73,10 +73,13 @@ def _is_number(word: str) -> bool:
 
 
 class Shrinker:
-    """Makes one failing scenario smaller."""
+    """A delta-debugging search for a smaller scenario with the same failure."""
 
     def __init__(self, scenario: Scenario, seed: int, run: Run, runs_max: int = 600) -> None:
-        """``run`` runs a scenario under the seed; at most ``runs_max`` times."""
+        """Run the scenario once to find its failure. Raises ValueError if it succeeds.
+
+        ``run`` runs a scenario with the seed; the search calls it at most ``runs_max`` times.
+        """
         self.runs = 0
         self._run = run
         self._runs_max = runs_max
@@ -88,7 +91,7 @@ class Shrinker:
         self._wanted = signature(self.violation, self.scenario)
 
     def shrink(self) -> Scenario:
-        """The smallest scenario found that fails in the same way."""
+        """Return the smallest scenario found that fails in the same way."""
         self._drop_what_follows()
         while True:
             before = self.scenario
@@ -215,7 +218,7 @@ class Shrinker:
 
 
 def _units(steps: Iterable[Step]) -> Iterator[tuple[Step, ...]]:
-    """Faults together with the steps that repair them."""
+    """Yield each step as a tuple, together with the step that repairs it if there is one."""
     left = list(steps)
     while left:
         first = left.pop(0)
@@ -237,7 +240,7 @@ def _units(steps: Iterable[Step]) -> Iterator[tuple[Step, ...]]:
 
 
 def _without(scenario: Scenario, name: str) -> Scenario | None:
-    """The scenario without a node; None if an expectation or a Sentinel needs it."""
+    """Return the scenario without a node; None if an expectation or a Sentinel needs it."""
     if any(name in each.words[1:] for each in scenario.expectations):
         return None
     if any(_names(each.text, name) for each in scenario.config if each.node in scenario.sentinels):
@@ -267,7 +270,7 @@ def _without(scenario: Scenario, name: str) -> Scenario | None:
 
 
 def _steps_without(steps: Iterable[Step], gone: Sequence[str]) -> tuple[Step, ...]:
-    """The steps without those for these nodes and clients."""
+    """Return the steps with all references to the nodes and clients in ``gone`` removed."""
     left = []
     for step in steps:
         verb, *args = step.words
@@ -281,5 +284,5 @@ def _steps_without(steps: Iterable[Step], gone: Sequence[str]) -> tuple[Step, ..
 
 
 def _names(text: str, name: str) -> bool:
-    """Whether a word or a line names a node: ``a``, ``a/connection``, ``{a}``, ``{a.port}``."""
+    """Return whether text names a node, as in ``a``, ``a/connection``, ``{a}``, ``{a.port}``."""
     return text.split("/")[0] == name or re.search(rf"\{{{name}(\.[\w-]+)?\}}", text) is not None

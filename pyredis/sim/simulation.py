@@ -1,11 +1,11 @@
 """One run of a scenario in virtual time.
 
     outcome = Simulation(scenario, seed).run()
-    outcome.violations      empty, or what failed first
+    outcome.violations      empty, or the first failed check
     outcome.trace_hash      always the same for the same seed
 
-First the seed decides the random faults, which become ordinary steps. A run stops at the first
-violation.
+Random faults are drawn from the seed before the run, and become ordinary steps of the scenario. A
+run stops at the first violation.
 """
 
 from __future__ import annotations
@@ -42,14 +42,14 @@ LAB_DIRECTIVES: Final = ("enable-debug-command yes",)
 CLUSTER_DEFAULTS: Final = ("repl-diskless-sync-delay 0",)
 SENTINEL_DIRECTIVES: Final = (f"port {SENTINEL_PORT}",)
 SENTINEL_DEFAULTS: Final = (
-    "hz 1",  # little is to be done in between, and much time is to pass
+    "hz 1",  # fewer cron events make long runs cheaper
     "sentinel resolve-hostnames yes",
     "sentinel announce-hostnames yes",
 )
 _POLL_US: Final = 100 * US_PER_MS
 _SAMPLES: Final = 12
 _COMPARE_US: Final = 250 * US_PER_MS
-_KEYS_COMPARED: Final = 1000  # for each so many keys, data are compared less often
+_KEYS_COMPARED: Final = 1000  # each multiple of this adds one interval between comparisons
 _RUNNING: Final = (State.UP, State.PAUSED)
 _ACTS_ON: Final = {
     "kill": _RUNNING,
@@ -64,11 +64,11 @@ _ACTS_ON: Final = {
 NAMING: Final = ("REPLICAOF", "SLAVEOF", "FAILOVER")
 """In these commands the name of a node stands for its address."""
 _DEFAULT_SYNC_US: Final = 100
-_EXIT_MAX_US: Final = 50_000  # much longer than in reality, so that events come in this time
+_EXIT_MAX_US: Final = 50_000  # unrealistically long, so that events arrive while a process exits
 
 
 def resolve(text: str, scenario: Scenario) -> str:
-    """The text with the addresses of the servers in place of ``{node}``."""
+    """Replace placeholders such as ``{a}``, ``{a.host}`` and ``{a.ip}`` with node addresses."""
     if "{" not in text:
         return text
     hosts = (*scenario.nodes, *(load.name for load in scenario.loads), *scenario.sentinels)
@@ -82,9 +82,9 @@ def resolve(text: str, scenario: Scenario) -> str:
 
 
 def directives(scenario: Scenario, name: str) -> list[str]:
-    """The configuration file of a server: defaults of the lab, the scenario's lines, its own.
+    """Return the lines of a node's configuration file: lab defaults, scenario lines, fixed lines.
 
-    Where there are Sentinels, servers go by their names, which are easier to read than addresses.
+    In scenarios with Sentinels, nodes announce host names, which are easier to read than addresses.
     """
     lines = [resolve(each, scenario) for each in scenario.directives(name)]
     if scenario.is_cluster:
@@ -97,7 +97,7 @@ def directives(scenario: Scenario, name: str) -> list[str]:
 
 
 class Simulation:
-    """A scenario with a seed. Also the ``Lab`` in which conditions are checked."""
+    """A run of a scenario with one seed. It implements ``Lab``, which conditions query."""
 
     def __init__(
         self,
@@ -107,9 +107,10 @@ class Simulation:
         tables: Tables | None = None,
         kind: Kind | None = None,
     ) -> None:
-        """Several runs can share ``tables``, which halves the cost of a short run.
+        """Build the network, nodes, clients and checkers.
 
-        ``kind`` says what Sentinels are, or nodes of a cluster. A scenario with some raises
+        Runs can share the command ``tables``, which halves the cost of a short run. ``kind``
+        supplies the Sentinel or cluster implementation; a scenario that needs one raises
         ScenarioError without it.
         """
         self.scenario = draw_faults(scenario, seed)
@@ -241,7 +242,7 @@ class Simulation:
         return any(self._succession.serves(node, client) for node in primaries)
 
     def _outage(self, client: Client, has_lost: bool) -> str:
-        """Why and for how long a client with acknowledged writes has had no primary."""
+        """Describe why, and for how long, a client with acknowledged writes has had no primary."""
         last_us = next(reversed(client.acknowledged.values())).time_us
         spent_us = min(self.world.now_us, client.load.end_us) - last_us
         obstacle = self._succession.obstacle(client)
@@ -355,11 +356,11 @@ class Simulation:
             self.world.after(_POLL_US, self._boot_when_down, node)
 
     def _command(self, place: str, label: str, *argv: str) -> None:
-        """Send a server a command, and keep the reply under its label."""
+        """Send a command to ``place`` (node or node/connection); store the reply as ``label``."""
         name, _, connection = place.partition("/")
         arguments = self._arguments(argv)
         if argv[0].upper() in NAMING:
-            by_address = argv[0].upper() == "FAILOVER"  # it knows replicas by their addresses
+            by_address = argv[0].upper() == "FAILOVER"  # FAILOVER TO matches replicas by IP address
             arguments = self._arguments(
                 " ".join(self._address(a, by_address) for a in argv).split()
             )
@@ -377,7 +378,7 @@ class Simulation:
             self._outcome.refused(self.world.now_us, name, argv, f"{name} is down")
 
     def _arguments(self, argv: Iterable[str]) -> list[str]:
-        """The words of a command; ``{a}`` becomes two of them."""
+        """Expand the placeholders in a command; ``{a}`` becomes two arguments, host and port."""
         found: list[str] = []
         for arg in argv:
             words = self.resolve(arg)
@@ -392,7 +393,7 @@ class Simulation:
         return f"{word} {PORT}"
 
     def resolve(self, text: str) -> str:
-        """The text with addresses in place of ``{node}``, and with the ids of cluster nodes."""
+        """Replace placeholders with the current addresses of nodes and the IDs of cluster nodes."""
         for name, machine in self.machines.items() if "{" in text else ():
             text = spell_addresses(text, name, machine.host.address)
         if self.scenario.is_cluster and "{" in text:
@@ -404,7 +405,7 @@ class Simulation:
         return resolve(text, self.scenario)
 
     def remark(self, text: str) -> None:
-        """Have the result say something that a user should know."""
+        """Add a remark for the user to the run's result, prefixed with the current time."""
         self._outcome.remarks.append(f"at {self.world.now_us / US_PER_S:g}s {text}")
 
     # Checks and expectations
@@ -444,7 +445,7 @@ class Simulation:
             self.world.after(_POLL_US, self._wait_for, each, until_us)
 
     def _watch(self, each: Expectation) -> None:
-        """Check an ``always`` now, and again until its end."""
+        """Check an ``always`` expectation now, and schedule the next check until its end time."""
         assert each.until_us is not None
         reason = check_condition(each.words, self)
         if reason:
@@ -455,7 +456,7 @@ class Simulation:
             self._undecided.remove(each)
 
     def _await(self, each: Expectation, within_us: int) -> None:
-        """Run on until the condition of an ``eventually`` without a time holds."""
+        """Extend the run until a final ``eventually`` expectation holds or times out."""
         until_us = self.world.now_us + within_us
         while reason := check_condition(each.words, self):
             if self._outcome.violations:
@@ -466,14 +467,14 @@ class Simulation:
             self.world.run(min(until_us, self.world.now_us + _POLL_US))
         self._undecided.remove(each)
 
-    # The lab, as conditions see it
+    # The ``Lab`` interface, used by conditions
 
     def ask(self, node: str, argv: list[str]) -> Reply:
-        """The reply to a command that does not wait."""
+        """Run a non-blocking command on a node and return the reply."""
         return self.machines[node].ask_now(*self._arguments(argv))
 
     def digest(self, node: str) -> str:
-        """A digest of all data, "" if the server is down or loading."""
+        """Return the hex digest of a node's data set, or "" if the node is down or loading."""
         each = self.nodes[node]
         if each.state is State.DOWN or each.parts.saver.loading is not None:
             return ""
@@ -486,7 +487,7 @@ class Simulation:
         return known[1]
 
     def position(self, node: str) -> tuple[str, int] | None:
-        """Replication id and offset."""
+        """Return a node's replication ID and offset, or None if the node is down."""
         each = self.nodes[node]
         if each.state is State.DOWN:
             return None
@@ -494,7 +495,10 @@ class Simulation:
         return history.replid, history.offset
 
     def count(self, what: str, name: str = "") -> int | str:
-        """A counter, of all clients or of one; a text if there is nothing to count."""
+        """Return the counter ``what``; ``name`` selects one client or one check.
+
+        Counters of lost writes return an explanatory string if no write was acknowledged.
+        """
         if (what, name) == ("checks", "takeover"):
             return self.checkers.judge.copies.takeovers
         if what == "checks":
@@ -520,32 +524,32 @@ class Simulation:
         )
 
     def nodes_count(self, what: str) -> int:
-        """Full or partial synchronisations, of all nodes and lives."""
+        """Return the total of "full-syncs" or "partial-syncs" over all nodes and restarts."""
         return sum(node.count(what) for node in self.nodes.values())
 
     def log(self, node: str) -> list[str]:
-        """All lines of the log."""
+        """Return all lines that a node has logged."""
         return [text for _, _, text in self.machines[node].lines]
 
     def labelled(self, label: str) -> Reply:
-        """The reply to a command given before."""
+        """Return the reply that an earlier command stored under ``label``."""
         return self.replies[label]
 
     def is_up(self, node: str) -> bool:
-        """Whether its process runs."""
+        """Return whether a node's process exists, running or paused."""
         return self.machines[node].state is not State.DOWN
 
     def unsettled(self) -> str:
-        """What the liveness checks still wait for; "" if nothing."""
+        """Describe what the liveness checks are still waiting for; return "" if nothing."""
         if self.kind_checks is None:
             return unsettled(self.nodes, self.node_at)
         return self.kind_checks.unsettled()
 
     def watchers(self) -> list[str]:
-        """All Sentinels, or all nodes of the cluster."""
+        """Return the names of all Sentinels or, without Sentinels, of all data nodes."""
         return list(self.scenario.sentinels or self.scenario.nodes)
 
     def node_at(self, host: str, port: str) -> str:
-        """Whose address that is."""
+        """Return the name of the node at an address, or "host:port" if there is none."""
         found = self.network.find(host)
         return f"{host}:{port}" if found is None else found.name

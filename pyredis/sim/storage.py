@@ -1,10 +1,9 @@
-"""The disk of a simulated machine while a server and its child use it.
+"""The disk of a simulated host, as shared by a server and its child process.
 
-Syncs take time: the disk calls its owner before each action, and the owner decides how long it
-takes. The job of a child takes time, too, but the simulator runs it at once. So what the job does
-to the disk is *recorded*, and done when the child ends. Until then the files stay as they were. If
-the machine loses power or the processes are killed before that, the disk has only the first of
-the recorded steps.
+Syncs take time: the disk notifies its owner before each action, and the owner decides how long it
+takes. A child's job takes time too, but the simulator runs it at once. So the job's disk operations
+are recorded, and applied when the child exits. Until then the files are unchanged. If the host
+loses power or the processes are killed earlier, only a prefix of the operations is applied.
 """
 
 from __future__ import annotations
@@ -29,14 +28,14 @@ class NodeDisk(SimDisk):
         self._steps: list[Step] | None = None
 
     def act(self, action: str) -> None:
-        """Called before each change. Raises OSError or PowerCut."""
+        """Apply injected faults (OSError, PowerCut) and notify the owner before a change."""
         super().act(action)
         self._on_action(action)
 
     # A child's work
 
     def record(self, job: Callable[[], bool]) -> tuple[bool, list[Step]]:
-        """Run a child's job; returns what it returned, and what it would do to the disk."""
+        """Run a child's job; return its result and its disk operations, not yet applied."""
         assert self._steps is None
         self._steps = []
         try:
@@ -45,40 +44,40 @@ class NodeDisk(SimDisk):
             self._steps = None
 
     def defer(self, step: Step) -> bool:
-        """Record a step if a child's job is being recorded; returns whether it is."""
+        """Record ``step`` for later if a child's job is running; return whether one is."""
         if self._steps is None:
             return False
         self._steps.append(step)
         return True
 
     def create(self, name: str) -> Output:  # type: ignore[override]
-        """A new file, or an old one emptied."""
+        """Open a file for writing, creating or truncating it. Deferred inside a child's job."""
         if self._steps is None:
             return super().create(name)
         return RecordedOutput(self._steps, lambda: super(NodeDisk, self).create(name))
 
     def append(self, name: str) -> Output:  # type: ignore[override]
-        """A file to be written at its end."""
+        """Open a file for appending. Deferred inside a child's job."""
         if self._steps is None:
             return super().append(name)
         return RecordedOutput(self._steps, lambda: super(NodeDisk, self).append(name))
 
     def rename(self, old: str, new: str) -> None:
-        """Give a file another name."""
+        """Rename a file. Deferred inside a child's job."""
         if self._steps is None:
             super().rename(old, new)
         else:
             self._steps.append(lambda: super(NodeDisk, self).rename(old, new))
 
     def remove(self, name: str) -> None:
-        """Take a file away."""
+        """Delete a file. Deferred inside a child's job."""
         if self._steps is None:
             super().remove(name)
         else:
             self._steps.append(lambda: super(NodeDisk, self).remove(name))
 
     def sync_folder(self, name: str = "") -> None:
-        """Make the changes of names in it durable."""
+        """Make a directory's entries durable. Deferred inside a child's job."""
         if self._steps is None:
             super().sync_folder(name)
         else:
@@ -108,23 +107,23 @@ class RecordedOutput:
         self._steps.append(step)
 
     def write(self, data: bytes) -> None:
-        """Append all of it."""
+        """Record a write that appends ``data``."""
         self.size += len(data)
         self._do(lambda file: file.write(data))
 
     def sync(self) -> None:
-        """Make all of it safe."""
+        """Record an fsync of the file."""
         self._do(lambda file: file.sync())
 
     def sync_later(self) -> None:
-        """The same as ``sync``: a child has nothing else to do meanwhile."""
+        """Record an ordinary fsync: a child process has no other work to do meanwhile."""
         self.sync()
 
     def truncate(self, size: int) -> None:
-        """Cut it to so many bytes."""
+        """Record a truncation to ``size`` bytes."""
         self.size = size
         self._do(lambda file: file.truncate(size))
 
     def close(self) -> None:
-        """Nothing is written to it any more."""
+        """Record the closing of the file."""
         self._do(lambda file: file.close())

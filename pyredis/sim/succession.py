@@ -49,7 +49,7 @@ class Election(NamedTuple):
 
 
 class Succession:
-    """The rules of plain replication."""
+    """How primaries are replaced in plain replication; the base for Sentinel and cluster rules."""
 
     is_automatic = False
     """Whether servers change their roles without an operator."""
@@ -62,15 +62,15 @@ class Succession:
         self.commands: list[Command] = []  # all that operators gave, oldest first
 
     def serves(self, node: DataNode, client: Client) -> bool:
-        """Whether a running primary would execute a request for the client's ledger."""
+        """Return whether a running primary would execute a request for the client's ledger key."""
         return True
 
     def shard(self, node: DataNode) -> str:
-        """The ID of the server's shard. A primary succeeds only primaries of the same shard."""
+        """Return the server's shard ID. A primary succeeds only primaries of the same shard."""
         return ""
 
     def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
-        """How a server that has just been promoted was chosen.
+        """Return how a server that has just been promoted was chosen.
 
         ``old`` is the primary whose data it has. It has been a replica since ``since_us``.
         """
@@ -88,7 +88,7 @@ class Succession:
         return Election(others, order, is_named=order is not None)
 
     def _is_over(self, failover: Command, old: DataNode, node: DataNode) -> bool:
-        """Whether a FAILOVER has ended so long ago that no request of it can still be in flight."""
+        """Return whether a FAILOVER ended so long ago that no request of it is in flight."""
         if old.engine.role != "master" or old.parts.replication.failover.active:
             return False
         felt_us = max(self.calm.prompt_since_us(old, [node]), node.calm_us, node.commanded_us)
@@ -96,43 +96,51 @@ class Succession:
         return max(failover.time_us, ended_us, felt_us) < self.run.world.now_us - US_PER_S
 
     def reelection(self, node: DataNode, since_us: int) -> Election | None:
-        """The election, if a server that has been a primary since then was chosen in one."""
+        """Return the election that chose a server that was already a primary, or None.
+
+        The server has been a primary since ``since_us``.
+        """
         return None
 
     def obstacle(self, client: Client) -> str:
-        """Why no failover can give the client a primary at present; "" if that is not known."""
+        """Return why no failover can give the client a primary now, or "" if that is not known."""
         return "plain replication has no automatic failover"
 
     def is_in_one_place(self, client: Client) -> bool:
-        """Whether all keys of the client must be on the primary that has its ledger."""
+        """Return whether all keys of the client must be on the primary that has its ledger."""
         return True
 
     def move_excuse(
         self, client: Client, deleter: DataNode | None, is_sent: bool = False
     ) -> Verdict | None:
-        """Why the client's slot may be separated from its keys at present; None if it may not.
+        """Return why a slot migration may have separated the client's slot from its keys, or None.
 
-        ``deleter`` is the primary that has just deleted or replaced the ledger, if one has.
-        ``is_sent`` says whether another shard has received all writes that were removed.
+        ``deleter`` is the primary that has just deleted or replaced the ledger, if any. ``is_sent``
+        says whether another shard has received all writes that were removed.
         """
         return None
 
     def on_term(self, node: DataNode, old: DataNode | None) -> None:
-        """A server has become a primary, with data of ``old``: by a promotion or a restart."""
+        """Hook called when a server becomes a primary, by promotion or restart, with ``old``'s
+        data.
+        """
 
     def on_end(self, node: DataNode) -> None:
-        """The process of a data server ends."""
+        """Hook called when the process of a data server ends."""
 
     def on_command(self, command: Command) -> None:
-        """A data server has executed an operator's command."""
+        """Hook called when a data server has executed an operator's command."""
 
     def replicas(self) -> Sequence[DataNode]:
-        """The replicas that run."""
+        """Return the running replicas."""
         running = (each for each in self.run.nodes.values() if each.state is State.UP)
         return [each for each in running if each.engine.role != "master"]
 
     def last_command(self, node: str | None, since_us: int, *words: str) -> Command | None:
-        """The last command since that time that begins with these words; None is any server."""
+        """Return the last operator command since ``since_us`` that begins with ``words``, or None.
+
+        ``node`` restricts the search to one server, unless it is None.
+        """
         for command in reversed(self.commands):
             if command.time_us < since_us:
                 break

@@ -1,18 +1,17 @@
-"""All events of a run: as a hash that shows whether two runs were equal, as a file, and as text.
+"""The trace of a run: all its events, as a hash for comparing runs, as a file, and as text.
 
-A record is ``(time_us, kind, ...)``, followed by texts, bytes and integers. A trace file is a
+A record is ``(time_us, kind, ...)``, followed by strings, bytes and integers. A trace file is a
 stream of msgpack values: a header, then the records. The *hash* of a trace is the SHA-256 of the
-packed records. Two runs have the same hash only if all events were equal, with all bytes that were
-sent. A trace that is not kept takes no memory, and still has its hash.
+packed records. Two runs have the same hash only if all events were equal, including all bytes sent.
+A trace that does not keep its records uses constant memory, and still has a hash.
 
-The kinds of records, and what follows the kind:
+The main kinds of record, and their fields:
 
     up node life              down node why           pause node         resume node
-    open link from to         refused link            data link to bytes
-    close link                reset link              stall link         lost link to reason
-    disk node action          log node level text     role node role replid offset
-    fault text                ask node command reply  ack client number  fail text
-    lost-write client number key time node wait why   (at the end of the run)
+    open link from to         data link to bytes      close link node    stall link node
+    lost link node reason     disk node action        log node level text
+    fault text                ask node command reply  ack client number  fail kind text
+    lost-write text           (at the end of the run)
 """
 
 from __future__ import annotations
@@ -70,19 +69,19 @@ class Trace:
                 self._packed.append(packed)
 
     def digest(self) -> str:
-        """The hash of all records so far, in hex."""
+        """Return the hex SHA-256 of all records so far."""
         self._pack_fresh()
         return self._hash.hexdigest()
 
     def encode(self, **header: Any) -> bytes:
-        """The content of a trace file; ``header`` says what was run, and with which seed."""
+        """Return the content of a trace file; ``header`` identifies the scenario and the seed."""
         self._pack_fresh()
         first = {"pyredis-trace": VERSION, **header, "hash": self.digest()}
         return self._pack(first) + b"".join(self._packed)  # type: ignore[arg-type]
 
 
 def read_trace(data: bytes) -> tuple[dict[str, Any], list[Record]]:
-    """Header and records of a trace file. Raises ValueError if it is no trace, or damaged."""
+    """Return the header and records of a trace file. Raises ValueError if it is invalid."""
     unpacker = msgpack.Unpacker(raw=False, use_list=False, unicode_errors="surrogateescape")
     unpacker.feed(data)
     try:
@@ -104,11 +103,11 @@ def read_trace(data: bytes) -> tuple[dict[str, Any], list[Record]]:
     return header, values
 
 
-# On the screen
+# Formatting
 
 
 def show_record(record: Record) -> str:
-    """The record as a line: the time in seconds, the kind, the rest."""
+    """Format a record as one line: the time in seconds, the kind and the fields."""
     time_us, kind, *rest = record
     text = " ".join(map(_shown, rest)) if kind != "data" else _data(*rest)
     return f"{time_us // 1_000_000:5}.{time_us % 1_000_000:06} {kind:8} {text}"
@@ -128,7 +127,7 @@ def _short(data: bytes) -> str:
 
 
 def _wire(data: bytes) -> str:
-    """Whole commands as words, other bytes quoted."""
+    """Format network data: complete RESP commands as words, anything else as a quoted string."""
     if not data.startswith(b"*"):
         return _short(data)
     reader = RequestReader()

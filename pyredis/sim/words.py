@@ -1,11 +1,11 @@
-"""A line of a scenario file as words, and words as times.
+"""The tokenizer of scenario files: it splits a line into words and parses times.
 
-Words are separated by blanks. ``"..."`` is one word, with Redis' escapes, and so is ``{...}``.
-``#`` after a blank begins a comment. A time is a number with a unit: ``5s``, ``200ms``,
+Words are separated by whitespace. ``"..."`` is one word, with Redis' escapes, and so is ``{...}``.
+``#`` after whitespace begins a comment. A time is a number with a unit: ``5s``, ``200ms``,
 ``1.5m``, ``1h``.
 
-``Words`` gives the words of one statement, one after the other. If a word is wrong, it calls
-``fail`` with what was expected and what was found; ``fail`` raises an error.
+``Words`` is a cursor over the words of one statement. On a syntax error it calls ``fail`` with what
+was expected and what was found; ``fail`` raises an exception.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _WORD: Final = re.compile(r'"(?:[^"\\]|\\.)*"(?=\s|$)|(?!")(?:\{[^{}]*\}|[^\s"])
 
 
 def split_words(line: str) -> list[str] | None:
-    """The words of a line, with their quotes; None if a quote is open or inside a word."""
+    """Split a line into words, keeping quotes. Return None if a quote is unclosed or misplaced."""
     line = _without_comment(line)
     return None if _WORD.sub("", line).strip() else _WORD.findall(line)
 
@@ -47,7 +47,7 @@ def _without_comment(line: str) -> str:
 
 
 class Words:
-    """The words of one statement."""
+    """A cursor over the words of one statement."""
 
     def __init__(self, words: list[str], fail: Fail) -> None:
         self._words = words
@@ -56,29 +56,29 @@ class Words:
 
     @property
     def left(self) -> bool:
-        """Whether there are more."""
+        """Whether unread words remain."""
         return self._at < len(self._words)
 
     def peek(self) -> str:
-        """The next word, "" at the end."""
+        """Return the next word without consuming it; "" at the end of the statement."""
         return self._words[self._at] if self.left else ""
 
     def next(self, expected: str) -> str:
-        """The next word. If there is none, the error says that ``expected`` was expected."""
+        """Consume and return the next word. If there is none, fail, naming ``expected``."""
         if not self.left:
             self._fail(expected, "the end of the line")
         self._at += 1
         return self._words[self._at - 1]
 
     def accept(self, word: str) -> bool:
-        """Skip the next word if it is that one; returns whether it was."""
+        """Consume the next word if it equals ``word``, and return whether it did."""
         if self.peek() != word:
             return False
         self._at += 1
         return True
 
     def require(self, word: str) -> None:
-        """Skip the next word, which must be that one."""
+        """Consume the next word, and fail unless it equals ``word``."""
         found = self.next(f"'{word}'")
         if found != word:
             self._fail(f"'{word}'", found)
@@ -91,7 +91,7 @@ class Words:
                 return
 
     def rest(self) -> list[str]:
-        """All words that are left."""
+        """Consume and return all remaining words."""
         words, self._at = self._words[self._at :], len(self._words)
         return words
 
@@ -103,25 +103,25 @@ class Words:
     # Times
 
     def time(self) -> int:
-        """The next word as a time or a duration, in microseconds."""
+        """Parse the next word as a time or duration, in microseconds."""
         return self._time(self.next("a time, as 5s or 200ms"))
 
     def positive_time(self) -> int:
-        """The same, but greater than zero."""
+        """Parse the next word as a duration greater than zero, in microseconds."""
         time_us = self.time()
         if not time_us:
             self._fail("a time greater than 0", self._words[self._at - 1])
         return time_us
 
     def change(self) -> int:
-        """The next word as a time with a sign."""
+        """Parse the next word as a signed duration such as ``-5s``, in microseconds."""
         word = self.next("a change, as +1h or -5s")
         if word[:1] in ("+", "-"):
             return self._time(word[1:]) * (-1 if word[0] == "-" else 1)
         return self._time(word)
 
     def until(self, start_us: int) -> int:
-        """The word ``until`` and a time that is not before the start."""
+        """Parse ``until TIME`` and return the time, which must not be before ``start_us``."""
         self.require("until")
         end_us = self.time()
         if end_us < start_us:
@@ -129,7 +129,7 @@ class Words:
         return end_us
 
     def range(self) -> tuple[int, int]:
-        """The next word as a range of times."""
+        """Parse the next word as a range such as ``1s..3s``; return its bounds in microseconds."""
         word = self.next("a range of times, as 1s..3s")
         low, dots, high = word.partition("..")
         if not dots:

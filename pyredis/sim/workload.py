@@ -1,9 +1,9 @@
-"""The work of clients: random operations on values of all types.
+"""The workload of simulated clients: random operations on values of all types.
 
-An *operation* is a short pipeline of requests. There are only a few keys, so the operations of
-several clients change the same values. Some requests fail, for example if a RENAME has brought
-another type: that is fine, as long as they fail alike on all copies of the data. A *mix* is a list
-of families of commands, by default all but the slow ones.
+An *operation* is a short pipeline of requests. There are only a few keys, so several clients change
+the same values. Some requests fail, for example after a RENAME has changed a key's type; that is
+harmless as long as all copies of the data stay equal. A *mix* is a list of command families, by
+default all except scripts, which are slow.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ _SCRIPT: Final = (
 
 
 def request(text: str) -> Request:
-    """The words of ``text``."""
+    """Split a command line at whitespace into a request."""
     return text.encode().split()
 
 
 class Picker:
-    """Random keys, values and numbers from one stream."""
+    """A source of random keys, values and numbers that draws from one generator."""
 
     __slots__ = ("_rng", "_tag")
 
@@ -39,19 +39,19 @@ class Picker:
         self._tag = tag  # in every key
 
     def number(self, limit: int) -> int:
-        """0 to limit - 1."""
+        """Return a random integer from 0 to ``limit - 1``."""
         return self._rng.randrange(limit)
 
     def key(self, prefix: str) -> str:
-        """One of a few keys."""
+        """Return one of the ``KEYS`` key names with this prefix, at random."""
         return f"{prefix}{self._rng.randrange(KEYS)}{self._tag}"
 
     def one_of(self, choices: Sequence[str]) -> str:
-        """One of the choices."""
+        """Return a random element of ``choices``."""
         return choices[self._rng.randrange(len(choices))]
 
     def word(self) -> str:
-        """A value: short mostly, sometimes long."""
+        """Return a random hexadecimal value: usually about 10 characters, sometimes about 300."""
         size = 1 + self._rng.randrange(8) if self._rng.randrange(16) else 300
         return f"{self._rng.getrandbits(40):x}" * (size // 10 + 1)
 
@@ -138,7 +138,7 @@ def _hashes(pick: Picker) -> Choices:
 
 
 def _fields(pick: Picker) -> Choices:
-    """Fields with a time to live, which Redis has since 7.4."""
+    """Return commands for hash field expiration, which Redis has since 7.4."""
     key = pick.key("h")
     n = pick.number(20)
     return (
@@ -211,7 +211,7 @@ def _drawn(family: Callable[[Picker], Choices], pick: Picker) -> Request:
 
 
 def _one_of(family: Callable[[Picker], Choices]) -> Callable[[Picker], Operation]:
-    """A family whose operations are one request each."""
+    """Return a generator of operations that each consist of one random request of ``family``."""
     return lambda pick: [_drawn(family, pick)]
 
 
@@ -231,17 +231,17 @@ FAMILIES: Final[dict[str, Callable[[Picker], Operation]]] = {
 }
 DEFAULT_MIX: Final = tuple(name for name in FAMILIES if name != "scripts")
 CLUSTER_MIX: Final = tuple(name for name in DEFAULT_MIX if name not in ("others", "databases"))
-"""Those whose keys all have the tag."""
+"""The families that work in a cluster: they use only database 0, and all keys have the hash tag."""
 
 
 def lasting_keys(tag: str) -> list[bytes]:
-    """The keys of database 0 that no operation deletes, and that never expire."""
+    """Return the keys of database 0 that no operation deletes and that never expire."""
     prefixes = ("ns", "fs", "bs", "gz")
     return [f"{prefix}{n}{tag}".encode() for prefix in prefixes for n in range(KEYS)]
 
 
 class Workload:
-    """Operations of the families of a mix, one after the other."""
+    """An endless sequence of random operations from the command families in a mix."""
 
     def __init__(self, rng: Random, mix: Sequence[str] = DEFAULT_MIX, tag: str = "") -> None:
         """``tag`` is a hash tag that all keys get, so that they are in one slot."""
@@ -249,7 +249,7 @@ class Workload:
         self._families = [FAMILIES[name] for name in mix]
 
     def next(self) -> Operation:
-        """The next operation. O(1)."""
+        """Return the next random operation. O(1)."""
         return self._families[self._random_numbers.number(len(self._families))](
             self._random_numbers
         )

@@ -1,21 +1,21 @@
-"""Virtual time and random numbers: a queue of events, and streams of numbers from one seed.
+"""Virtual time and seeded randomness: the event queue of the discrete-event simulation.
 
-Nothing in a simulation waits. The world keeps a heap of *events*, each a call to be made at an
-instant of virtual time; ``run`` takes the earliest, moves the time to it, and makes the call,
-which may add events. An hour in which nothing happens costs nothing. Events of the same
-instant are taken in the order in which they were added. So the order never depends on random
-numbers, on memory addresses or on the interpreter's hash seed.
+Nothing in a simulation waits. The world keeps a heap of *events*, each a callback scheduled for an
+instant of virtual time. ``run`` takes the earliest, advances the time to it, and runs the callback,
+which may schedule more events. An idle hour costs nothing. Events of the same instant run in the
+order in which they were scheduled, so the order never depends on random numbers, memory addresses
+or the interpreter's hash seed.
 
-Random numbers come from *streams*, one for each concern (the delays between two hosts, the
-faults, the load of one client ...), all derived from the seed. If one concern takes more numbers
-than before, all others still get the same ones. So a run stays recognisable when the shrinker
-takes something out of it. Streams are only asked for integers: for these ``random.Random`` gives
-the same numbers on all versions and machines.
+Random numbers come from independent *streams*, one for each purpose (the delays between two hosts,
+the faults, the load of one client ...), all derived from the seed. If one stream is used more than
+before, the others still yield the same numbers. So a run stays recognizable when the shrinker
+removes a part of it. Only integers are drawn, because for these ``random.Random`` gives the same
+results on all Python versions and platforms.
 
 Time is counted in microseconds from the start of the run.
 
-Source: discrete-event simulation as in any textbook; one seed for everything as in
-FoundationDB and TigerBeetle.
+Source: textbook discrete-event simulation; one seed for everything as in FoundationDB and
+TigerBeetle.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ Call = Callable[..., None]
 
 
 class World:
-    """The time, the events to come, and the random numbers of one run."""
+    """The virtual time, the event queue and the random generators of one run."""
 
     __slots__ = ("_added", "_heap", "_stopped", "now_us", "seed")
 
@@ -45,18 +45,18 @@ class World:
         self._stopped = False
 
     def at(self, time_us: int, call: Call, *args: Any) -> None:
-        """Make ``call`` at that time, or now if it has passed. O(log events)."""
+        """Schedule ``call(*args)`` for ``time_us``, or now if that has passed. O(log events)."""
         self._added += 1
         now_us = self.now_us
         heappush(self._heap, (time_us if time_us > now_us else now_us, self._added, call, args))
 
     def after(self, delay_us: int, call: Call, *args: Any) -> None:
-        """Make ``call`` after a delay."""
+        """Schedule ``call(*args)`` to run after ``delay_us`` of virtual time."""
         self._added += 1
         heappush(self._heap, (self.now_us + delay_us, self._added, call, args))
 
     def run(self, until_us: int) -> None:
-        """Make all calls up to that time, which is the present time afterwards, unless stopped."""
+        """Run all events up to ``until_us`` and advance the time to it, unless stopped early."""
         heap = self._heap
         self._stopped = False
         while heap and not self._stopped and heap[0][0] <= until_us:
@@ -66,10 +66,10 @@ class World:
             self.now_us = max(self.now_us, until_us)
 
     def stop(self) -> None:
-        """End ``run`` after the present call."""
+        """Make ``run`` return after the current event."""
         self._stopped = True
 
     def stream(self, concern: str) -> random.Random:
-        """Picker of their own for a concern; the same name gives the same numbers."""
+        """Return a new random generator determined by the run's seed and the name ``concern``."""
         digest = sha256(f"{self.seed}/{concern}".encode()).digest()
         return random.Random(int.from_bytes(digest[:8], "big"))

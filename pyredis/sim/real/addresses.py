@@ -1,16 +1,17 @@
-"""Where the hosts of a real run are: each has addresses of its own in 127.0.0.0/8. Shell.
+"""The loopback addresses of a run on real processes: each host has its own in 127.0.0.0/8.
 
-Sentinels and cluster nodes tell each other addresses, so a server must have the same one for all.
-And the lab must know who talks to whom, or it could make no partition. So a server has two:
+Sentinels and cluster nodes exchange addresses, so all peers must know a server by the same one. And
+the lab must know both ends of each connection to simulate partitions. So a server has two
+addresses:
 
-    public   127.x.y.N         all others know it by this one, and its own connections come from
-                               there (``bind-source-addr``); a proxy listens on it
+    public   127.x.y.N         peers know it by this one, and its outgoing connections come from
+                               it (``bind-source-addr``); a proxy listens on it
     private  127.x.y.(128+N)   the server listens on it, with the same port; only the lab knows it
 
-x.y is the number of a port that the run keeps for itself, so several runs never meet.
+x.y is the number of a port that the run reserves, so concurrent runs never collide.
 
 Scenarios are written for the simulator, where a server is ``a:6379``, or ``10.0.0.1:6379`` in a
-cluster. ``as_simulated`` puts these into replies, so that the same conditions fit both.
+cluster. ``as_simulated`` rewrites replies to these addresses, so the same conditions work in both.
 """
 
 from __future__ import annotations
@@ -26,12 +27,12 @@ from pyredis.sim.server import PORT as SIMULATED_PORT
 
 HOSTS_MAX: Final = 126
 PORT: Final = 21379
-"""Of all servers. It is not Redis' own, on which a server may listen for all addresses."""
+"""The port of all servers. Not 6379, where another Redis may be listening on all addresses."""
 BUS_PORT: Final = PORT + 10_000
 
 
 class RealHost(NamedTuple):
-    """A server or a client."""
+    """The name and addresses of a server or client in a run on real processes."""
 
     name: str
     address: str
@@ -41,7 +42,7 @@ class RealHost(NamedTuple):
 
 
 class Addresses:
-    """The hosts of one run."""
+    """The address assignment for all hosts of one run on real processes."""
 
     def __init__(self, scenario: Scenario) -> None:
         self._claim = socket.socket()
@@ -57,18 +58,18 @@ class Addresses:
             self._hosts.update(dict.fromkeys((name, host.address, simulated), host))
 
     def close(self) -> None:
-        """Leave the addresses to other runs."""
+        """Release the address range for other runs."""
         self._claim.close()
 
     def __getitem__(self, name: str) -> RealHost:
         return self._hosts[name]
 
     def find(self, word: str) -> RealHost | None:
-        """The host with that name, public address or simulated address."""
+        """Return the host with this name, public address or simulated address, or None."""
         return self._hosts.get(word)
 
     def as_simulated(self, reply: Reply) -> Reply:
-        """The reply with the simulator's addresses, and its ports where they follow an address."""
+        """Rewrite real addresses in a reply, and ports that follow them, to the simulator's."""
         if isinstance(reply, bytes):
             return self._pattern.sub(self._replace, reply.decode("latin-1")).encode("latin-1")
         if isinstance(reply, str) and self._pattern.search(reply):

@@ -1,12 +1,13 @@
-"""One run of a scenario on real processes and real sockets, in real time. Shell.
+"""One run of a scenario on real processes and sockets, in real time. Part of the I/O shell.
 
-Each server is a process: pyredis, or any other program with redis-server's arguments. Clients,
-steps and conditions are those of the simulator, and come in the same order. What the lab cannot do
-to a process is refused (``check_possible``); what it cannot see is named in the result.
+Each server is a process: pyredis, or any program that takes redis-server's arguments. Clients,
+steps and conditions are those of the simulator, in the same order. Faults that cannot be injected
+into a process are refused (``check_possible``), and checks that cannot be made are named in the
+result.
 
-The times of a scenario are those of servers that need no processor. So the time is stopped
+A scenario's times assume that servers need no CPU time. So the scenario's clock is stopped
 (``world.py``) while a server starts, and while the lab waits for a condition that is late. The
-*patience* limits that wait, and the result says by how much each condition was late.
+grace period ``--patience`` limits that wait, and the result says how late each condition was.
 """
 
 from __future__ import annotations
@@ -58,10 +59,10 @@ _IMPOSSIBLE: Final = {
     ),
 }
 _UNKNOWN: Final = ("unexplained-writes", "unavailable-writes", "split-writes", "checks", "settled")
-"""Conditions about what only the simulator can look at."""
+"""Conditions that only the simulator can evaluate."""
 _FOLLOWING: Final = ("replicaof", "slaveof")
 _SILENCING: Final = ("kill", "power-off", "stop", "restart", "pause")
-"""Before these a server is asked for its counters."""
+"""The actions before which a server's sync counters are read."""
 _POLL_S: Final = 0.1
 _PROGRESS_S: Final = 5.0
 _HANDSHAKE_S: Final = 10.0
@@ -70,12 +71,12 @@ _NO_PRIMARY: Final = "no primary can be asked for the writes of {}"
 
 
 class CannotBeReal(Exception):
-    """The scenario asks for what only the simulator can do."""
+    """The scenario needs a feature that only the simulator has."""
 
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """How a scenario is run."""
+    """The options for running a scenario on real processes."""
 
     kind: Kind | None = None  # of the Sentinels, or of the cluster's nodes
     programs: Mapping[str, Sequence[str]] = field(default_factory=dict)  # other than pyredis
@@ -85,7 +86,7 @@ class Setup:
 
 
 def check_possible(scenario: Scenario) -> None:
-    """Raises CannotBeReal, with the reason."""
+    """Raise CannotBeReal, with the reason, if the scenario cannot run on real processes."""
     if sys.platform != "linux":
         raise CannotBeReal("real processes need Linux, where all of 127.0.0.0/8 can be used")
     if len(scenario.machines) + len(scenario.loads) > HOSTS_MAX:
@@ -102,9 +103,9 @@ def check_possible(scenario: Scenario) -> None:
 
 
 def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = None) -> Outcome:
-    """Start all servers, run a scenario, and kill them, in whatever way the run ends.
+    """Run a scenario on real processes, and kill them all however the run ends.
 
-    Raises CannotBeReal; StartError or OSError if the run cannot begin.
+    Raises CannotBeReal, or StartError or OSError if the run cannot begin.
     """
     scenario = draw_faults(scenario, seed)
     check_possible(scenario)
@@ -127,7 +128,7 @@ def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = 
 
 
 class RealRun(Servers):
-    """The servers of a scenario with its steps and its clients. A ``Lab``."""
+    """A run of a scenario on real processes, with its steps and clients. It implements ``Lab``."""
 
     def __init__(
         self,
@@ -185,7 +186,7 @@ class RealRun(Servers):
     # The beginning
 
     def _start_servers(self) -> None:
-        """Primaries first, Sentinels last: none is to be replaced because it starts slowly."""
+        """Start primaries first and Sentinels last, so that a slow start causes no failover."""
         scenario = self.scenario
         for words in scenario.network:
             self.network.settings.set(words)
@@ -209,7 +210,7 @@ class RealRun(Servers):
         self.processes[name].install({CONFIG_FILE: self.configuration(name), **files})
 
     def _start_together(self, names: Sequence[str]) -> bool:
-        """Start those that are not killed at 0s; returns whether no server at all is."""
+        """Start these servers unless killed at 0s. Return whether no server is killed at 0s."""
         steps = (step.words for step in self.scenario.steps if not step.time_us)
         absent = {words[1] for words in steps if words[0] in ("kill", "power-off")}
         names = [name for name in names if name not in absent]
@@ -235,7 +236,7 @@ class RealRun(Servers):
     # Time
 
     def _play(self) -> None:
-        """Go from one moment that the scenario names to the next: steps first, then conditions."""
+        """Advance through the scenario; at each time, run the steps, then check conditions."""
         end_us = self.scenario.end_us
         spans = [_span(each) for each in self._undecided if each.time_us is not None]
         steps: dict[int, list[Step]] = {at: [] for at in itertools.chain([end_us], *spans)}
@@ -257,7 +258,9 @@ class RealRun(Servers):
         self._undecided = last
 
     def _go_to(self, time_us: int) -> bool:
-        """Wait for a moment, and check conditions on the way; False if the run is over before."""
+        """Wait until ``time_us``, checking conditions meanwhile. Return False if the run ends
+        first.
+        """
         while self._outcome.succeeded:
             is_open = any(each.time_us is not None for each in self._undecided)
             if time_us > self.scenario.end_us and not is_open:
@@ -270,7 +273,7 @@ class RealRun(Servers):
         return False
 
     def _pass(self, seconds: float) -> None:
-        """Let real time pass. Operators send their commands, and restarts are completed."""
+        """Wait for ``seconds`` of real time, advancing operator actions and pending restarts."""
         end_s = self._loop.time() + seconds
         while self._operations:
             with contextlib.suppress(StopIteration):
@@ -287,7 +290,7 @@ class RealRun(Servers):
             self.await_starts()
 
     def _await(self, why_not: Callable[[], str], seconds: float = START_S) -> str:
-        """Ask until there is no reason against something, or for so long; returns the last one."""
+        """Poll ``why_not`` until it returns "" or ``seconds`` pass; return its last result."""
         end_s = self._loop.time() + seconds
         while (reason := why_not()) and self._loop.time() < end_s and self._outcome.succeeded:
             self._pass(min(_POLL_S, end_s - self._loop.time()))
@@ -305,7 +308,7 @@ class RealRun(Servers):
     # Steps
 
     def _take_steps(self, steps: Sequence[Step]) -> None:
-        """Those of one moment. Starts in a row are made together, as are commands to ``a/me``."""
+        """Run the steps of one instant, batching consecutive starts or commands to ``a/me``."""
 
         def batch(words: tuple[str, ...]) -> tuple[str, ...]:
             return words[: 2 if words[0] == "command" else 1]
@@ -374,9 +377,9 @@ class RealRun(Servers):
             self._install(name, is_first=False)
 
     def _send(self, place: str, commands: Sequence[tuple[str, Sequence[str]]]) -> None:
-        """Send commands, and keep the replies under their labels.
+        """Send commands, and store the replies under their labels.
 
-        The next step is to come after them. But they may block, so the wait is short.
+        The next step should follow the replies, but a command may block, so the wait is short.
         """
         name = place.partition("/")[0]
         if not self.is_up(name):
@@ -419,7 +422,7 @@ class RealRun(Servers):
     # Conditions
 
     def _check(self, time_us: int) -> None:
-        """Look at the conditions whose time has begun."""
+        """Evaluate the undecided expectations whose start time has been reached."""
         for each in list(self._undecided):
             if each.time_us is None or each.time_us > time_us or not self._outcome.succeeded:
                 continue
@@ -439,7 +442,7 @@ class RealRun(Servers):
         return check_condition(each.words, self)
 
     def _decide(self, each: Expectation) -> None:
-        """Its time is over: a condition holds now, or is late, or has failed."""
+        """Decide an expectation at its deadline, allowing for the grace period."""
         due_s, reason = self._loop.time(), self._why_not(each)
         if not reason:
             return
@@ -452,7 +455,7 @@ class RealRun(Servers):
                 self._outcome.remarks.append(f"late by {late_s:.2f} s: {show_expectation(each)}")
 
     def count(self, what: str, name: str = "") -> int | str:
-        """A counter, of all clients or of one; a text if there is nothing to count."""
+        """Return the counter ``what``, or a string that explains why there is nothing to count."""
         if what not in OF_CLIENTS:
             return self.count_syncs(self.scenario.nodes)[what]
         clients = [each for each in self._clients if name in ("", each.name)]
@@ -468,22 +471,22 @@ class RealRun(Servers):
         return total if acked else NOTHING_ACKED
 
     def labelled(self, label: str) -> Reply:
-        """The reply to a command given before. Raises KeyError if there is none."""
+        """Return the reply that an earlier command stored under ``label``. Raises KeyError."""
         return self._replies[label]
 
     # The observer of the clients
 
     def mark(self, side: Any) -> Mark:
-        """The server and the time. Its history cannot be seen."""
+        """Return the replying server and the time; its replication state is not visible."""
         return Mark(side.host.name, self.world.now_us, "", 0)
 
     def on_wait(self, client: Client, node: str, number: int, count: int) -> None:
-        """The data of the replicas cannot be seen at this moment, so nothing is checked."""
+        """Do nothing: WAIT cannot be checked, since the data of real replicas is not visible."""
 
     # The result
 
     def remark(self, text: str) -> None:
-        """Have the result say something that a user should know."""
+        """Add a remark for the user to the run's result, prefixed with the current time."""
         self._outcome.remarks.append(f"at {self.world.now_us / US_PER_S:.3f}s {text}")
 
     def _note(self, *what: Any) -> None:
@@ -532,6 +535,6 @@ class RealRun(Servers):
 
 
 def _span(each: Expectation) -> tuple[int, int]:
-    """The first and the last moment at which a condition with a time is looked at."""
+    """Return the first and last time at which a timed expectation is evaluated."""
     assert each.time_us is not None
     return each.time_us, each.until_us or each.time_us + (each.within_us or 0)

@@ -1,12 +1,12 @@
-"""Which acknowledged writes real servers have lost: the lab reads the ledgers of the clients.
+"""Detection of lost writes on real servers, by reading the clients' ledger bitmaps.
 
-Histories cannot be seen from outside, so no reason is given. A write is lost if none of the
-responsible primaries has it. These are the first of this list that there are:
+The servers' internal state is not visible, so no cause is given. A write is lost if none of the
+responsible primaries has it. They are the first non-empty set of these:
 
-    1. in a cluster, those that serve the key of the ledger;
-    2. the one that has acknowledged the client's last write;
-    3. those among the client's targets;
-    4. all.
+    1. in a cluster, the primaries that serve the ledger's key;
+    2. the primary that acknowledged the client's last write;
+    3. the primaries among the client's targets;
+    4. all primaries.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pyredis.sim.real.servers import Servers
 
 
 def lost_writes(servers: Servers, client: Client) -> list[LostWrites] | None:
-    """The lost writes of a client; None if no primary can be asked for them."""
+    """Return a client's lost writes, or None if no primary can be queried."""
     marks = dict(client.acknowledged)  # it goes on writing while the servers are asked
     if not marks:
         return []

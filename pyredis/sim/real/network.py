@@ -1,7 +1,7 @@
-"""Real connections, in the form that the clients and the steps of a scenario expect. Shell.
+"""Real connections behind the interface of the simulated network. Part of the I/O shell.
 
-All bytes between two hosts go through a proxy (``proxy.py``). Delay, loss and rate are computed by
-the routes of the simulator. There is no delay unless the scenario asks for one.
+All traffic between two hosts goes through a proxy (``proxy.py``). The simulator's ``Route``
+computes delay, loss and rate. There is no delay unless the scenario asks for one.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pyredis.sim.world import World
 
 
 class RealNetwork:
-    """All proxies and their connections. Takes the place of ``Network``."""
+    """All proxies and their connections; the counterpart of the simulator's ``Network``."""
 
     def __init__(
         self,
@@ -43,32 +43,32 @@ class RealNetwork:
         self._proxies: dict[str, list[Proxy]] = {}
 
     def listen(self, name: str, ports: Iterable[int]) -> None:
-        """A server has started: others can reach it. Raises OSError."""
+        """Open the proxies of a server that has started, so peers can reach it. Raises OSError."""
         self.refuse(name)
         for port in ports:
             self._proxies.setdefault(name, []).append(Proxy(self, self.host(name), port))
 
     def refuse(self, name: str) -> None:
-        """A server has ended. Without power its machine does not even refuse connections."""
+        """Close a stopped server's proxies, unless its host has no power and stays silent."""
         if name not in self.unpowered:
             for proxy in self._proxies.pop(name, ()):
                 proxy.close()
 
     def power_on(self, name: str) -> None:
-        """If a machine was without power, it answers its old connections with a reset now."""
+        """Restore a host's power if it was off, and reset its old connections."""
         if name in self.unpowered:
             self.unpowered.remove(name)
             self.refuse(name)
             self.cut(name)
 
     def route(self, source: str, target: str) -> Route:
-        """One way between two hosts."""
+        """Return the one-way route from ``source`` to ``target``, creating it if necessary."""
         if (source, target) not in self._routes:
             self._routes[source, target] = Route(self._world, self.settings, source, target)
         return self._routes[source, target]
 
     def block(self, sources: Iterable[str], targets: Iterable[str]) -> None:
-        """Block all routes from the first hosts to the others."""
+        """Block the routes from each of ``sources`` to each of ``targets``."""
         for source, target in itertools.product(sources, targets):
             self.route(source, target).blocked = source != target
 
@@ -78,13 +78,13 @@ class RealNetwork:
             route.blocked = False
 
     def cut(self, *names: str) -> None:
-        """Reset the connections that have all of these hosts as their ends."""
+        """Reset each connection whose endpoints include all of ``names``."""
         for link in self.links:
             if set(names) <= set(link.ends):
                 link.reset()
 
     def close(self) -> None:
-        """Close everything."""
+        """Close all proxies and connections."""
         self.unpowered.clear()
         for name in list(self._proxies):
             self.refuse(name)
@@ -99,17 +99,19 @@ class RealNetwork:
     # What clients use
 
     def host(self, name: str) -> RealHost:
-        """The machine of that name."""
+        """Return the host with this name."""
         return self.addresses[name]
 
     def connect(self, client: Any, source: RealHost, target: str, port: int) -> RealSide:
-        """Open a connection: to a name of the scenario, or to an address that a server has told."""
+        """Connect a client to a node name from the scenario, or to an address from a server's
+        reply.
+        """
         host = self.addresses.find(target)
         return RealSide(self, client, source, host, PORT if host and host.name == target else port)
 
 
 class RealSide(asyncio.Protocol):
-    """A client's connection. Takes the place of ``Side``, for both ends."""
+    """A client's real connection; it stands in for the simulator's ``Side`` at both ends."""
 
     def __init__(
         self, network: RealNetwork, client: Any, source: RealHost, host: RealHost | None, port: int
@@ -135,29 +137,29 @@ class RealSide(asyncio.Protocol):
             self.connection_lost(error)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Tell the client, unless it has given up."""
+        """Report the established connection to the client, unless the client has closed it."""
         self._transport = cast(asyncio.Transport, transport)
         if self in self._network.sides:
             self._client.opened(self)
 
     def data_received(self, data: bytes) -> None:
-        """Tell the client."""
+        """Pass incoming data to the client."""
         if self.on_send is not None:
             self.on_send(self, data)
         self._client.received(self, data)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Tell the client."""
+        """Report the lost connection to the client."""
         self._network.sides.discard(self)
         self._client.lost(self, str(exc or "closed"))
 
     def send(self, data: bytes) -> None:
-        """Send bytes."""
+        """Send data to the server."""
         assert self._transport is not None
         self._transport.write(data)
 
     def acknowledge(self, size: int) -> None:
-        """The kernel has done that."""
+        """Do nothing: the kernel handles flow control on a real connection."""
 
     def close(self) -> None:
         """Close the connection, or stop opening it."""

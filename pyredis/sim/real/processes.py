@@ -1,10 +1,10 @@
-"""The servers of a scenario as real processes, and the lab's connections to them. Shell.
+"""A scenario's servers as real processes, and the lab's connections to them (I/O shell).
 
-No server outlives the lab. Each is a process group with its children, which is killed as a whole;
-and the kernel kills the server if the lab dies without having done so.
+No server outlives the lab. Each forms a process group with its children, which is killed as a
+whole; and the kernel kills the server if the lab dies first.
 
-The log comes through a pipe. So it goes on while the disk is "full", which is a limit of 0 bytes
-for the files of the process.
+The log is read through a pipe. So logging continues while the disk is "full", which is simulated by
+a file size limit of 0 bytes.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ _PR_SET_PDEATHSIG: Final = 1
 
 
 class StartError(Exception):
-    """A server does not start. The text has the end of its log."""
+    """A server failed to start. The message includes the end of its log."""
 
 
 class ServerProcess:
-    """One server with its folder, through all its lives."""
+    """One real server and its working directory, across restarts."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class ServerProcess:
         command: Sequence[str],
         on_line: Callable[[str], None],
     ) -> None:
-        """``on_line`` is told each line of the log. Makes the folder; raises OSError."""
+        """Create the server's directory; raises OSError. ``on_line`` receives each log line."""
         self.is_paused = False
         self.is_stopping = False  # it has been sent SHUTDOWN
         self._loop = loop
@@ -62,7 +62,7 @@ class ServerProcess:
         loop.add_reader(self._log_reader, self._read_log)
 
     def install(self, files: Mapping[str, str]) -> None:
-        """Leave only these files in its folder."""
+        """Replace the contents of the server's directory with these files."""
         shutil.rmtree(self._folder)
         self._folder.mkdir()
         for name, content in files.items():
@@ -75,7 +75,7 @@ class ServerProcess:
 
     @property
     def can_answer(self) -> bool:
-        """Whether it runs, and has not been paused."""
+        """Whether the process is running and not paused."""
         return self.is_up and not self.is_paused
 
     @property
@@ -85,7 +85,7 @@ class ServerProcess:
         return f"exit {code}" if code and not self._was_killed else ""
 
     def launch(self) -> None:
-        """Start the process; it does not answer yet. Raises StartError."""
+        """Start the process without waiting for it to accept connections. Raises StartError."""
         prctl = ctypes.CDLL(None).prctl
         paths = os.pathsep.join(map(os.path.abspath, sys.path))
         program, *arguments = self._command
@@ -107,20 +107,20 @@ class ServerProcess:
         self.fill_disk(self._is_disk_full)
 
     def kill(self) -> None:
-        """SIGKILL for it and its children; waits for its end."""
+        """Send SIGKILL to the server and its children, and wait for the server to exit."""
         if self._process is not None and self.is_up:
             self._was_killed = True
             os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait()
 
     def pause(self, is_paused: bool) -> None:
-        """SIGSTOP, or SIGCONT."""
+        """Send the process SIGSTOP or, if ``is_paused`` is false, SIGCONT."""
         self.is_paused = is_paused
         if self._process is not None:
             self._process.send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)
 
     def kill_child(self) -> None:
-        """SIGKILL for the child, if it has one."""
+        """Send SIGKILL to the server's child process, if it has one."""
         if self._process is not None and self.is_up:
             for path in Path(f"/proc/{self._process.pid}/task").glob("*/children"):
                 with contextlib.suppress(OSError):
@@ -136,7 +136,7 @@ class ServerProcess:
             resource.prlimit(self._process.pid, resource.RLIMIT_FSIZE, limits)
 
     def log(self) -> list[str]:
-        """All lines of its log."""
+        """Return all lines that the server has logged."""
         self._read_log()
         return self._log.decode("utf-8", "replace").splitlines()
 
@@ -148,7 +148,7 @@ class ServerProcess:
             self._on_line(line.decode("utf-8", "replace"))
 
     def close(self) -> None:
-        """Kill it, and put its log into its folder."""
+        """Kill the server, and save its log in its directory."""
         self.kill()
         self._read_log()
         self._loop.remove_reader(self._log_reader)
@@ -158,7 +158,7 @@ class ServerProcess:
 
 
 class Connection:
-    """A connection of the lab to the private address of a server. It is opened when needed."""
+    """The lab's connection to a server's private address, opened on first use."""
 
     def __init__(self, address: str) -> None:
         self._address = address

@@ -1,11 +1,11 @@
-"""The proxy before a port of a server, which can block, delay and reset connections. Shell.
+"""A TCP proxy in front of a server's port that can block, delay and reset connections (I/O shell).
 
-It listens on the public address of the server (``addresses.py``), and connects to the private one
-from the address of whoever has called. So both ends see each other as if nothing were between them.
-While the server is down the proxy does not listen, and connections are refused.
+The proxy listens on the server's public address (``addresses.py``), and connects to the private one
+from the caller's address. So both ends see each other as if they were connected directly. While the
+server is down the proxy does not listen, and connections are refused.
 
-On a blocked route bytes wait, and are tried again after timeouts that double, as TCP does. One
-thing differs from a real partition: a new connection is accepted, and then gets no bytes.
+On a blocked route, data waits and is retried with exponential backoff, as in TCP. One thing differs
+from a real partition: a new connection is accepted, and then receives no data.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
 
 class Proxy:
-    """Listens for one port of one server."""
+    """The listener for one port of one server."""
 
     def __init__(self, network: RealNetwork, host: RealHost, port: int) -> None:
-        """Raises OSError."""
+        """Listen on the host's public address. Raises OSError."""
         self.host = host
         self.port = port
         self._network = network
@@ -46,10 +46,10 @@ class Proxy:
         self._listener.close()
 
     def limit(self, sock: socket.socket) -> None:
-        """Have the kernel keep few bytes for a new socket, if the network's buffer is small.
+        """Shrink a new socket's kernel buffers if the scenario sets a small network buffer.
 
-        The sender's buffer is not ours to set. It follows the size of segments, and would take
-        megabytes with those of the loopback interface.
+        The lab cannot set the sender's buffer. It grows with the segment size and would reach
+        megabytes on the loopback interface, so the segment size is limited too.
         """
         size = self._network.settings.window_bytes
         if size <= _CHUNK_BYTES:
@@ -83,7 +83,7 @@ class Link:
         self._task.add_done_callback(self._close)
 
     def reset(self) -> None:
-        """End it at once, with a reset for both ends."""
+        """Abort the connection with a TCP reset to both ends."""
         for sock in self._sockets:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
         self._task.cancel()

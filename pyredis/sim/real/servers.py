@@ -1,8 +1,7 @@
-"""All servers of a real run: how they are configured, started and asked. Shell.
+"""Configuring, starting and querying the servers of a run on real processes (I/O shell).
 
-This code waits for what it needs, as a script does. The event loop, with the proxies and the
-clients in it, runs whenever it waits. So conditions are checked by the same plain functions as in
-the simulator.
+This code is synchronous, like a script. The event loop, with the proxies and clients, runs whenever
+the code waits. So conditions are checked by the same plain functions as in the simulator.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ _SYNCS: Final = {"full-syncs": "sync_full", "partial-syncs": "sync_partial_ok"}
 
 
 class Servers:
-    """The processes of a scenario. It has all of a ``Lab`` that does not depend on steps."""
+    """A scenario's real processes, with the methods of ``Lab`` that do not depend on steps."""
 
     def __init__(self, scenario: Scenario, network: RealNetwork) -> None:
         self.scenario = scenario
@@ -41,7 +40,7 @@ class Servers:
         self._lives: dict[str, dict[str, str]] = {}  # the last INFO of each process, by its run id
 
     def sleep(self, seconds: float) -> None:
-        """Let the event loop run, and notice servers that have ended."""
+        """Run the event loop for ``seconds``, then close the proxies of exited servers."""
         self._loop.run_until_complete(asyncio.sleep(seconds))
         for name, process in self.processes.items():
             if not process.is_up:
@@ -50,7 +49,7 @@ class Servers:
     # Starting
 
     def add(self, name: str, folder: Path, program: Sequence[str]) -> ServerProcess:
-        """Make a server without files, which does not run yet. Raises OSError."""
+        """Register a server and create its empty directory, without starting it. Raises OSError."""
         command = [*program, str(folder.absolute() / CONFIG_FILE)]
         command += ["--sentinel"] if name in self.scenario.sentinels else []
         on_line = partial(self.network.note, "log", name)
@@ -58,7 +57,7 @@ class Servers:
         return self.processes[name]
 
     def configuration(self, name: str) -> str:
-        """The text of a server's first configuration file."""
+        """Return the text of a server's initial configuration file."""
         host = self.network.host(name)
         lines = list(map(self._resolve, self.scenario.directives(name)))
         if self.scenario.is_cluster:
@@ -96,21 +95,21 @@ class Servers:
             ]
 
     def _admit(self, name: str) -> bool:
-        """Let the others reach a server if it answers; returns whether it does."""
+        """Open a server's proxies if it replies to PING, and return whether it does."""
         if self.ask_all(name, [["PING"]]) == [NO_ANSWER]:
             return False
         self.network.listen(name, (PORT, BUS_PORT) if self.scenario.is_cluster else (PORT,))
         return True
 
     def start_error(self, name: str) -> StartError:
-        """The error for a server that does not start."""
+        """Return a StartError with the last lines of the server's log."""
         lines = self.processes[name].log()[-_LOG_LINES_SHOWN:]
         return StartError("\n".join([f"{name} does not start:", *lines]))
 
     # Asking
 
     def arguments(self, argv: Sequence[str]) -> list[str]:
-        """The words of a scenario's command, with addresses and ids in place of names."""
+        """Return a command's arguments with node names replaced by real addresses and node IDs."""
         found: list[str] = []
         for word in argv:
             if argv[0].upper() in NAMING and word in self.scenario.nodes:
@@ -130,11 +129,11 @@ class Servers:
         return line
 
     def connect(self, name: str) -> Connection:
-        """A new connection, on which no fault of the network acts."""
+        """Return a direct connection to a server, which network faults do not affect."""
         return Connection(self.network.host(name).private_address)
 
     def ask_all(self, name: str, requests: Sequence[Sequence[str]]) -> list[Reply]:
-        """The replies as they are; NO_ANSWER if the server is down, paused or silent."""
+        """Send requests and return the raw replies; NO_ANSWER if the server is down or silent."""
 
         async def ask() -> list[Reply]:
             with contextlib.closing(self.connect(name)) as connection:
@@ -147,13 +146,13 @@ class Servers:
         return [NO_ANSWER] * len(requests)
 
     def info(self, name: str, *sections: str) -> dict[str, str]:
-        """The fields of INFO; none if it does not answer."""
+        """Return a server's INFO fields, or {} if it does not reply."""
         reply = self.ask(name, ["INFO", *sections])
         lines = text(reply).splitlines() if isinstance(reply, bytes) else []
         return dict(line.split(":", 1) for line in lines if ":" in line)
 
     def count_syncs(self, names: Iterable[str]) -> Counter[str]:
-        """Ask these for their syncs; returns the sums of all processes that were ever asked."""
+        """Refresh these servers' sync counters; return the totals of all processes seen."""
         for name in set(names) & set(self.scenario.nodes):
             if fields := self.info(name, "server", "stats"):
                 self._lives[fields["run_id"]] = fields
@@ -162,20 +161,20 @@ class Servers:
             sums.update({counter: int(fields[field]) for counter, field in _SYNCS.items()})
         return sums
 
-    # The lab, as conditions see it
+    # The ``Lab`` interface, used by conditions
 
     def ask(self, node: str, argv: list[str]) -> Reply:
-        """The reply to a command that does not block, with the addresses of the simulator."""
+        """Run a non-blocking command; return the reply with the simulator's addresses."""
         (reply,) = self.ask_all(node, [self.arguments(argv)])
         return self.network.addresses.as_simulated(reply)
 
     def digest(self, node: str) -> str:
-        """The digest from DEBUG DIGEST, "" if it does not answer."""
+        """Return a node's DEBUG DIGEST, or "" if it does not reply."""
         reply = self.ask(node, ["DEBUG", "DIGEST"])
         return text(reply) if isinstance(reply, Status) else ""
 
     def position(self, node: str) -> tuple[str, int] | None:
-        """Replication id and offset, None if it does not answer."""
+        """Return a node's replication ID and offset, or None if it does not reply."""
         fields = self.info(node, "replication")
         if not fields:
             return None
@@ -183,22 +182,22 @@ class Servers:
         return fields["master_replid"], int(offset)
 
     def log(self, node: str) -> list[str]:
-        """All lines of the log, with the addresses of the simulator."""
+        """Return a node's log lines, with addresses rewritten to the simulator's."""
         return list(map(self.network.addresses.as_simulated, self.processes[node].log()))
 
     def is_up(self, node: str) -> bool:
-        """Whether its process runs."""
+        """Return whether a node's process exists, running or paused."""
         return node in self.processes and self.processes[node].is_up
 
     def unsettled(self) -> str:
-        """Nothing: liveness is not checked on real processes."""
+        """Return "": liveness is not checked on real processes."""
         return ""
 
     def watchers(self) -> list[str]:
-        """All Sentinels, or all nodes of the cluster."""
+        """Return the names of all Sentinels or, without Sentinels, of all data nodes."""
         return list(self.scenario.sentinels or self.scenario.nodes)
 
     def node_at(self, host: str, port: str) -> str:
-        """Whose address that is."""
+        """Return the name of the node at an address, or "host:port" if there is none."""
         found = self.network.addresses.find(host)
         return f"{host}:{port}" if found is None else found.name

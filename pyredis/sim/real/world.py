@@ -1,9 +1,9 @@
-"""Real time, in the form that clients and routes of the simulator expect. Shell.
+"""Real time behind the interface of the simulator's ``World``. Part of the I/O shell.
 
-In the simulator a server starts in no time. A process needs a second, and more on a busy machine.
-So the time of a scenario can be stopped: its later steps and its clients wait then, while the
-servers and the network go on. And it does not pass the next step before that is taken, so that the
-time from one step to the next is never shorter than the scenario says.
+In the simulator a server starts instantly. A process needs a second, and more on a busy host. So
+the scenario's clock can be stopped: later steps and the clients then wait, while the servers and
+the network keep running. The clock also never passes the next step before that step has run, so the
+interval between two steps is never shorter than the scenario says.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pyredis.sim.world import US_PER_MS, US_PER_S, World
 
 
 class RealWorld:
-    """Takes the place of ``World``."""
+    """A replacement for the simulator's ``World`` that runs on the event loop's clock."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, seed: int) -> None:
         self.stream = World(seed).stream  # the same random numbers as in the simulator
@@ -31,14 +31,16 @@ class RealWorld:
 
     @property
     def now_us(self) -> int:
-        """Microseconds since the start, without those in which the time was stopped."""
+        """The microseconds since the start of the run, excluding periods when the clock was
+        stopped.
+        """
         if self._stopped_us is not None:
             return self._stopped_us
         return min(round((self._loop.time() - self._start_s) * US_PER_S), self.next_step_us)
 
     @contextlib.contextmanager
     def stopped(self) -> Iterator[None]:
-        """The time does not pass inside."""
+        """Stop the scenario's clock for the duration of a ``with`` block."""
         before_us, now_us = self._stopped_us, self.now_us
         self._stopped_us = now_us
         try:
@@ -48,11 +50,11 @@ class RealWorld:
             self._stopped_us = before_us
 
     def end(self) -> None:
-        """Make no more calls."""
+        """Cancel all scheduled callbacks."""
         self._is_over = True
 
     def at(self, time_us: int, call: Callable[..., None], *args: Any) -> None:
-        """Have the event loop make a call at that time."""
+        """Schedule ``call(*args)`` on the event loop for the scenario time ``time_us``."""
 
         def look() -> None:
             if self._is_over:
@@ -68,5 +70,5 @@ class RealWorld:
         self._loop.call_soon(look)
 
     def after(self, delay_us: int, call: Callable[..., None], *args: Any) -> None:
-        """From such a call: the next one. The delay begins when it was due, so rates are kept."""
+        """Schedule a callback relative to the current one's due time, to keep rates exact."""
         self.at(max(self._due_us + delay_us, self.now_us), call, *args)
