@@ -1,1 +1,1 @@
-"""Slots on their way between nodes."""
+"""Atomic slot migration (CLUSTER MIGRATION). Start with README.md."""

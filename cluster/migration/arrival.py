@@ -1,9 +1,8 @@
-"""Slots on their way to this node: what ``importing.py`` asks for is done here.
+"""The target's driver: performs the actions of ``importing.py`` in a data node.
 
-What comes are commands of the owner of the slots. They are run by a session that no gate holds, and
-go on to our own replicas and files, as all commands do. Clients see nothing of the keys, and these
-neither expire nor are evicted, until the slots are ours: until then ``trimming.py`` counts them as
-not there.
+The source sends ordinary commands. They run in a trusted session that skips the slot and ACL
+checks, and are propagated to our replicas and append-only file like any other. Until the slots are
+claimed, ``trimming.py`` hides the keys from clients, and they neither expire nor are evicted.
 """
 
 from __future__ import annotations
@@ -30,17 +29,17 @@ _FEED_BYTES: Final = 32768
 
 
 class Arrival:
-    """One import at a time. Also the ``Facts`` of its machine."""
+    """The driver of one import at a time. It also implements ``importing.Facts``."""
 
     def __init__(self, service: Service, perform: Callable[[Action], None]) -> None:
-        """``perform`` gets what is to be done with the link."""
+        """``perform`` is called with each action on the link to the source."""
         self._service = service
         self._engine = service.engine
         self._cluster = service.cluster
         self._trimmer = service.trimmer
         self._machine = importing.Importer(self)
-        self._runner: Session | None = None  # runs what comes
-        self._run_offset = 0  # where our stream stood then
+        self._runner: Session | None = None  # the session that runs the source's commands
+        self._run_offset = 0  # our replication offset after the last of them
         self._slots = 0  # of the last attempt, until its keys are ours or deleted
         self._weight_bytes = 0  # the memory that these keys take
         self._perform = perform
@@ -49,7 +48,7 @@ class Arrival:
 
     @property
     def task(self) -> Task | None:
-        """What is going on."""
+        """The import whose attempt is running, or None."""
         return self._machine.task
 
     @property
@@ -58,16 +57,16 @@ class Arrival:
         return self._machine.is_postponed
 
     def deadline(self) -> int | None:
-        """When a ``Tick`` is wanted."""
+        """Return when the next ``Tick`` is due; None if idle."""
         return self._machine.deadline()
 
     def begin(self, task: Task) -> None:
-        """Ask the owner for the slots."""
+        """Start an attempt: connect to the source and request the slots of ``task``."""
         address = internal.address(self._cluster, self._cluster.nodes[task.source_id])
         self._do(self._machine.begin(self._engine.steady_ms, task, *address))
 
     def deliver(self, event: Event) -> None:
-        """Something has happened to the link."""
+        """Handle an event of the link to the source, and sync the append-only file after EOF."""
         self._do(self._machine.step(self._engine.steady_ms, event))
         if self.task is not None and self.task.state is State.TAKEOVER:
             # The source deletes its keys when it sees the claim. Under ``appendfsync everysec``, a
@@ -78,19 +77,19 @@ class Arrival:
                 self.fail(f"The append-only file cannot be synced: {error.strerror}")
 
     def advance(self) -> None:
-        """Take the slots over if that is possible now."""
+        """Cancel the import, claim the slots or send an ACK, whichever is due."""
         if self._runner is not None and (objection := self._objection()):
             self.cancel(objection)
         self._do(self._machine.advance(self._engine.steady_ms))
         if self._runner is not None:
-            self.is_copied()  # if replicas are asked now, nobody has to wait for them later
+            self.is_copied()  # request replica ACKs early, to shorten the handoff
 
     def fail(self, reason: str) -> None:
-        """Begin anew later."""
+        """End the current attempt as failed; the task will be retried."""
         self._do(self._machine.fail(reason))
 
     def cancel(self, reason: str) -> None:
-        """Give the task up."""
+        """Cancel the current task for good."""
         self._do(self._machine.cancel(reason))
 
     def _parted(self, session: Session) -> None:
@@ -99,7 +98,7 @@ class Arrival:
             self.fail("The session that runs the commands was ended")
 
     def _objection(self) -> str:
-        """Why what has come cannot be kept, or nothing more may be written."""
+        """Return why the import must be canceled; empty if it can continue."""
         if self._engine.pause.pauses_writes:
             return "Canceled due to client pause"
         evictor = self._service.node.evictor
@@ -108,7 +107,7 @@ class Arrival:
         return "" if self._trimmer.is_marked else "Canceled due to flush"
 
     def _exempt_bytes(self) -> int:
-        """The memory of imported keys. It evicts nothing as long as the import can be abandoned."""
+        """Return the memory of imported keys, which causes no eviction before the claim."""
         if not self._trimmer.void & self._slots:
             self._slots = self._weight_bytes = 0
         return self._weight_bytes + (0 if self._runner is None else self._runner.reader.held_bytes)
@@ -131,7 +130,7 @@ class Arrival:
                 self._claim(each)
 
     def _expect(self, slots: int) -> None:
-        """Make the session that runs what comes."""
+        """Hide the slots, and create the session that runs the source's commands."""
         engine = self._engine
         self._trimmer.expect(slots)
         self._slots, self._weight_bytes = slots, 0
@@ -144,10 +143,10 @@ class Arrival:
         self._run_offset = self._service.node.replication.history.offset
 
     def _run(self, commands: bytes) -> None:
-        """Run what the owner of the slots has run. Its keys do not expire here yet."""
+        """Execute commands from the source, with key expiration disabled."""
         session, engine, ks = self._runner, self._engine, self._engine.ks
         if session is None:
-            return  # what came before has ended the attempt
+            return  # an earlier action has ended the attempt
         if objection := self._objection():
             self.cancel(objection)
             return
@@ -175,7 +174,7 @@ class Arrival:
             self._engine.disconnect(session)
 
     def _claim(self, claim: importing.Claim) -> None:
-        """Own the slots: all keys are here."""
+        """Take ownership of the imported slots, with the promised config epoch."""
         cluster = self._cluster
         cluster.now_ms = self._engine.steady_ms
         epochs.adopt(cluster, claim.epoch)
@@ -184,31 +183,31 @@ class Arrival:
         cluster.assign(claim.slots, cluster.myself)
         self._service.finish()
 
-    # What the importer asks
+    # Queries of the state machine (``importing.Facts``)
 
     def calendar_ms(self) -> int:
-        """Unix time."""
+        """Return the wall clock as Unix time in milliseconds."""
         return self._engine.now_ms
 
     def silence_max_ms(self) -> int:
-        """As with a primary."""
+        """Return how long the link may be silent: ``repl-timeout``, in milliseconds."""
         return self._engine.config.repl_timeout * 1000
 
     def login(self) -> Sequence[bytes]:
-        """The arguments of AUTH for the source."""
+        """Return the AUTH arguments for the source; empty if its secret is not known yet."""
         source = self._cluster.nodes.get(self.task.source_id) if self.task is not None else None
         return () if source is None else internal.login(source)
 
     def largest_epoch(self) -> int:
-        """The largest epoch that this node knows of."""
+        """Return the largest epoch that this node knows."""
         return epochs.largest(self._cluster)
 
     def used_epoch(self) -> int:
-        """The largest epoch in which this node has claimed slots or voted."""
+        """Return the largest epoch in which this node has claimed slots or voted."""
         return max(self._cluster.myself.config_epoch, self._cluster.vote_epoch)
 
     def _needs_replica(self) -> bool:
-        """Whether a replica could take over, so that it must have the keys before the claim."""
+        """Return whether a replica could take over, and so must have the keys before the claim."""
         cluster = self._cluster
         has_served = self._service.node.replication.primary.backlog is not None
         return any(
@@ -217,13 +216,16 @@ class Arrival:
         )
 
     def is_replicated(self) -> bool:
-        """Whether a replica is receiving the stream of this node, or there is none that could."""
+        """Return whether one of our replicas is online, or none is required."""
         replicas = self._service.node.replication.primary.replicas.values()
         is_online = any(e.phase is Phase.ONLINE and not e.session.closing for e in replicas)
         return is_online or not self._needs_replica()
 
     def is_copied(self) -> bool:
-        """Whether a replica has all that was run, or there is none that could."""
+        """Return whether a replica has acknowledged all imported data, or none is required.
+
+        If not, request acknowledgments from the replicas.
+        """
         replication = self._service.node.replication
         if not self._needs_replica():
             return True

@@ -1,4 +1,4 @@
-"""CLUSTER MIGRATION, CLUSTER SYNCSLOTS (between nodes: ``wire.py``) and TRIMSLOTS."""
+"""The commands CLUSTER MIGRATION, TRIMSLOTS, and CLUSTER SYNCSLOTS (internal: ``wire.py``)."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def _wrong_number(name: str) -> NoReturn:
     "STATUS <ID task-id | ALL>>",
 )
 def migration(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
-    """Moves whole slots here from another node, and tells how far such moves are."""
+    """Imports whole slots from another node, or cancels or reports such migrations."""
     part = ctx.node.service.migration
     name = word.upper()
     if name == b"IMPORT":
@@ -62,7 +62,7 @@ def migration(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
 
 
 def _chosen(arguments: tuple[bytes, ...]) -> str | None:
-    """The id behind ID, None for ALL."""
+    """Parse ``ID task-id`` or ``ALL``; return the task ID, or None for ALL."""
     kind = arguments[0].upper()
     if kind not in (b"ID", b"ALL"):
         raise Error("ERR unknown argument")
@@ -72,7 +72,7 @@ def _chosen(arguments: tuple[bytes, ...]) -> str | None:
 
 
 def _slots(edges: tuple[bytes, ...]) -> int:
-    """The slots between pairs of edges. Raises Error."""
+    """Parse ``start end`` pairs into a slot bitmap. Raises Error."""
     found = 0
     for first, last in zip(*[map(slot_number, edges)] * 2, strict=True):
         if first > last:
@@ -86,7 +86,7 @@ def _slots(edges: tuple[bytes, ...]) -> int:
 
 
 def _source(cluster: Cluster, slots: int) -> Node:
-    """The node that has these slots, if they can move here. Raises Error."""
+    """Return the owner of ``slots``. Raises Error if this node cannot import them."""
     if cluster.myself.is_replica:
         raise Error("ERR slot migration not allowed on replica.")
     if cluster.migrating or cluster.importing:
@@ -139,7 +139,7 @@ def syncslots(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
 
 
 def _note_redis_task(ctx: ClusterContext, option: bytes, task: bytes) -> None:
-    """A Redis 8.4 primary reports the state of its migration. Raises ValueError.
+    """Handle a Redis 8.4 primary's report on the state of its migration. Raises ValueError.
 
     The format is ``id:source:target:operation:state:slots``. The keys of an unfinished import are
     hidden here, and are deleted if this replica takes over.
@@ -194,14 +194,14 @@ def adapt_to_stream(table: Table) -> None:
 
 
 def _setslot_or_skip(handler: Callable[..., Reply], ctx: ClusterContext, *words: bytes) -> Reply:
-    """Valkey 8 replicates SETSLOT. It changes no key, and the bus reports the slot's new owner."""
+    """Run SETSLOT, unless a Valkey 8 primary has replicated it: the bus reports new owners."""
     return OK if ctx.session.from_primary else handler(ctx, *words)
 
 
 def _mirror_or_run(
     handler: Callable[..., Reply], ctx: ClusterContext, key: bytes, *value: bytes
 ) -> Reply:
-    """GETSET and GETDEL may set and delete a mark: see ``trimming.py``."""
+    """Run GETSET or GETDEL, which from our primary may update a mark (``trimming.py``)."""
     if ctx.session.from_primary and ctx.node.service.trimmer.mirror(key, next(iter(value), None)):
         return None
     return handler(ctx, key, *value)

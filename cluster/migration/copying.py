@@ -14,8 +14,9 @@ while writes are paused.
 A large value is copied in memory and then sent as a series of small commands, so that neither node
 blocks on it. Forwarded commands wait behind it in a backlog, which keeps their order.
 
-As a feed, ``Copy`` receives the effects of scripts and transactions as single commands. Keys are
-read only between batches, because a batch may report its last effects after the keys have changed.
+``Copy`` is a feed: it receives all propagated writes, as a replica does, with the effects of
+scripts and transactions as single commands. Keys are read only between batches, because a batch may
+report its last effects after the keys have changed.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ _ANY_SIZE: Final = 1 << 62
 
 
 class Copy:
-    """The state of one copy. Also the feed that reports changes to its keys."""
+    """The copy of some slots to a target: the keys still to send, and the writes to forward."""
 
     kind = "replicas"
 
@@ -87,7 +88,7 @@ class Copy:
     # Changes
 
     def take(self, db_index: int, wire: bytes, head: bytes = b"") -> None:
-        """Forward those of these commands that the target has to run."""
+        """Forward those of the propagated commands in ``wire`` that the target has to run."""
         commands = b"".join([encode_command(argv) for argv in _requests(wire) if self._judge(argv)])
         if self._large is None:
             self._emit(commands)
@@ -96,7 +97,7 @@ class Copy:
             self.backlog_bytes += len(commands)
 
     def _judge(self, argv: list[bytes]) -> bool:
-        """Whether to forward a command. If not, the keys that it wrote become stale."""
+        """Return whether to forward a command. If not, mark the keys that it wrote as stale."""
         is_repeatable = True
         if self._places.get(argv[0]) is FIRST:  # most commands
             names = written = argv[1:2]
@@ -123,7 +124,7 @@ class Copy:
     # Keys
 
     def send_some(self, budget_ns: int) -> None:
-        """Send about ``SLICE_BYTES``, or as much as can be prepared in that time."""
+        """Send about ``SLICE_BYTES`` of keys, or as much as can be prepared in ``budget_ns``."""
         clock_ns = self._engine.clock_ns
         end_ns = clock_ns() + budget_ns
         pieces, size = [], 0
@@ -135,7 +136,7 @@ class Copy:
         self._emit(b"".join(pieces))
 
     def _next_piece(self) -> bytes:
-        """The next bytes of the command stream; may be empty."""
+        """Return the next bytes of the command stream, which may be empty."""
         if self._large is not None:
             piece = next(self._large, None)
             if piece is None:
@@ -149,7 +150,7 @@ class Copy:
         return self._begin_key(key) if self._moves[slot_of(key)] else b""
 
     def _begin_key(self, key: bytes) -> bytes:
-        """The command that gives the target a key; of a large value, the first bytes."""
+        """Return the command that copies a key. For a large value, start sending it in slices."""
         db = self._engine.ks.dbs[0]
         value, expiry_ms = db.data.get(key), db.expiry(key)
         if value is None:
@@ -173,7 +174,7 @@ class Copy:
 
 
 def _is_large(value: Value) -> bool:
-    """Whether a value is too large for one RESTORE. Its size is estimated from a few elements."""
+    """Return whether a value is too large for one RESTORE, estimating from a few elements."""
     if type(value) not in STRING_TYPES:
         groups = value.groups.values() if type(value) is Stream else ()
         if len(value) + sum(len(group.pending) for group in groups) > LARGE_ELEMENTS:
@@ -182,7 +183,7 @@ def _is_large(value: Value) -> bool:
 
 
 def _rebuild(key: bytes, value: Value, expiry_ms: int | None) -> Iterator[bytes]:
-    """The commands that create a value, a part at a time."""
+    """Yield small commands that together recreate a value and its expiry time."""
     if type(value) is bytes:
         for part in _sliced([value]):
             yield encode_command((b"APPEND", key, part))
@@ -199,7 +200,7 @@ def _sliced(commands: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def _requests(wire: bytes) -> Iterator[list[bytes]]:
-    """The commands in some bytes. Small ones are taken apart by one split, as in the hot path."""
+    """Yield the commands in RESP data. Small ones are parsed by one split, as in the hot path."""
     parts = wire.split(CRLF)
     at, end = 0, len(parts) - 1
     while at < end:

@@ -1,7 +1,7 @@
-"""Slots on their way from this node: what ``exporting.py`` asks for is done here.
+"""The source's driver: performs the actions of ``exporting.py`` in a data node.
 
-The node that gets them is a client of ours. It is sent keys whenever it has taken the last ones,
-and the changes of those that it has as they come (``copying.py``).
+The target is connected as a client. It is sent more keys whenever its output buffer is empty, and
+writes to the keys that it has are forwarded as they happen (``copying.py``).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ SLICE_MAX_NS: Final = 25_000_000
 
 
 class Taker:
-    """What a session is that we send slots to: its limit for output is that of replicas."""
+    """A stand-in replica record for the target's session, so that replica output limits apply."""
 
     held_bytes = 0
     attached = True
@@ -39,7 +39,7 @@ class Taker:
 
 
 class Departure:
-    """One export at a time."""
+    """The driver of one export (outgoing migration) at a time."""
 
     def __init__(self, service: Service) -> None:
         self._service = service
@@ -48,19 +48,20 @@ class Departure:
         self._machine = exporting.Exporter(
             self._engine.config, lambda: epochs.largest(self._cluster), self._may_take_back
         )
-        self._taker: Session | None = None  # the other node, as a client of ours
+        self._taker: Session | None = None  # the target's connection
         self._copy: Copy | None = None
         self._sent_ns = 0  # when the last slice of the copy ended
-        self._asked_ms: int | None = None  # when we wanted to know whether the slots are taken
+        # only a PONG after this time shows that the target made no claim
+        self._asked_ms: int | None = None
         self._engine.partings.append(self._parted)
 
     @property
     def task(self) -> Task | None:
-        """What is going on."""
+        """The export that is running, or None."""
         return self._machine.task
 
     def deadline(self) -> int | None:
-        """When ``advance`` is wanted, though nothing happens."""
+        """Return when ``advance`` must be called even if nothing happens; None if idle."""
         return self._engine.steady_ms if self._can_send() else self._machine.deadline()
 
     def check(self, node_id: str, slots: int) -> None:
@@ -74,7 +75,7 @@ class Departure:
             raise Error("ERR Some of these slots are in the state migrating or importing")
 
     def begin(self, session: Session, task: Task) -> None:
-        """Send the slots of the task to the node that has asked by that session."""
+        """Start sending the slots of ``task`` to the target, which is connected on ``session``."""
         engine = self._engine
         self._taker = session
         session.replica = Taker(engine.steady_ms)
@@ -89,25 +90,25 @@ class Departure:
         self._do(self._machine.resume(self._engine.steady_ms, self._engine.now_ms, task))
 
     def acknowledge(self, session: Session, run_bytes: int, epoch: int, stamp_ms: int) -> None:
-        """The node that gets the slots tells how far it is."""
+        """Handle SYNCSLOTS ACK, if it comes from the current target."""
         if session is self._taker:
             self._machine.acknowledge(self._engine.steady_ms, run_bytes, epoch, stamp_ms)
 
     def given_up(self, session: Session) -> None:
-        """It will not claim them."""
+        """Handle SYNCSLOTS GIVEUP: the target will not claim the slots."""
         if session is self._taker:
             self._do(self._machine.given_up(self._engine.steady_ms))
 
     def owner_is(self, node_id: str) -> None:
-        """Another node has slots of the task; empty if several have."""
+        """End the task because ``node_id`` now owns its slots; empty for several owners."""
         self._do(self._machine.owner_is(self._engine.steady_ms, node_id))
 
     def cancel(self, reason: str) -> None:
-        """Keep the slots, if they are not about to change hands."""
+        """Cancel the export, unless EOF has been sent."""
         self._do(self._machine.cancel(self._engine.steady_ms, reason))
 
     def resign(self, reason: str) -> None:
-        """This node serves them no more in any case."""
+        """Cancel the export even after EOF, because this node no longer serves the slots."""
         self._do(self._machine.resign(self._engine.steady_ms, reason))
 
     def _parted(self, session: Session) -> None:
@@ -116,7 +117,7 @@ class Departure:
             self._do(self._machine.lost(self._engine.steady_ms))
 
     def advance(self) -> None:
-        """Send more, and see how far we are."""
+        """Send more keys, and report the progress to the state machine."""
         if self.task is None:
             return
         self._send_keys()
@@ -143,7 +144,7 @@ class Departure:
             check_output(self._engine, session)
 
     def _can_send(self) -> bool:
-        """Whether keys are waiting, and the socket has accepted all earlier output."""
+        """Return whether keys are waiting and the socket has accepted all earlier output."""
         copy, session = self._copy, self._taker
         if copy is None or session is None or session.closing or self._engine.ks.unit.depth:
             return False  # the effects of a running script have not been reported yet
@@ -206,7 +207,7 @@ class Departure:
             self._service.finish()
 
     def _save_promise(self, promise: tuple[str, int] | None) -> None:
-        """A new promise is synced at the end of this batch, before EOF leaves."""
+        """Record or clear the handoff in ``nodes.conf``; a new one is synced before EOF is sent."""
         cluster = self._cluster
         if promise != cluster.promise:
             cluster.now_ms, cluster.promise = self._engine.steady_ms, promise
@@ -220,11 +221,12 @@ class Departure:
             self._engine.observe()
 
     def _may_take_back(self, node_id: str, since_ms: int) -> bool:
-        """Whether it is sure that the other node has not claimed the slots."""
+        """Return whether the slots can be reclaimed: the target made no claim, or has failed."""
         cluster = self._cluster
         node, now_ms = cluster.nodes.get(node_id), self._engine.steady_ms
         if self._asked_ms is None:
             self._asked_ms = max(now_ms, since_ms)
+        # A fresh PONG would have carried the claim. In a minority partition we decide nothing.
         if node is None or node.health is Health.FAIL or node.pong_ms > self._asked_ms:
             return cluster.is_ok
         if node.owes_since_ms is None:  # also after a PONG within the same millisecond

@@ -1,23 +1,21 @@
-"""The end that gives slots away: a machine without sockets, clock and data, for one attempt.
+"""The source's state machine for one migration attempt. It has no sockets, clock or data.
 
     none --begin--> send-bulk-and-stream --all keys are sent--> send-stream
-    send-stream --the other side is close behind--> handoff --it claims the slots--> completed
-    any of them --lost, silent, too slow--> failed          (the other node tries again)
-    any of them, until EOF is sent --cancel--> canceled
+    send-stream --the target's lag is small--> handoff --the target claims the slots--> completed
+    any state --connection lost, timeout--> failed          (the target tries again)
+    any state, until EOF is sent --cancel--> canceled
 
-In ``handoff`` this node serves no writes to these slots. It sends the keys that are still stale,
-and then EOF, which permits the other node to claim the slots for half of the remaining time that
-writes may be paused (``importing.py`` tells why). After the whole of that time,
-a claim that nobody has heard of will not come, or is too old: writes go on here, and a new
-config epoch sees to it that everybody agrees. But nobody may have heard because we were cut off, or
-stood still. So that counts only when the other node itself has spoken since, without a claim, or
-when a majority has found that it has failed: ``may_take_back``.
+In ``handoff`` this node pauses writes to the slots. It sends the keys that are still stale, and
+then EOF: a lease that permits the target to claim the slots for half of the remaining write pause
+(``importing.py`` explains why).
 
-If the other node says by itself that it gives up, writes go on at once. If the connection is lost
-nobody knows, and we wait. The same holds after a restart of this node: ``resume``.
+When the whole pause is over and no claim has arrived, the source takes the slots back with a new
+config epoch and resumes writes. But it may have missed the claim because it was cut off or stalled.
+So it does that only once the target has answered without a claim, or is flagged FAIL
+(``may_take_back``).
 
-EOF is sent only when a majority of the voters knows a larger epoch than the promised one. A replica
-that replaces this node later therefore outbids a claim that the majority has not seen.
+If the target sends GIVEUP, writes resume at once. If the connection is lost after EOF, the outcome
+is unknown, so the source waits. It also waits after a restart (``resume``).
 """
 
 from __future__ import annotations
@@ -34,53 +32,53 @@ if TYPE_CHECKING:
     from pyredis.config.config import Config
 
 PERIOD_MS: Final = 1000
-NEAR_BYTES: Final = 16384  # the other side is waited for until it is that close ...
-NEAR_MS: Final = 1000  # ... but no longer than that, if it is as close as the settings want
+NEAR_BYTES: Final = 16384  # the preferred lag for the handoff, which keeps the write pause short
+NEAR_MS: Final = 1000  # after this long, the configured maximum lag is good enough
 
 
 class Tell(NamedTuple):
-    """Send this to the other node."""
+    """An action: send these bytes to the target."""
 
     data: bytes
 
 
 class HoldWrites(NamedTuple):
-    """Pause writes to the slots, send the keys that are stale, and announce this current epoch."""
+    """An action: pause writes to the slots, send the stale keys, and spread this current epoch."""
 
     epoch: int
 
 
 class Promise(NamedTuple):
-    """The copy is complete, and the other node may claim the slots: save that first."""
+    """An action: save in ``nodes.conf``, before EOF, that the target may claim the slots."""
 
 
 class ResumeWrites(NamedTuple):
-    """Let clients write again."""
+    """An action: end the write pause of the migrating slots."""
 
 
 class TakeBack(NamedTuple):
-    """Claim the slots anew: with a larger config epoch than the one that was promised."""
+    """An action: claim the slots again, with a larger config epoch than the promised one."""
 
 
 class End(NamedTuple):
-    """The attempt is over: close the connection."""
+    """An action: close the connection to the target, because the attempt is over."""
 
 
 Outcome = Tell | HoldWrites | Promise | ResumeWrites | TakeBack | End | Log
 
 
 class Progress(NamedTuple):
-    """How much of the keys has been sent."""
+    """The state of the copy, and the other facts that ``Exporter.advance`` needs."""
 
-    is_whole: bool  # all that is sent while clients write
-    is_complete: bool  # the keys that were left for the write pause, too
+    is_whole: bool  # everything that can be sent before the write pause has been sent
+    is_complete: bool  # so have the keys that were left for the write pause
     sent_bytes: int
     majority_epoch: int  # the largest current epoch that a majority of the voters has reported
     may_end: bool = True  # no script is running, and no manual failover
 
 
 class Exporter:
-    """One attempt at a time. Every method returns what is to be done, in that order."""
+    """The source's state machine. Its event methods return the actions to perform, in order."""
 
     def __init__(
         self,
@@ -88,22 +86,22 @@ class Exporter:
         largest_epoch: Callable[[], int],
         may_take_back: Callable[[str, int], bool],
     ) -> None:
-        """``may_take_back`` is asked with the id of the other node, and since when that counts."""
+        """``may_take_back(target_id, since_ms)`` tells whether the target has made no claim."""
         self._settings = settings
         self._largest_epoch = largest_epoch
         self._may_take_back = may_take_back
-        self.task: Task | None = None  # the one that is going on
+        self.task: Task | None = None  # the active task
         self._calendar_ms = 0
         self._began_ms = self._heard_ms = self._told_ms = 0
         self._whole_ms = 0  # when all keys had been sent
-        self._held_ms = 0  # when writes were stopped
-        self._claim_epoch = 0  # with which the other node is to claim the slots
+        self._held_ms = 0  # when writes were paused
+        self._claim_epoch = 0  # the config epoch promised to the target
         self._is_promised = False  # EOF has been sent
         self._acked_bytes = self._epoch = self._stamp_ms = 0  # of the last ACK
         self._out: list[Outcome] = []
 
     def begin(self, now_ms: int, calendar_ms: int, task: Task) -> list[Outcome]:
-        """Another node has asked for slots of ours."""
+        """Start an attempt, because a target has requested the slots of ``task``."""
         assert self.task is None
         self.task = task
         self._calendar_ms = calendar_ms - now_ms
@@ -123,7 +121,7 @@ class Exporter:
         return [HoldWrites(0), task.report()]
 
     def deadline(self) -> int | None:
-        """When ``advance`` is wanted, though nothing happens."""
+        """Return when ``advance`` must be called even if nothing happens; None if idle."""
         if self.task is None:
             return None
         end_ms = self._held_ms + self._settings.cluster_slot_migration_write_pause_timeout
@@ -132,12 +130,12 @@ class Exporter:
         return self._told_ms + PERIOD_MS
 
     def acknowledge(self, now_ms: int, run_bytes: int, epoch: int, stamp_ms: int) -> None:
-        """The other node tells how much it has run, and when, by its clock."""
+        """Record an ACK: the bytes that the target has applied, its epoch, and its clock."""
         self._heard_ms = now_ms
         self._acked_bytes, self._epoch, self._stamp_ms = run_bytes, epoch, stamp_ms
 
     def advance(self, now_ms: int, progress: Progress) -> list[Outcome]:
-        """Go on if it is time to."""
+        """Check the timeouts, and move to the next state if ``progress`` allows it."""
         task, settings = self.task, self._settings
         if task is None:
             return []
@@ -166,7 +164,10 @@ class Exporter:
         return self._take()
 
     def owner_is(self, now_ms: int, node_id: str) -> list[Outcome]:
-        """Somebody else owns slots of the task; the id is empty if that is more than one node."""
+        """End the task because ``node_id`` now owns its slots; the ID is empty for several owners.
+
+        The task is completed if that is the target after EOF, and canceled otherwise.
+        """
         task = self.task
         if task is None:
             return []
@@ -177,30 +178,30 @@ class Exporter:
         return self._take()
 
     def given_up(self, now_ms: int) -> list[Outcome]:
-        """The other node will not claim the slots."""
+        """Fail the attempt and resume writes: the target will not claim the slots."""
         if self.task is not None:
             self._end(now_ms, State.FAILED, "The other node has given up")
         return self._take()
 
     def lost(self, now_ms: int) -> list[Outcome]:
-        """The connection is gone."""
+        """Handle a lost connection: fail the attempt, or keep waiting if EOF was sent."""
         if self.task is not None and not self._is_promised:
             self._end(now_ms, State.FAILED, "Connection lost")
         return self._take()
 
     def cancel(self, now_ms: int, reason: str) -> list[Outcome]:
-        """Keep the slots. After EOF they may be the other node's already: nothing happens."""
+        """Cancel the task. Does nothing after EOF, when the target may own the slots already."""
         if self.task is not None and not self._is_promised:
             self._end(now_ms, State.CANCELED, reason)
         return self._take()
 
     def resign(self, now_ms: int, reason: str) -> list[Outcome]:
-        """This node serves the slots no more, whatever becomes of them."""
+        """Cancel the task even after EOF, because this node no longer serves the slots."""
         if self.task is not None:
             self._end(now_ms, State.CANCELED, reason)
         return self._take()
 
-    # Inside
+    # Internals
 
     def _hand_off_if_close(self, now_ms: int, progress: Progress) -> None:
         settings = self._settings
@@ -211,6 +212,8 @@ class Exporter:
         is_ready = progress.may_end and progress.is_whole and self._stamp_ms > 0
         if is_close and is_ready:
             self._held_ms = now_ms
+            # The target's claim must beat every epoch that either node knows. The cluster is then
+            # moved one epoch further, so that any later election beats that claim in turn.
             self._claim_epoch = max(self._largest_epoch(), self._epoch) + 1
             self._out.append(HoldWrites(self._claim_epoch + 1))
             self._become(now_ms, State.HANDOFF)
@@ -226,6 +229,8 @@ class Exporter:
         left_ms, epoch = self._held_ms + pause_ms - now_ms, self._claim_epoch
         if left_ms < pause_ms // 2:
             self._end(now_ms, State.FAILED, "Write pause timeout")
+        # Wait until a majority is past the promised epoch. A replica that replaces this node later
+        # then outbids a claim that the majority has not seen.
         elif progress.is_complete and progress.may_end and progress.majority_epoch > epoch:
             self._is_promised = True
             self._out += [Promise(), Tell(wire.eof(epoch, self._stamp_ms, left_ms // 2))]

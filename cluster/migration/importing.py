@@ -1,22 +1,22 @@
-"""The end that gets the slots: a machine without sockets, clock and data, for one attempt.
+"""The target's state machine for one migration attempt. It has no sockets, clock or data.
 
     none --begin--> connecting --connected--> [auth-reply] --> syncslots-reply
     syncslots-reply --+OK--> streaming-buffer --+SNAPSHOT--> wait-stream-eof
-    wait-stream-eof --+EOF--> takeover --a replica has it all--> completed
-    any of them --lost, refused, silent, too late--> failed      (tried again from the beginning)
-    any of them --cancel--> canceled
+    wait-stream-eof --+EOF--> takeover --a replica has all keys--> completed
+    any state --connection lost, refused, timeout--> failed      (retried from the beginning)
+    any state --cancel--> canceled
 
-Theory of operation. The keys are copied while the other node goes on serving them, and so are the
-writes that come meanwhile; clients cannot reach them here. When little is missing the other node
-stops writing and says EOF. From then on nobody serves writes to these slots, until one of us does.
+The source keeps serving the slots while it sends their keys and the writes to them. Clients cannot
+reach the copies here. When the lag is small, the source pauses writes and sends EOF. From then on,
+neither node accepts writes to the slots until ownership is decided.
 
-**There is one owner, whatever fails.** EOF is a permission with an end: the slots may be claimed
-with one certain epoch, for so long after a time that our own clock has told. The other node waits
-for longer than that. If it has heard of no claim by then it takes the slots back with the next
-epoch. So a claim that comes late, since this node stood still, is the older one for everybody.
+**There is one owner, whatever fails.** EOF is a lease: the slots may be claimed with one given
+epoch, until a deadline on our own clock. The source waits longer than that. If it has seen no claim
+by then, it takes the slots back with a larger epoch. So a claim that is late, because this node was
+stalled, loses on every node.
 
-**There are as many copies as before.** If this node has replicas that live, one of them has to have
-all keys before the slots are claimed, as the old owner's replicas do.
+**The data stays replicated.** If this node has live replicas, one of them must have all keys before
+the slots are claimed, as the source's replicas do.
 """
 
 from __future__ import annotations
@@ -44,26 +44,26 @@ _WORDS: Final = {
 
 
 class Expect(NamedTuple):
-    """Keys of these slots are about to come: nobody may see them yet."""
+    """An action: hide these slots from clients, because their keys are about to arrive."""
 
     slots: int
 
 
 class Run(NamedTuple):
-    """Run these commands, which the owner of the slots has run."""
+    """An action: execute these RESP-encoded commands from the source."""
 
     commands: bytes
 
 
 class Claim(NamedTuple):
-    """The slots are ours, with that config epoch."""
+    """An action: take ownership of the slots, with this config epoch."""
 
     slots: int
     epoch: int
 
 
 class Abandon(NamedTuple):
-    """Delete what has come of these slots."""
+    """An action: delete the keys that were imported into these slots."""
 
     slots: int
 
@@ -72,47 +72,47 @@ Outcome = Connect | Send | Close | Expect | Run | Claim | Abandon | Log
 
 
 class Facts(Protocol):
-    """What the machine has to know of its server."""
+    """The queries that the ``Importer`` makes of its server."""
 
     def calendar_ms(self) -> int:
-        """Unix time."""
+        """Return the wall clock as Unix time in milliseconds."""
 
     def silence_max_ms(self) -> int:
-        """After so long without a byte a link counts as dead."""
+        """Return how long the link may be silent before the attempt fails."""
 
     def login(self) -> Sequence[bytes]:
-        """What to say after AUTH; empty if the secret of the other node is not known yet."""
+        """Return the AUTH arguments for the source; empty if its secret is not known yet."""
 
     def largest_epoch(self) -> int:
-        """The largest epoch that this node knows of."""
+        """Return the largest epoch that this node knows."""
 
     def used_epoch(self) -> int:
-        """The largest epoch in which this node has claimed slots or voted."""
+        """Return the largest epoch in which this node has claimed slots or voted."""
 
     def is_replicated(self) -> bool:
-        """Whether a replica is receiving the stream of this node, or there is none that could."""
+        """Return whether one of our replicas is online, or none is required."""
 
     def is_copied(self) -> bool:
-        """Whether a replica has all that was run, or there is none that could."""
+        """Return whether a replica has acknowledged all imported data, or none is required."""
 
 
 class Importer:
-    """One attempt at a time. Every method returns what is to be done, in that order."""
+    """The target's state machine. Its event methods return the actions to perform, in order."""
 
     def __init__(self, facts: Facts) -> None:
         self._facts = facts
-        self.task: Task | None = None  # the one that is going on
+        self.task: Task | None = None  # the active task
         self.is_postponed = False  # the source refused the last attempt for a temporary reason
         self._link = 0
         self._frames = wire.Frames()
         self._run_bytes = 0
         self._heard_ms = self._told_ms = 0
         self._owes_ack = False
-        self._epoch = self._end_ms = 0  # with what to claim the slots, and until when
+        self._epoch = self._end_ms = 0  # the lease from EOF: its config epoch and deadline
         self._out: list[Outcome] = []
 
     def begin(self, now_ms: int, task: Task, host: str, port: int, tls: bool) -> list[Outcome]:
-        """Get the slots of a task from the node at that address."""
+        """Start an attempt: connect to the source at this address."""
         assert self.task is None
         self.task = task
         self.is_postponed = False
@@ -124,14 +124,14 @@ class Importer:
         return self._take()
 
     def deadline(self) -> int | None:
-        """When the next ``Tick`` is wanted."""
+        """Return when the next ``Tick`` is due; None if idle."""
         if self.task is None:
             return None
         silence_ms = self._heard_ms + self._facts.silence_max_ms()
         return min(self._told_ms + PERIOD_MS, silence_ms)
 
     def step(self, now_ms: int, event: Event) -> list[Outcome]:
-        """Something has happened to the link, or time has passed."""
+        """Handle an event of the link to the source, or a ``Tick``."""
         task, kind = self.task, type(event)
         if task is None or (
             kind is not Connected and getattr(event, "link", self._link) != self._link
@@ -152,14 +152,15 @@ class Importer:
         return self._take()
 
     def advance(self, now_ms: int) -> list[Outcome]:
-        """Take over if that is possible, or tell the other node how far we are.
+        """Claim the slots if that is possible now, or send an ACK if one is due.
 
-        To be called when what ``step`` has brought is done: its commands count then.
+        Call this after performing the actions of ``step``: an ACK counts their commands as applied.
         """
         task = self.task
         if task is None:
             return []
         if task.state is State.TAKEOVER:
+            # The lease has expired, so the source may be about to serve writes again.
             if now_ms >= self._end_ms:
                 self._end(State.FAILED, "No replica of this node has confirmed the keys in time")
             elif self._facts.used_epoch() >= self._epoch:
@@ -172,23 +173,24 @@ class Importer:
             self._owes_ack or now_ms - self._told_ms >= PERIOD_MS
         ):
             self._told_ms, self._owes_ack = now_ms, False
+            # Time 0 delays the write pause while no replica could acknowledge the keys.
             stamp_ms = now_ms if self._facts.is_replicated() else 0
             self._say("ACK", self._run_bytes, self._facts.largest_epoch(), stamp_ms)
         return self._take()
 
     def fail(self, reason: str) -> list[Outcome]:
-        """What has come cannot be used: try again later."""
+        """End the current attempt as failed; the task will be retried."""
         if self.task is not None:
             self._end(State.FAILED, reason)
         return self._take()
 
     def cancel(self, reason: str) -> list[Outcome]:
-        """The slots are not wanted any more."""
+        """Cancel the current task for good."""
         if self.task is not None:
             self._end(State.CANCELED, reason)
         return self._take()
 
-    # Inside
+    # Internals
 
     def _introduce(self, task: Task) -> None:
         login = self._facts.login()
@@ -215,7 +217,7 @@ class Importer:
             self._end(State.FAILED, "The other node is not understood")
 
     def _hear(self, task: Task, words: list[bytes]) -> None:
-        """A line has come. Raises ValueError or IndexError if it makes no sense here."""
+        """Handle a status line. Raises ValueError or IndexError if it is invalid in this state."""
         if words[0] == b"PING":
             return
         if words[0] != _WORDS.get(task.state):

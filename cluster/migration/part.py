@@ -1,7 +1,7 @@
-"""Moves of slots, as one node takes part in them: joins the two machines, the keys and the cluster.
+"""A node's migration tasks: starts, retries and cancels them, and runs the two drivers.
 
-    arrival.py     slots that come
-    departure.py   slots that go
+    arrival.py     imports: this node is the target
+    departure.py   exports: this node is the source
 
 A node takes part in one migration at a time, in either direction, as in Redis 8.8: both ends change
 config epochs, and an import that completed during a handoff would outbid the epoch that this node
@@ -34,7 +34,7 @@ FOREIGN: Final = "the source node is not a pyredis node; use SETSLOT and MIGRATE
 
 
 class Migration(MachinePart):
-    """All moves of slots from here and to here."""
+    """The component that manages all atomic slot migrations from and to this node."""
 
     def __init__(self, service: Service) -> None:
         super().__init__(service.engine)
@@ -43,10 +43,10 @@ class Migration(MachinePart):
         self.tasks = Tasks()
         self.arrival = Arrival(service, lambda action: self.link_actions.append(action))
         self.departure = Departure(service)
-        self._shards: dict[str, str] = {}  # ids of imports: the shard that has the slots
+        self._shards: dict[str, str] = {}  # import task ID -> the source's shard ID
         self._retry_ms: int | None = None  # when the failed import is tried again
         self._failures = 0  # attempts of the pending import that count towards FAILURES_MAX
-        self._version = -1  # of the cluster, when it was looked at last
+        self._version = -1  # the cluster view's version at the last call of look
         self.engine.endings.append(self._end)
 
     def resume(self) -> None:
@@ -90,11 +90,11 @@ class Migration(MachinePart):
         return task
 
     def is_busy(self, operation: str) -> bool:
-        """Whether a running attempt, in either direction, rules out an IMPORT or MIGRATE one."""
+        """Return whether an import or export attempt is running, which rules out another."""
         return self.arrival.task is not None or self.departure.task is not None
 
     def cancel(self, task_id: str | None) -> int:
-        """Cancel a task, or all with None; returns how many that were."""
+        """Cancel one task, or all if ``task_id`` is None. Return how many were canceled."""
         found = 0
         for task in list(self.tasks):
             if task_id in (None, task.id) and not task.is_over:
@@ -103,7 +103,7 @@ class Migration(MachinePart):
         return found
 
     def stop(self, reason: str) -> None:
-        """This node is a replica now."""
+        """Cancel all tasks, even after EOF, because this node has become a replica."""
         for task in list(self.tasks):
             if task is self.departure.task:
                 self.departure.resign(reason)
@@ -137,11 +137,11 @@ class Migration(MachinePart):
     # Time and links
 
     def deliver(self, event: Event) -> None:
-        """Something has happened to the link by which slots come."""
+        """Handle an event of the link to the source of the current import."""
         self.arrival.deliver(event)
 
     def deadline(self) -> int | None:
-        """When to look again though nothing happens."""
+        """Return when the next timeout or retry is due; None if no task is active."""
         times = [self.arrival.deadline(), self.departure.deadline()]
         if self.arrival.task is None and self.tasks.going_on(IMPORT):
             now_ms = self.engine.steady_ms
@@ -149,7 +149,7 @@ class Migration(MachinePart):
         return min((each for each in times if each is not None), default=None)
 
     def catch_up(self) -> None:
-        """Do what is possible now. Called at the end of each batch while something is going on."""
+        """Advance all tasks. Called at the end of each batch while a task is active."""
         self.look()
         self._begin_next()
         super().catch_up()
@@ -159,7 +159,7 @@ class Migration(MachinePart):
             self.schedule(False)
 
     def look(self) -> None:
-        """See whether the slots of all tasks are still where they were."""
+        """Complete, redirect or cancel tasks whose slots have changed owner since the last call."""
         cluster = self._cluster
         if cluster.version == self._version:
             return
@@ -181,7 +181,7 @@ class Migration(MachinePart):
                     self.arrival.fail("Another node serves the slots now")
 
     def _owner(self, slots: int) -> Node | None:
-        """Who has all of these slots."""
+        """Return the node that owns all of ``slots``, or None."""
         return next((node for node in self._cluster.voters() if not slots & ~node.slots), None)
 
     def _begin_next(self) -> None:

@@ -1,9 +1,8 @@
-"""What CLUSTER MIGRATION tells of each move of slots, at both of its ends.
+"""Migration tasks: their states, and what CLUSTER MIGRATION STATUS reports.
 
-A move is one *task* with one id. The node that gets the slots has it as an ``import``, the one that
-gives them away as a ``migrate``. States have the names of Redis 8.4. An import that has failed is
-tried again after a while; completed and canceled tasks stay as they are, and the last ones are
-remembered.
+A migration is one *task* with the same ID on both nodes. Its operation is ``import`` on the target
+and ``migrate`` on the source. The state names are those of Redis 8.4. A failed import is retried
+after a delay. Completed and canceled tasks are final, and the most recent ones are archived.
 """
 
 from __future__ import annotations
@@ -22,21 +21,21 @@ MIGRATE: Final = "migrate"
 
 
 class State(Enum):
-    """How far a task is."""
+    """The state of a migration task. The values are those that STATUS shows."""
 
     NONE = "none"
-    # Of an import
+    # On the target
     CONNECTING = "connecting"
     AUTH_REPLY = "auth-reply"
     SYNCSLOTS_REPLY = "syncslots-reply"
     STREAMING_BUFFER = "streaming-buffer"
     WAIT_STREAM_EOF = "wait-stream-eof"
     TAKEOVER = "takeover"
-    # Of the other end
+    # On the source
     SEND_BULK_AND_STREAM = "send-bulk-and-stream"
     SEND_STREAM = "send-stream"
     HANDOFF = "handoff"
-    # Of both
+    # On both
     COMPLETED = "completed"
     FAILED = "failed"
     CANCELED = "canceled"
@@ -62,7 +61,7 @@ TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
 
 
 class Task:
-    """One move of slots, as one of its ends sees it. Times are Unix times in milliseconds."""
+    """One slot migration, as its source or its target sees it. Times are Unix milliseconds."""
 
     def __init__(
         self, task_id: str, slots: int, source_id: str, dest_id: str, operation: str, now_ms: int
@@ -82,12 +81,12 @@ class Task:
 
     @property
     def is_over(self) -> bool:
-        """Whether nothing more will come of it by itself."""
+        """Whether the task has ended. A failed import has not, because it is retried."""
         is_failed_migrate = self.state is State.FAILED and self.operation == MIGRATE
         return self.state in (State.COMPLETED, State.CANCELED) or is_failed_migrate
 
     def become(self, state: State, now_ms: int, error: str = "") -> None:
-        """The one place where the state changes."""
+        """Change the state, and update the times, the retry count and the last error."""
         assert state in TRANSITIONS[self.state], (self.state, state)
         if self.state is State.NONE:
             self.start_ms = now_ms
@@ -98,7 +97,7 @@ class Task:
         self.end_ms = now_ms if self.is_over else 0
 
     def report(self) -> Log:
-        """A line for the log: what is being done, or how it has ended."""
+        """Return the log line that says that the task has begun, or how it has ended."""
         verb = "Importing" if self.operation == IMPORT else "Migrating"
         what = f"{verb} slots {describe(self.slots)} (task {self.id})"
         if self.state in (State.FAILED, State.CANCELED):
@@ -106,7 +105,7 @@ class Task:
         return Log("notice", f"{what} {'completed' if self.is_over else 'has begun'}")
 
     def status(self) -> dict[bytes, Any]:
-        """What CLUSTER MIGRATION STATUS tells."""
+        """Return the task's entry in the reply of CLUSTER MIGRATION STATUS."""
         return {
             b"id": self.id.encode(),
             b"slots": describe(self.slots).encode(),
@@ -124,7 +123,7 @@ class Task:
 
 
 class Tasks:
-    """All tasks of a node that are going on, and the last ones that are over."""
+    """A node's active migration tasks, and the most recent finished ones."""
 
     def __init__(self) -> None:
         self._tasks: list[Task] = []  # the newest first
@@ -133,18 +132,18 @@ class Tasks:
         return iter(self._tasks)
 
     def find(self, task_id: str) -> Task | None:
-        """The task with that id."""
+        """Return the task with this ID, or None."""
         return next((task for task in self._tasks if task.id == task_id), None)
 
     def add(self, task: Task, archived_max: int) -> None:
-        """Have another one; it takes the place of one with the same id."""
+        """Add a task, replacing one with the same ID. Keep ``archived_max`` finished tasks."""
         self._tasks = [task, *(each for each in self._tasks if each.id != task.id)]
         over = [each for each in self._tasks if each.is_over]
         for each in over[archived_max:]:
             self._tasks.remove(each)
 
     def going_on(self, operation: str) -> list[Task]:
-        """Those of one kind that are not over, the oldest first."""
+        """Return the active tasks of one operation (``IMPORT`` or ``MIGRATE``), oldest first."""
         return [
             each
             for each in reversed(self._tasks)
@@ -153,7 +152,7 @@ class Tasks:
 
     @property
     def slots(self) -> int:
-        """The slots of all that are not over."""
+        """The bitmap of the slots of all active tasks."""
         found = 0
         for each in self._tasks:
             found |= 0 if each.is_over else each.slots

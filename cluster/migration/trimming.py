@@ -1,17 +1,17 @@
-"""Keys that are here and do not count: those of lost slots, and those still on their way here.
+"""Trimming: hiding and deleting the keys of slots that were lost, or are still being imported.
 
-A slot can have a million keys. Whoever loses it serves nobody with them from that moment on, so
-there is no hurry: between two batches of commands some keys go, for a millisecond at most. As long
-as writes are paused none does, since a replica may be waiting for the end of our stream. Each
-deletion is a unit of its own, as that of an expired key is.
+A slot can have a million keys. A node stops serving them as soon as it loses the slot, so it can
+delete them in the background, for at most a millisecond between two batches of commands. Nothing is
+deleted while writes are paused, since a replica may be waiting for the end of the replication
+stream. Each deletion is propagated on its own, like that of an expired key.
 
-A slot can come back before all of its old keys are gone. They must not be taken for new ones: they
-are deleted at once then (``keep``).
+A slot can come back before all of its old keys are gone. They are then deleted at once (``keep``),
+so that they are not mistaken for current data.
 
-**The mark.** Nor may they be taken for the only copy after a restart, or by a replica that takes
-over. So the node keeps a key that lists these slots, as long as there are any. It is an ordinary
-key in one of them, where no client can reach it, so it gets into every file and to every replica,
-of whatever make, before the keys that it tells of, and goes after them:
+**The mark.** Nor may such keys be mistaken for the only copy after a restart or a failover. So
+while there are any, the node keeps a marker key that lists their slots. It is an ordinary key in
+one of these slots, where no client can reach it. It therefore reaches every file and every replica,
+also a Redis one, before the keys that it describes, and is deleted after them:
 
     {4829}:slots-to-trim    "0-100 5461"
 
@@ -37,18 +37,18 @@ if TYPE_CHECKING:
     from pyredis.keyspace.database import Database
 
 SLICE_NS: Final = 1_000_000
-PAGE_KEYS: Final = 50  # between two looks at the clock
+PAGE_KEYS: Final = 50  # keys examined between two readings of the clock
 PAGES_MAX: Final = 40  # in one slice, however fast the machine is
 MARK: Final = b":slots-to-trim"
 
 
 class Trimmer:
-    """The slots of one node whose keys do not count."""
+    """The component that hides and deletes the keys of slots that this node does not own."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.dropped = 0  # the slots whose keys are being deleted
-        self.arriving = 0  # those whose keys are being copied to here
+        self.arriving = 0  # the slots whose keys are being imported
         self._mirrored: dict[bytes, int] = {}  # on a replica: the slots of each mark
         self._mark = b""
         self._was_flushed = False  # the mark was missing when it was written again
@@ -56,16 +56,16 @@ class Trimmer:
 
     @property
     def void(self) -> int:
-        """All slots whose keys do not count."""
+        """The bitmap of all slots whose keys are hidden."""
         return reduce(or_, self._mirrored.values(), self.dropped | self.arriving)
 
     @property
     def is_marked(self) -> bool:
-        """Whether the mark has been there since ``expect``; a flush deletes it."""
+        """Whether the mark has existed ever since ``expect``; a flush deletes it."""
         return not self._was_flushed and self._mark in self._engine.ks.dbs[0].data
 
     def recall(self, owned: int) -> None:
-        """Go on where an earlier life of this node, or our primary, has stopped. O(keys)."""
+        """Resume trimming from the marks in the dataset, after a restart or promotion. O(keys)."""
         marks, void = self._find_marks(), self.void
         self._mirrored = {}
         self._hide()
@@ -82,7 +82,7 @@ class Trimmer:
         return {key: slots for key, slots in found.items() if slots}
 
     def drop(self, unwanted: int) -> None:
-        """Begin to delete the keys of these slots. On a replica that is up to its primary."""
+        """Start deleting the keys of these slots. Does nothing on a replica."""
         if self._engine.role != "master":
             return
         if not self.arriving & unwanted and not keys.may_have(self._engine.ks.dbs[0], unwanted):
@@ -94,7 +94,7 @@ class Trimmer:
         self._set_jobs(bool(self.dropped))
 
     def keep(self, wanted: int) -> None:
-        """These slots are ours, or somebody is about to put keys into them: delete old ones now."""
+        """Stop hiding slots that are now ours or importing, after deleting their stale keys."""
         stale = self.dropped & wanted
         if stale:
             self._delete(keys.within(self._engine.ks.dbs[0], stale))
@@ -104,14 +104,14 @@ class Trimmer:
             self._write_mark()
 
     def expect(self, arriving: int) -> None:
-        """Keys of these slots are about to come; they count when ``keep`` is called."""
+        """Hide slots whose keys are about to be imported, until ``keep`` is called for them."""
         self.keep(arriving)
         self.arriving |= arriving
         self._write_mark()
         self._was_flushed = False
 
     def follow(self, owned: int) -> None:
-        """Leave trimming to a primary that owns these slots, and hide what is marked. O(keys)."""
+        """Leave trimming to our primary, which has the slots ``owned``; obey its marks. O(keys)."""
         self.dropped = self.arriving = 0
         self._mark, self._pages = b"", iter(())
         self._mirrored = {key: slots & ~owned for key, slots in self._find_marks().items()}
@@ -119,7 +119,7 @@ class Trimmer:
         self._set_jobs(False)
 
     def mirror(self, key: bytes, value: bytes | None) -> bool:
-        """Apply the primary's GETSET, or with None its GETDEL; False if the key is no mark."""
+        """Apply the primary's GETSET (GETDEL if ``value`` is None); return False if not a mark."""
         db = self._engine.ks.dbs[0]
         slots = _marked(key, value) if key.endswith(MARK) else 0
         if value is not None and slots:
@@ -134,7 +134,7 @@ class Trimmer:
         return True
 
     def hide_for_primary(self, name: bytes, slots: int) -> None:
-        """On a replica: hide these slots, instead of those that were hidden under that name."""
+        """On a replica, hide ``slots`` in place of those previously hidden under ``name``."""
         self._mirrored[name] = slots
         if not slots:
             del self._mirrored[name]
@@ -149,12 +149,12 @@ class Trimmer:
         self._engine.deadlines.set(0, self._deadline, wanted)
 
     def _deadline(self) -> int | None:
-        """At once, while keys may be deleted."""
+        """Return the current time, so that trimming continues; None while writes are paused."""
         engine = self._engine
         return None if engine.pause.pauses_writes else engine.steady_ms
 
     def step(self) -> None:
-        """Delete some keys."""
+        """Delete keys of the dropped slots for up to a millisecond."""
         engine = self._engine
         if engine.pause.pauses_writes:
             return
@@ -172,7 +172,7 @@ class Trimmer:
                 return
 
     def _write_mark(self) -> None:
-        """Hide these keys, and have the mark tell the truth: a new one comes before the old one."""
+        """Update the hidden slots and the mark. A new mark is written before the old is deleted."""
         db, void = self._engine.ks.dbs[0], self.dropped | self.arriving
         self._hide()
         self._was_flushed = not self.is_marked
@@ -185,7 +185,7 @@ class Trimmer:
             self._delete_mark(old)
 
     def _delete_mark(self, key: bytes) -> None:
-        """Replicas are told even if a flush has deleted the mark: they still hide its slots."""
+        """Delete a mark and propagate that, even after a flush: replicas still hide its slots."""
         db = self._engine.ks.dbs[0]
         db.remove(key)
         db.changed_unseen(key)
@@ -201,7 +201,7 @@ class Trimmer:
                 self._tell((b"UNLINK", key))
 
     def _tell(self, argv: tuple[bytes, ...]) -> None:
-        """Something has changed by itself: that is not what the running command has done."""
+        """Propagate a write of the trimmer's own, separately from any running command."""
         ks = self._engine.ks
         ks.unit.mark += 1
         if ks.has_feeds:
@@ -211,34 +211,34 @@ class Trimmer:
 
 
 class HiddenSlots:
-    """What KEYS and the like do not show, and what neither expires nor is evicted."""
+    """The keys of hidden slots, which KEYS does not list and which never expire or get evicted."""
 
     def __init__(self, db: Database, slots: int) -> None:
         self._db = db
         self._slots = slots
 
     def __contains__(self, key: object) -> bool:
-        """Whether a key is hidden."""
+        """Return whether a key is in a hidden slot."""
         return isinstance(key, bytes) and bool(self._slots >> slot_of(key) & 1)
 
     def __len__(self) -> int:
-        """How many keys are hidden, with the mark. The first call builds the index by slot."""
+        """Return the number of hidden keys, with the mark. The first call builds the slot index."""
         return keys.count_within(self._db, self._slots)
 
     def count_expiring(self) -> int:
-        """How many of them have a TTL. O(hidden keys) if any key has one."""
+        """Return how many hidden keys have a TTL. O(hidden keys) if any key has one."""
         expires = self._db.expires
         return sum(map(expires.__contains__, keys.within(self._db, self._slots))) if expires else 0
 
 
 def _mark_for(slots: int) -> bytes:
-    """The name of a key in the first of some slots."""
+    """Return the name of the mark for ``slots``, which hashes to the first of them."""
     first = (slots & -slots).bit_length() - 1
     return b"{%b}%b" % (tag_of(first), MARK)
 
 
 def _marked(key: bytes, value: object) -> int:
-    """The slots that a mark tells of; none if it is somebody's key that looks like one."""
+    """Return the slots that a mark lists; 0 if this is a user's key that only looks like one."""
     try:
         slots = parse(value.decode()) if isinstance(value, bytes) else 0
     except ValueError:

@@ -1,21 +1,22 @@
-"""How two nodes of ours talk while slots move: one connection, opened by the node that gets them.
+"""The migration protocol between two pyredis nodes: one connection, opened by the target.
 
-It is an internal connection (``cluster/internal.py``). After AUTH, only COPY gets a reply:
+It is an internal connection (``cluster/internal.py``). After AUTH, the target sends the following,
+of which only COPY gets a reply:
 
-    CLUSTER SYNCSLOTS COPY <task id> <node id> <slots>     "0-100 200"
+    CLUSTER SYNCSLOTS COPY <task id> <node id> <slots>     start; slots as in "0-100 200"
     CLUSTER SYNCSLOTS ACK <bytes run> <epoch> <time>       after each read, and each second; time 0
                                                            means: do not pause writes yet
-    CLUSTER SYNCSLOTS GIVEUP                               these slots remain yours
+    CLUSTER SYNCSLOTS GIVEUP                               the target will not claim the slots
 
-Back come lines, and commands to run in bulk strings:
+The source sends status lines, and the commands to apply as bulk strings:
 
     +OK
-    $<length> ...           the next bytes of the command stream
-    +SNAPSHOT               all keys that there were have been sent
-    +PING                   each second
-    +EOF <epoch> <time> <ms>   no more writes: claim the slots with that epoch, until so long after
-                            that time, which is the one of your last ACK by your own clock
-    -<error>                nothing more comes
+    $<length> ...              the next bytes of the command stream
+    +SNAPSHOT                  all keys have been sent once
+    +PING                      each second
+    +EOF <epoch> <time> <ms>   no more writes: claim the slots with <epoch>, before <time> + <ms>;
+                               <time> is that of the last ACK, so only the target's clock is used
+    -<error>                   the attempt has ended
 
 Redis 8.4 has the same command with other subcommands, so the two servers cannot migrate this way.
 """
@@ -36,37 +37,40 @@ NUMBER_END: Final = 1 << 62
 
 
 def number(text: bytes) -> int:
-    """A count, time or epoch from the other node. Raises ValueError if it is out of range."""
+    """Parse a count, time or epoch from the peer. Raises ValueError if it is out of range."""
     if not text.isdigit() or int(text) >= NUMBER_END:
         raise ValueError(text)
     return int(text)
 
 
 def request(*words: bytes | str | int) -> bytes:
-    """A CLUSTER SYNCSLOTS."""
+    """Encode a CLUSTER SYNCSLOTS command with these arguments."""
     texts = [word if isinstance(word, bytes) else str(word).encode() for word in words]
     return encode_command((b"CLUSTER", b"SYNCSLOTS", *texts))
 
 
 def chunk(commands: bytes) -> bytes:
-    """The frames for a part of the command stream. A command may span several frames."""
+    """Encode part of the command stream as frames. A command may span several frames."""
     parts = (commands[at : at + CHUNK_MAX_BYTES] for at in range(0, len(commands), CHUNK_MAX_BYTES))
     return b"".join(b"$%d\r\n%b\r\n" % (len(part), part) for part in parts)
 
 
 def eof(epoch: int, stamp_ms: int, window_ms: int) -> bytes:
-    """The end of the stream."""
+    """Encode the EOF line, which lets the target claim the slots for a limited time."""
     return b"+EOF %d %d %d\r\n" % (epoch, stamp_ms, window_ms)
 
 
 class Frames:
-    """Takes what comes back, gives lines (with their first byte) and commands (without it)."""
+    """An incremental parser that splits the source's output into lines and command chunks."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
 
     def receive(self, data: bytes) -> Iterator[tuple[bool, bytes]]:
-        """All that is complete: whether it is a line, and its bytes. Raises ValueError."""
+        """Append ``data``, and yield ``(is_line, content)`` for each complete frame.
+
+        A line keeps its leading ``+`` or ``-``. Raises ValueError for malformed input.
+        """
         buffer = self._buffer
         buffer += data
         at = 0
