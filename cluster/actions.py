@@ -67,7 +67,7 @@ class ResumeWrites(NamedTuple):
 
 
 class DeferWrites(NamedTuple):
-    """Start or stop holding back writes while it is unknown whether we are still the primary."""
+    """An action: start or stop holding back writes after a process stall (``state.py``)."""
 
     is_on: bool
 

@@ -134,9 +134,9 @@ def agree(cluster: Cluster, node: Node) -> None:
 
     Redis: ``markNodeAsFailingIfNeeded``.
     """
-    # Reports alone are not enough: this node must be unable to reach the node too. Differs from
-    # Redis: after a stall of this process, the reports that queued up are stale, so FAIL is not set
-    # until all nodes have had a node timeout to answer.
+    # Reports alone are not enough: this node must be unable to reach the node too.
+    # Differs from Redis: after a stall of this process, the reports that queued up are stale, so
+    # FAIL is not set until all nodes have had a node timeout to answer.
     if node.health is not Health.PFAIL or cluster.now_ms < cluster.unsure_until_ms:
         return
     if suspecting(cluster, node) >= majority(len(cluster.voters())):

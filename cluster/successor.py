@@ -25,7 +25,7 @@ ANSWER_MS: Final = 1000  # for the replica to start the failover
 
 
 class ClusterSuccessor(Successor):
-    """The replica that takes over the slots before this node exits."""
+    """The shutdown step that fails over to a replica before this primary exits."""
 
     def __init__(self, node: ClusterNode, service: Service) -> None:
         super().__init__(node)

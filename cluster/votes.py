@@ -50,9 +50,9 @@ def objection(cluster: Cluster, candidate: Node, request: Message) -> str | None
         return "it is a master node" if not candidate.is_replica else "I don't know its master"
     if primary.health is not Health.FAIL and not request.marks & messages.FORCEACK:
         return "its master is up"
-    # Rule 4. Give the winner time to announce itself before a sibling replaces it in turn. Differs
-    # from Redis: the same candidate is exempt. If it asks again it has not won, and refusing it
-    # would make a split vote cost two node timeouts.
+    # Rule 4. Give the winner time to announce itself before a sibling replaces it in turn.
+    # Differs from Redis: the same candidate is exempt. If it asks again it has not won, and
+    # refusing it would make a split vote cost two node timeouts.
     if primary.voted_for != candidate.id:
         left_ms = primary.voted_ms + 2 * cluster.node_timeout_ms - cluster.now_ms
         if left_ms > 0:

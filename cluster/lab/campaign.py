@@ -1,12 +1,12 @@
-"""Random clusters: every seed gives another cluster, load, operator and faults.
+"""Random cluster scenarios: each seed gives a different cluster, workload, operator and faults.
 
-A run is a sequence of episodes: crises (``faults.py``), and routines of an operator
-(``routines.py``). Most checks apply only where little else has gone wrong, so the last digit of the
-seed selects what the episodes are drawn from:
+A run is a sequence of episodes: crises, which are combinations of faults (``faults.py``), and
+operator routines (``routines.py``). Most checks apply only when little else has gone wrong, so the
+last digit of the seed selects what the episodes are drawn from:
 
-    0, 5        one primary is lost in a healthy cluster: the failover is judged
+    0, 5        one primary is lost in a healthy cluster: the failover is checked
     1, 4, 7     slots move; links may be slow, but every node keeps running
-    2, 8        maintenance: members change, nodes restart in turn, planned failovers
+    2, 8        maintenance: membership changes, rolling restarts, manual failovers
     3, 6, 9     crises, mixed with all of the above
 
 Then all faults end. The cluster has to recover by itself (``liveness.py``), and only after that
@@ -40,7 +40,7 @@ _PERSISTENCE: Final = (_NO_FILES, _SNAPSHOTS, _AOF, (*_AOF, "appendfsync always"
 
 
 class Theme(enum.Enum):
-    """What the episodes of a run are drawn from, with the last digits of its seeds."""
+    """The kind of episodes in a run. Each value lists the last digits of the seeds that get it."""
 
     ONE_LOSS = (0, 5)
     MOVES = (1, 4, 7)
@@ -49,13 +49,13 @@ class Theme(enum.Enum):
 
 
 def random_scenario(seed: int) -> Scenario:
-    """The scenario of a seed. To be run under the same seed."""
+    """Return the random scenario for a seed. It must be run with that seed."""
     theme = next(theme for theme in Theme if seed % 10 in theme.value)
     return _Draw(World(seed).stream("cluster"), theme).scenario(seed)
 
 
 class _Draw(Routines):
-    """One cluster being drawn."""
+    """The random generator of one cluster scenario."""
 
     def __init__(self, rng: Random, theme: Theme) -> None:
         super().__init__(rng)
@@ -83,7 +83,7 @@ class _Draw(Routines):
             self.end_us = self.start_us + (2 * self.timeout_ms + 2000) * US_PER_MS
 
     def scenario(self, seed: int) -> Scenario:
-        """All of it."""
+        """Generate the scenario: configuration, network, clients, episodes and final repairs."""
         config, self.network = tuple(self._config()), tuple(self._network())
         scenario = Scenario(
             source=f"cluster, seed {seed}",
@@ -131,7 +131,7 @@ class _Draw(Routines):
             yield "loss", str(self.rng.randrange(1, 5000))
 
     def _loads(self) -> Iterator[Load]:
-        """A client for the first slot of each shard. Some ask only the first node of the shard."""
+        """Yield a client for the first slot of each shard. Some know only its initial primary."""
         for letter, (slot, primary) in zip("xyzvw", self.owners.items(), strict=False):
             yield Load(
                 letter,
@@ -173,7 +173,7 @@ class _Draw(Routines):
                 time_us = self.soon(time_us + (self.timeout_ms + 200) * US_PER_MS, 4000)
 
     def _crisis(self, time_us: int) -> Iterator[Step]:
-        """A primary is lost or seems to be, and more goes wrong during the election."""
+        """Yield a real or apparent loss of a primary, and further faults during the election."""
         yield from self.one_of(
             *(self.lose_one, self.cut_off_one, self.isolate, self.move_and_lose) * 2,
             *(self.lose_several, self.freeze, self.hang, self.rivals, self.lag),

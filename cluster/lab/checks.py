@@ -1,24 +1,24 @@
-"""What must be true of any cluster, whatever the scenario: checked in every run with one.
+"""The safety invariants of a cluster, checked in every simulated run that has one.
 
-    vote           A voter has one vote in an epoch, and knows of it when it was started again.
-    winner         An epoch has one winner at most, unless two primaries of one shard voted in it.
-    epoch          The current epoch of a node never decreases and is as large as any config epoch
-                   that it knows; a restart forgets no vote and no claim of its own.
-    minority       A primary that is cut off from the majority soon acknowledges no write.
-    replaced       Nor does one whose place somebody else has taken, or is ready to.
-    false-alarm    Nobody is declared failed whom a majority of the voters reaches, and no replica
-                   asks for votes whose primary is well.
-    choice         No replica is elected that has ``cluster-replica-no-failover``, and none asks
-                   for votes with data older than ``cluster-replica-validity-factor`` allows.
-    failover-time  A primary that dies in a cluster that was well is replaced right after
+    vote           A voter votes once per epoch, and remembers its vote after a restart.
+    winner         An epoch has at most one winner, unless two primaries of one shard voted in it.
+    epoch          A node's current epoch never decreases, and is at least any config epoch that it
+                   knows. A restart forgets none of its own votes and claims.
+    minority       A primary that is cut off from the majority soon stops acknowledging writes.
+    replaced       A primary that has been replaced soon stops accepting writes.
+    false-alarm    No node that a majority of the voters reaches is flagged FAIL, and no replica of
+                   a healthy primary requests votes.
+    choice         No replica with ``cluster-replica-no-failover`` is elected, and none requests
+                   votes with data older than ``cluster-replica-validity-factor`` allows.
+    failover-time  A primary that dies in a healthy cluster is replaced right after
                    cluster-node-timeout.
     agreement      Two primaries that reach each other soon have different config epochs.
-    whole-move     The source of a move that its target has completed does not keep the slots.
-    moved-write    A replica that takes over during a move redirects clients to the keys that have
-                   left.
+    whole-move     The source of an atomic migration that its target has completed loses the slots.
+    moved-write    A replica that takes over during a migration redirects clients to the keys that
+                   have left.
 
 The first three make an election safe. ``liveness.py`` checks that the cluster recovers after the
-last fault. As with Sentinels, most checks look only where one thing has gone wrong at a time
+last fault. As for Sentinel, most checks apply only when one fault has happened at a time
 (``pyredis/sim/calm.py``).
 """
 
@@ -48,11 +48,11 @@ if TYPE_CHECKING:
 
 _PERIOD_US: Final = 200 * US_PER_MS
 _SLACK_US: Final = 600 * US_PER_MS
-_NEWS_US: Final = 50 * US_PER_MS  # by then a replica has heard what its primary has told
+_NEWS_US: Final = 50 * US_PER_MS  # enough for a primary's announcement to reach its replicas
 
 
 class ClusterChecks:
-    """The checks of one run."""
+    """The invariant checker of one simulated run. It watches the nodes' logs and views."""
 
     def __init__(self, run: Simulation) -> None:
         self._run = run
@@ -68,14 +68,14 @@ class ClusterChecks:
         self._voters: dict[tuple[int, str], dict[str, str]] = {}  # by epoch and candidate, by shard
         self._winners: dict[int, str] = {}  # by epoch
         self._epochs: dict[str, tuple[int, int]] = {}  # life and current epoch, by node
-        self._told: dict[str, int] = {}  # the largest epoch that a vote or claim has told, by id
+        self._told: dict[str, int] = {}  # node ID -> largest epoch of its votes and claims
         self._followed: dict[str, str] = {}  # the node that each one had as its primary
-        self._handed: dict[str, bool] = {}  # replicas that want to lead: if they have all data
+        self._handed: dict[str, bool] = {}  # replica in a manual failover -> whether it caught up
         self._alone_us: dict[str, int] = {}  # since when a node reaches no majority
-        self._replaced_us: dict[str, int] = {}  # since when another has its slots
-        self._claims: dict[str, tuple[int, int]] = {}  # ... with which epoch, and which slots
-        self._failed_us: dict[str, int] = {}  # when somebody last took a node for failed
-        self._unelected: set[str] = set()  # nodes that lead by TAKEOVER
+        self._replaced_us: dict[str, int] = {}  # when a successor took over its slots
+        self._claims: dict[str, tuple[int, int]] = {}  # that successor's config epoch and slots
+        self._failed_us: dict[str, int] = {}  # when any node last flagged it FAIL
+        self._unelected: set[str] = set()  # nodes promoted by TAKEOVER
         self._collided_us: dict[tuple[str, str], int] = {}  # since when two have one config epoch
         self._liveness = Liveness(run, self._calm)
         self.operator = Operator(run, self._liveness)
@@ -97,13 +97,13 @@ class ClusterChecks:
         for client in run.clients.values():
             cast(ClusterClient, client).on_served = self._on_served
         for time_us in sorted({step.time_us for step in run.scenario.steps}):
-            self._world.at(time_us + 1, self._find_minorities)  # the next look may be too late
+            self._world.at(time_us + 1, self._find_minorities)  # before the next periodic check
         self._world.after(_PERIOD_US, self._look)
 
-    # What the nodes say
+    # Log lines and view changes
 
     def _on_news(self, node: ClusterNode) -> None:
-        """A node has logged something, or believes something new; its file is on disk."""
+        """Run the checks for a node that has logged a line or changed its view in this batch."""
         known = self._read.get(node.name, 0)
         self._read[node.name] = len(node.lines)
         for _, _, line in node.lines[known:]:
@@ -155,13 +155,13 @@ class ClusterChecks:
             own = 0 if myself.is_replica else myself.config_epoch
             self._told[myself.id] = max(told, own, node.vote[0])
 
-    # Who takes over, and what is lost by it
+    # Failovers
 
     def _on_forced(self, node: ClusterNode, _: str) -> None:
         self._handed[node.name] = False
 
     def _on_takeover(self, node: ClusterNode, _: str) -> None:
-        """A voter that nobody has elected can give its side of a partition a second majority."""
+        """Note a TAKEOVER: an unelected voter can create a second majority in a partition."""
         self._unelected.add(node.name)
         self._replaced_us.pop(node.name, None)
         for name in list(self._replaced_us):
@@ -184,7 +184,7 @@ class ClusterChecks:
             self._on_fail_message(node, failed_id)
 
     def _on_fail_message(self, node: ClusterNode, failed_id: str) -> None:
-        """A node is taken for failed. Whoever hears that has to believe it, however old it is."""
+        """Note that a node was flagged FAIL. Receivers accept a FAIL message of any age."""
         if member := node.cluster.nodes.get(failed_id):
             self._failed_us[self._name_of(member)] = self._world.now_us
 
@@ -209,9 +209,9 @@ class ClusterChecks:
             self._fail("choice", f"{node.name} asks for votes, and its data are too old")
 
     def _is_well(self, node: ClusterNode, judge: ClusterNode) -> bool:
-        """Whether a node runs, and a majority of those whom another takes for voters reach it.
+        """Return whether ``node`` has been up and reachable by a majority of ``judge``'s voters.
 
-        Once it was declared failed, the other has to reach it too: only its answer ends that.
+        If it was ever flagged FAIL, ``judge`` must reach it too: only its answer clears the flag.
         """
         if self._calm.is_lossy:
             return False
@@ -225,7 +225,7 @@ class ClusterChecks:
         return max(calm_us, node.commanded_us) <= since_us and reached >= majority(len(voters))
 
     def _check_replaced(self, node: ClusterNode) -> None:
-        """Would it take a write now, though another has been in its place for long?"""
+        """Fail if a primary would accept a write long after it was replaced."""
         since_us, cluster = self._replaced_us.get(node.name), node.cluster
         node.is_watched = since_us is not None and cluster.myself.is_voter
         if since_us is None or not node.is_watched:
@@ -266,7 +266,7 @@ class ClusterChecks:
                 self._check_time(old, node)
 
     def _has_second_majority(self, winner: ClusterNode, epoch: int) -> bool:
-        """Whether one of its voters leads by TAKEOVER, and the old primary still is a voter."""
+        """Return whether a voter of ``winner`` used TAKEOVER while its old primary still votes."""
         voters = self._voters.get((epoch, winner.cluster.myself.id), {}).values()
         return any(
             self._nodes[name].cluster.myself.id in voters
@@ -276,12 +276,12 @@ class ClusterChecks:
         )
 
     def _has_shard_voted_for_both(self, epoch: int, one: str, other: str) -> bool:
-        """Whether a primary has voted for one candidate, and its successor for the other."""
+        """Return whether a primary voted for one candidate, and its successor for the other."""
         ones, others = (self._voters.get((epoch, each), {}) for each in (one, other))
         return any(others.get(shard, voter) != voter for shard, voter in ones.items())
 
     def _check_time(self, old: ClusterNode, new: ClusterNode) -> None:
-        """It was dead, and that was all that ailed the cluster: how long did it take?"""
+        """Fail if the failover was too slow and the loss of ``old`` was the only fault."""
         timeout_us = _timeout_us(new)
         since_us = old.ended_us - 2 * timeout_us - _SLACK_US
         others = [each for each in self._nodes.values() if each is not old]
@@ -294,7 +294,7 @@ class ClusterChecks:
             return
         self._looked["failover-time"] += 1
         spent_us = self._world.now_us - old.ended_us
-        # A machine without power is missed at the next PING, which is half of the timeout away.
+        # A host without power is noticed only at the next PING, up to half a node timeout later.
         limit_us = timeout_us * (3 if old.end == "power off" else 2) // 2 + _SLACK_US
         if spent_us > limit_us:
             said = f"{seconds(spent_us)} after the end of {old.name}, not {seconds(limit_us)}"
@@ -306,7 +306,7 @@ class ClusterChecks:
         self._imported[task_id] = node, self._world.now_us - _held_us(node)
 
     def _on_exported(self, node: ClusterNode, text: str) -> None:
-        """A move has ended at its source, which must lose the slots if the target has them."""
+        """Check that a migration's source has lost the slots if its target has claimed them."""
         ranges, _, task_id = text.removesuffix(")").partition(" (task ")
         if task_id not in self._imported:
             return
@@ -320,7 +320,7 @@ class ClusterChecks:
             self._fail("whole-move", f"{target.name} {said}")
 
     def _check_moved_keys(self, old: ClusterNode, new: ClusterNode) -> None:
-        """Would the new primary write a key anew that the old one had moved to another shard?"""
+        """Fail if the new primary would recreate a key that the old one had migrated away."""
         calm_us, cluster = self._calm.since_us(new, self._nodes.values()), new.cluster
         copies = self._run.checkers.judge.copies
         for client in self._run.clients.values():
@@ -335,7 +335,7 @@ class ClusterChecks:
                     said = f"does not know that keys of {client.name} are on {target.node.name}"
                     self._fail("moved-write", f"{new.name} takes over and {said}")
 
-    # From time to time
+    # Periodic checks
 
     def _look(self) -> None:
         self._world.after(_PERIOD_US, self._look)
@@ -367,7 +367,7 @@ class ClusterChecks:
                 self._fail("agreement", f"{other.name} and {node.name} keep the same config epoch")
 
     def _on_served(self, client: ClusterClient, mark: Mark) -> None:
-        """A write was acknowledged: by somebody who still may do that?"""
+        """Fail if a write was acknowledged by a primary that has long been cut off or replaced."""
         node = self._nodes[mark.node]
         if mark.node not in self._alone_us and mark.node not in self._replaced_us:
             return
@@ -398,11 +398,11 @@ class ClusterChecks:
         return reached >= majority(len(voters)) or not voters
 
     def unsettled(self) -> str:
-        """What the liveness checks still wait for; "" if nothing."""
+        """Return what the liveness checks still wait for; empty if nothing."""
         return "" if self._liveness.is_settled() else "the cluster has not recovered yet"
 
     def finish(self, complete: bool) -> None:
-        """The run is over."""
+        """Run the liveness checks a last time, if the run has reached its end."""
         if not complete:
             return
         self._liveness.check()
@@ -412,12 +412,12 @@ class ClusterChecks:
 
 
 def moves_slots(step: Step) -> bool:
-    """Whether that is all that a step does."""
+    """Return whether a scenario step is an operator procedure or a CLUSTER MIGRATION command."""
     return step.words[0] in OPERATIONS or step.words[3:5] == ("CLUSTER", "MIGRATION")
 
 
 def _held_us(node: ClusterNode) -> int:
-    """How long ago its last batch has run: it may have been stopped before the output left."""
+    """Return the time since a node's last batch ran; a pause may have delayed its output."""
     return node.clock.steady_us() - node.engine.steady_ms * US_PER_MS
 
 

@@ -1,8 +1,8 @@
-"""A client of a cluster, as redis-py's: it learns who has which slot, and follows redirections.
+"""A simulated cluster client that, like redis-py, learns slot owners and follows redirections.
 
-It works on the keys of one slot. To find their owner it asks any node for CLUSTER SLOTS. MOVED
-brings it to another node for good, ASK for one operation; what was interrupted is sent again there.
-When the connection is lost, or the node cannot serve, it asks the next node.
+It uses the keys of one slot, and asks any node for CLUSTER SLOTS to find their owner. MOVED sends
+it to another node for good, and ASK for one operation; the redirected operation is sent again
+there. If the connection is lost or the node cannot serve, it asks the next node.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ class ClusterClient(Client):
     """A client whose keys are in one slot."""
 
     _owner: _Address | None = None  # of the slot, as far as it knows
-    _is_guest = False  # an ASK has brought it here
+    _is_guest = False  # connected here because of an ASK
     _redirections = 0  # since the last operation that was served
-    _sent: tuple[Operation, Callable[[Reply], None]]  # what was asked for last
-    _again: Operation | None = None  # to be sent when the connection is there
+    _sent: tuple[Operation, Callable[[Reply], None]]  # the last operation, and its callback
+    _again: Operation | None = None  # to resend once connected
     on_served: Callable[[ClusterClient, Mark], None] | None = None  # a write was acknowledged
 
     def hash_tag(self) -> str:
-        """That of its slot."""
+        """Return the hash tag, with braces, that puts a key into this client's slot."""
         assert self.load.slot is not None
         return f"{{{tag_of(self.load.slot).decode()}}}"
 
@@ -52,7 +52,7 @@ class ClusterClient(Client):
             self._open(*self._owner)
 
     def opened(self, side: Side) -> None:
-        """The connection is established: to the owner of the slot, or to any node."""
+        """Handle a new connection: ask for the slot's owner, or resend a redirected operation."""
         if self._owner is None:
             self._ask([[b"CLUSTER", b"SLOTS"]], self._learn_owner)
             return
@@ -75,7 +75,7 @@ class ClusterClient(Client):
         self._forget()
 
     def lost(self, side: Side, reason: str) -> None:
-        """The connection is lost, and with it perhaps the owner."""
+        """Handle a lost connection, and forget the slot's owner, which may have failed."""
         if side is self._side:
             self._forget()
         super().lost(side, reason)

@@ -1,7 +1,7 @@
-"""Random faults of a cluster's machines and network, for ``campaign.py``.
+"""Random faults of a cluster's hosts and network, for ``campaign.py``.
 
-Each public method that takes a time returns the steps of one crisis that begins then. Crises are
-aimed by the roles that the nodes begin with.
+Each public method that takes a time yields the scenario steps of one crisis that begins then.
+Targets are chosen by the nodes' initial roles.
 """
 
 from __future__ import annotations
@@ -15,34 +15,34 @@ from pyredis.sim.world import US_PER_MS, US_PER_S
 
 
 class ClusterFaults(Crises):
-    """Draws the faults of one cluster."""
+    """The generator of random faults for one cluster."""
 
     shards: tuple[tuple[str, ...], ...]  # the first node of each is its primary
     timeout_ms: int  # cluster-node-timeout
 
     def chance(self, times: int) -> bool:
-        """True once in so many times."""
+        """Return True with a probability of 1 in ``times``."""
         return not self.rng.randrange(times)
 
     def soon(self, time_us: int, *longest_ms: int) -> int:
-        """A time shortly after that one; the limit is one of ``longest_ms``."""
+        """Return a random time after ``time_us``, within a limit drawn from ``longest_ms``."""
         return time_us + self.rng.randrange(self.one_of(*longest_ms) * US_PER_MS)
 
     def likely_primary(self) -> str:
-        """The first node of a shard, as long as nobody has taken its place."""
+        """Pick a random node, usually the initial primary of a shard."""
         shard = self.one_of(*self.shards)
         return str(shard[0] if self.one_of(True, True, False) else self.one_of(*shard))
 
     def lose_one(self, time_us: int) -> Iterator[Step]:
-        """One goes down."""
+        """Take down one node, usually a primary."""
         yield from self.lose(self.likely_primary(), time_us)
 
     def lose_for_good(self, time_us: int) -> Iterator[Step]:
-        """A primary goes down, and stays so until the repairs."""
+        """Kill or power off a primary until the final repairs."""
         yield Step(time_us, (self.one_of("kill", "power-off"), self.one_of(*self.shards)[0]))
 
     def lose_several(self, time_us: int) -> Iterator[Step]:
-        """Several go down at once: primaries, or a shard whose replicas return first."""
+        """Kill several nodes at once: primaries, or a shard whose replicas return first."""
         if self.one_of(True, False, False):
             primary, *replicas = self.one_of(*self.shards)
             yield from self.hurt(primary, "kill", time_us, 8000)
@@ -53,16 +53,16 @@ class ClusterFaults(Crises):
             yield from self.hurt(primary, "kill", time_us, 3000, 8000)
 
     def cut_off_one(self, time_us: int) -> Iterator[Step]:
-        """One cannot be reached by some, or cannot reach them; its client stays with it."""
+        """Cut some links of one node, in one or both directions; its client still reaches it."""
         yield from self.cut_off(self.likely_primary(), time_us, (3000, 8000))
 
     def _replaced_us(self, time_us: int) -> int:
-        """When a primary that is silent from then on has long been replaced."""
+        """Return a time by which a primary that is silent from ``time_us`` has been replaced."""
         lasts_ms = 3 * self.timeout_ms + self.rng.randrange(700, 1500)
         return int(min(self.end_us, time_us + lasts_ms * US_PER_MS))
 
     def isolate(self, time_us: int) -> Iterator[Step]:
-        """One is cut off from all until it is replaced; from its shard perhaps for longer."""
+        """Isolate a primary until it is replaced, and sometimes from its replicas for longer."""
         primary, *replicas = self.one_of(*self.shards)
         others = [node for node in self.nodes if node != primary]
         back_us = self._replaced_us(time_us)
@@ -72,7 +72,7 @@ class ClusterFaults(Crises):
             yield Step(back_us + 1, ("partition", primary, ",".join(replicas)))
 
     def hang(self, time_us: int) -> Iterator[Step]:
-        """One stands still until it is replaced; perhaps no news wait for it then."""
+        """Pause a node until it is replaced; sometimes also drop the messages sent to it."""
         primary, back_us = self.likely_primary(), self._replaced_us(time_us)
         yield Step(time_us, ("pause", primary))
         yield Step(back_us, ("resume", primary))
@@ -82,7 +82,7 @@ class ClusterFaults(Crises):
             yield Step(self.until(back_us, 1000), ("heal",))
 
     def rivals(self, time_us: int) -> Iterator[Step]:
-        """Two replicas take the same epoch, and a voter may crash between their requests."""
+        """Force two replicas to fail over at once; sometimes crash a voter meanwhile."""
         mode = self.one_of("FORCE", "FORCE", "TAKEOVER")
         for node in self.rng.sample([node for shard in self.shards for node in shard[1:]], 2):
             yield Step(time_us, ("command", node, "", "CLUSTER", "FAILOVER", mode))
@@ -90,7 +90,7 @@ class ClusterFaults(Crises):
             yield from self.hurt_voter(time_us + self.rng.randrange(30) * US_PER_MS)
 
     def lag(self, time_us: int) -> Iterator[Step]:
-        """A replica misses the last writes of a primary that loses power."""
+        """Make a replica miss the last writes of a primary, then power the primary off."""
         primary, *replicas = self.one_of(*self.shards)
         lag_us = self.rng.randrange(150, self.timeout_ms) * US_PER_MS
         yield Step(time_us - lag_us, ("block", primary, self.one_of(*replicas)))
@@ -99,7 +99,7 @@ class ClusterFaults(Crises):
         yield Step(self._replaced_us(time_us), ("start", primary))
 
     def freeze(self, time_us: int) -> Iterator[Step]:
-        """Some lose time, or are told another."""
+        """Pause some nodes, and shift the wall clock of others by up to an hour."""
         until_us = self.until(time_us, 1000, 5000)
         for node in self.nodes:
             what = self.one_of("pause", "clock", "", "")
@@ -111,13 +111,13 @@ class ClusterFaults(Crises):
                 yield Step(time_us, ("clock", node, str(change_us)))
 
     def hurt_voter(self, time_us: int) -> Iterator[Step]:
-        """A node crashes, perhaps while it writes down its vote, and is back soon."""
+        """Briefly crash a likely voter or fill its disk, possibly while it saves its vote."""
         node = self.likely_primary()
         how = self.one_of("kill", "power-off", "cut-write", "fill-disk")
         yield from self.hurt(node, how, time_us, 40, 400, 4000)
 
     def slow_links(self, time_us: int) -> Iterator[Step]:
-        """Some nodes receive late from other shards; then some primaries send late to others."""
+        """Delay traffic from other shards to some nodes, then between some primaries."""
         longest_ms = self.rng.randrange(200, min(1000, self.timeout_ms))
 
         def delay(start_us: int, sources: Iterable[str], target: str) -> Step:

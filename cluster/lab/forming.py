@@ -1,8 +1,8 @@
-"""The cluster that a scenario begins with.
+"""The initial cluster of a scenario.
 
-``cluster 3 x 2`` is there from the first moment: each node finds a ``nodes.conf`` as if it had been
-part of the cluster for long. The slots are shared out evenly, in the order of the shards; the first
-node of each is its primary. All other nodes know nobody, until somebody says CLUSTER MEET.
+With ``cluster 3 x 2``, each node starts from a ``nodes.conf`` that already describes the whole
+cluster. The slots are divided evenly, in the order of the shards, and the first node of each shard
+is its primary. Any other node is alone until a CLUSTER MEET introduces it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Place(NamedTuple):
-    """A node of the cluster, and where it is."""
+    """The ID and address of a node in the initial cluster."""
 
     node_id: str
     host: str
@@ -32,13 +32,13 @@ class Place(NamedTuple):
 
 
 def shares(count: int) -> list[tuple[int, int]]:
-    """The first and the last slot of each of so many shards."""
+    """Divide the slots evenly among ``count`` shards; return ``(first, last)`` for each."""
     bounds = [number * SLOTS // count for number in range(count + 1)]
     return [(first, end - 1) for first, end in pairwise(bounds)]
 
 
 def nodes_conf(shards: Sequence[Sequence[Place]], own_id: str) -> str:
-    """The file of one node. The first of each shard is its primary, with the next config epoch."""
+    """Return the ``nodes.conf`` of node ``own_id``. The primaries get config epochs 1, 2, ..."""
     lines = []
     for epoch, (shard, (first, last)) in enumerate(
         zip(shards, shares(len(shards)), strict=True), 1
@@ -57,7 +57,7 @@ def nodes_conf(shards: Sequence[Sequence[Place]], own_id: str) -> str:
 
 
 def first_nodes_conf(run: Simulation | RealRun, node: str, port: int) -> str:
-    """The file of a node in a run whose nodes have that port; "" if it is none of the first."""
+    """Return a node's initial ``nodes.conf``; empty if it is not in the initial cluster."""
 
     def place(name: str) -> Place:
         node_id = f"{run.world.stream(f'id {name}').getrandbits(160):040x}"
@@ -70,6 +70,6 @@ def first_nodes_conf(run: Simulation | RealRun, node: str, port: int) -> str:
 
 
 def install(run: Simulation, node: ClusterNode) -> None:
-    """Give a node its ``nodes.conf``, if it is one of the first."""
+    """Put a ``nodes.conf`` on a node's disk, if it is in the initial cluster."""
     if text := first_nodes_conf(run, node.name, PORT):
         node.files.install(NODES_CONF, encode(text))

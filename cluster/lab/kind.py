@@ -1,4 +1,4 @@
-"""Clusters for the simulator: see ``pyredis/sim/kinds.py``."""
+"""The plug-in that adds clusters to the simulator: see ``pyredis/sim/kinds.py``."""
 
 from __future__ import annotations
 
@@ -22,30 +22,30 @@ if TYPE_CHECKING:
 
 
 class ClusterKind:
-    """A ``Kind``."""
+    """The simulator's ``Kind`` for clusters: creates their nodes, checks and scenarios."""
 
     name = "cluster"
     client = ClusterClient
 
     @property
     def safeguards(self) -> tuple[Safeguard, ...]:
-        """What can be left out."""
+        """The safety mechanisms that ``--without`` can disable."""
         return SAFEGUARDS
 
     def make(
         self, run: Simulation, name: str, number: int, directives: Iterable[str]
     ) -> ClusterNode:
-        """A machine on which a node runs."""
+        """Create a simulated host that runs a cluster node."""
         node = ClusterNode(run.world, run.network, run.trace, TABLES, name, number, directives)
         forming.install(run, node)
         return node
 
     def watch(self, run: Simulation) -> ClusterChecks:
-        """Begin to check what they do."""
+        """Start checking the cluster invariants in a run."""
         return ClusterChecks(run)
 
     def succession(self, run: Simulation) -> ClusterSuccession:
-        """How they replace primaries, for the judge of lost writes."""
+        """Return the failover and migration rules by which lost writes are classified."""
         return ClusterSuccession(run)
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
@@ -54,18 +54,18 @@ class ClusterKind:
         run.kind_checks.operator.perform(words)
 
     def operate_real(self, run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
-        """The same on real processes; yields after each command."""
+        """Run an operator procedure on real processes, yielding after each command."""
         return real.perform(run, words)
 
     def first_files(self, run: RealRun, name: str) -> dict[str, str]:
-        """The ``nodes.conf`` of a real node."""
+        """Return the initial files of a real node, by name: its ``nodes.conf``, if any."""
         return real.first_files(run, name)
 
     def check_config(self, config: Config) -> None:
-        """All lines are known to any server."""
+        """Do nothing: cluster nodes accept the same directives as any data node."""
 
     def draw_scenario(self, seed: int) -> Scenario:
-        """The random scenario of a seed."""
+        """Return the random scenario for a seed."""
         return random_scenario(seed)
 
 

@@ -59,7 +59,7 @@ _HARMLESS: Final = ("start", "resume", "repair")  # steps that count by their ef
 
 
 def bounds_ms(config: Config, needs_election: bool = False) -> dict[str, int]:
-    """How long each property may be false, by the name of its check: see the module."""
+    """Return how long each liveness property may be false, by name; the module derives this."""
     timeout_ms = config.cluster_node_timeout
     link_ms = 3 * timeout_ms // 2 + max(1000, timeout_ms // 4)
     if needs_election:
@@ -82,7 +82,7 @@ class Liveness:
         self._calm = calm
         self._nodes = cast("dict[str, ClusterNode]", run.nodes)
         self.well_us = -1  # since when all properties hold; -1 if they do not
-        self.last_well_us = -1  # the same, but kept through the next fault
+        self.last_well_us = -1  # like well_us, but not reset by the next fault
         self._disturbed_us = 0  # the last fault or command
         self._looked_us = -1
         self._held_us: dict[str, int] = {}  # when each property was last true
@@ -96,11 +96,11 @@ class Liveness:
             self._world.at(time_us, self._disturb)
 
     def is_settled(self) -> bool:
-        """Whether all properties have been found true since the last fault or command."""
+        """Return whether all properties have been found true since the last fault or command."""
         return self.well_us >= 0 and self._calm.is_whole
 
     def on_repaired(self, error: str) -> None:
-        """``repair`` has ended; ``error`` is "" if nothing is left to repair."""
+        """Record the end of the operator's ``repair``; a nonempty ``error`` fails the run."""
         self._run.checkers.checks_made["repair"] += 1
         if error:
             self._run.checkers.fail("repair", error)
@@ -109,7 +109,7 @@ class Liveness:
         self._disturbed_us, self.well_us = self._world.now_us, -1
 
     def _on_command(self, node: ClusterNode, argv: list[bytes]) -> None:
-        """Note what an operator's command exempts. It is about to run."""
+        """Record which slots and nodes an operator's command, about to run, exempts from checks."""
         verb, *args = [word.upper() for word in argv[1:]] or [b""]
         if argv[0].upper() != b"CLUSTER" or verb in (b"INFO", b"NODES", b"MYID"):
             return
@@ -173,7 +173,7 @@ class Liveness:
             self._run.checkers.fail(kind, f"{said}: {problem}")
 
     def _members(self) -> dict[str, ClusterNode]:
-        """The nodes that belong to the cluster, by ID."""
+        """Return the running nodes that belong to the cluster, by ID."""
         nodes = {node.cluster.myself.id: node for node in self._nodes.values() if node.knows_others}
 
         def has_joined(node_id: str) -> bool:
@@ -188,7 +188,7 @@ class Liveness:
         }
 
     def _exempt_slots(self, members: dict[str, ClusterNode]) -> int:
-        """The slots that no member has to claim."""
+        """Return the slots that may stay unclaimed, because only an operator can assign them."""
         exempt, electable = self._unassigned, 0
         for node in self._nodes.values():
             if node.cluster.myself.id in self._expelled:
@@ -206,12 +206,12 @@ class Liveness:
         return exempt & ~electable
 
     def _has_mark(self, node: ClusterNode, slot: int) -> bool:
-        """Whether a node was told to import a slot, and has no reason to have forgotten that."""
+        """Return whether a node was told to import a slot, and has no reason to have forgotten."""
         return self._imports.get((node.name, slot)) == node.life
 
 
 class _Survey:
-    """The members at one instant. Each property returns what violates it, or ""."""
+    """The members' views at one instant. Each check returns a violation, or an empty string."""
 
     def __init__(
         self,
@@ -228,7 +228,7 @@ class _Survey:
             self.unclaimed &= ~node.cluster.myself.slots
 
     def bound_ms(self, kind: str) -> int:
-        """The bound of a property in the present situation."""
+        """Return how long the property ``kind`` may be false in the current situation."""
         members = self._members
         needs_election = any(
             voter.id not in members for node in members.values() for voter in node.cluster.voters()
@@ -240,7 +240,7 @@ class _Survey:
         )
 
     def ownership(self) -> str:
-        """See ``one-owner``."""
+        """Check ``one-owner``: each slot has one owner, on which all nodes agree."""
         if missing := self.unclaimed & ~self._exempt:
             return f"no node claims the slots {describe(missing)}"
         for owner in self._primaries:
@@ -257,7 +257,7 @@ class _Survey:
         return ""
 
     def service(self) -> str:
-        """See ``served``."""
+        """Check ``served``: every node is in the state ok, and no primary pauses writes."""
         for node in self._members.values():
             cluster, voters = node.cluster, node.cluster.voters()
             present = sum(voter.id in self._members for voter in voters)
@@ -271,7 +271,7 @@ class _Survey:
         return ""
 
     def agreement(self) -> str:
-        """See ``agreement``."""
+        """Check ``agreement``: roles, health, config epochs and replication links are in order."""
         if len({n.cluster.myself.config_epoch for n in self._primaries}) < len(self._primaries):
             return "two primaries have the same config epoch"
         for node in self._members.values():
@@ -288,12 +288,12 @@ class _Survey:
 
 
 def _role(node: Member) -> str:
-    """The ID of a replica's primary, "?" if that is unknown, and "" for a primary."""
+    """Return the ID of a replica's primary, "?" if that is unknown, and "" for a primary."""
     return node.primary.id if node.primary is not None else "?" * node.is_replica
 
 
 def _is_electable(node: ClusterNode) -> bool:
-    """Whether the settings of a replica allow it to replace its primary now."""
+    """Return whether a replica's settings and data age allow it to replace its primary now."""
     config = node.engine.config
     factor, period_ms = config.cluster_replica_validity_factor, config.repl_ping_replica_period
     oldest_ms = (1 + factor) * config.cluster_node_timeout + 1000 * period_ms
@@ -302,7 +302,7 @@ def _is_electable(node: ClusterNode) -> bool:
 
 
 def _pause_ms(node: ClusterNode) -> int:
-    """How long the present pause of writes may last in all; 0 if there is none."""
+    """Return the longest possible duration of a node's current write pause; 0 if none."""
     if node.cluster.held:
         return node.engine.config.cluster_slot_migration_write_pause_timeout
     return PAUSE_MS if node.engine.pause.pauses_writes else 0

@@ -40,7 +40,7 @@ _REPAIR_ROUNDS: Final = 8
 
 
 def plan(site: Site, words: tuple[str, ...]) -> Work:
-    """The requests for an action of a scenario. Raises Stop if the procedure cannot finish."""
+    """Return the procedure for a scenario action. It raises Stop if it cannot finish."""
     verb, *args = words
     procedures: dict[str, Callable[[], Work]] = {
         "reshard": lambda: resharding.reshard(site, members(parse(args[0])), args[2]),
@@ -55,7 +55,7 @@ def plan(site: Site, words: tuple[str, ...]) -> Work:
 
 
 class Progress:
-    """A procedure that is being carried out, one request after the other."""
+    """An operator procedure in progress, which is advanced one request at a time."""
 
     def __init__(self, site: Site, words: tuple[str, ...]) -> None:
         self.words = words
@@ -66,7 +66,7 @@ class Progress:
         self._request = WAIT
 
     def advance(self, reply: Reply) -> Request | None:
-        """Hand over the reply to the last request; returns the next one, or None at the end."""
+        """Pass in the reply to the last request; return the next request, or None at the end."""
         try:
             if isinstance(reply, Failure):
                 node, *_, command = self._request
@@ -89,7 +89,7 @@ class Progress:
 
 
 def _add_node(site: Site, name: str) -> Work:
-    """Introduce a node, then remove the IDs that no machine has any more."""
+    """Introduce a node with CLUSTER MEET, then forget the IDs that no node has any more."""
     others = [other for other in site.primaries() if other != name]
     if not others:
         raise Stop("there is no other primary")
@@ -133,7 +133,7 @@ def _attach(site: Site, name: str) -> Work:
 
 
 def _stale_ids(site: Site) -> dict[str, int]:
-    """The IDs that members know and no member has, with their slots. Empty while a node is down."""
+    """Return the known IDs that no member has, with their slots. Empty while a node is down."""
     views, stale = site.members(), dict[str, int]()
     if all(map(site.run.is_up, site.run.scenario.nodes)):
         present = {view.id for view in views.values()}
@@ -216,7 +216,7 @@ def _cover(views: dict[str, View], uncovered: int) -> Work:
 
 
 class Operator:
-    """Runs the procedures of one simulation."""
+    """The simulated administrator, which runs the procedures of one simulation."""
 
     def __init__(self, run: Simulation, liveness: Liveness) -> None:
         self._run = run
@@ -268,7 +268,7 @@ class Operator:
 
 
 def _slots_of(words: tuple[str, ...]) -> int:
-    """The slots that a procedure may change. Bit 16384 stands for the set of members."""
+    """Return the slots that a procedure may change. Bit 16384 stands for the membership."""
     if words[0] in ("reshard", "abort"):
         return parse(words[1])
     return {"fix": ALL, "repair": -1}.get(words[0], ALL + 1)

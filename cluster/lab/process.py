@@ -1,9 +1,9 @@
-"""A node of a cluster as a program of a simulated machine.
+"""A cluster node as a program on a simulated host.
 
-It is the data server of ``pyredis/sim/server.py`` with the machine of ``machine.py`` inside, as
-``process.py`` has it on real sockets. ``nodes.conf`` lies on a disk that forgets what was not
-synced. What the machine sends leaves at the end of the batch, behind every sync: if the power fails
-before, nobody has heard of the vote.
+It is the data server of ``pyredis/sim/server.py`` with the cluster service added, as
+``cluster/process.py`` does on real sockets. ``nodes.conf`` is on a disk that loses unsynced writes.
+Packets leave at the end of a batch, after every sync, so if the power fails earlier, no node has
+received the vote.
 """
 
 from __future__ import annotations
@@ -30,36 +30,36 @@ TABLES: Final = Tables(command_table)
 
 
 class ClusterNode(DataNode):
-    """A machine on which a node of a cluster runs."""
+    """A simulated host that runs a cluster node."""
 
     server: ClusterServer
-    on_news: Callable[[ClusterNode], None] | None = None  # it believes or has logged something new
+    on_news: Callable[[ClusterNode], None] | None = None  # called after a log line or view change
     on_command: Callable[[ClusterNode, list[bytes]], None] | None = None  # of the operator
     is_watched = False  # ``on_news`` is called after every batch
     vote: tuple[int, str] = (0, "")  # the epoch of the last vote that is on disk, and for whom
 
     def make_server(self, tables: Tables) -> ClusterServer:
-        """The program of a new life."""
+        """Create the server for a new start of the process."""
         return ClusterServer(self, tables)
 
     @property
     def cluster(self) -> Cluster:
-        """What it believes, in the present life or the last."""
+        """The node's cluster view, in the running process or the last one."""
         return self.server.parts.service.cluster
 
     @property
     def knows_others(self) -> bool:
-        """Whether it is in a cluster with anybody."""
+        """Whether the node knows at least one other node."""
         return len(self.cluster.nodes) > 1
 
 
 class ClusterServer(Server):
-    """One life of a node. Also the ``Shell`` of its service."""
+    """One run of a simulated cluster node's process. It also implements ``service.Shell``."""
 
     parts: Parts
 
     def __init__(self, node: ClusterNode, tables: Tables) -> None:
-        """Raises FatalConfigError, or ConfigurationError for a ``nodes.conf`` that is damaged."""
+        """Start the server. Raises FatalConfigError, or ConfigurationError (``nodes.conf``)."""
         self._host_node = node
         self._lines_seen = self._version_seen = -1
         super().__init__(node, tables)
@@ -73,11 +73,11 @@ class ClusterServer(Server):
             self.parts.replication.begin_as_replica(*data_address(service.cluster, primary))
 
     def make_parts(self) -> Parts:
-        """Those of a data node, and its part in the cluster."""
+        """Create the data node with its cluster service."""
         return Parts(self.engine, self)
 
     def _ready(self) -> None:
-        """The data are there: take part."""
+        """Join the cluster, now that the dataset is loaded."""
         super()._ready()
         self.parts.service.start()
         self._host_node.listen(self._bus_port)
@@ -85,27 +85,27 @@ class ClusterServer(Server):
     # Links
 
     def accepted(self, side: Side) -> None:
-        """A client has connected, or another node."""
+        """Handle a new connection from a client, or from another node on the bus port."""
         if side.port == self._bus_port:
             self._bus.accepted(side)
         else:
             super().accepted(side)
 
     def received(self, side: Side, data: bytes) -> None:
-        """Bytes have come: from another node most of the time."""
+        """Pass received bytes to the bus or to the client's session."""
         if self._bus.holds(side):
             self._bus.received(side, data)
         else:
             super().received(side, data)
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
-        """Run a command from the machine itself, and show it to the observer first."""
+        """Run an operator's command on this host, after calling the ``on_command`` hook."""
         if (on_command := self._host_node.on_command) is not None:
             on_command(self._host_node, argv)
         super().command(argv, on_reply, connection)
 
     def report(self) -> None:
-        """Tell the observers what is new."""
+        """Call the ``on_news`` hook if the log or the view has changed, or the node is watched."""
         super().report()
         node = self._host_node
         news = len(node.lines), self.parts.service.cluster.version
@@ -117,16 +117,16 @@ class ClusterServer(Server):
     # The shell of the service
 
     def save(self, text: str, is_synced: bool) -> None:
-        """Write ``nodes.conf``; with ``is_synced`` safe on disk on return. Raises OSError."""
+        """Write ``nodes.conf``, and sync it if ``is_synced``. Raises OSError."""
         self._host_node.files.replace(NODES_CONF, encode(text), is_synced)
         if is_synced:
             cluster = self.parts.service.cluster
             self._host_node.vote = cluster.vote_epoch, cluster.vote
 
     def unsent_bytes(self, link: int) -> int:
-        """What waits to be sent by a link."""
+        """Return the number of bytes in a bus link's send buffer."""
         return self._bus.unsent_bytes(link)
 
     def give_up(self, link: int, reason: str) -> None:
-        """End a link as if it had been lost."""
+        """Close a bus link, and report it to the state machine as ``Lost``."""
         self._bus.give_up(link, reason)

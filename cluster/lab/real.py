@@ -1,6 +1,7 @@
-"""A cluster on real processes: the files that it begins with, and its operator.
+"""Cluster scenarios on real processes: the initial files, and the operator.
 
-The procedures are those of ``operator.py``. Here the views come from commands that Redis has, too.
+The procedures are those of ``operator.py``. The nodes' views are read with commands that Redis also
+has.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 
 def first_files(run: RealRun, name: str) -> dict[str, str]:
-    """The ``nodes.conf`` of a node, if it is one of the first."""
+    """Return a node's initial files by name: a ``nodes.conf`` if it is in the initial cluster."""
     content = forming.first_nodes_conf(run, name, PORT)
     if name in run.setup.programs:  # Redis 7.0 would take the id of a shard for a host name
         content = re.sub(r",,shard-id=\w+", "", content)
@@ -31,7 +32,7 @@ def first_files(run: RealRun, name: str) -> dict[str, str]:
 
 
 def perform(run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
-    """Do what a step of a scenario says; yields after each command."""
+    """Run the operator procedure of a scenario step, yielding after each command."""
     job = Progress(Site(run, PORT, partial(_views, run), lambda: True), words)
     reply: Reply = None
     while (request := job.advance(reply)) is not None:
@@ -47,7 +48,7 @@ def perform(run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
 
 
 def _views(run: RealRun) -> dict[str, View]:
-    """What the nodes that answer report about themselves."""
+    """Return the view of each node that answers CLUSTER NODES, by name."""
     views = {}
     for name in run.scenario.nodes:
         reply = run.ask(name, ["CLUSTER", "NODES"])

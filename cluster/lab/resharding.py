@@ -19,7 +19,7 @@ _ALL_KEYS: Final = 1_000_000
 
 
 def open_slots(views: Mapping[str, View]) -> list[int]:
-    """The slots that any of these nodes is migrating or importing, in order."""
+    """Return the slots that any of these nodes is migrating or importing, in order."""
     return sorted({slot for view in views.values() for slot in (*view.migrating, *view.importing)})
 
 
@@ -162,7 +162,7 @@ def _reassign(slot: int, owner: str, owner_id: str, claimants: Iterable[str]) ->
 def _finish_move(
     site: Site, views: Mapping[str, View], slot: int, source: str, importing: list[str]
 ) -> Work:
-    """One node is migrating the slot: complete that move if its target is importing."""
+    """Complete the migration of a slot from ``source``, or close it if no target is importing."""
     targets = importing
     if len(importing) > 1:
         if any(views[name].count_keys(slot) for name in importing):
@@ -203,7 +203,7 @@ def close_open_slots(site: Site) -> Work:
 
 
 def _drop_duplicates(slot: int, stranger: str, owner: str) -> Work:
-    """Delete the stranger's copy of each key that the owner has, too."""
+    """Delete from the non-owner ``stranger`` each key of the slot that the owner also has."""
     theirs = yield from _keys(stranger, slot, _ALL_KEYS)
     used = yield from _keys(owner, slot, _ALL_KEYS)
     for key in sorted(set(theirs) & set(used)):

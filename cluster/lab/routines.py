@@ -1,8 +1,8 @@
-"""Random work of an operator, for ``campaign.py``: moves of slots, and maintenance.
+"""Random operator routines for ``campaign.py``: slot migrations and maintenance.
 
-Each public method that takes a time returns the steps of one routine that begins then. Moves are
-aimed at the slots in which the clients write. A routine does not know whether the earlier ones have
-succeeded, so the cluster may refuse some of its commands.
+Each public method that takes a time yields the scenario steps of one routine that begins then.
+Migrations target the slots that the clients write to. A routine does not know whether the earlier
+ones have succeeded, so the cluster may refuse some of its commands.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ def _command(time_us: int, node: str, text: str) -> Step:
 
 
 class Routines(ClusterFaults):
-    """Draws what the operator of one cluster does."""
+    """The generator of random operator actions for one cluster."""
 
     owners: dict[int, str]  # the slots of the clients, each with the primary that should have it
     spares: list[str]  # nodes that are not in the cluster yet
@@ -31,7 +31,7 @@ class Routines(ClusterFaults):
     _new_addresses = 0
 
     def _replica(self) -> str:
-        """A node that began as a replica."""
+        """Pick a random node that began as a replica."""
         return str(self.one_of(*self.one_of(*self.shards)[1:]))
 
     def _primaries(self) -> list[str]:
@@ -43,7 +43,7 @@ class Routines(ClusterFaults):
     # Slots
 
     def _move(self, time_us: int, slot: int, target: str, is_whole: bool) -> Step:
-        """Move a client's slot, perhaps with its neighbours."""
+        """Migrate a client's slot, sometimes with its neighbors: atomically if ``is_whole``."""
         self.owners[slot] = target
         last = slot + self.chance(8) * self.one_of(1, 3)
         if is_whole:
@@ -51,7 +51,7 @@ class Routines(ClusterFaults):
         return Step(time_us, ("reshard", f"{slot}-{last}", "to", target))
 
     def rebalance(self, time_us: int) -> Iterator[Step]:
-        """Several moves, at once or in turn: a swap, a ring, or any; whole, key by key, or both."""
+        """Migrate several slots, at once or in turn, atomically or key by key."""
         slots = self.rng.sample(sorted(self.owners), self.one_of(2, 3, 3))
         targets = [self.owners[slot] for slot in (slots[-1], *slots[:-1])]
         ways = self.one_of((True,), (True,), (True,), (False,), (True, False))
@@ -67,7 +67,7 @@ class Routines(ClusterFaults):
             yield from self.bump_epoch(self.soon(time_us, gap_ms, 300))
 
     def trade(self, time_us: int) -> Iterator[Step]:
-        """A script starts the whole moves of a swap or a ring in parallel."""
+        """Start atomic migrations in parallel that swap or rotate slots between primaries."""
         slots = self.rng.sample(sorted(self.owners), self.one_of(2, 2, 3))
         targets = [self.owners[slot] for slot in (slots[-1], *slots[:-1])]
         owners = dict(self.owners)
@@ -76,7 +76,7 @@ class Routines(ClusterFaults):
         self.owners = owners  # nodes that are asked in both directions at once may refuse
 
     def move_and_lose(self, time_us: int) -> Iterator[Step]:
-        """One end of a move goes down, or hands over to its replica, in the middle of it."""
+        """Start a migration, then take down or manually fail over its source or target."""
         slot = self.one_of(*self.owners)
         ends = self.owners[slot], self._other_primary(slot)
         yield self._move(time_us, slot, ends[1], self.chance(2))
@@ -88,12 +88,12 @@ class Routines(ClusterFaults):
             yield from self.lose(end, fault_us)
 
     def _interrupt(self, time_us: int, slot: int, *commands: int) -> Step:
-        """The tool is killed after one of these numbers of commands."""
+        """Reshard a slot, but stop the tool after a number of commands drawn from ``commands``."""
         words = "reshard", f"{slot}-{slot}", "to", self._other_primary(slot)
         return Step(time_us, (*words, "steps", str(self.one_of(*commands))))
 
     def give_up(self, time_us: int) -> Iterator[Step]:
-        """A move is canceled; or it is interrupted, and then aborted, fixed, or left open."""
+        """Cancel a migration; or interrupt one, and then abort it, fix it, or leave it open."""
         slot = self.one_of(*self.owners)
         if self.chance(4):
             source, target = self.owners[slot], self._other_primary(slot)
@@ -106,20 +106,20 @@ class Routines(ClusterFaults):
             yield Step(self.soon(time_us, 100, 1000), words)
 
     def lose_source(self, time_us: int) -> Iterator[Step]:
-        """A primary dies when keys of a slot have left it, and the slot has not."""
+        """Kill a primary after it has migrated keys of a slot that it still owns."""
         slot = self.one_of(*self.owners)
         yield self._interrupt(time_us, slot, 4)
         yield from self.hurt(self.owners[slot], "kill", time_us + 100 * US_PER_MS, 8000)
 
     def bump_epoch(self, time_us: int) -> Iterator[Step]:
-        """One or two primaries take a new config epoch."""
+        """Send CLUSTER BUMPEPOCH to one or two primaries."""
         for node in self.rng.sample(self._primaries(), self.one_of(1, 1, 2)):
             yield _command(time_us, node, "CLUSTER BUMPEPOCH")
 
     # Roles
 
     def switch(self, time_us: int) -> Iterator[Step]:
-        """A planned failover, or two at once. Writes may be in flight, or a fault may spoil it."""
+        """Start one or two manual failovers, sometimes with a slow network or a fault."""
         primary, *replicas = self.one_of(*self.shards)
         replica = self.one_of(*replicas)
         if self.chance(2) and time_us + US_PER_S < self.end_us:
@@ -137,7 +137,7 @@ class Routines(ClusterFaults):
             yield from self.cut_off(self.one_of(primary, replica), fault_us, (1000, 7000))
 
     def restart_in_turn(self, time_us: int) -> Iterator[Step]:
-        """SHUTDOWN for the nodes of a shard or for all, each started at once or all at the end."""
+        """Shut down one shard or all nodes in turn, restarting each at once or all at the end."""
         nodes = list(self.one_of(self.one_of(*self.shards), self.nodes))
         if self.chance(2):
             nodes.sort(key=lambda node: node not in self._primaries())
@@ -154,7 +154,7 @@ class Routines(ClusterFaults):
     # Members
 
     def grow(self, time_us: int) -> Iterator[Step]:
-        """A new node joins: as a replica, or as a primary that gets a client's slot."""
+        """Add a node: as a replica, or as a primary that gets a client's slot."""
         if not self.spares:
             yield from self.rejoin(time_us)
         elif self.chance(2):
@@ -165,19 +165,19 @@ class Routines(ClusterFaults):
             yield self._move(move_us, self.one_of(*self.owners), node, self.chance(2))
 
     def shrink(self, time_us: int) -> Iterator[Step]:
-        """A replica is removed, by a tool that may be killed half way."""
+        """Remove a replica, sometimes stopping the tool halfway."""
         steps = ("steps", str(self.rng.randrange(1, 4))) if self.chance(4) else ()
         yield Step(time_us, ("del-node", self._replica(), *steps))
 
     def drain(self, time_us: int) -> Iterator[Step]:
-        """A primary gives all its slots to another in one move, and is removed."""
+        """Migrate a primary's initial slots to another in one atomic migration, and remove it."""
         (first, last), shard = self.one_of(*zip(shares(len(self.shards)), self.shards, strict=True))
         self.owners[first] = target = self._other_primary(first)
         yield _command(time_us, target, f"CLUSTER MIGRATION IMPORT {first} {last}")
         yield Step(self.soon(time_us + 100 * US_PER_MS, 1000), ("del-node", shard[0]))
 
     def rejoin(self, time_us: int) -> Iterator[Step]:
-        """A replica is reset, and joins again, perhaps in another shard."""
+        """Reset a replica and add it again, possibly to another shard."""
         node = self._replica()
         yield _command(time_us, node, f"CLUSTER RESET {self.one_of('SOFT', 'HARD')}")
         yield Step(
@@ -185,7 +185,7 @@ class Routines(ClusterFaults):
         )
 
     def replace_disk(self, time_us: int) -> Iterator[Step]:
-        """A machine returns with an empty disk, and so with a new ID, and is made a replica."""
+        """Restart a host with an empty disk, and so with a new ID, and add it as a replica."""
         shard = self.one_of(*self.shards)
         node, sibling = self.rng.sample(shard, 2)
         start_us = self.until(time_us, self.timeout_ms, 4 * self.timeout_ms)
@@ -197,7 +197,7 @@ class Routines(ClusterFaults):
         yield Step(self.soon(start_us, 100, 2000), ("add-replica", node, "to", sibling))
 
     def relocate(self, time_us: int) -> Iterator[Step]:
-        """One or two machines get new addresses, while they run or with a restart."""
+        """Give one or two hosts new addresses, while they run or with a restart."""
         for node in self.rng.sample(self.nodes, self.one_of(1, 1, 2)):
             if self.chance(2):
                 yield from self.hurt(node, "kill", time_us, 200, 3000)

@@ -1,10 +1,10 @@
-"""What keeps a cluster safe, each by its name, and what the code is like without it.
+"""The cluster's safety mechanisms, each with a broken replacement that disables it.
 
     pyredis lab run FILE --without majority
     pyredis lab campaign --cluster --without majority
 
-The functions below take the place of those that protect. The checks (``checks.py``) notice every
-one of them sooner or later: that is the exercise.
+``--without`` patches in the functions below. The checks (``checks.py``) eventually catch every one
+of them, which shows what each mechanism is for.
 """
 
 from __future__ import annotations
@@ -41,18 +41,18 @@ _accept, _hear, _learn = claims.accept, claims.hear, claims.learn
 
 
 def without_votes(cluster: Cluster) -> str:
-    """The file does not tell the epoch of the last vote."""
+    """Return a ``nodes.conf`` that omits the epoch of the last vote."""
     return re.sub(r"lastVoteEpoch \d+", "lastVoteEpoch 0", _write(cluster))
 
 
 def without_epochs(cluster: Cluster) -> str:
-    """The file tells neither the current epoch nor any config epoch."""
+    """Return a ``nodes.conf`` in which the current epoch and all config epochs are 0."""
     text = re.sub(r"currentEpoch \d+", "currentEpoch 0", _write(cluster))
     return re.sub(r"(?m)^(\w{40}(?: \S+){5}) \d+", r"\1 0", text)
 
 
 def whoever_asks(cluster: Cluster, candidate: Node, request: Message) -> str | None:
-    """Everybody gets the vote who asks in the present epoch."""
+    """Check a vote request without the limits of one vote per epoch and per failed primary."""
     reason = _no_vote(cluster, candidate, request)
     if reason is not None and reason.startswith(("already voted", "can't vote about this master")):
         return None
@@ -60,95 +60,95 @@ def whoever_asks(cluster: Cluster, candidate: Node, request: Message) -> str | N
 
 
 def one_is_enough(voters: int) -> int:
-    """The first vote decides."""
+    """Return a majority of 1, so that the first vote wins an election."""
     return 1
 
 
 def by_one_opinion(cluster: Cluster, node: Node) -> int:
-    """Whoever suspects a node speaks for all."""
+    """Count all voters as reporting the node, so that one PFAIL becomes FAIL."""
     return len(cluster.voters())
 
 
 def always_a_majority(cluster: Cluster) -> bool:
-    """Those who are left go on, however few."""
+    """Report a majority always, so that a minority partition keeps serving clients."""
     return True
 
 
 def at_once(cluster: Cluster) -> int:
-    """Whoever sees a majority again serves clients in the same instant."""
+    """Return no rejoin delay, so that a primary serves as soon as it sees a majority."""
     return 0
 
 
 def as_if_awake(cluster: Cluster, since_ms: int) -> None:
-    """A process that was stopped believes that nothing has happened."""
+    """Ignore a process stall, so that a replaced primary keeps accepting writes."""
 
 
 def nobody_first(cluster: Cluster) -> int:
-    """It does not matter who has how much of the data."""
+    """Give every replica rank 0, whatever its replication offset."""
     return 0
 
 
 def however_old(cluster: Cluster) -> int:
-    """A replica asks for votes with data of any age."""
+    """Return no limit on data age, so that a stale replica can request votes."""
     return 0
 
 
 def even_if_never(cluster: Cluster) -> str | None:
-    """``cluster-replica-no-failover`` is not looked at."""
+    """Check whether a replica may stand for election, ignoring ``cluster-replica-no-failover``."""
     reason = _no_candidate(cluster)
     return None if reason == "cluster-replica-no-failover is set" else reason
 
 
 def side_by_side(cluster: Cluster, other: Node) -> None:
-    """Two primaries keep the same config epoch."""
+    """Ignore a config epoch collision, so that two primaries keep equal epochs."""
 
 
 def whoever_speaks_last(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) -> None:
-    """Every claim is believed, also one that is older than what we know."""
+    """Accept every slot claim, even one with an older config epoch than the owner's."""
     _accept(cluster, claimant, 1 << 62, claimed)
 
 
 def nobody_is_corrected(cluster: Cluster, sender: Node, config_epoch: int, claimed: int) -> bool:
-    """A node that was away is not told what has changed."""
+    """Send no UPDATE, so that a node with an outdated claim is not corrected."""
     return False
 
 
 def replicas_claim_too(cluster: Cluster, sender: Node, profile: Profile) -> bool:
-    """A replica's header counts as its primary's claim, released slots included."""
+    """Treat a replica's header as its primary's claim, including released slots."""
     if profile.primary_id:
         claims.learn(cluster, Update(profile.primary_id, profile.config_epoch, profile.slots))
     return _hear(cluster, sender, profile)
 
 
 def without_confirmation(cluster: Cluster, update: Update) -> None:
-    """Keys are deleted on a third node's report."""
+    """Apply an UPDATE and delete keys at once, without the new owner's own claim."""
     _learn(cluster, update)
     if update.node_id in cluster.nodes:
         claims.confirm(cluster, cluster.nodes[update.node_id])
 
 
 def always_hands_over(successor: ClusterSuccessor) -> bool:
-    """Every primary that shuts down is replaced by a replica, whatever that has on disk."""
+    """Enable failover on shutdown always, whatever the replica has on disk."""
     return True
 
 
 def for_no_time(duration_ms: int) -> PauseWrites:
-    """The primary goes on writing while its replica takes over."""
+    """Return a pause of 0 ms, so that the primary accepts writes during a manual failover."""
     return PauseWrites(0)
 
 
 def forget_them(cluster: Cluster, primary: Node) -> None:
-    """A new primary knows nothing of the slots that were on their way."""
+    """Inherit no open slots, so that a failover forgets a migration in progress."""
 
 
 def one_in_each_direction(migration: Migration, operation: str) -> bool:
-    """A node imports slots while it exports others."""
+    """Report busy per direction only, so that a node can import and export at once."""
     end = migration.arrival if operation == IMPORT else migration.departure
     return end.task is not None
 
 
 def never_frozen(cluster: Cluster) -> bool:
-    """A node takes a new config epoch in the middle of a slot handoff."""
+    """Never freeze the config epoch, so that it can change during a slot handoff."""
     return False
 
 

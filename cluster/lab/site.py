@@ -46,7 +46,7 @@ class View(NamedTuple):
 
 
 class Site(NamedTuple):
-    """Where a procedure runs."""
+    """The environment of an operator procedure: a simulated or real run, and its nodes' views."""
 
     run: Simulation | RealRun
     port: int  # of all nodes
@@ -54,23 +54,23 @@ class Site(NamedTuple):
     is_settled: Callable[[], bool]  # whether the liveness checks have passed since the last fault
 
     def members(self) -> dict[str, View]:
-        """The running nodes that know another node and are known by one."""
+        """Return the running nodes that know another node and are known by one."""
         views = self.views()
         known = {each for view in views.values() for each in view.known if each != view.id}
         return {name: v for name, v in views.items() if len(v.known) > 1 and v.id in known}
 
     def primaries(self) -> dict[str, View]:
-        """The members that are primaries."""
+        """Return the views of the running members that are primaries, by name."""
         return {name: view for name, view in self.members().items() if not view.is_replica}
 
     def view(self, name: str) -> View:
-        """The view of a node. Raises Stop if the node is down."""
+        """Return the view of a node. Raises Stop if the node is down."""
         if (view := self.views().get(name)) is None:
             raise Stop(f"{name} is down")
         return view
 
     def primary_of(self, name: str) -> str:
-        """The node if it is a primary, else its primary. Raises Stop if that is not running."""
+        """Return the name of the primary of a node's shard. Raises Stop if it is not running."""
         view = self.view(name)
         for primary, other in self.primaries().items():
             if other.id == (view.primary_id or view.id):
@@ -78,7 +78,7 @@ class Site(NamedTuple):
         raise Stop(f"the shard of {name} has no running primary")
 
     def address(self, name: str) -> str:
-        """Host and port of a node, as two arguments of a command."""
+        """Return a node's ``host port``, for use as two arguments of a command."""
         return f"{self.run.network.host(name).address} {self.port}"
 
 
@@ -90,5 +90,5 @@ def tell_all(names: Collection[str], command: str) -> Work:
 
 
 def arguments(command: str) -> list[str]:
-    """The words of a command of a ``Request``; ``""`` stands for an empty word."""
+    """Split a command of a ``Request`` into words; two double quotes stand for an empty word."""
     return [word if word != '""' else "" for word in command.split()]

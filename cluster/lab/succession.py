@@ -1,4 +1,4 @@
-"""How a cluster replaces primaries and moves slots, for the judge of lost writes.
+"""The cluster's failover and migration rules, by which the lab classifies lost writes.
 
 A replica *could take over* if it may fail over, and if it has reached all running voters without a
 lost packet since its primary was lost. Ranks only order the first requests for votes: if a voter
@@ -33,7 +33,7 @@ _ASSIGNING: Final = frozenset(("SETSLOT", "ADDSLOTS", "ADDSLOTSRANGE", "BUMPEPOC
 
 
 class ClusterSuccession(Succession):
-    """The rules of a cluster."""
+    """The rules that explain a cluster's promotions and migrations to the lost-write check."""
 
     is_automatic = True
     moves_keys = True
@@ -48,20 +48,20 @@ class ClusterSuccession(Succession):
         self._moving_at_end: set[tuple[str, str]] = set()  # node and client
 
     def serves(self, node: DataNode, client: Client) -> bool:
-        """Whether it owns the slot and would not reply ASK, or imports it and has the key."""
+        """Return whether a node serves the client's key: as owner without ASK, or as importer."""
         cluster, slot = self._nodes[node.name].cluster, slot_of(client.ledger)
         if _owns(self._nodes[node.name], slot):
             return slot not in cluster.migrating or _has_key(node, client)
         return slot in cluster.importing and _has_key(node, client)
 
     def shard(self, node: DataNode) -> str:
-        """The ID of the node's shard."""
+        """Return the ID of the node's shard."""
         return self._nodes[node.name].cluster.myself.shard_id
 
     # Elections
 
     def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
-        """How a node that has just been promoted was chosen."""
+        """Return how a newly promoted node was chosen: by a command, or among which replicas."""
         now_us = self.run.world.now_us
         reset = self.last_command(node.name, now_us, "CLUSTER", "RESET")
         if reset is not None:
@@ -88,13 +88,13 @@ class ClusterSuccession(Succession):
         return Election(self._candidates(node, old), suspect=suspect)
 
     def _order_at(self, node: DataNode, time_us: int) -> Command | None:
-        """The CLUSTER FAILOVER that a node executed at that time, if any."""
+        """Return the CLUSTER FAILOVER that a node executed at ``time_us``, if any."""
         wanted = node.name, time_us, ("CLUSTER", "FAILOVER")
         found = (each for each in self.commands if (*each[:2], each.words[:2]) == wanted)
         return next(found, None)
 
     def _shutdown_order(self, old: DataNode | None) -> Command | None:
-        """The SHUTDOWN of a primary, if the operator has asked for a handover at a shutdown."""
+        """Return the SHUTDOWN command of ``old``, if it was set to fail over on shutdown."""
         shutdown = None if old is None else self.last_command(old.name, old.booted_us, "SHUTDOWN")
         if old is None or shutdown is None:
             return None
@@ -134,7 +134,7 @@ class ClusterSuccession(Succession):
         }
 
     def obstacle(self, client: Client) -> str:
-        """Why no replica can win an election; "" if one reaches a majority of the voters."""
+        """Return why no replica can win an election; empty if one reaches a majority."""
         found = []
         for node in map(self._nodes.__getitem__, (each.name for each in self.replicas())):
             primary = node.cluster.myself.primary
@@ -149,14 +149,14 @@ class ClusterSuccession(Succession):
     # Slots that move
 
     def is_in_one_place(self, client: Client) -> bool:
-        """Whether the client's slot is not moving, and has never been separated from its keys."""
+        """Return whether the client's slot is stable, and was never separated from its keys."""
         ends = [each for each in self._primaries() if _is_involved(each, client)]
         return client.name not in self._separated and not _is_moving(ends, slot_of(client.ledger))
 
     def move_excuse(
         self, client: Client, deleter: DataNode | None, is_sent: bool = False
     ) -> Verdict | None:
-        """Why the client's slot may be separated from its keys at present; None if it may not."""
+        """Return why the client's slot may now be separated from its keys; None if it may not."""
         if deleter is not None and not _has_key(deleter, client):
             node, slot = self._nodes[deleter.name], slot_of(client.ledger)
             if _owns(node, slot) and not (_is_open(node, slot) and is_sent):
@@ -224,7 +224,7 @@ class ClusterSuccession(Succession):
             self.run.world.after(_PERIOD_US, self._end_excuse, client)
 
     def _end_excuse(self, client: Client) -> None:
-        """End the excuse once the slot has settled: it is closed, and only one shard has it."""
+        """Stop excusing a client's lost writes once its slot is closed and on one shard only."""
         ends = [each for each in self._primaries() if _is_involved(each, client)]
         if not ends or _is_moving(ends, slot_of(client.ledger)):
             self.run.world.after(_PERIOD_US, self._end_excuse, client)
@@ -233,7 +233,7 @@ class ClusterSuccession(Succession):
             self._sources.pop(client.name, None)
 
     def _primaries(self, old: DataNode | None = None) -> list[ClusterNode]:
-        """The primaries. One that is down counts until it is replaced, or if it is ``old``."""
+        """Return the primaries. One that is down counts until replaced, or if it is ``old``."""
         found = [
             each for each in self._nodes.values() if each.life and each.engine.role == "master"
         ]
@@ -252,14 +252,14 @@ def _owns(node: ClusterNode, slot: int) -> bool:
 
 
 def _is_open(node: ClusterNode, slot: int) -> bool:
-    """Whether the slot is moving from or to the node, key by key or as a whole."""
+    """Return whether the slot is migrating from or to the node, key by key or atomically."""
     cluster = node.cluster
     is_whole = cluster.server.slots_in_migration() >> slot & 1
     return bool(is_whole) or slot in cluster.migrating or slot in cluster.importing
 
 
 def _is_moving(ends: list[ClusterNode], slot: int) -> bool:
-    """Whether the slot is open on one of these primaries, or they are of several shards."""
+    """Return whether the slot is open on one of ``ends``, or they are in several shards."""
     shards = {each.cluster.myself.shard_id for each in ends}
     return len(shards) > 1 or any(_is_open(each, slot) for each in ends)
 

@@ -32,7 +32,7 @@ class Arrival:
     """The driver of one import at a time. It also implements ``importing.Facts``."""
 
     def __init__(self, service: Service, perform: Callable[[Action], None]) -> None:
-        """``perform`` is called with each action on the link to the source."""
+        """Create the driver. It passes each action on the link to the source to ``perform``."""
         self._service = service
         self._engine = service.engine
         self._cluster = service.cluster

@@ -57,7 +57,7 @@ class Copy:
     kind = "replicas"
 
     def __init__(self, engine: Engine, slots: int, send: Callable[[bytes], None]) -> None:
-        """``send`` receives the frames for the target. O(keys), but only to copy references."""
+        """Start a copy whose frames go to ``send``. O(keys), but only to copy references."""
         self._engine = engine
         self._moves = bytes(slots >> slot & 1 for slot in range(SLOTS))
         self._places = key_places(engine.table)

@@ -86,7 +86,11 @@ class Exporter:
         largest_epoch: Callable[[], int],
         may_take_back: Callable[[str, int], bool],
     ) -> None:
-        """``may_take_back(target_id, since_ms)`` tells whether the target has made no claim."""
+        """Create an idle state machine.
+
+        ``may_take_back(target_id, since_ms)`` returns whether the target has failed, or has
+        answered since that time without claiming the slots.
+        """
         self._settings = settings
         self._largest_epoch = largest_epoch
         self._may_take_back = may_take_back
