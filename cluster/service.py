@@ -43,7 +43,7 @@ from pyredis.commands.data.databases import flush
 from pyredis.config.config import TABLE
 from pyredis.engine.gates import Place
 from pyredis.engine.machine_part import MachinePart
-from pyredis.engine.moments import Last
+from pyredis.engine.moments import Due, Last
 from pyredis.node.context import DataContext
 from pyredis.node.node import DataNode
 from pyredis.pace import NEVER
@@ -59,6 +59,7 @@ if TYPE_CHECKING:
 PAUSE: Final = "cluster failover"
 STALL_PAUSE: Final = "cluster stall"
 LONG_MS: Final = 1 << 48
+PONG_WAIT_MS: Final = 1000  # a primary whose PONG takes longer may have lost its address
 SETTINGS: Final = tuple(
     row.name
     for row in TABLE
@@ -118,7 +119,7 @@ class Service(MachinePart):
         self.schedule()
         actions = self.machine.start(engine.steady_ms)
         if not self.cluster.myself.is_replica:
-            self.trimmer.recall(self.cluster.myself.slots)
+            self.trimmer.recall(self._wanted_slots())
         else:
             self._leave_trimming()
         configuration.check_data(self.cluster)
@@ -232,14 +233,21 @@ class Service(MachinePart):
         self.migration.cancel(None)
         self._leave_trimming()
         if not self.cluster.myself.is_replica:
-            self.trimmer.recall(self.cluster.myself.slots)
+            self.trimmer.recall(self._wanted_slots())
+
+    def _wanted_slots(self) -> int:
+        """Return the owned and the importing slots, whose keys may be the only copy.
+
+        A trim mark does not apply to them: a client can write a key that looks like one.
+        """
+        return self.cluster.myself.slots | of(self.cluster.importing)
 
     def _leave_trimming(self) -> None:
         self.trimmer.follow(self.cluster.myself.shard.slots)
 
     def _lead(self, action: Lead) -> None:
         self.node.replication.unfollow()
-        self.trimmer.recall(self.cluster.myself.slots)
+        self.trimmer.recall(self._wanted_slots())
 
     def _pause(self, action: PauseWrites) -> None:
         engine = self.engine
@@ -289,12 +297,20 @@ class Service(MachinePart):
             engine.close_unit()
 
     def _reroute(self, action: RoutesChanged) -> None:
-        """Update routing; redirect blocked clients and unsubscribe sharded channels that moved."""
-        engine = self.engine
-        cluster = self.cluster
-        self.trimmer.keep(cluster.myself.slots | of(cluster.importing))
+        """Apply a change of the slot owners or of the cluster state."""
+        self.trimmer.keep(self._wanted_slots())
         self.admission.update()
         self.notices.look()
+        if self.engine.ks.unit.depth:
+            # The transaction may undo the change: ``--cluster fix`` sends DELSLOTS and ADDSLOTS.
+            self.engine.due.set(Due.LINKS, self._redirect_waiters, True)
+        else:
+            self._redirect_waiters()
+
+    def _redirect_waiters(self) -> None:
+        """Unblock clients and end shard subscriptions whose slots are no longer served here."""
+        engine = self.engine
+        engine.due.set(Due.LINKS, self._redirect_waiters, False)
         for session in list(engine.waiters.for_key):
             error = self.admission.judge_waiting(session)
             if error is not None:
@@ -399,6 +415,18 @@ class ClusterNode(DataNode):
         self.successor = ClusterSuccessor(self, self.service)
         engine.ctx = ClusterContext(engine, self)
         self.replication.primary.may_full_sync = self._may_full_sync
+        self.replication.replica.may_full_sync = self._may_copy_primary
+
+    def _may_copy_primary(self) -> str | None:
+        """Return None if this replica may accept a full sync, else the reason to postpone it."""
+        primary = self.service.cluster.myself.primary
+        if primary is None or primary.owes_since_ms is None:
+            return None
+        if primary.is_connected and self.engine.steady_ms - primary.owes_since_ms < PONG_WAIT_MS:
+            return None
+        # Differs from Redis: a node of another shard may have the primary's address now, and its
+        # data would replace the last copy of ours. Only the bus shows the ID of that node.
+        return "the primary has not answered on the cluster bus"
 
     def _may_full_sync(self, has_history: bool) -> str | None:
         """Return None if a replica may start a full synchronization, otherwise the error text."""

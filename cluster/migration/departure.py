@@ -177,6 +177,11 @@ class Departure:
             elif isinstance(each, exporting.Promise):
                 assert self.task is not None
                 self._save_promise((self.task.dest_id, self.task.slots))
+                self._service.node.flush()
+                if error := self._service.save_error:
+                    # A restart would forget the promise, so the EOF that follows is dropped.
+                    self._do(self._machine.not_saved(self._engine.steady_ms, error))
+                    return
                 self._end_copy()
             elif isinstance(each, exporting.TakeBack):
                 cluster.now_ms = self._engine.steady_ms

@@ -187,6 +187,12 @@ class Exporter:
             self._end(now_ms, State.FAILED, "The other node has given up")
         return self._take()
 
+    def not_saved(self, now_ms: int, error: str) -> list[Outcome]:
+        """Fail the attempt: the ``Promise`` could not be saved, and its EOF was not sent."""
+        self._is_promised = False
+        self._end(now_ms, State.FAILED, f"nodes.conf cannot be written: {error}")
+        return self._take()
+
     def lost(self, now_ms: int) -> list[Outcome]:
         """Handle a lost connection: fail the attempt, or keep waiting if EOF was sent."""
         if self.task is not None and not self._is_promised:

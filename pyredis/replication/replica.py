@@ -62,6 +62,8 @@ from pyredis.replication.outcomes import (
 from pyredis.replication.transfer import LINE_MAX_BYTES, Transfer, TransferError
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from pyredis.ports.machine import Address
 
 _SECOND_MS: Final = 1000  # between attempts, acknowledgements and newlines
@@ -175,6 +177,7 @@ class Replica:
 
     def __init__(self, facts: Facts) -> None:
         self.facts = facts
+        self.may_full_sync: Callable[[], str | None] = lambda: None  # None, or why it may not
         self.state = State.NONE
         self.link_up = False  # the state is CONNECTED
         self.resting = False  # in CONNECT, but nothing is tried before the next ``follow``
@@ -573,6 +576,9 @@ class Replica:
             self._refuse("warning", "Master replied with wrong +FULLRESYNC syntax.")
 
     def _expect_snapshot(self, sync: FullSync) -> None:
+        if (reason := self.may_full_sync()) is not None:
+            self._refuse("warning", f"Full resync postponed: {reason}")
+            return
         self._out.append(sync)
         self._numbered = sync.offset >= 0
         self.transfer = Transfer()

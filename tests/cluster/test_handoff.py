@@ -85,3 +85,43 @@ end 7s
 """,
         cluster="cluster 3 x 1\n",
     )
+
+
+def test_a_promise_that_cannot_be_saved_is_not_made() -> None:
+    """A restart would forget it. The import succeeds when the disk has room again."""
+    run(
+        f"""\
+at 3s a1: SET b 1
+at 3s fill-disk a1
+at 3100ms {IMPORT}
+expect at 4s owner {SLOT} == a1
+at 4s a1: INCR b
+at 4100ms free-disk a1
+expect at 6s b1: GET b == 2
+end 6s
+""",
+        cluster="cluster 3 x 1\n",
+    )
+
+
+@pytest.mark.parametrize("option", ["FORCE", "TAKEOVER"])
+def test_a_forced_failover_that_crosses_the_claim_keeps_the_keys(option: str) -> None:
+    """Both b1 and a2 own the slot until the heal. The larger epoch of a2 wins, with its writes."""
+    run(
+        f"""\
+at 3s a1: SET b old
+at 4s delay b2 -> b1 500ms
+at 4s {IMPORT}
+at 4200ms partition {{b1,b2}}
+at 4300ms a2: CLUSTER FAILOVER {option}
+expect at 5s b1: GET b == old
+at 5s a2: SET {{b}}2 new
+at 5100ms heal
+expect at 9s agree
+expect at 9s a2: GET b == old
+expect at 9s a2: GET {{b}}2 == new
+expect at 9s b1: CLUSTER COUNTKEYSINSLOT {SLOT} == 0
+end 9s
+""",
+        cluster="cluster 3 x 2\nconfig *: cluster-node-timeout 3000\n",
+    )

@@ -272,3 +272,38 @@ def test_trimslots_of_a_client_spares_served_slots() -> None:
     assert client("TRIMSLOTS", "RANGES", 1, 0, 9999) == b"OK"
     client.tick()
     assert list(node.engine.ks.dbs[0].data) == [b"a"]
+
+
+@pytest.mark.parametrize("is_added_again", [True, False])
+def test_blocked_clients_see_only_the_result_of_a_transaction(is_added_again: bool) -> None:
+    """``redis-cli --cluster fix`` sends DELSLOTS and ADDSLOTS in one transaction."""
+    node, clock = serving()
+    waiter, admin = EngineClient(node, clock), EngineClient(node, clock)
+    waiter.send("BLPOP", "b", 0)
+    admin("MULTI")
+    admin("CLUSTER", "DELSLOTS", 0)
+    if is_added_again:
+        admin("CLUSTER", "ADDSLOTS", 0)
+    admin("EXEC")
+    assert bool(node.engine.waiters.for_key) is is_added_again
+
+
+def test_scripts_and_evictions_on_the_source_reach_the_target() -> None:
+    def script(ask: Ask, simulation: Simulation) -> Iterator[int]:
+        fill(ask, "a1", "b", 200, 10_000)
+        ask("b1", *IMPORT)
+        while task(simulation).state.value != "streaming-buffer":
+            yield 1
+        ask("a1", "EVAL", "redis.call('RENAME', '{b}1', '{b}kept') redis.call('INCR', 'b')", 0)
+        ask("a1", "CONFIG", "SET", "maxmemory-policy", "volatile-random", "maxmemory", 1)
+        yield 1
+        ask("a1", "CONFIG", "SET", "maxmemory", 0)
+        left = sorted(ask("a1", "KEYS", "*"))
+        assert b"b" in left
+        assert len(left) < 200
+        assert task(simulation).state.value != "completed"
+        yield 1500
+        assert (task(simulation).state.value, task(simulation).retries) == ("completed", 0)
+        assert sorted(ask("b1", "KEYS", "*")) == left
+
+    play(script, "at 2900ms delay b1 -> a1 50ms")

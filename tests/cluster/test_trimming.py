@@ -10,7 +10,7 @@ from cluster import keys, roles
 from cluster.claims import accept
 from cluster.migration.trimming import MARK, Trimmer
 from cluster.service import ClusterNode
-from cluster.slots import ALL, describe, of, parse, slot_of
+from cluster.slots import ALL, describe, of, parse, slot_of, tag_of
 from pyredis.ports.system import ManualClock
 from tests.cluster.test_service import know, make
 from tests.support import EngineClient
@@ -178,3 +178,17 @@ def test_a_replica_hides_the_marked_keys_of_a_snapshot() -> None:
     assert not node.service.trimmer.dropped
     assert len(node.engine.ks.dbs[0].data) > 500
     assert (client("KEYS", "*"), client("DBSIZE")) == (shown, len(shown))
+
+
+def test_a_forged_mark_deletes_no_imported_key() -> None:
+    node, _ = make()
+    cluster, db, slot = node.service.cluster, node.engine.ks.dbs[0], slot_of(b"b")
+    source = know(node, "a")
+    cluster.assign(1, cluster.myself)
+    cluster.assign(ALL & ~1, source)
+    cluster.importing[slot] = source
+    db.store(b"b", b"only copy", "set")
+    db.store(b"{%b}%b" % (tag_of(0), MARK), b"0-16383", "set")
+    node.service.start()
+    run(node)
+    assert list(db.data) == [b"b"]

@@ -1,0 +1,36 @@
+"""A node of another shard takes over the address of a failed primary."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyredis.sim.network import Network
+from tests.cluster.test_lab import run
+
+
+def test_a_replica_does_not_copy_the_new_holder_of_the_address_of_its_primary(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """After ten seconds the bus reconnects less often than replication, which reaches b1 first."""
+
+    def exchange_with_b1(network: Network, name: str) -> None:
+        one, other = network.host(name), network.host("b1")
+        one.address, other.address = other.address, one.address
+        network.hosts.update({one.address: one, other.address: other})
+
+    monkeypatch.setattr(Network, "readdress", exchange_with_b1)
+    run(
+        """\
+config *: appendonly yes
+config *: repl-diskless-sync-delay 0
+at 3s a1: SET b 1
+at 3s b1: SET c 1
+at 4s kill a1
+at 4s kill b1
+at 4100ms new-address a1
+at 14s start b1
+expect at 30s a2: GET b == 1
+end 30s
+""",
+        cluster="cluster 3 x 2\nconfig *: cluster-node-timeout 15000\n",
+    )
