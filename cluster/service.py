@@ -53,6 +53,7 @@ from pyredis.replication.outcomes import Log
 
 if TYPE_CHECKING:
     from cluster.actions import Action, Event
+    from cluster.nodes import Node
     from cluster.view import Cluster
     from pyredis.engine.engine import Engine
 
@@ -96,6 +97,7 @@ class Service(MachinePart):
         self.save_error = ""  # why the last attempt to write nodes.conf has failed
         self._is_complete = False  # on a replica: it has synchronized with its shard at some time
         self._shard_id = ""  # the shard that the dataset belongs to
+        self._primary: Node | None = None  # the node that this replica followed last
         self._followed_ms = -1  # when this node became a replica in that shard
         self._is_started = False
         engine = self.engine
@@ -115,7 +117,7 @@ class Service(MachinePart):
         self._is_started = True
         self.cluster.secret = engine.random_bytes(internal.SECRET_BYTES)
         self._is_complete = self.node.replication.has_history
-        self._shard_id = self.cluster.myself.shard_id
+        self._shard_id, self._primary = self.cluster.myself.shard_id, self.cluster.myself.primary
         self.schedule()
         actions = self.machine.start(engine.steady_ms)
         if not self.cluster.myself.is_replica:
@@ -217,11 +219,13 @@ class Service(MachinePart):
         address = action.host, action.port
         if replication.address == address and not replication.replica.resting:
             return
-        shard_id = self.cluster.myself.shard_id
-        if replication.address is None or shard_id != self._shard_id:
+        shard_id, primary = self.cluster.myself.shard_id, self.cluster.myself.primary
+        # The ID also changes when the same primary first reports it, as after a Redis 7.0 file.
+        is_other_shard = shard_id != self._shard_id and primary is not self._primary
+        if replication.address is None or is_other_shard:
             self._is_complete = False  # these are not our primary's data, or no longer
             self._followed_ms = self.engine.steady_ms
-        self._shard_id = shard_id
+        self._shard_id, self._primary = shard_id, primary
         self._leave_trimming()
         if action.host or replication.address is None:
             replication.follow(*address)

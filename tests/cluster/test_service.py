@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from cluster import changes, roles, slots, status
+from cluster import changes, members, roles, slots, status
 from cluster.commands import command_table
 from cluster.nodes import Node
 from cluster.service import LONG_MS, ClusterNode
@@ -85,6 +85,21 @@ def test_data_of_another_shard_count_for_nothing() -> None:
     roles.follow(service.cluster, second)
     service.finish()
     assert (service.offset(), service.silence_ms()) == (0, LONG_MS)
+
+
+def test_a_copy_stays_valid_when_the_shard_id_of_its_primary_is_learned_late() -> None:
+    node, clock = make()
+    service, primary = node.service, know(node, "a")
+    service.start()
+    roles.follow(service.cluster, primary)
+    service.finish()
+    clock.advance(5)
+    node.engine.begin_batch()
+    node.replication.replica.down_since_ms = service.engine.steady_ms
+    service.cluster.myself.shard_id = primary.shard_id = "f" * 40
+    members.move(service.cluster, primary, "127.0.0.2", 1, 0, 2)
+    service.finish()
+    assert service.silence_ms() == 0  # so the replica can still be elected
 
 
 def test_a_replica_is_hidden_from_clients_while_it_loads_a_later_snapshot() -> None:
