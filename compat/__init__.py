@@ -1,1 +1,1 @@
-"""The judge: this server beside a real redis-server. See README.md."""
+"""Differential testing of pyredis against a real redis-server. See README.md."""

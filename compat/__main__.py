@@ -1,12 +1,12 @@
-"""``python -m compat``: this server beside a real one. Prints counts; exit status 1 on a bug.
+"""``python -m compat``: compare pyredis with redis-server. The exit status is 1 on a bug.
 
-python -m compat --seconds 60 --seed 7     corpus, then sequences for a minute
-python -m compat --commands 2000000        until that many commands were compared
-python -m compat --wire                    our server as a process too, over connections
-python -m compat --reference PATH          beside another version of redis-server
-python -m compat --reference 7.4.7         beside that version, which micromamba installs
-python -m compat --only ZADD --only ZRANGE sequences of a few commands
-python -m compat.commands                  COMMAND, DOCS and CONFIG entry by entry
+python -m compat --seconds 60 --seed 7     the corpus, then generated sequences for a minute
+python -m compat --commands 2000000        until that many commands have been compared
+python -m compat --wire                    also run every sequence on a pyredis process
+python -m compat --reference PATH          compare with another redis-server binary
+python -m compat --reference 7.4.7         compare with that version, installed by micromamba
+python -m compat --only ZADD --only ZRANGE generate only these commands
+python -m compat.commands                  compare COMMAND, DOCS and CONFIG entry by entry
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ from pyredis.tools.console import exit_on_signals
 
 CORPUS = Path(__file__).parent / "corpus"
 _WIRE_EVERY = 4
-"""One in so many sequences also runs on a pyredis process."""
+"""Every nth sequence also runs on a pyredis process."""
 _NO_FEED_EVERY = 5
-"""One in so many sequences runs without replicas, like most servers."""
+"""Every nth sequence runs without replicas, like most servers."""
 _LATE_SHARE = 0.0005
-"""So many sequences may be disturbed by a machine that was busy for milliseconds; more fail."""
+"""The tolerated fraction of sequences with a non-reproducible (timing) difference."""
 _SHOWN = 10
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line; returns the exit status."""
+    """Run the command-line interface and return the exit status."""
     as_written = argparse.RawDescriptionHelpFormatter
     parser = argparse.ArgumentParser("python -m compat", None, __doc__, formatter_class=as_written)
     parser.add_argument("--seconds", type=float, default=None, help="how long to go on (60)")
@@ -60,7 +60,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 class Run:
-    """One run: the servers, the counts, the failures."""
+    """One run of the harness: its servers, statistics and failures."""
 
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
@@ -83,13 +83,13 @@ class Run:
         self.streams = True
 
     def close(self) -> None:
-        """End the servers."""
+        """Stop the server processes."""
         self.reference.close()
         if self.node is not None:
             self.node.close()
 
     def all(self) -> int:
-        """Corpus, then generated sequences; prints the result."""
+        """Run the corpus, then generated sequences. Print a report and return the exit status."""
         options = self.options
         if not options.no_corpus:
             for source, steps in corpus(CORPUS):
@@ -112,7 +112,7 @@ class Run:
         return 1 if self.failures or too_late else 0
 
     def done(self) -> bool:
-        """Whether the time is over, or all is seen, or too much is wrong."""
+        """Return whether the limit on time, commands or failures has been reached."""
         options = self.options
         if len(self.failures) >= options.failures:
             return True
@@ -152,7 +152,7 @@ class Run:
         print(text(shortest), flush=True)
 
     def attempt(self, steps: list[Step], small: bool) -> Difference | None:
-        """Run a sequence; the difference found, or None."""
+        """Run a sequence and return the first difference, or None."""
         try:
             self.judge.run(steps, small, self.streams)
         except Difference as difference:
@@ -164,7 +164,7 @@ class Run:
         return None
 
     def report(self) -> None:
-        """The counts."""
+        """Print the totals, and the counts of explained and unexplained differences."""
         judge = self.judge
         spent_s = time.monotonic() - self.started
         print(f"\n{judge.commands:,} commands compared in {self.sequences:,} sequences, and "
@@ -183,7 +183,7 @@ class Run:
 
 
 def undefined_name(difference: Difference) -> str:
-    """The request as text, not too long."""
+    """Return the request that caused a difference as printable text, cut to 100 bytes."""
     shown = b" ".join(difference.argv)[:100]
     return repr(shown)[2:-1]
 

@@ -1,11 +1,10 @@
-"""COMMAND, COMMAND DOCS, ACL CAT and CONFIG GET * of both servers, entry by entry.
+"""Compares COMMAND, COMMAND DOCS, ACL CAT and CONFIG GET * with redis-server, entry by entry.
 
     python -m compat.commands        prints what differs; exit status 1 if anything is unexplained
 
-Texts are our own, so of summaries and histories only the versions are compared, of
-complexities only the formulas. What 7.2 changed is in the tables of
-``tests/specs/test_specs.py`` with its reasons; the same tables explain here. Commands that the
-reference has and we have not yet are listed, and are no failure.
+The documentation texts of pyredis are its own, so only the versions in summaries and histories and
+the formulas in complexities are compared. Changes in Redis 7.2 are explained by the tables in
+``tests/specs/test_specs.py``. Commands that only the reference has are listed but are not failures.
 """
 
 from __future__ import annotations
@@ -40,13 +39,13 @@ NEW_SETTINGS: Final = {
     "cluster-slot-migration-write-pause-timeout": "8.4",
 }
 OWN_SETTINGS: Final = ("dir", "port")
-"""Settings with which each server was started."""
+"""Settings that differ because each server is started with its own value."""
 
 Entries = dict[str, dict[str, Any]]
 
 
 class Comparison:
-    """Counts and findings of one kind of entry."""
+    """The counts and findings of one comparison, such as that of CONFIG GET."""
 
     def __init__(self, title: str) -> None:
         self.title = title
@@ -56,7 +55,7 @@ class Comparison:
         self.wrong: list[str] = []
 
     def report(self) -> None:
-        """Print them."""
+        """Print the counts and findings."""
         print(f"{self.title}: {self.equal} equal")
         for reason, count in sorted(self.reasons.items()):
             print(f"  {count:>4} explained: {reason}")
@@ -67,7 +66,7 @@ class Comparison:
 
 
 def main() -> int:
-    """Compare and print; returns the exit status."""
+    """Run all comparisons, print the results and return the exit status."""
     servers: list[Follower] = []
     try:
         for start in (Follower.reference, Follower.node):
@@ -87,7 +86,7 @@ def main() -> int:
 
 
 def _entries(client: WireClient) -> Entries:
-    """Every command and subcommand, with what COMMAND INFO and COMMAND DOCS say together."""
+    """Return the COMMAND INFO and COMMAND DOCS data of every command and subcommand, by name."""
     found: Entries = {}
 
     def add(infos: Any, docs: dict[str, Any]) -> None:
@@ -103,7 +102,7 @@ def _entries(client: WireClient) -> Entries:
 
 
 def specs(reference: WireClient, ours: WireClient) -> Comparison:
-    """Arity, flags, key specs, categories, tips, subcommands, arguments, versions."""
+    """Compare arity, flags, key specs, categories, tips, subcommands, arguments and versions."""
     result = Comparison("COMMAND and COMMAND DOCS")
     theirs, own = _entries(reference), _entries(ours)
     result.missing = sorted(set(theirs) - set(own))
@@ -142,14 +141,14 @@ def specs(reference: WireClient, ours: WireClient) -> Comparison:
 
 
 def _facts(own: dict[str, Any], theirs: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """What is compared of an entry: ours, theirs."""
+    """Return the comparable fields of a command's entry as (ours, the reference's)."""
     renamed(own["docs"].get("arguments", ()), theirs["docs"].get("arguments", ()))
     got, expected = (info_of(each["info"]) | docs_of(each["docs"]) for each in (own, theirs))
     return got, expected
 
 
 def categories(reference: WireClient, ours: WireClient) -> Comparison:
-    """The categories of ACL CAT, and the commands in each."""
+    """Compare the ACL categories and the commands in each."""
     result = Comparison("ACL CAT")
     theirs = set(reference("ACL", "CAT"))
     mine = ours("ACL", "CAT")
@@ -181,7 +180,7 @@ def _names(client: WireClient) -> list[bytes]:
 
 
 def settings(reference: WireClient, ours: WireClient) -> Comparison:
-    """Names and default values of all directives."""
+    """Compare the names and default values of all configuration directives."""
     result = Comparison("CONFIG GET *")
     theirs, own = (dict(client("CONFIG", "GET", "*")[1]) for client in (reference, ours))
     result.missing = sorted(name.decode() for name in set(theirs) - set(own))

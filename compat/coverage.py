@@ -1,17 +1,17 @@
-"""``python -m compat.coverage``: writes COVERAGE.md, the state of every command of Redis.
+"""``python -m compat.coverage``: writes COVERAGE.md, the status of every Redis command.
 
     python -m compat.coverage            writes the file
     python -m compat.coverage --check    exit status 1 if the file is out of date
 
-The names are facts and are in ``redis-commands.txt``. Nothing of the states is typed:
+The command names come from ``redis-commands.txt``. Each status is computed:
 
-1. *not yet*: neither the table of a lone server nor that of a cluster node has it.
-2. *differs*: a row of ``differences.py`` names it, or it is one of the HELPs, which have a row in
-   common; or it lacks what a lone node has no use for, and says so (``LACKS``).
+1. *not yet*: neither the standalone nor the cluster command table has the command.
+2. *differs*: a row of ``differences.py`` names it (all HELP subcommands share one row), or
+   ``LACKS`` lists functionality that it lacks.
 3. *done*: everything else.
 
-The third column says what compares it with a real server: the harness, if its generator draws the
-command (or sends it itself, as it does for transactions); else our own tests alone.
+The third column says how the command is tested: by the harness, if the generator produces it (or
+the harness sends it itself, as for transactions), or otherwise only by this project's own tests.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ NAMES: Final = Path(__file__).parent / "redis-commands.txt"
 FILE: Final = Path(__file__).parent / "COVERAGE.md"
 
 TRANSACTION: Final = ("MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH")
-"""What the harness sends by itself, around the commands that it draws."""
+"""The commands that the harness itself sends around the generated ones."""
 
 LACKS: Final = {
     "CLUSTER MIGRATION": "between pyredis nodes only",
@@ -47,7 +47,7 @@ LACKS: Final = {
 
 @dataclass(frozen=True)
 class Command:
-    """One line of the matrix."""
+    """One row of the coverage table."""
 
     name: str
     since: str
@@ -56,12 +56,12 @@ class Command:
 
     @property
     def kind(self) -> str:
-        """``done``, ``differs`` or ``not yet``."""
+        """The status without its reason: ``done``, ``differs`` or ``not yet``."""
         return self.state.partition(":")[0]
 
 
 def names() -> list[tuple[str, str]]:
-    """All commands and the versions that brought them, in the order of versions and names."""
+    """Return (name, version that introduced it) for all commands, by version and name."""
     sections: dict[str, str] = {}
     version = ""
     for line in NAMES.read_text().splitlines():
@@ -77,7 +77,7 @@ def names() -> list[tuple[str, str]]:
 
 
 def matrix() -> list[Command]:
-    """The state of every command."""
+    """Return the status of every Redis command."""
     table = command_table()
     here = {entry.spec.name for each in (table, cluster_table()) for entry in each.all()}
     generator = Generator(table.all())
@@ -105,7 +105,7 @@ def _state(name: str) -> str:
 
 
 def page(commands: Sequence[Command]) -> str:
-    """The file: the counts by version, then every command."""
+    """Return the text of COVERAGE.md: the counts by version, then every command."""
     versions = list(dict.fromkeys(command.since for command in commands))
     kinds = ("done", "differs", "not yet")
     lines = [
@@ -137,7 +137,7 @@ def page(commands: Sequence[Command]) -> str:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command line; returns the exit status."""
+    """Run the command-line interface and return the exit status."""
     text = page(matrix())
     if "--check" in (sys.argv[1:] if arguments is None else arguments):
         return int(not FILE.exists() or FILE.read_text() != text)

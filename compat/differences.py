@@ -1,9 +1,9 @@
-"""The differences between the reference and this server, each with its reason.
+"""The known differences between the reference server and pyredis, each with its reason.
 
-The reference is Redis 7.0.15, unless another is asked for. We follow Redis 7.2 and later, so
-replies differ where Redis itself changed: such a row says up to which version it holds, and a
-later reference has to agree with us. Every row covers as little as possible. A difference that no
-row covers is a bug.
+The reference is Redis 7.0.15 by default. pyredis follows Redis 7.2 and later, so replies differ
+where Redis itself has changed. Such a row states the versions it applies to, and a later reference
+must agree with pyredis. Each row is as narrow as possible. A difference that no row covers is a
+bug.
 """
 
 from __future__ import annotations
@@ -24,10 +24,11 @@ Version = tuple[int, int]
 
 @dataclass(frozen=True)
 class Row:
-    """``covers`` is asked with a request, the reply of the reference, and ours.
+    """A known difference from the reference server.
 
-    ``ends``: the data differ from then on, so the rest of the sequence is not compared.
-    ``since``, ``before``: the versions that differ, from one up to another that agrees with us.
+    ``covers(request, reference reply, our reply)`` returns whether the row explains a difference.
+    ``ends`` means that the datasets diverge, so the rest of the sequence is not compared. The row
+    applies to reference versions from ``since`` up to, but not including, ``before``.
     """
 
     title: str
@@ -42,7 +43,7 @@ OLDEST: Final[Version] = (7, 0)
 
 
 def explain(argv: list[bytes], expected: Any, got: Any, version: Version = OLDEST) -> Row | None:
-    """The row that covers a difference to a reference of that version, None if there is none."""
+    """Return the row that explains a difference from a reference of this version, or None."""
     return next(
         (
             row
@@ -90,14 +91,14 @@ def _misled(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def _stores(argv: list[bytes]) -> int:
-    """How many words of a GEORADIUS look like an option that names a destination."""
+    """Return how many arguments of a GEORADIUS command look like STORE or STOREDIST."""
     if name(argv) not in (b"GEORADIUS", b"GEORADIUSBYMEMBER"):
         return 0
     return sum(arg.upper() in (b"STORE", b"STOREDIST") for arg in argv)
 
 
 def _lacks_flags(expected: Any, got: Any) -> bool:
-    """The same keys, and in the reference none of them has a flag."""
+    """Return whether both replies list the same keys, and the reference gives them no flags."""
     return (
         type(expected) is type(got) is list
         and not any(items(flags) for _, flags in expected)
@@ -113,7 +114,7 @@ def _is_key_refused(reply: Any) -> bool:
 def _unchecked_key(argv: list[bytes], expected: Any, got: Any) -> bool:
     if _stores(argv) > 1:
         return _is_key_refused(expected) != _is_key_refused(got)
-    if _stores(argv) and _is_key_refused(expected):  # in a request that makes no sense
+    if _stores(argv) and _is_key_refused(expected):  # in a malformed request
         return is_error(got) and got[1].startswith(b"ERR ") and not _is_key_refused(got)
     if name(argv) == b"ACL DRYRUN":
         return expected == ("+", b"OK") and [arg.upper() for arg in argv[3:-1]] == [b"PFMERGE"]
@@ -126,7 +127,7 @@ def _unchecked_key(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def _scores(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """Equal but for the text of doubles."""
+    """Return whether two replies are equal apart from the formatting of doubles."""
     word = name(argv)
     if word[:1] not in (b"Z", b"B", b"H") and word not in (b"OBJECT ENCODING", *_SCRIPTS):
         return False
@@ -136,7 +137,7 @@ def _scores(argv: list[bytes], expected: Any, got: Any) -> bool:
 _SCRIPTS: Final = (b"EVAL", b"EVALSHA", b"EVAL_RO", b"EVALSHA_RO", b"FCALL", b"FCALL_RO")
 
 
-_DIGITS: Final = 12  # of a coordinate behind the point
+_DIGITS: Final = 12  # decimal places of a coordinate that are compared
 
 
 def _read_doubles(reply: Any, digits: int | None = None) -> Any:
@@ -196,7 +197,7 @@ _LAG: Final = (b"lag",)
 
 
 def _without(reply: Any, names: Sequence[bytes]) -> Any:
-    """The reply without the fields of those names."""
+    """Return the reply without the named fields, at any depth."""
     elements = items(reply)
     if elements is None:
         return reply
@@ -224,7 +225,7 @@ def _gone_group(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def _users(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """The same but for what 7.2 words otherwise, or adds."""
+    """Return whether two ACL replies differ only in what Redis 7.2 reworded or added."""
     if name(argv) in (b"ACL GETUSER", b"ACL LIST") and not is_error(expected):
         return bool(_without_rules(expected) == _without_rules(got))
     if name(argv) == b"ACL DRYRUN" and type(expected) is type(got) is bytes:
@@ -244,7 +245,7 @@ _BAD_RULE: Final = b"ERR Error in ACL SETUSER modifier '("
 
 
 def _error_text(argv: list[bytes], reply: Any) -> bytes:
-    """The text of an error; a script may have caught it and return its text."""
+    """Return the message of an error reply, or of an error that a script returned as a string."""
     if is_error(reply):
         text: bytes = reply[1]
         return text
@@ -276,13 +277,13 @@ def _other_streams(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def _refused(text: bytes) -> bytes | None:
-    """What a user was refused: a command, by its name, or some key, or some channel."""
+    """Return what an ACL error denies: b"command", b"key" or b"channel"; None if none of them."""
     found = re.search(rb"run (?:the '.*'|this) (command)|(channel)|(key)", text)
     return found and next(filter(None, found.groups()))
 
 
 def _without_rules(reply: Any) -> Any:
-    """A user as ACL GETUSER or LIST shows it, without sanitize-payload and rules for commands."""
+    """Return an ACL GETUSER or ACL LIST reply without sanitize-payload and command rules."""
     elements = items(reply)
     if elements is None:
         if type(reply) is not bytes or not reply.startswith(b"user "):
@@ -301,16 +302,17 @@ def _without_rules(reply: Any) -> Any:
 def sent(
     argv: list[bytes], data: dict[bytes, Any], queued: bool, version: Version = OLDEST
 ) -> bool:
-    """False for the few requests that would set us and a reference of that version apart.
+    """Return False for the few requests that would make a reference of this version diverge.
 
-    7.2 added WITHSCORE to ZRANK and ZREVRANK, which 7.0 refuses for their arity: that spoils a
-    transaction, and no rights are looked at. Since 7.2 XREADGROUP, XCLAIM and XAUTOCLAIM make their
-    consumer even if they find nothing for it, and XSETID minds what was deleted.
+    For example, 7.2 added WITHSCORE to ZRANK and ZREVRANK. 7.0 rejects it as an arity error, which
+    aborts a transaction and precedes the ACL check. Also since 7.2, XREADGROUP, XCLAIM and
+    XAUTOCLAIM create their consumer even if they find nothing for it, and XSETID takes deleted IDs
+    into account.
     """
     if version >= (7, 4) and (
         (argv[:1] and argv[0].upper() == b"AUTH") or b"AUTH" in map(bytes.upper, argv)
     ):
-        return False  # 7.4.7 and 8.0.2 may keep the refusal back for good
+        return False  # 7.4.7 and 8.0.2 may never send the error for a failed AUTH
     if version >= (8, 2) and (_trims_nothing(argv) or _reads_ahead(argv, {} if queued else data)):
         return False
     if version >= (7, 2):
@@ -337,9 +339,9 @@ def sent(
 
 
 def serves(argv: list[bytes], waiting: Container[bytes]) -> bool:
-    """Whether a request may put a value in the place of one of another type for who waits for it.
+    """Return whether a request may overwrite a key, with another type, that a client blocks on.
 
-    No released version of Redis serves him then.
+    No released version of Redis serves the blocked client in that case.
     """
     return not _STORING.isdisjoint(map(bytes.upper, argv)) and any(arg in waiting for arg in argv)
 
@@ -351,12 +353,12 @@ _STORING: Final = frozenset(
 
 
 def _trims_nothing(argv: list[bytes]) -> bool:
-    """With ``~`` and DELREF or ACKED 8.2.3 keeps even whole nodes, which we remove."""
+    """Detect ``~`` with DELREF or ACKED, where 8.2.3 keeps whole nodes that pyredis removes."""
     return b"~" in argv and not {b"DELREF", b"ACKED"}.isdisjoint(map(bytes.upper, argv))
 
 
 def _reads_ahead(argv: list[bytes], data: dict[bytes, Any]) -> bool:
-    """A group that is to have read more entries than were ever added: 8.2 lowers the number."""
+    """Detect an ENTRIESREAD above the stream's entries-added count, which Redis 8.2 clamps."""
     return any(
         word.upper() == b"ENTRIESREAD"
         and count.isdigit()
@@ -366,14 +368,17 @@ def _reads_ahead(argv: list[bytes], data: dict[bytes, Any]) -> bool:
 
 
 def _refills_lists(argv: list[bytes], data: dict[bytes, Any]) -> bool:
-    """A new limit while there is a quicklist: in Redis its old nodes keep it one, we have none."""
+    """Detect a change of list-max-listpack-size while a quicklist exists.
+
+    In Redis the list's existing nodes keep it a quicklist; pyredis has no such nodes.
+    """
     return b"list-max-listpack-size" in map(bytes.lower, argv) and any(
         isinstance(value, List) and isinstance(value.items, deque) for value in data.values()
     )
 
 
 def _from_the_end(argv: list[bytes]) -> bool:
-    """A negative offset: later versions count from the end of a skip list, and only there."""
+    """Detect a negative LIMIT offset, which later versions count from the end of a skiplist."""
     words = [arg.upper() for arg in argv]
     return (
         argv[:1] != []
@@ -385,7 +390,7 @@ def _from_the_end(argv: list[bytes]) -> bool:
 
 
 def _refused_later(argv: list[bytes]) -> bool:
-    """What later versions refuse, whatever the data: 7.0 lets it be, or looks at the key first."""
+    """Detect invalid requests that later versions always reject, but 7.0 may accept."""
     word = argv[0].upper() if argv else b""
     if word in (b"SCAN", b"SSCAN", b"HSCAN", b"ZSCAN"):
         return not all(map(bytes.isdigit, argv[1 + (word != b"SCAN") :][:1]))
@@ -405,7 +410,7 @@ _INTEGER: Final = re.compile(rb"-?(0|[1-9]\d{0,17})")
 
 
 def _has_consumer(data: dict[bytes, Any], key: bytes, group: bytes, consumer: bytes) -> bool:
-    """False if there is such a group, but no such consumer in it yet."""
+    """Return False if the group exists but does not have this consumer yet."""
     found = getattr(data.get(key), "groups", {}).get(group)
     return found is None or consumer in found.consumers
 
@@ -432,7 +437,7 @@ SERVED_CHANGES: Final = Row(
     lambda argv, expected, got: False,
     before=(7, 2),
 )
-"""The judge leaves out these counters, and keymiss events, in a sequence with a wait."""
+"""The judge leaves out these counters, and keymiss events, if a client blocked in the sequence."""
 
 POPS_PROPAGATED: Final = Row(
     "propagation of SPOP and RESTORE",
@@ -447,7 +452,7 @@ PLACES_PROPAGATED: Final = Row(
     lambda argv, expected, got: False,
     before=(7, 4),
 )
-"""Both are matters of the stream for replicas, see ``propagation.py``."""
+"""These two rows concern the replication stream; see ``propagation.py``."""
 
 ROWS: Final = (
     MESSAGES_LAST,

@@ -1,8 +1,8 @@
-"""Replies that may differ have to be true.
+"""Validates nondeterministic replies against the leader's data.
 
-Of a random member only the shape can be compared with the reference, and the same holds for parts
-of scans and for some other replies (``undefined.py``, ``differences.py``). So the leader's data are
-asked: ``claim`` looks at them before a request runs, and returns a function that judges the reply.
+Only the shape of a random member or a partial scan can be compared with the reference, and likewise
+for some other replies (``undefined.py``, ``differences.py``). To check their content, ``claim``
+inspects the leader's data before a request runs and returns a predicate for the reply.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ if TYPE_CHECKING:
 
 Check = Callable[[Any], bool]
 Facts = Mapping[bytes, Any]
-"""The members of a collection, each with what belongs to it: a value, a score, or None."""
+"""The members of a collection, each mapped to its value, its score or None."""
 
 
 def claim(argv: list[bytes], db: Database, config: Config, settled: bool = True) -> Check | None:
-    """What a reply to the request must fulfil, None if comparing it is enough.
+    """Return a predicate that the request's reply must satisfy, or None if comparing is enough.
 
-    Unless ``settled``, settings may have changed since the data were written.
+    ``settled`` is False if the configuration may have changed since the data was written.
     """
     make = _CLAIMS.get(name(argv)) if argv else None
     if make is None or (make is _encoded and not settled):
@@ -42,7 +42,7 @@ def claim(argv: list[bytes], db: Database, config: Config, settled: bool = True)
 
 
 def _value(db: Database, key: bytes) -> Any:
-    """The value of a key, None if there is none or its time is over. Nothing is deleted."""
+    """Return the value of a key, or None if it is missing or expired, without deleting it."""
     return None if db.is_expired(key) else db.data.get(key)
 
 
@@ -57,7 +57,7 @@ def _facts(value: Any) -> Facts:
 
 
 def _true(pair: tuple[Any, Any], facts: Facts) -> bool:
-    """Whether a member is there, and has this value or score."""
+    """Return whether a (member, value or score) pair exists in the collection."""
     member, given = pair
     if member not in facts:
         return False
@@ -67,14 +67,14 @@ def _true(pair: tuple[Any, Any], facts: Facts) -> bool:
 
 
 def _pairs(elements: list[Any]) -> list[tuple[Any, Any]]:
-    """Members with what belongs to them: in pairs, or one behind the other."""
+    """Return (member, value or score) pairs from a reply that is either nested or flat."""
     if elements and type(elements[0]) is list:
         return [(one, other) for one, other in elements]
     return list(zip_longest(elements[::2], elements[1::2]))
 
 
 def _drawn(argv: list[bytes], db: Database, config: Config) -> Check | None:
-    """SRANDMEMBER and its like: members that are there, and as many as were asked for."""
+    """Check SRANDMEMBER and similar commands: the members exist and their number is correct."""
     facts = _facts(_value(db, argv[1])) if len(argv) > 1 else {}
 
     def check(reply: Any) -> bool:
@@ -92,7 +92,7 @@ def _drawn(argv: list[bytes], db: Database, config: Config) -> Check | None:
 
 
 def _popped(argv: list[bytes], db: Database, config: Config) -> Check | None:
-    """SPOP: as above, and they are there no more."""
+    """Check SPOP: the members existed, their number is correct, and they have been removed."""
     drawn = _drawn(argv, db, config)
 
     def check(reply: Any) -> bool:
@@ -109,7 +109,7 @@ def _random_key(argv: list[bytes], db: Database, config: Config) -> Check | None
 
 
 def _scanned(argv: list[bytes], db: Database, config: Config) -> Check | None:
-    """A part of a scan: members that are there, with what belongs to them, and that match."""
+    """Check a scan page: the elements exist, have the right values and match the pattern."""
     whole = name(argv) == b"SCAN"
     if len(argv) < 3 - whole:
         return None
@@ -135,7 +135,7 @@ _NO_NUMBER: Final = re.compile(rb"[^0-9+\-.eExXa-fA-FinINtTyYpP\s\0]")
 
 
 def _sorted(argv: list[bytes], db: Database, config: Config) -> Check | None:
-    """SORT: texts that cannot be numbers are no weights, and no new elements appear."""
+    """Check SORT: non-numeric elements fail without ALPHA, and all returned elements exist."""
     words = [arg.upper() for arg in argv]
     if len(argv) < 2 or b"BY" in words or b"STORE" in words:
         return None
@@ -149,7 +149,7 @@ def _sorted(argv: list[bytes], db: Database, config: Config) -> Check | None:
 
 
 def _encoded(argv: list[bytes], db: Database, config: Config) -> Check | None:
-    """OBJECT ENCODING: what is packed is small."""
+    """Check OBJECT ENCODING: a value reported as a listpack is within the listpack limits."""
     value = _value(db, argv[2]) if len(argv) > 2 else None
     facts = _facts(value)
     sizes = [len(each) for each in facts]

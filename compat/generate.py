@@ -1,20 +1,20 @@
-"""Random sequences of requests, made from the command specs.
+"""Generates random sequences of requests from the command specs.
 
-The synopsis of a command gives the tree of its arguments (``pyredis.specs.synopsis``). ``_maker``
-turns the tree into a function that appends one choice of arguments to a request: some options, a
-number of repetitions, and values from the small pools in ``values.py``. Commands for which that is
-not enough are in ``recipes.py``.
+A command's synopsis defines the tree of its arguments (``pyredis.specs.synopsis``). ``_maker``
+turns the tree into a function that appends random arguments to a request: some options, a number of
+repetitions, and values from the small pools in ``values.py``. Commands that need more than this are
+in ``recipes.py``.
 
-**Mistakes** are included: keys of another type, invalid arguments, missing, repeated or additional
-arguments, options in another order, unknown commands.
+Invalid requests are included: keys of the wrong type; invalid, missing, repeated or extra
+arguments; reordered options; unknown commands.
 
-**Focus.** A sequence uses a few groups of commands. With all groups, sixty commands would find
-nearly every key missing. Commands that create data are chosen more often.
+Each sequence uses only a few command groups, its *focus*. With all groups, sixty commands would
+find nearly every key missing. Commands that create data are chosen more often.
 
-**Time.** Relative times come from a large range, so that no two are nearly equal: two servers could
-order them differently. Keys expire in steps of their own: a TTL of 2 ms, then DEBUG SLEEP for 4 ms.
+Relative times come from a large range, so that no two are nearly equal, which two servers could
+order differently. Keys expire in dedicated steps: a TTL of 2 ms, then DEBUG SLEEP for 4 ms.
 
-All random numbers come from one ``random.Random``, so the seed decides the whole sequence.
+All random numbers come from one ``random.Random``, so the seed determines the whole sequence.
 """
 
 from __future__ import annotations
@@ -80,9 +80,9 @@ _TRANSACTION: Final = ("MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH")
 
 
 class Generator:
-    """Makes sequences of the commands of a table.
+    """Generates random sequences of the commands in a command table.
 
-    Commands and arguments that are newer than ``version``, the reference, are left out.
+    Commands and arguments newer than ``version``, that of the reference server, are omitted.
     """
 
     def __init__(
@@ -94,9 +94,9 @@ class Generator:
     ) -> None:
         banned = _BANNED.split()
         self.weights = dict.fromkeys(_CREATORS.split(), 6.0) | _SELDOM
-        self.near: list[bytes] = []  # keys of the focus, what generic commands are about
+        self.near: list[bytes] = []  # keys of the focus groups, also used by generic commands
         self.has_users = False
-        self.inner: list[Template] = []  # what scripts call, and what is asked about
+        self.inner: list[Template] = []  # commands for scripts, ACL DRYRUN and COMMAND GETKEYS
         self.templates: dict[str, list[tuple[str, Template | Recipe]]] = {}
         self.blocking: list[Template] = []
         for entry in entries:
@@ -124,7 +124,7 @@ class Generator:
         self.tables: dict[tuple[str, ...], tuple[list[Template | Recipe], list[float]]] = {}
 
     def _request(self, rng: Random) -> Argv:
-        """A request of an ordinary command, for a recipe."""
+        """Return a random request of an ordinary command, for use inside a recipe."""
         return rng.choice(self.inner).draw(rng) if self.inner else [b"PING"]
 
     def _near(self, rng: Random) -> Argv:
@@ -141,7 +141,7 @@ class Generator:
         ]
 
     def _table(self, focus: tuple[str, ...]) -> tuple[list[Template | Recipe], list[float]]:
-        """The commands to draw from, and the running sums of their weights."""
+        """Return the templates for a focus and their cumulative weights."""
         table = self.tables.get(focus)
         if table is None:
             templates: list[Template | Recipe] = []
@@ -158,11 +158,11 @@ class Generator:
         return table
 
     def sequence(self, rng: Random) -> list[Step]:
-        """One sequence."""
+        """Return one random sequence."""
         focus = tuple(
             sorted(rng.sample(self.groups, min(len(self.groups), rng.choice((1, 1, 2, 3)))))
         )
-        self.has_users = "acl" in focus  # some may not be able to let time pass
+        self.has_users = "acl" in focus  # some users may not run DEBUG SLEEP
         if self.plain and not set(focus) & set(self.plain):
             focus = tuple(sorted((*focus, rng.choice(self.plain))))
         templates, sums = self._table(focus)
@@ -251,12 +251,15 @@ class Generator:
 
 
 def _newer(since: str, version: Version) -> bool:
-    """Whether that version does not know it yet."""
+    """Return whether a feature introduced in ``since`` is newer than ``version``."""
     return bool(since) and tuple(map(int, since.split(".")[:2])) > version
 
 
 def _with_one_key(argv: Argv) -> Argv:
-    """7.2 serves a client that waits for several keys from the first, 7.0 from the newest."""
+    """Reduce a blocking command to one key, because versions differ on which key is served.
+
+    7.2 serves the first of the keys, 7.0 the newest.
+    """
     word = argv[0].upper()
     if word in (b"BLPOP", b"BRPOP", b"BZPOPMIN", b"BZPOPMAX"):
         return [argv[0], *argv[1:2], *argv[-1:]] if len(argv) > 2 else argv
@@ -269,12 +272,12 @@ def _with_one_key(argv: Argv) -> Argv:
 
 
 def _homes(group: str) -> Sequence[str]:
-    """The types whose keys the commands of a group are about."""
+    """Return the data types that the commands of a group operate on."""
     return SOURCES.get(group, [group])
 
 
 def _expire_soon(rng: Random, key: bytes) -> Argv:
-    """A command that leaves a key two more milliseconds."""
+    """Return a random command that gives the key a TTL of 2 ms."""
     return rng.choice(
         (
             [b"PEXPIRE", key, _SOON_MS],
@@ -286,7 +289,7 @@ def _expire_soon(rng: Random, key: bytes) -> Argv:
 
 
 class Template:
-    """Makes requests of one command."""
+    """A generator of random requests for one command, derived from its synopsis."""
 
     def __init__(self, entry: Entry, focus_keys: list[bytes], version: Version) -> None:
         spec = entry.spec
@@ -306,7 +309,7 @@ class Template:
         self.is_range = self.name in ("ZRANGE", "ZRANGESTORE")
 
     def draw(self, rng: Random) -> Argv:
-        """One request."""
+        """Return one random request, which is sometimes deliberately invalid."""
         argv = list(self.words if rng.random() < 0.9 else self.small)
         draw = rng.random()
         if draw < 0.85 or len(self.makers) < 2:
@@ -333,7 +336,7 @@ class Template:
         return argv
 
     def _spoil(self, rng: Random, argv: Argv, draw: float) -> None:
-        """Put a mistake into the arguments."""
+        """Corrupt the request by replacing, removing or inserting arguments."""
         first = len(self.words)
         if draw < 0.03 and len(argv) > first:
             argv[rng.randrange(first, len(argv))] = rng.choice(JUNK)
@@ -345,7 +348,7 @@ class Template:
             argv.insert(rng.randint(first, len(argv)), rng.choice(JUNK))
 
     def _fit_bounds(self, rng: Random, argv: Argv) -> None:
-        """Bounds of ZRANGE are of the kind that its options say, mostly."""
+        """Usually replace the bounds of ZRANGE with ones that match its BYSCORE or BYLEX option."""
         at = 2 if self.name == "ZRANGE" else 3
         pool = LEX_BOUNDS if b"BYLEX" in argv else SCORE_BOUNDS if b"BYSCORE" in argv else SMALL
         if rng.random() < 0.95:
@@ -357,7 +360,7 @@ class Template:
         once = self._once(argument)
         token = argument.token.encode() if argument.token else b""
         if argument.name == "numkeys":
-            return _nothing  # the keys write their number
+            return _nothing  # `_counted` appends the count together with the keys
         if argument.type == "key" and argument.multiple and self.name in _COUNTED:
             return self._counted(once)
         if argument.multiple:
@@ -460,7 +463,7 @@ _COUNTED: Final = (
 
 
 def _streams(key: Maker, ids: Sequence[bytes]) -> Maker:
-    """As many ids as keys."""
+    """Return a maker for the STREAMS block: some keys followed by as many IDs."""
 
     def make(rng: Random, argv: Argv) -> None:
         count = rng.choice((1, 1, 1, 2))
@@ -472,11 +475,11 @@ def _streams(key: Maker, ids: Sequence[bytes]) -> Maker:
 
 
 def _nothing(rng: Random, argv: Argv) -> None:
-    """Write nothing."""
+    """Append no arguments."""
 
 
 def _token(token: bytes) -> Maker:
-    if token == b"*":  # an id made of the time: two servers would differ
+    if token == b"*":  # a time-based ID would differ between servers
         return _one_of(RISING)
     small = token.lower()
 
@@ -518,7 +521,7 @@ def _sometimes(value: Maker, chance: float) -> Maker:
 
 
 def _repeated(value: Maker, token_first: bytes, token_each: bytes) -> Maker:
-    """``TOKEN v v v`` or, with an empty ``token_first``, ``TOKEN v TOKEN v``."""
+    """Return a maker for ``TOKEN v v v``, or ``TOKEN v TOKEN v`` if ``token_first`` is empty."""
 
     def make(rng: Random, argv: Argv) -> None:
         if token_first:
@@ -546,7 +549,7 @@ def _one_of_two(first: Sequence[bytes], second: Sequence[bytes]) -> Maker:
 
 
 def _time(argument: Argument) -> Maker:
-    """A time far away, or past, or none."""
+    """Return a maker for a time argument that is far in the future, in the past, or invalid."""
     in_ms = "milli" in argument.name
     absolute = argument.type == "unix-time"
     odd = (

@@ -70,7 +70,9 @@ NORMAL: Final = {
 
 @dataclass
 class Difference(Exception):
-    """Two servers disagree."""
+    """Raised when two servers disagree. ``expected`` is the follower's result, ``got`` the
+    leader's.
+    """
 
     follower: str
     client: int
@@ -81,23 +83,23 @@ class Difference(Exception):
 
     @property
     def signature(self) -> str:
-        """What failures of the same cause probably share."""
+        """A key that groups failures with a probable common cause: check name and command."""
         word = undefined.name(self.argv).decode("latin-1")
         return f"{self.where} {word}"
 
 
 class _Over(Exception):
-    """From here on an explained difference makes others."""
+    """Raised to end a sequence after an explained difference that would cause further ones."""
 
 
 class Judge:
-    """Compares one leader with one or two followers."""
+    """Runs sequences on the in-process engine (leader) and compares server processes with it."""
 
     def __init__(self, seed: int, followers: list[Follower]) -> None:
         self.leader = Leader(seed)
         self.followers = followers
-        self.waiting: list[Argv] = [[] for _ in range(CLIENTS_MAX)]  # what made a client wait
-        self.waited = False  # some client of this sequence had to wait
+        self.waiting: list[Argv] = [[] for _ in range(CLIENTS_MAX)]  # the blocking command
+        self.waited = False  # a client blocked during this sequence
         self.queues: list[list[Argv]] = [[] for _ in range(CLIENTS_MAX)]
         self.explained: Counter[str] = Counter()
         self.commands = 0
@@ -106,7 +108,7 @@ class Judge:
         self.streams = True
 
     def reconnect(self) -> None:
-        """Fresh connections everywhere, after a difference left them in some state."""
+        """Reopen all connections, whose state is unknown after a difference."""
         self.leader.connect()
         for follower in self.followers:
             follower.connect()
@@ -120,10 +122,11 @@ class Judge:
             follower.stream.until(_AFRESH)
 
     def run(self, steps: list[Step], small: bool, streams: bool = True) -> None:
-        """Run one sequence from empty databases. Raises Difference, or Silence at the worst.
+        """Run one sequence, starting from empty databases.
 
-        ``streams``: compare the propagated commands, too. Otherwise the leader has no feed, like
-        most servers.
+        ``small`` selects low encoding limits. With ``streams`` the propagated commands are compared
+        too; otherwise the leader has no replication feed, like most servers. Raises Difference, or
+        Silence if a follower does not reply.
         """
         self._clean(any(lasts(argv) for step in steps for argv in step.commands))
         self.leader.feed(streams)
@@ -140,7 +143,7 @@ class Judge:
             self.reconnect()
 
     def _clean(self, unclean_after: bool) -> None:
-        """Undo what earlier sequences left that FLUSHALL will not."""
+        """Reset the state that FLUSHALL does not: scripts, functions, users and settings."""
         if self.leader.unclean:
             for argv in CLEANING:
                 reply = self.leader.ask(argv)
@@ -163,7 +166,7 @@ class Judge:
         self.leader.unclean = unclean_after
 
     def _prepare(self, limits: dict[str, str]) -> list[list[int]]:
-        """Set limits, empty the databases; returns the statistics from which to count."""
+        """Set the limits and empty the databases. Return each server's initial statistics."""
         for queue in self.queues:
             queue.clear()
         self.waited = False
@@ -204,7 +207,7 @@ class Judge:
             self._part(client, part)
 
     def _part(self, client: int, commands: list[Argv]) -> None:
-        """Run commands of one client everywhere and compare the replies."""
+        """Run one client's commands on all servers and compare the replies."""
         leader = self.leader
         now_ms = leader.clock.time_ms
         leader.follow_time()
@@ -239,7 +242,7 @@ class Judge:
         self._follow_queue(client, commands, chunks)
 
     def _check_truth(self, client: int) -> None:
-        """Raise Difference if the leader has replied with something that is not in its data."""
+        """Raise Difference if a reply of the leader contradicted its own data."""
         untrue, self.leader.untrue = self.leader.untrue, []
         for argv, reply in untrue:
             raise Difference("the leader's data", client, argv, "(not so)", reply, "truth")
@@ -253,12 +256,12 @@ class Judge:
         chunks: list[bytes],
         answer: bytes,
     ) -> None:
-        """Read as much as the leader said and compare. Raises Difference."""
+        """Read as many replies as the leader sent and compare them. Raises Difference."""
         try:
             if wire.match(answer):
                 return
         except Silence:
-            pass  # the slow way finds out which reply is missing
+            pass  # the comparison below finds out which reply is missing
         queue = list(self.queues[client])
         for argv, chunk in zip(commands, chunks, strict=True):
             replies = parse_all(chunk)
@@ -337,7 +340,7 @@ class Judge:
     # The end of a sequence
 
     def _finish(self, clients: set[int]) -> None:
-        """End waits and modes, so that everything said is seen."""
+        """Unblock and RESET all clients, so that any remaining output is compared."""
         leader = self.leader
         for number in clients:
             session = leader.clients[number]
@@ -353,7 +356,7 @@ class Judge:
                 self._expect(follower, wire, number, [RESET], [chunk], chunk)
 
     def _check_closed(self, number: int) -> None:
-        """A client that our engine threw out was so elsewhere."""
+        """Check that a client that the leader disconnected was disconnected by the followers."""
         for follower in self.followers:
             if not follower.clients[number].is_closed():
                 argv = self.waiting[number]
@@ -372,14 +375,14 @@ class Judge:
             self._expect(follower, wire, number, [self.waiting[number]], [answer], answer)
 
     def _look(self, before: list[list[int]], steps: list[Step]) -> None:
-        """Compare keyspace events, statistics and all keys: type, encoding, time, content."""
+        """Compare keyspace events, statistics, propagation, and all keys with their metadata."""
         leader = self.leader
         statistics = leader.statistics()
         commands = self._dump()
         chunks = leader.run(leader.control, commands)
         self._check_truth(0)
         self.checks += len(commands)
-        leader.ask(_END)  # behind the look at the data, which lets keys expire
+        leader.ask(_END)  # after reading the data, which can expire keys
         events = leader.take(leader.listener)
         propagated = self._propagated() if self.streams else []
         data = b"".join(map(encode_command, [INFO, *commands, _END]))
@@ -398,13 +401,13 @@ class Judge:
             self._statistics(follower, start, info, before[0], statistics, steps)
             if not wire.match(answer):
                 self._dataset(follower, commands, chunks, _words(steps))
-            wire.value()  # how many heard of the end
+            wire.value()  # the reply to the PUBLISH of the end marker
             expected = follower.stream.until(_END) if follower.stream is not None else []
             if self.streams:
                 self._stream(follower, expected, propagated, steps)
 
     def _propagated(self) -> list[propagation.Propagated]:
-        """The commands that the leader has propagated, without the mark at the end."""
+        """Return the commands that the leader has propagated, without the end marker."""
         propagated = self.leader.tap.commands()
         assert propagated, "the mark was not propagated"
         assert propagated[-1].argv == _END, f"propagated behind the mark: {propagated[-1]}"
@@ -458,14 +461,14 @@ class Judge:
             expected, got = end - start, our_end - our_start
             old = follower.version < differences.SERVED_CHANGES.before
             if old and name.startswith("rdb_changes") and b"XREADGROUP" in words:
-                continue  # 7.0 counts reading the own pending entries as a change
+                continue  # 7.0 counts reading a consumer's pending entries as a change
             if expected < got and self.waited and old and name != "expired_keys":
                 self.explained[differences.SERVED_CHANGES.title] += 1
             elif expected != got and (hits or "hits" not in name):
                 raise Difference(follower.name, 0, [name.encode()], expected, got, "statistics")
 
     def _dump(self) -> list[Argv]:
-        """Commands that show all data of the leader."""
+        """Return the commands that read all of the leader's data."""
         commands: list[Argv] = []
         for db in self.leader.engine.ks.dbs:
             if db.data or db.index == 0:
@@ -499,7 +502,7 @@ class Judge:
 
 
 def _words(steps: list[Step]) -> set[bytes]:
-    """The commands of a sequence, and what its scripts call."""
+    """Return the names of the commands in a sequence, including those that its scripts call."""
     sent = [argv for step in steps for argv in step.commands]
     called = [each for argv in sent for each in inside(argv)[0]]
     return {argv[0].upper() for argv in sent + called if argv}
@@ -513,14 +516,14 @@ def _allowed(steps: list[Step]) -> propagation.Allowed:
 
 
 def _without_script(argv: Argv, reply: Any) -> Any:
-    """An error without the name of the script that it came through; maps as Lua leaves them."""
+    """Normalize a script's reply: strip the script name from an error, and sort maps."""
     if not is_error(reply):
         return undefined.unordered_maps(argv, reply)
     return "-", _SCRIPT_AT.sub(b"", reply[1])
 
 
 def _queue(queue: list[Argv], argv: Argv, chunk: bytes) -> None:
-    """Follow what EXEC would run."""
+    """Update the list of commands that EXEC would run, given a command and its reply."""
     if chunk == b"+QUEUED\r\n":
         queue.append(argv)
     elif queue and argv[0].upper() in (b"EXEC", b"DISCARD", b"RESET"):
@@ -528,14 +531,14 @@ def _queue(queue: list[Argv], argv: Argv, chunk: bytes) -> None:
 
 
 def _event(message: Any) -> bytes:
-    """``event key`` or ``key event`` and the database of a message."""
+    """Return the channel and payload of a keyspace notification as one string."""
     if message[:1] != [b"pmessage"]:
         return repr(message).encode()
     return b"%b %b" % (message[2], message[3])
 
 
 def _kind(event: bytes) -> bytes:
-    """The event alone, without database and key."""
+    """Return the event name of a notification, without database and key."""
     head, _, tail = event.partition(b" ")
     return tail if head.startswith(b"__keyspace") else head.partition(b"__:")[2]
 

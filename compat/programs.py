@@ -1,13 +1,13 @@
-"""``python -m compat.programs``: real programs run a small real job against our server.
+"""``python -m compat.programs``: run small jobs with real third-party programs on pyredis.
 
-    python -m compat.programs                 all of them
-    python -m compat.programs --only rq       some
-    python -m compat.programs --reference     against redis-server, to try the jobs themselves
+    python -m compat.programs                 all programs
+    python -m compat.programs --only rq       selected programs
+    python -m compat.programs --reference     against redis-server, to test the jobs themselves
 
-Job queues, a framework's cache and two clients for Node.js: each enqueues, works and checks what
-came out, in a script of its own in ``jobs/``. The programs are installed at the versions below
-into the cache folder (see ``workshop.py``). Each gets a fresh server, a minute, and a process
-group that is gone afterwards, workers and all.
+The programs are job queues, Django's cache and two Node.js clients. Each has a script in ``jobs/``
+that does some work and checks the result. Pinned versions are installed into the cache folder (see
+``workshop.py``). Each job gets a fresh server, a one-minute timeout, and its own process group,
+which is killed afterwards together with any workers.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ NODE: Final = ("ioredis@6.0.0", "redis@6.3.1")
 
 @dataclass(frozen=True)
 class Program:
-    """``script`` is run by Python or by Node.js, depending on its name."""
+    """A third-party program and its job script, a Python or Node.js file."""
 
     name: str
     script: str
@@ -57,7 +57,7 @@ PROGRAMS: Final = (
 
 
 def command_of(program: Program) -> tuple[list[str], dict[str, str]]:
-    """How a job is started, and what its environment has besides ours. Installs on demand."""
+    """Return a job's command line and extra environment, installing its packages if needed."""
     script = JOBS / program.script
     if script.suffix == ".py":
         return [str(python_environment("programs-python", PYTHON)), str(script)], {}
@@ -66,7 +66,7 @@ def command_of(program: Program) -> tuple[list[str], dict[str, str]]:
 
 
 def job(program: Program, port: int) -> tuple[bool, str]:
-    """Run a job; whether it succeeded, and what it printed."""
+    """Run a job and return (whether it succeeded, its output)."""
     command, extra = command_of(program)
     process = subprocess.Popen(
         command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
@@ -87,7 +87,7 @@ def job(program: Program, port: int) -> tuple[bool, str]:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line; the exit status is 1 if a program failed."""
+    """Run the command-line interface. Return 1 if a program failed, otherwise 0."""
     names = [program.name for program in PROGRAMS]
     parser = argparse.ArgumentParser("python -m compat.programs", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
@@ -99,7 +99,7 @@ def main(arguments: list[str] | None = None) -> int:
     for program in PROGRAMS:
         if options.only and program.name not in options.only:
             continue
-        command_of(program)  # an installation is not the job's time
+        command_of(program)  # install first, so that it is not timed
         with running("server", command) as server:
             started = time.monotonic()
             succeeded, output = job(program, server.port)

@@ -1,12 +1,12 @@
-"""The commands that a primary propagates to its replicas.
+"""Captures and compares the commands that a primary propagates to its replicas.
 
-The harness connects to a server process as a replica: it sends ``PSYNC``, ignores the RDB file, and
-reads the stream. From the leader it gets them as a feed (see ``pyredis.keyspace.unit``). A feed has
-no SELECTs, so those of the reference are removed, and each command is stored with its database.
-MULTI and EXEC belong to no database. PING is ignored.
+The harness connects to a server process as a replica: it sends ``PSYNC``, discards the RDB file,
+and reads the replication stream. The leader's commands come from a feed (see
+``pyredis.keyspace.unit``). A feed contains no SELECT, so those of the reference are removed and
+each command is stored with its database. MULTI and EXEC have no database. PING is ignored.
 
-The words of the commands must be equal, with three exceptions: times can differ by some
-milliseconds, random members can differ, and ``Allowed`` names the rest.
+The arguments must be equal, with three exceptions: timestamps may differ slightly, random members
+may differ, and ``Allowed`` lists the differences between Redis versions.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ NOWHERE: Final = -1
 
 
 class Propagated(NamedTuple):
-    """A command for a database; ``NOWHERE`` for what belongs to none."""
+    """A propagated command and its database index, which is ``NOWHERE`` for MULTI and EXEC."""
 
     db: int
     argv: Argv
@@ -38,7 +38,7 @@ class Propagated(NamedTuple):
 
 
 def propagated(db: int, argv: Argv) -> Propagated:
-    """A command of a stream."""
+    """Return the record of a propagated command. MULTI and EXEC get no database."""
     return Propagated(NOWHERE if argv[0].upper() in _FRAME else db, argv)
 
 
@@ -51,17 +51,17 @@ class FeedTap:
         self._pieces: list[tuple[int, bytes]] = []
 
     def take(self, db_index: int, wire: bytes, head: bytes = b"") -> None:
-        """Called by the engine: whole commands for a database."""
+        """Record encoded commands for a database. Called by the engine."""
         self._pieces.append((db_index, head + wire))
 
     def commands(self) -> list[Propagated]:
-        """The commands since the last call."""
+        """Return and clear the commands recorded since the last call."""
         pieces, self._pieces = self._pieces, []
         return [propagated(db, argv) for db, wire in pieces for argv in parse_all(wire)]
 
 
 class ReplicaTap:
-    """A connection to a server that pretends to be a replica. Raises OSError if it ends."""
+    """A fake replica that reads a server's replication stream. Raises OSError if it closes."""
 
     def __init__(self, port: int, patience_s: float = 10.0) -> None:
         self._socket = socket.create_connection(("127.0.0.1", port), timeout=patience_s)
@@ -89,7 +89,7 @@ class ReplicaTap:
         return line.strip()
 
     def until(self, mark: Argv) -> list[Propagated]:
-        """All commands up to ``mark``, which is not among them."""
+        """Read and return the propagated commands up to, but not including, ``mark``."""
         found: list[Propagated] = []
         at = 0
         while True:
@@ -109,12 +109,12 @@ class ReplicaTap:
                 found.append(propagated(self._db, argv))
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         self._socket.close()
 
 
 class Allowed(NamedTuple):
-    """What may differ between the streams of a sequence."""
+    """The differences tolerated between two replication streams of one sequence."""
 
     chance: bool = False
     """Members were chosen at random: SREMs of the same key are compared by number only."""
@@ -130,7 +130,7 @@ class Allowed(NamedTuple):
     the field has a TTL."""
 
     def at(self, version: tuple[int, int]) -> Allowed:
-        """The same for a reference of that version."""
+        """Return the differences tolerated for a reference server of the given version."""
         lazily = self.lazily if version < (7, 2) else version >= (8, 0)
         groups = self.groups and version < (7, 4)
         return self._replace(
@@ -141,7 +141,10 @@ class Allowed(NamedTuple):
 def difference(
     expected: list[Propagated], got: list[Propagated], allowed: Allowed
 ) -> tuple[Propagated | None, Propagated | None] | None:
-    """The first commands that differ, None for one that is not there; None for equal streams."""
+    """Return the first pair of commands that differ, or None if the streams are equivalent.
+
+    An element of the pair is None if its stream has ended.
+    """
     if expected == got:
         return None
     if allowed.chance:
@@ -165,9 +168,9 @@ def _unframed(stream: list[Propagated]) -> list[Propagated]:
 
 
 def _merged(stream: list[Propagated]) -> list[Propagated]:
-    """Without MULTI and EXEC, members of SREM as a number, neighbours of the same key as one.
+    """Drop MULTI and EXEC, and reduce consecutive SREMs of a key to one with a member count.
 
-    7.0 has an SREM for each member that SPOP took, later versions one for 1024 of them.
+    Redis 7.0 propagates SPOP as one SREM per member, later versions as one per 1024 members.
     """
     found: list[Propagated] = []
     for each in _unframed(stream):
@@ -189,7 +192,7 @@ def _with_del(stream: list[Propagated]) -> list[Propagated]:
 
 
 def _bare(stream: list[Propagated]) -> list[Propagated]:
-    """Without what a SET asked for beside the value and its time."""
+    """Remove the GET, NX and XX options from each SET, keeping its value and expiration."""
     asked = (b"GET", b"NX", b"XX")
     return [
         Propagated(
@@ -218,9 +221,9 @@ def _placeless(stream: list[Propagated]) -> list[Propagated]:
 
 
 def _alike(one: Propagated, other: Propagated) -> bool:
-    """Equal but for moments, and for the spelling of what we put in place of a request.
+    """Return whether two commands are equal apart from timestamps and the case of LMOVE options.
 
-    Where trimming has led to, Redis may say by an entry that had been deleted before.
+    Trimming thresholds may differ too, because Redis may name an entry that was already deleted.
     """
     word = one.argv[0].upper()
     if one.db != other.db or len(one.argv) != len(other.argv) or word != other.argv[0].upper():
@@ -237,7 +240,7 @@ def _alike(one: Propagated, other: Propagated) -> bool:
 
 
 def _near(one: bytes, other: bytes) -> bool:
-    """Whether both are moments, and close."""
+    """Return whether both arguments are timestamps in ms, at most SLACK_MS apart."""
     if not (one.isdigit() and other.isdigit()):
         return False
     moments = int(one), int(other)

@@ -1,14 +1,13 @@
-"""Requests that cannot be made from a synopsis: scripts, users, payloads, settings.
+"""Generates requests that a synopsis cannot describe: scripts, users, payloads and settings.
 
-A *recipe* makes requests of one command, like ``generate.Template``. Its arguments must fit to
-those of earlier requests, so there are only a few scripts, two libraries, two users, and payloads
-of a few values.
+A *recipe* generates requests for one command, like ``generate.Template``. Its arguments must match
+those of earlier requests, so there are only a few scripts, two libraries, two users, and the
+payloads of a few values.
 
-Most scripts have a request of another command in their arguments, and call it. ``inside`` finds
-this request, so that the reply can be compared by the rules for that command.
+Most scripts call a command that is passed in their arguments. ``inside`` extracts that command, so
+that the reply can be compared by its rules.
 
-FLUSHALL does not undo the effects of these requests. ``CLEANING`` does that before the next
-sequence.
+FLUSHALL does not undo the effects of these requests. ``CLEANING`` does so before the next sequence.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ Draw = Callable[[Random], Argv]
 
 @dataclass(frozen=True)
 class Recipe:
-    """How to make requests of a command. It has what ``generate.Template`` has."""
+    """A hand-written request generator with the interface of ``generate.Template``."""
 
     name: str
     draw: Draw
@@ -152,9 +151,9 @@ _FCALLS: Final = (b"FCALL", b"FCALL_RO")
 
 
 def inside(argv: Argv) -> tuple[list[Argv], bool]:
-    """The requests that a script is given to call, and whether it replies with an array of theirs.
+    """Return the commands passed to a script to call, and whether it returns an array of replies.
 
-    Empty for a script that calls something else.
+    The list is empty unless the request runs one of the scripts that call their arguments.
     """
     if len(argv) < 4:
         return [], False
@@ -182,13 +181,13 @@ def inside(argv: Argv) -> tuple[list[Argv], bool]:
 
 
 class Scripts:
-    """Requests with scripts. ``request`` draws what they are to call."""
+    """Recipes for scripts and functions. ``request`` generates the commands that they call."""
 
     def __init__(self, request: Draw) -> None:
         self.request = request
 
     def recipes(self) -> Iterator[tuple[str, Recipe, float]]:
-        """Group, recipe, weight."""
+        """Yield (group, recipe, weight) for the scripting commands."""
         for name, weight in (("EVAL", 12.0), ("EVAL_RO", 2.0), ("EVALSHA", 3), ("EVALSHA_RO", 1)):
             yield "scripting", Recipe(name, self._evaluation(name.encode())), weight
         yield "scripting", Recipe("SCRIPT LOAD", _one(b"SCRIPT LOAD", _SCRIPTS)), 3
@@ -266,12 +265,12 @@ def _keys(rng: Random) -> Argv:
 
 
 def _fixed(name: str) -> Recipe:
-    """A command without arguments."""
+    """Return a recipe for a command without arguments."""
     return Recipe(name, lambda rng: name.encode().split())
 
 
 def _one(words: bytes, pool: Iterable[bytes]) -> Draw:
-    """A few words and one of the pool; nothing for an empty one."""
+    """Return a generator of ``words`` plus one argument from the pool, omitted if empty."""
     choices = list(pool)
 
     def draw(rng: Random) -> Argv:
@@ -286,7 +285,7 @@ def _one(words: bytes, pool: Iterable[bytes]) -> Draw:
 
 @cache
 def _payloads() -> tuple[list[bytes], bytes]:
-    """DUMP of a few values, and FUNCTION DUMP of a library; all in a version that 7.0 reads."""
+    """Return DUMP payloads of a few values and a FUNCTION DUMP payload, readable by Redis 7.0."""
     config = Config()
     config.set([("rdb-version", "10")])
     engine = DataNode(Engine(config, ManualClock(), random.Random(1), command_table())).engine
@@ -355,7 +354,7 @@ _RULES: Final = (
     b"+client bad %X~a ~".split(),
     *(b"(~list:* +@list)", b"(%R~str:* +get)", b"(bad", b"()"),
 )
-_USER: Final = b"alice"  # whom clients become
+_USER: Final = b"alice"  # the user that clients authenticate as
 _SPARE: Final = b"bob"  # no client uses this name, so it can be deleted
 
 
@@ -375,7 +374,7 @@ def _authentication(rng: Random) -> Argv:
 
 
 def users(request: Draw) -> Iterator[tuple[str, Recipe, float]]:
-    """Group, recipe, weight."""
+    """Yield (group, recipe, weight) for the ACL and AUTH commands."""
     yield "acl", Recipe("ACL SETUSER", _set_user), 8
     yield "acl", Recipe("AUTH", _authentication), 5
     names = (_USER, _SPARE, b"default", b"nosuch")
@@ -396,7 +395,7 @@ def users(request: Draw) -> Iterator[tuple[str, Recipe, float]]:
     yield "acl", Recipe("ACL DRYRUN", dry), 6
 
 
-# Settings, and what is asked about commands and clients
+# CONFIG, COMMAND and CLIENT
 
 SETTINGS: Final[dict[bytes, tuple[bytes, ...]]] = {
     b"hash-max-listpack-entries": (b"3", b"128", b"0", b"x"),
@@ -435,11 +434,11 @@ DEFAULTS: Final = {
     "latency-tracking-info-percentiles": "50 99 99.9",
     "client-output-buffer-limit": "pubsub 32mb 8mb 60",
 }
-"""What the judge sets back, beside the limits that it sets anyway."""
+"""The settings restored between sequences, in addition to the encoding limits."""
 
 
 _EVENTS: Final = (b"KEA", b"KEAmn", b"Kg", b"E$x", b"")
-"""Never together with anything that fails: 7.0 then comes back to other events than before."""
+"""Never combined with a setting that may fail: 7.0 would roll back to different event flags."""
 
 
 def _set_config(rng: Random) -> Argv:
@@ -471,7 +470,7 @@ _CLIENT: Final = tuple(
 
 
 def settings(request: Draw) -> Iterator[tuple[str, Recipe, float]]:
-    """Group, recipe, weight: CONFIG, COMMAND and CLIENT."""
+    """Yield (group, recipe, weight) for the CONFIG, COMMAND and CLIENT commands."""
     yield "settings", Recipe("CONFIG SET", _set_config), 5
     yield "settings", Recipe("CONFIG GET", _get_config), 2
 
@@ -496,13 +495,13 @@ OPENINGS: Final = {
     "scripting": [b"FUNCTION", b"LOAD", _LIBRARY],
     "acl": [b"ACL", b"SETUSER", _USER, b"on", b">pw", b"~str:*", b"~[lhsz]*", b"&*", b"+@all"],
 }
-"""By group: what makes other requests succeed, mostly sent at the start."""
+"""The setup command of each group, usually sent first so that later requests can succeed."""
 
 
 def all_recipes(request: Draw, key: Draw) -> Iterator[tuple[str, Recipe, float]]:
-    """Every recipe with its group and its weight.
+    """Yield (group, recipe, weight) for every recipe.
 
-    ``request`` draws a request of an ordinary command, ``key`` the name of a key.
+    ``request`` generates a request of an ordinary command, and ``key`` a key name.
     """
     yield from Scripts(request).recipes()
     yield from users(request)
@@ -511,7 +510,7 @@ def all_recipes(request: Draw, key: Draw) -> Iterator[tuple[str, Recipe, float]]
     yield "payload", Recipe("RESTORE-ASKING", _restoring(key)), 0.3
 
 
-# Afterwards
+# Cleanup between sequences
 
 _LASTING: Final = frozenset(
     b"EVAL EVAL_RO EVALSHA EVALSHA_RO FCALL FCALL_RO SCRIPT FUNCTION ACL AUTH HELLO CONFIG".split()
@@ -520,11 +519,11 @@ CLEANING: Final[tuple[Argv, ...]] = (
     [b"SCRIPT", b"FLUSH"],
     [b"FUNCTION", b"FLUSH"],
     [b"ACL", b"LOG", b"RESET"],
-    [b"ACL", b"USERS"],  # who are to be deleted
+    [b"ACL", b"USERS"],  # lists the users to delete
 )
 CLEANING_WIRE: Final = b"".join(map(encode_command, CLEANING))
 
 
 def lasts(argv: Argv) -> bool:
-    """Whether a request may change what FLUSHALL leaves."""
+    """Return whether a request may change state that FLUSHALL does not reset."""
     return bool(argv) and argv[0].upper() in _LASTING

@@ -1,8 +1,8 @@
-"""A plug-in of pytest that writes down each test's outcome as soon as it is known.
+"""A pytest plugin that records each test's outcome as soon as it is known.
 
-It runs in the environment of the foreign test-suite, so it uses the standard library only. The
-file named by ``COMPAT_RECORD`` gets one line of JSON a test: its id; ``passed``, ``failed`` or
-``skipped``; the reason. What is there is complete up to the moment when a run is cut off.
+It runs in the environment of the third-party test suite, so it uses only the standard library. It
+appends one JSON line per test to the file named by ``COMPAT_RECORD``: the test ID; ``passed``,
+``failed`` or ``skipped``; and the reason. If a run is aborted, the file is complete up to then.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ from typing import Any
 
 
 def pytest_configure(config: Any) -> None:
-    """Begin to listen."""
+    """Register the recorder with pytest."""
     config.pluginmanager.register(Recorder(Path(os.environ["COMPAT_RECORD"])))
 
 
 class Recorder:
-    """The worst of set-up, call and tear-down is the outcome of a test."""
+    """Records each test's outcome: the worst of its setup, call and teardown phases."""
 
     def __init__(self, file: Path) -> None:
         self.file = file
         self.outcome, self.reason = "passed", ""
 
     def pytest_runtest_logreport(self, report: Any) -> None:
-        """Called for each of the three parts of a test."""
+        """Process the report of one test phase, and write the outcome after teardown."""
         if hasattr(report, "wasxfail"):
             self.outcome, self.reason = "skipped", "expected to fail"
         elif report.outcome == "failed" and self.outcome != "failed":

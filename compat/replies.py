@@ -1,11 +1,11 @@
-"""Replies as values that keep their type, so that equality means "the same on the wire".
+"""A RESP parser whose values preserve the reply type, so that equal values mean equal replies.
 
     bulk string    bytes          integer   int         array       list
     null (either)  None           *-1       NULL_ARRAY
     all others     (sign, value): ("+", b"OK"), ("-", b"ERR ..."), (",", b"1.5"), ("%", [...])
 
-Maps, sets and pushes hold a flat list. The parser works on whole buffers and raises
-``Incomplete`` when the buffer ends early; the caller keeps the bytes and tries again.
+Maps, sets and pushes hold a flat list. The parser works on whole buffers and raises ``Incomplete``
+if the buffer ends early; the caller then reads more bytes and retries.
 """
 
 from __future__ import annotations
@@ -19,13 +19,14 @@ _MESSAGES: Final = ([b"message"], [b"pmessage"], [b"smessage"])
 
 
 class Incomplete(Exception):
-    """The bytes end inside a reply."""
+    """Raised when the buffer ends in the middle of a reply."""
 
 
 def parse(data: bytes, at: int = 0, aside: list[Any] | None = None) -> tuple[Any, int]:
-    """The reply that begins at ``at``, and where the next one begins.
+    """Parse the reply at offset ``at``; return it and the offset of the next one.
 
-    Messages that are inside an array are no elements of it; they go into ``aside``.
+    If ``aside`` is given, Pub/Sub messages inside an array are appended to it and do not count as
+    elements. Raises Incomplete.
     """
     end = data.find(b"\r\n", at)
     if end < 0:
@@ -65,7 +66,7 @@ def parse(data: bytes, at: int = 0, aside: list[Any] | None = None) -> tuple[Any
 
 
 def parse_all(data: bytes) -> list[Any]:
-    """All replies in ``data``, which must be whole."""
+    """Parse and return all replies in ``data``, which must end at a reply boundary."""
     found = []
     at = 0
     while at < len(data):
@@ -75,18 +76,18 @@ def parse_all(data: bytes) -> list[Any]:
 
 
 def is_error(reply: Any) -> bool:
-    """Whether it is an error reply."""
+    """Return whether a parsed reply is an error."""
     return type(reply) is tuple and reply[0] == "-"
 
 
 def is_message(reply: Any) -> bool:
-    """Whether it is a message to a subscriber, in either protocol."""
+    """Return whether a parsed reply is a Pub/Sub message, in RESP2 or RESP3."""
     elements = reply[1] if type(reply) is tuple else reply
     return type(elements) is list and elements[:1] in _MESSAGES
 
 
 def items(reply: Any) -> list[Any] | None:
-    """The elements of an array, set, map or push; None for anything else."""
+    """Return the elements of an array, set, map or push, or None for any other reply."""
     if type(reply) is list:
         return reply
     if type(reply) is tuple and type(reply[1]) is list:
@@ -95,7 +96,7 @@ def items(reply: Any) -> list[Any] | None:
 
 
 def show(reply: Any) -> str:
-    """One line for people."""
+    """Format a parsed reply as one human-readable line."""
     if type(reply) is tuple:
         sign, value = reply
         if type(value) is list:

@@ -1,12 +1,12 @@
-"""What is sent: commands of several clients in one order, and the text form of it.
+"""Test sequences, which interleave the commands of several clients, and their text format.
 
-A *step* is what one client sends in one go: usually one command, two where a command only
-makes sense with its successor (a random pop and the deletion that makes both servers equal
-again). A *sequence* is a list of steps.
+A *step* is what one client sends at once. It is usually one command, or two if the first is only
+usable with the second (a random pop, and the deletion that makes the servers equal again). A
+*sequence* is a list of steps.
 
-The text form has one command a line in redis-cli's quoting. ``@2`` in front says that the
-second client sends it; ``&`` at the end ties the next line to the same step. Blank lines
-part sequences, ``#`` begins a comment.
+The text format has one command per line, quoted as in redis-cli. The prefix ``@2`` means that the
+second client sends it, and a trailing ``&`` joins the next line to the same step. Blank lines
+separate sequences, and ``#`` starts a comment.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ def _word(arg: bytes) -> bytes:
 
 
 def line(argv: Sequence[bytes]) -> str:
-    """A command as text."""
+    """Format a command as one line, quoting arguments where necessary."""
     return b" ".join(map(_word, argv)).decode("latin-1")
 
 
 def text(steps: Sequence[Step]) -> str:
-    """A sequence as text, a command a line."""
+    """Format a sequence in the text format, one command per line."""
     lines = []
     for client, commands in steps:
         mark = f"@{client + 1} " if client else ""
@@ -51,7 +51,7 @@ def text(steps: Sequence[Step]) -> str:
 
 
 def read(source: str) -> list[list[Step]]:
-    """The sequences of a text. Raises ValueError for a line that cannot be read."""
+    """Parse the sequences in a text. Raises ValueError for a malformed line."""
     sequences: list[list[Step]] = []
     steps: list[Step] = []
     tied = False
@@ -79,7 +79,7 @@ def read(source: str) -> list[list[Step]]:
 
 
 def corpus(folder: Path) -> list[tuple[str, list[Step]]]:
-    """All sequences of a folder's files, each with the name of its file."""
+    """Return (file name, sequence) for every sequence in a folder's .txt files."""
     return [
         (path.name, steps)
         for path in sorted(folder.glob("*.txt"))

@@ -55,17 +55,17 @@ INFO = [b"INFO", b"persistence", b"stats"]
 
 
 def read_statistics(info: Any) -> list[int]:
-    """The counters of ``STATISTICS`` in a reply to ``INFO``."""
+    """Extract the counters named in ``STATISTICS`` from an ``INFO`` reply."""
     text = info if isinstance(info, bytes) else info[1]
     return [int(re.search(rb"%b:(\d+)" % name.encode(), text)[1]) for name in STATISTICS]  # type: ignore[index]
 
 
 class Silence(Exception):
-    """A follower does not reply; ``args[0]`` is what was expected."""
+    """Raised when a follower does not reply or disconnects. ``args[0]`` is what was expected."""
 
 
 class _SleepyHost(Host):
-    """Sleeping sets the clock forward."""
+    """A host whose ``sleep`` advances the manual clock instead of waiting."""
 
     def __init__(self, clock: ManualClock) -> None:
         self.clock = clock
@@ -75,7 +75,7 @@ class _SleepyHost(Host):
 
 
 class Leader:
-    """Our engine without sockets."""
+    """The in-process pyredis engine, without sockets, that runs every command first."""
 
     def __init__(self, seed: int) -> None:
         self.clock = ManualClock()
@@ -88,11 +88,11 @@ class Leader:
         self.tap = FeedTap()
         self.unclean = False  # the last sequence may have left scripts, users or settings
         self.reference_version = OLDEST
-        self.untrue: list[tuple[list[bytes], Any]] = []  # replies that the data do not bear out
+        self.untrue: list[tuple[list[bytes], Any]] = []  # replies that contradict the data
         self.connect()
 
     def connect(self) -> None:
-        """Fresh sessions for all clients; the old ones end."""
+        """Disconnect all sessions and create new ones."""
         engine = self.engine
         for session in list(engine.sessions.values()):
             engine.disconnect(session)
@@ -112,16 +112,16 @@ class Leader:
         self.engine.observe()
 
     def follow_time(self) -> None:
-        """Set the calendar to the machine's; the steady clock goes on likewise."""
+        """Set the engine's wall clock to real time, and advance its monotonic clock to match."""
         clock, now_ms = self.clock, time.time_ns() // 1_000_000
         clock.steady_ms += max(0, now_ms - clock.time_ms)
         clock.time_ms = now_ms
 
     def run(self, session: Session, commands: list[list[bytes]]) -> list[bytes]:
-        """Feed commands one by one, as one batch; returns the bytes that each was answered.
+        """Run commands as one batch and return the encoded reply of each.
 
-        It stops, with fewer answers than commands, when the client has to wait. Commands whose
-        reply is undefined or new become PING, in place.
+        If the client blocks, the remaining commands are not run. Commands whose effect is undefined
+        or differs in the reference's version are replaced by PING in ``commands``.
         """
         engine = self.engine
         engine.begin_batch()
@@ -146,31 +146,31 @@ class Leader:
             self.clock.advance(session.blocked.block.deadline_ms - self.clock.steady_ms)
             engine.begin_batch()
             engine.end_batch()
-        if out:  # a wait that ended within the batch
+        if out:  # a blocked command that completed within the batch
             chunks[-1] += b"".join(out)
             out.clear()
         engine.take_output()
         return chunks
 
     def _ends_soon(self, session: Session) -> bool:
-        """Whether a client's wait ends before followers are given up; the clock is set there."""
+        """Return whether a blocked client will time out well within ``PATIENCE_S``."""
         assert session.blocked is not None
         left_ms = session.blocked.block.deadline_ms - self.clock.steady_ms
         return 0 < left_ms < PATIENCE_S * 800
 
     def ask(self, argv: list[bytes], session: Session | None = None) -> bytes:
-        """One command; the bytes of its reply."""
+        """Run one command and return its encoded reply."""
         return self.run(session or self.control, [argv])[0]
 
     @staticmethod
     def take(session: Session) -> bytes:
-        """What a session was sent without having asked."""
+        """Return and clear a session's pending output, such as Pub/Sub messages."""
         wire = b"".join(session.out)
         session.out.clear()
         return wire
 
     def statistics(self) -> list[int]:
-        """The counters of ``STATISTICS``."""
+        """Return the current values of the counters named in ``STATISTICS``."""
         ks = self.engine.ks
         return [ks.dirty, ks.hits, ks.misses, ks.expired]
 
@@ -178,7 +178,7 @@ class Leader:
 def _is_fit(
     argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bool, version: tuple[int, int]
 ) -> bool:
-    """Whether a request, and what it has scripts call, has a defined effect on both servers."""
+    """Return whether a request, with any commands its script calls, is defined on both servers."""
     called, _several = inside(argv)
     return (
         specified(argv, data, gone, queued)
@@ -221,9 +221,9 @@ class Wire:
         self.buffer += data
 
     def match(self, expected: bytes) -> bool:
-        """Whether exactly these bytes come next; they are taken then, and left otherwise.
+        """Return whether exactly these bytes arrive next, and consume them only if so.
 
-        Raises Silence when fewer come, but nothing else.
+        Raises Silence if only a prefix of them arrives.
         """
         size = len(expected)
         while len(self.buffer) < size:
@@ -236,7 +236,7 @@ class Wire:
         return False
 
     def value(self) -> Any:
-        """The next reply. Pushes that 7.0 puts inside another reply come behind it."""
+        """Read the next reply. A push that Redis 7.0 nests inside a reply is returned after it."""
         if self.aside:
             return self.aside.pop(0)
         while True:
@@ -256,7 +256,7 @@ class Wire:
         return self.value()
 
     def is_closed(self) -> bool:
-        """Whether the server has closed the connection. Output before that is ignored."""
+        """Return whether the server has closed the connection, discarding any earlier output."""
         try:
             while self.socket.recv(1 << 16):
                 pass
@@ -272,7 +272,7 @@ class Wire:
 
 
 class Follower:
-    """A server process, and the connections to it."""
+    """A server process that is compared with the leader, and the connections to it."""
 
     def __init__(self, name: str, command: list[str], ours: bool) -> None:
         self.name = name
@@ -289,8 +289,8 @@ class Follower:
         )  # fmt: skip
         self.wires: list[Wire] = []
         self.stream: ReplicaTap | None = None  # the commands that it propagates
-        self.limits: dict[str, str] = {}  # the settings last made
-        self.unclean = False  # as with the leader
+        self.limits: dict[str, str] = {}  # the encoding limits last set
+        self.unclean = False  # see Leader.unclean
         try:
             self._await_start()
             self.version = self._read_version()
@@ -311,14 +311,16 @@ class Follower:
                 time.sleep(0.02)
 
     def _read_version(self) -> tuple[int, int]:
-        """Major and minor version of Redis, or that with which a fork is compatible."""
+        """Return (major, minor) of ``redis_version``; for a fork, the version it is compatible
+        with.
+        """
         found = re.search(rb"\nredis_version:(\d+)\.(\d+)", self.control.ask(b"INFO", b"SERVER"))
         assert found is not None
         return int(found[1]), int(found[2])
 
     @classmethod
     def reference(cls, program: str = "redis-server") -> Follower:
-        """The real redis-server. Raises FileNotFoundError."""
+        """Start a real redis-server. Raises FileNotFoundError if it is not installed."""
         path = shutil.which(program)
         if path is None:
             raise FileNotFoundError(f"{program} is not installed")
@@ -326,11 +328,11 @@ class Follower:
 
     @classmethod
     def node(cls) -> Follower:
-        """Our server as a process."""
+        """Start a pyredis server process."""
         return cls("pyredis", [sys.executable, "-m", "pyredis"], ours=True)
 
     def connect(self) -> None:
-        """Fresh connections; the old ones are closed."""
+        """Close all connections and open new ones."""
         for wire in self.wires:
             wire.close()
         self.wires = [Wire(self.port) for _ in range(CLIENTS_MAX + 2)]
@@ -340,16 +342,16 @@ class Follower:
             self.listener.value()
 
     def turn(self) -> None:
-        """Wait until all requests are handled, for requests without a reply.
+        """Wait until the server has processed earlier requests, including those without a reply.
 
-        What came before the first request is read in the same turn of the server's loop at the
-        latest, so it is done before the second one is answered.
+        Two PINGs are sent. Anything sent before the first is read in the same event loop iteration
+        at the latest, so it has been processed when the second is answered.
         """
         for _ in range(2):
             self.control.ask(b"PING")
 
     def await_blocked(self, wire: Wire) -> bool:
-        """Wait until a client waits; False if it does not."""
+        """Wait until CLIENT LIST shows the client as blocked; return False on timeout."""
         deadline = time.monotonic() + PATIENCE_S
         while time.monotonic() < deadline:
             lines = self.control.ask(b"CLIENT", b"LIST", b"ID", b"%d" % wire.id)
@@ -358,7 +360,7 @@ class Follower:
         return False
 
     def close(self) -> None:
-        """End the process."""
+        """Close the connections, kill the process and delete its folder."""
         for wire in self.wires:
             wire.close()
         if self.stream is not None:

@@ -1,9 +1,9 @@
-"""The shortest sequence that still fails: delta debugging.
+"""Minimizes a failing sequence by delta debugging.
 
-Steps are removed in halves, quarters and so on, then one by one, as long as the failure
-keeps its signature; then arguments, then bytes of arguments are made simpler. Each try runs
-on all servers from empty databases. Source: Zeller and Hildebrandt, "Simplifying and
-Isolating Failure-Inducing Input", 2002, without the complements' bookkeeping.
+Steps are removed in halves, quarters and so on down to single steps, as long as the failure keeps
+its signature. Then arguments are removed, and the remaining ones simplified. Each attempt runs on
+all servers, starting from empty databases. Source: Zeller and Hildebrandt, "Simplifying and
+Isolating Failure-Inducing Input", 2002, without the bookkeeping of complements.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ _TRIES_MAX: Final = 1500
 
 
 class _Enough(Exception):
-    """As many tries as are reasonable were made."""
+    """Raised when the maximum number of attempts has been reached."""
 
 
 def shrink(steps: list[Step], fails: Fails) -> list[Step]:
-    """A sequence that fails too, from which nothing can be left out by the means here."""
+    """Return a minimized sequence for which ``fails`` still returns True."""
     tries = 0
 
     def still(candidate: list[Step]) -> bool:
@@ -91,7 +91,7 @@ def _simplify(current: Callable[[], list[Step]], still: Fails) -> None:
 
 
 def _free(step: Step) -> range:
-    """The commands of a step that may change: those tied together need each other."""
+    """Return the indexes of a step's commands that may be changed: none if it has several."""
     return range(len(step.commands) if len(step.commands) == 1 else 0)
 
 

@@ -1,22 +1,21 @@
-"""``python -m compat.suites``: redis-py's own test-suite against a real server and against ours.
+"""``python -m compat.suites``: run redis-py's test suite against redis-server and pyredis.
 
     python -m compat.suites                     both protocols, sync and asyncio tests
     python -m compat.suites --protocol 3 --kind sync
     python -m compat.suites --select "xadd or xread"
-    python -m compat.suites --fresh             ask the reference again, too
+    python -m compat.suites --fresh             also rerun on redis-server
 
-The source distribution of redis-py carries its tests. It is fetched from the package registry at
-the version that this project pins for its own tests, and runs in an environment of its own. Each
-combination of protocol and kind runs against a fresh redis-server (once; its outcomes are kept)
-and against a fresh process of ours. The rule: **a test that passes there passes here.** What
-breaks it runs once more, alone with the others like it, because some of these tests depend on
-timing; what then passes is listed as unsteady.
+The tests come from redis-py's source distribution, which is downloaded at the version that this
+project pins and run in its own virtual environment. Each combination of protocol and kind runs
+against a fresh redis-server (once; the outcomes are cached) and a fresh pyredis process. The rule:
+**a test that passes on redis-server must pass on pyredis.** Some tests depend on timing, so those
+that break the rule are run again, and listed as unsteady (flaky) if they then pass.
 
-Two sorts of tests cannot obey the rule and are counted apart: those that redis-py skips here
-because of ``redis_version`` (it expects the behaviour of an older server), and those that it
-runs here only, because our version is newer than the reference. Of the latter, failures are
-listed: they are worth a look. Left out are the tests of Sentinel and of modules, which need other
-servers to talk to. The tests of cluster clients have six nodes to talk to, of one kind.
+Two groups of tests are counted separately: those that redis-py skips on pyredis because of its
+``redis_version`` (they expect an older server), and those that run only on pyredis because it is
+newer than the reference. Failures among the latter are listed for inspection. The tests of Sentinel
+and modules are omitted, since they need other servers. The cluster client tests run against six
+nodes of one implementation.
 """
 
 from __future__ import annotations
@@ -72,12 +71,12 @@ ABSENT: Final = (
 )
 
 Outcomes = dict[str, tuple[str, str]]
-"""By test: ``passed``, ``failed`` or ``skipped``, and why."""
+"""Maps a test ID to its outcome (``passed``, ``failed`` or ``skipped``) and the reason."""
 
 
 @dataclass
 class Verdict:
-    """What two runs of the same tests say. Lists hold tests and reasons."""
+    """The comparison of one test run on both servers. The lists hold (test, reason)."""
 
     same: int = 0
     broken: list[tuple[str, str]] = field(default_factory=list)
@@ -88,7 +87,7 @@ class Verdict:
 
 
 def compare(reference: Mapping[str, tuple[str, str]], ours: Outcomes) -> Verdict:
-    """Sort all tests by the rule above."""
+    """Classify every test by its outcomes on the reference and on pyredis."""
     verdict = Verdict()
     for test in {**reference, **ours}:
         if test.startswith(OTHER_SERVERS):
@@ -119,7 +118,7 @@ class Suite:
 
     @classmethod
     def fetch(cls) -> Suite:
-        """Download and install what is not there yet. Raises subprocess.CalledProcessError."""
+        """Download and install the suite unless cached. Raises subprocess.CalledProcessError."""
         version = metadata.version("redis")
         home = cache()
         folder = home / f"redis-{version}"
@@ -134,7 +133,7 @@ class Suite:
         return cls(folder, python, version)
 
     def outcomes(self, url: str, protocol: str, tests: Sequence[str]) -> Outcomes:
-        """Run tests (files, folders, options) against a server."""
+        """Run pytest with the arguments ``tests`` against a server and return the outcomes."""
         record = cache() / f"record-{os.getpid()}"
         record.unlink(missing_ok=True)
         command = [
@@ -151,7 +150,7 @@ class Suite:
                     env={**os.environ, "PYTHONPATH": str(ROOT), "COMPAT_RECORD": str(record)},
                 )  # fmt: skip
             except subprocess.TimeoutExpired:
-                record.unlink(missing_ok=True)  # or a part would be kept as the whole
+                record.unlink(missing_ok=True)  # partial results must not be cached
                 raise SystemExit(f"cut off after {RUN_S} s, see {output.name}") from None
             else:
                 if ended.returncode not in (0, 1):
@@ -162,7 +161,7 @@ class Suite:
 
 
 def tests_of(kind: str) -> list[str]:
-    """pytest's arguments for the tests of one kind."""
+    """Return the pytest arguments that select the tests of one kind."""
     folder = "tests/test_asyncio" if kind.endswith("asyncio") else "tests"
     if kind.startswith("cluster"):
         names = "test_cluster.py test_cluster_transaction.py".split()
@@ -174,7 +173,7 @@ def tests_of(kind: str) -> list[str]:
 
 @contextlib.contextmanager
 def serving(kind: str, maker: str) -> Iterator[str]:
-    """A fresh server of ours or of Redis, or a cluster, at the address that comes back."""
+    """Start a fresh server or cluster of the implementation ``maker``, and yield its URL."""
     debug = "enable-debug-command yes"
     if kind.startswith("cluster"):
         with (
@@ -192,7 +191,7 @@ def serving(kind: str, maker: str) -> Iterator[str]:
 def reference_outcomes(
     suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: bool
 ) -> Outcomes:
-    """What the real server does; remembered by its version, except for a selection."""
+    """Return the outcomes on redis-server. Full runs are cached per server version."""
     command = reference_command()
     said = subprocess.run([*command, "--version"], capture_output=True, text=True, check=True)
     found = re.search(r"v=(\S+)", said.stdout)
@@ -207,7 +206,7 @@ def reference_outcomes(
 
 
 def judge(suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: bool) -> Verdict:
-    """Run one combination on both servers."""
+    """Run one protocol and kind on both servers, retry failures, and return the comparison."""
     reference = reference_outcomes(suite, protocol, kind, select, fresh)
     with serving(kind, groups.OURS) as url:
         ours = suite.outcomes(url, protocol, [*tests_of(kind), *select])
@@ -229,7 +228,7 @@ def judge(suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: 
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line; the exit status is 1 if the rule is broken."""
+    """Run the command-line interface. Return 1 if a test passes on Redis but not on pyredis."""
     parser = argparse.ArgumentParser("python -m compat.suites", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--protocol", choices=PROTOCOLS, action="append", help="both by default")
@@ -260,7 +259,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def table(verdicts: Mapping[str, Verdict]) -> str:
-    """The counts as a table in Markdown."""
+    """Format the counts as a Markdown table."""
     lines = [
         "| | on both | broken here | unsteady | left out by version | passes here only "
         "| fails, not run on the reference |",

@@ -1,11 +1,11 @@
-"""``python -m compat.today``: run what ``examples/README.md`` shows, line by line.
+"""``python -m compat.today``: run the shell examples in ``examples/README.md``, line by line.
 
     python -m compat.today             all sections whose programs are installed
     python -m compat.today HAProxy     those with this word in their title
 
-Each section runs in a copy of its folder, with free ports in place of those of the page. A line
-that ends with ``&`` starts a server. Any other is repeated until it prints what stands behind its
-``#``, since servers take a moment; after ``PATIENCE_S`` that is a failure.
+Each section runs in a copy of the examples folder, with its ports replaced by free ones. A line
+that ends with ``&`` starts a server. Servers take time to start, so any other line is retried until
+it prints the expected output given in its ``#`` comment, and fails after ``PATIENCE_S`` seconds.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ EXAMPLES: Final = ROOT / "examples"
 PATIENCE_S: Final = 60.0
 _PORT: Final = re.compile(r"\b70\d\d\b")
 _AFTER: Final = {"Sentinels of both kinds": "A primary and two replicas, with TLS and passwords"}
-"""Sections that go on with the servers of another one."""
+"""Maps a section to the earlier section whose servers it uses."""
 _OURS: Final = {
     "pyredis": "pyredis.tools.cli",
     "pyredis-server": "pyredis",
@@ -39,31 +39,31 @@ _BUILT_IN: Final = frozenset("cd cp export sh".split())
 
 
 class Section(NamedTuple):
-    """A part of the page that can be run."""
+    """A runnable section of the README: its title and shell lines."""
 
     title: str
     lines: list[str]
 
     @property
     def programs(self) -> set[str]:
-        """What has to be installed for it."""
+        """The external programs that must be installed to run this section."""
         words = {re.sub(r"^(\w+=\S* )+", "", line).split()[0] for line in self.lines}
         return words - _BUILT_IN - set(_OURS)
 
 
 class Failed(Exception):
-    """A line does not print what the page says."""
+    """Raised when a line does not print the output that the README shows."""
 
 
 def sections() -> list[Section]:
-    """The parts of the page."""
+    """Return the runnable sections of the README."""
     text = (EXAMPLES / "README.md").read_text()
     found = re.findall(r"^## ([^\n]+)\n(?:(?!^## ).)*?^```sh\n(.*?)^```", text, re.S | re.M)
     return [Section(title, script.splitlines()) for title, script in found]
 
 
 def run(section: Section, path: str = os.environ["PATH"]) -> None:
-    """Run a section, behind the one that it goes on from. Raises Failed."""
+    """Run a section, after the section that it continues, if any. Raises Failed."""
     before = next((each for each in sections() if each.title == _AFTER.get(section.title)), None)
     with tempfile.TemporaryDirectory(prefix="today-") as folder:
         ports = _Ports()
@@ -82,7 +82,7 @@ def run(section: Section, path: str = os.environ["PATH"]) -> None:
 
 
 class _Ports(dict[str, str]):
-    """A free port for each of the page; in a cluster another one, 10,000 higher, is free, too."""
+    """Maps each README port to a free one, low enough for a cluster bus port 10,000 higher."""
 
     def __missing__(self, port: str) -> str:
         while True:
@@ -96,7 +96,7 @@ class _Ports(dict[str, str]):
 
 
 def _our_programs(folder: Path) -> Path:
-    """A folder with the commands that an installation has."""
+    """Create a folder of wrapper scripts for the commands that installing pyredis provides."""
     folder.mkdir()
     for name, module in _OURS.items():
         program = folder / name
@@ -106,7 +106,7 @@ def _our_programs(folder: Path) -> Path:
 
 
 class _Shell:
-    """Runs lines one by one, and ends at the end what they have started."""
+    """A context manager that runs shell lines and kills the servers they started on exit."""
 
     def __init__(self, folder: Path, settings: dict[str, str]) -> None:
         self.folder = folder
@@ -124,7 +124,7 @@ class _Shell:
             server.wait()
 
     def run(self, line: str) -> None:
-        """Raises Failed if it does not print what it should in time."""
+        """Run one line. Raises Failed if it does not print the expected output in time."""
         command, _, expected = (part.strip() for part in line.partition("  # "))
         if command.startswith("cd "):
             self.folder /= command[3:]
@@ -158,7 +158,7 @@ class _Shell:
 
 
 def main(words: list[str]) -> int:
-    """Run the sections that are asked for; returns the exit status."""
+    """Run the sections whose titles contain one of ``words``, or all; return the exit status."""
     status = 0
     for section in sections():
         if words and not any(word in section.title for word in words):

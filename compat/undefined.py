@@ -1,16 +1,16 @@
-"""What Redis does not define, and what is compared instead.
+"""Comparison rules for replies that Redis leaves partly undefined.
 
     order        members of sets and hashes, names of keys: compared after sorting
-    random       random members and keys: their number and type, and that they are different
+    random       random members and keys: their number and type, and that they are distinct
     cursors      SCAN: a complete scan is sorted and compared, a partial one only by its types
     time         values that depend on the time of a command: equal within ``SLACK_MS``
-    identity     ids, addresses, memory: only the type
+    identity     IDs, addresses, memory: only the type
 
-Some requests have undefined effects on the data, and are not sent: see ``specified``.
+Some requests have undefined effects on the data and are not sent: see ``specified``.
 
-In some encodings the order is defined: a listpack keeps the order of insertion, an intset is
-sorted. ``exact`` names them, and then the data are compared exactly. The commands in ``SCATTERING``
-leave random data: the generator deletes their key immediately.
+Some encodings have a defined order: a listpack keeps insertion order, and an intset is sorted.
+``exact`` identifies them, and their data is compared exactly. The commands in ``SCATTERING`` leave
+random data behind, so the generator deletes their key immediately.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ Same = Callable[[list[bytes], Any, Any], bool]
 
 
 def same(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """Whether two replies to a command are equal as far as Redis defines them."""
+    """Return whether two replies to a command are equal as far as Redis defines them."""
     if expected == got:
         return True
     rule = _RULES.get(name(argv))
@@ -42,7 +42,7 @@ def same(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def name(argv: list[bytes]) -> bytes:
-    """The command of a request in capitals, with its subcommand if it has any."""
+    """Return a request's command name in upper case, including its subcommand if any."""
     word = argv[0].upper()
     if word in _CONTAINERS and len(argv) > 1:
         return word + b" " + argv[1].upper()
@@ -50,16 +50,16 @@ def name(argv: list[bytes]) -> bytes:
 
 
 def specified(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bool) -> bool:
-    """Whether the effect of a command on these data is defined. Other commands are not sent.
+    """Return whether a command's effect on this data is defined. Other commands are not sent.
 
-    These are undefined:
+    The following are undefined:
 
-    * a range by name over members with different scores;
+    * a lexicographic range over members with different scores;
     * RANDOMKEY and SCAN if there are expired keys (``gone``), since they delete those that they
-      meet, and RESTORE over such a key;
+      encounter, and RESTORE over such a key;
     * the order of SORT BY nosort on a set, and of equal weights in SORT with ALPHA and BY.
 
-    In a transaction (``queued``) the data are not known yet, so none of them is sent there.
+    In a transaction (``queued``) the data is not known yet, so none of these is sent.
     """
     word = argv[0].upper() if argv else b""
     if word in (b"RANDOMKEY", b"SCAN", b"RESTORE", b"RESTORE-ASKING"):
@@ -71,13 +71,13 @@ def specified(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: boo
             return False
         if _nosort(words, argv):
             return not queued and getattr(data.get(argv[1]), "type_name", b"") != b"set"
-    if word == b"XADD" and b"*" in argv[2:]:  # an id made of the time
+    if word == b"XADD" and b"*" in argv[2:]:  # a time-based ID
         return False
     if word in _LEAVING or (
         word == b"CLIENT" and [each.upper() for each in argv[1:2]] == [b"REPLY"]
     ):
-        return not queued  # no reply inside EXEC's breaks the protocol
-    if word in _JOINING:  # several replies to one queued command break the frame of EXEC's
+        return not queued  # a missing reply would break the framing of EXEC's reply
+    if word in _JOINING:  # multiple replies would break the framing of EXEC's reply
         return not queued or len(argv) <= 2
     key = _lex_key(word, argv)
     if key is None:
@@ -87,7 +87,7 @@ def specified(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: boo
 
 
 def _nosort(words: list[bytes], argv: list[bytes]) -> bool:
-    """Whether a SORT says BY with a pattern that cannot vary, be it one of several."""
+    """Return whether a SORT has any BY pattern without ``*``, which disables sorting."""
     return any(
         word == b"BY" and b"*" not in pattern
         for word, pattern in zip(words[2:-1], argv[3:], strict=True)
@@ -95,7 +95,7 @@ def _nosort(words: list[bytes], argv: list[bytes]) -> bool:
 
 
 def _lex_key(word: bytes, argv: list[bytes]) -> bytes | None:
-    """The key of a range by name; None for any other command."""
+    """Return the key of a lexicographic range command, or None for any other command."""
     if word in (b"ZRANGE", b"ZRANGESTORE"):
         if not any(arg.upper() == b"BYLEX" for arg in argv):
             return None
@@ -108,15 +108,15 @@ def _lex_key(word: bytes, argv: list[bytes]) -> bytes | None:
 
 
 def hits_counted(argv: list[bytes]) -> bool:
-    """False for a scan by type, which looks at as many keys as it likes."""
+    """Return False for SCAN, whose number of keyspace hits is undefined with TYPE."""
     return argv[0].upper() != b"SCAN" if argv else True
 
 
 def in_order(argv: list[bytes], replies: list[Any]) -> list[Any]:
-    """Several top-level replies to one command in the order that counts.
+    """Return the top-level replies to one command in a canonical order.
 
-    Leaving all channels names them in any order; so come the copies of a message that several
-    patterns match.
+    Unsubscribing from all channels lists them in any order, and the copies of a message that
+    matches several patterns arrive in any order too.
     """
     if argv[0].upper() in _LEAVING and len(argv) == 1:
         parts = [items(reply) or [reply, None, None] for reply in replies]
@@ -127,7 +127,7 @@ def in_order(argv: list[bytes], replies: list[Any]) -> list[Any]:
 
 
 def same_events(expected: list[bytes], got: list[bytes]) -> bool:
-    """Whether events agree, where misses may come in any order (SORT of a set looks up many)."""
+    """Return whether two event lists match, allowing keymiss events in any order (as from SORT)."""
     if expected == got:
         return True
     one, other = ([e for e in each if b"keymiss" not in e] for each in (expected, got))
@@ -135,10 +135,10 @@ def same_events(expected: list[bytes], got: list[bytes]) -> bool:
 
 
 def exact(encoding: bytes, words: set[bytes]) -> bool:
-    """Whether elements of a value encoded so have a defined order.
+    """Return whether the elements of a value with this encoding have a defined order.
 
-    Not where a set may have been stored from others, which had none: ``words`` are the commands
-    of the sequence.
+    A listpack does not if it may have been stored from unordered sets, judging by ``words``, the
+    command names of the sequence.
     """
     stored = not words.isdisjoint((b"SUNIONSTORE", b"SINTERSTORE", b"SDIFFSTORE"))
     return encoding in (b"ziplist", b"intset") or (encoding == b"listpack" and not stored)
@@ -151,7 +151,7 @@ _CONTAINERS: Final = frozenset(
 
 
 def _sign(reply: Any) -> Any:
-    """The type of a reply."""
+    """Return the type of a reply: its RESP prefix or Python type."""
     if type(reply) is tuple:
         return reply[0]
     return type(reply)
@@ -181,10 +181,10 @@ def _pairs(flat: list[Any]) -> list[Any]:
 
 
 def unordered_maps(argv: list[bytes], reply: Any) -> Any:
-    """A reply with its maps and sets sorted: a Lua table has no order.
+    """Return a script's reply with its maps and sets sorted, since Lua tables are unordered.
 
-    To a client of RESP2 a script's map is a flat array. Those of XINFO are recognised by the names
-    in them; other commands with maps have rules of their own.
+    A RESP2 client receives a map as a flat array. Those of XINFO are recognised by their field
+    names; other commands that return maps have their own rules.
     """
     elements = items(reply)
     if elements is None:
@@ -202,7 +202,7 @@ def _in_order(flat: list[Any]) -> list[Any]:
 
 
 def _shape(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """Same types, same number of elements, all the way down."""
+    """Return whether two replies have the same types and lengths, recursively."""
     first, second = items(expected), items(got)
     if first is None or second is None:
         if first is not second or _sign(expected) != _sign(got):
@@ -216,7 +216,7 @@ def _shape(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def _random(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """As many of them; all different if the count is positive; all of them, if that many."""
+    """Compare random elements: equal in shape, and distinct if the count is positive."""
     if not _shape(argv, expected, got):
         return False
     elements = items(got)
@@ -229,7 +229,7 @@ def _random(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def _near_deep(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """The same but for times: large numbers and what is behind a name in ``_AGES``."""
+    """Compare recursively, with a tolerance for timestamps and for the fields in ``_AGES``."""
     first, second = items(expected), items(got)
     if first is None or second is None:
         if type(expected) is int and type(got) is int:
@@ -248,7 +248,7 @@ def _near_deep(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def _pending(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """XPENDING with a range: id, consumer, idle time, deliveries."""
+    """Compare extended XPENDING replies, with a tolerance for the idle time."""
     if type(expected) is not list or type(got) is not list or len(expected) != len(got):
         return False
     for one, other in zip(expected, got, strict=True):
@@ -264,7 +264,7 @@ _AGES: Final = (b"idle", b"inactive", b"seen-time", b"active-time")
 
 
 def _sort(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """Equal weights that are texts leave the order open."""
+    """Compare SORT ... BY ... ALPHA replies, in which the order of equal weights is undefined."""
     words = [arg.upper() for arg in argv]
     if b"BY" not in words or b"ALPHA" not in words:
         return False
@@ -298,7 +298,7 @@ def _type_only(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def _unordered_deep(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """The same elements in any order, all the way down."""
+    """Return whether two replies have the same elements in any order, recursively."""
     return repr(_sorted(expected)) == repr(_sorted(got))
 
 
@@ -311,7 +311,7 @@ def _sorted(reply: Any) -> Any:
 
 
 def _dump(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """The same type and value; compressed or not, and elements of hash tables in any order."""
+    """Compare DUMP payloads by type and value, ignoring compression and hash table order."""
     if type(expected) is not bytes or type(got) is not bytes:
         return False
     kinds = {expected[0], got[0]}
@@ -322,14 +322,14 @@ def _dump(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 _SETS: Final = {2, 20}
-"""As a hash table, and as the listpack that 7.2 has."""
+"""The RDB types of a set: hash table, and listpack (since 7.2)."""
 
 _STREAMS: Final = {19, 21}
-"""As 7.0 writes them, and with the consumers' activity that 7.2 adds."""
+"""The RDB types of a stream: that of 7.0, and that of 7.2 with consumer active times."""
 
 
 def _restored(payload: bytes) -> Any:
-    """What a payload of DUMP holds, comparable."""
+    """Decode a DUMP payload into a comparable value."""
     value = restore(payload, Config())
     if isinstance(value, Set):
         return sorted(map(bytes, value.listing()))
@@ -341,7 +341,7 @@ def _restored(payload: bytes) -> Any:
 
 
 def _greeting(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """HELLO: each server has its own name, version, ids and modules."""
+    """Compare HELLO replies, ignoring the server name, version, client ID and modules."""
     first, second = items(expected), items(got)
     if not first or not second or is_error(got) or _sign(expected) != _sign(got):
         return False
@@ -357,10 +357,7 @@ _LOG_NEWER: Final = (b"entry-id", b"timestamp-created", b"timestamp-last-updated
 
 
 def _log(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """Entries of the same kind, spelling apart.
-
-    The times, and the line about the client, are each server's own.
-    """
+    """Compare ACL LOG replies, ignoring times, entry IDs, client info and the object's case."""
     if type(expected) is not list or type(got) is not list:
         return False
     return [_entry(each) for each in expected] == [_entry(each) for each in got]
@@ -391,8 +388,8 @@ _RULES: Final[dict[bytes, Same]] = {
     **dict.fromkeys([b"PTTL", b"PEXPIRETIME"], _near(SLACK_MS)),
     **dict.fromkeys([b"PUBSUB CHANNELS", b"PUBSUB SHARDCHANNELS"], _unordered),
     **dict.fromkeys([b"CLIENT ID", b"CLIENT INFO", b"TIME", b"INFO"], _type_only),
-    # Numbers share their objects, so some are idle for long; a queued request refers to its words.
-    # After a change of policy the counter of uses is what the idle clock has left there.
+    # Shared integer objects may be idle for long, and a queued command references its arguments.
+    # After a change of maxmemory-policy, the LFU counter holds leftover LRU clock bits.
     **dict.fromkeys([b"OBJECT IDLETIME", b"OBJECT REFCOUNT", b"OBJECT FREQ"], _type_only),
     **dict.fromkeys(
         [b"MEMORY USAGE", b"LOLWUT", b"FUNCTION DUMP", b"FUNCTION STATS", b"ACL GENPASS"],

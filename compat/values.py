@@ -1,8 +1,7 @@
-"""The values that generated requests are made of: small pools, by name and type of the argument.
+"""The argument values for generated requests: small pools, by argument name and type.
 
-The pools are small, so that the requests of a sequence meet on the same keys, fields and members.
-They have boundary values, and some values that are wrong. Values that occur twice are chosen more
-often.
+The pools are small so that the requests of a sequence hit the same keys, fields and members. They
+include boundary values and some invalid ones. Values listed twice are chosen more often.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""What the checks with foreign programs share: servers, and a place outside the checkout.
+"""Helpers for tests with third-party programs: starting servers and installing packages.
 
-Foreign programs (redis-py's test-suite, job queues, clients for Node.js) are installed from
-their package registries into a cache folder, ``~/.cache/pyredis-compat`` or below
-``XDG_CACHE_HOME``, each set in an environment of its own, and kept there: a second run starts
-at once. Nothing of them is imported into this process.
+Third-party programs (redis-py's test suite, job queues, Node.js clients) are installed from their
+package registries into a cache folder, ``~/.cache/pyredis-compat`` or under ``XDG_CACHE_HOME``.
+Each set has its own environment, which is kept so that later runs start immediately. None of them
+is imported into this process.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ INSTALL_S: Final = 900.0
 
 @dataclass(frozen=True)
 class Server:
-    """A server that accepted a connection."""
+    """A running server process that accepts connections."""
 
     name: str
     port: int
@@ -40,7 +40,7 @@ class Server:
 
 
 def reference_command() -> tuple[str, ...]:
-    """How the real redis-server is started. Raises FileNotFoundError without one."""
+    """Return the command that starts redis-server. Raises FileNotFoundError if not installed."""
     path = shutil.which("redis-server")
     if path is None:
         raise FileNotFoundError("redis-server is not installed")
@@ -49,9 +49,9 @@ def reference_command() -> tuple[str, ...]:
 
 @contextlib.contextmanager
 def running(name: str, command: Sequence[str], *options: str) -> Iterator[Server]:
-    """A server on a free port with a folder of its own; both are gone at the end.
+    """Run a server on a free port in a temporary folder, and stop it and clean up on exit.
 
-    Raises RuntimeError, with what the server printed, if it does not come up.
+    Raises RuntimeError, including the server's output, if it does not start.
     """
     port = free_port()
     with tempfile.TemporaryDirectory(prefix="compat-") as folder:
@@ -88,7 +88,7 @@ def _listens(process: subprocess.Popen[bytes], port: int) -> bool:
 
 
 def cache() -> Path:
-    """The folder for what is downloaded; it exists afterwards."""
+    """Return the cache folder for downloads, creating it if necessary."""
     base = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
     folder = Path(base, "pyredis-compat")
     folder.mkdir(parents=True, exist_ok=True)
@@ -96,9 +96,9 @@ def cache() -> Path:
 
 
 def python_environment(name: str, packages: Sequence[str]) -> Path:
-    """The interpreter of a virtual environment with these packages.
+    """Return the interpreter of a cached virtual environment with these packages.
 
-    It is made anew when the list has changed. Raises subprocess.CalledProcessError.
+    The environment is recreated if the list has changed. Raises subprocess.CalledProcessError.
     """
     folder = cache() / name
     python = folder / "bin" / "python"
@@ -111,7 +111,7 @@ def python_environment(name: str, packages: Sequence[str]) -> Path:
 
 
 def redis_server(version: str) -> str:
-    """The path of conda-forge's redis-server of a version, such as "7.4.7".
+    """Install conda-forge's redis-server of a version such as "7.4.7", and return its path.
 
     Raises subprocess.CalledProcessError, or FileNotFoundError without micromamba.
     """
@@ -125,9 +125,9 @@ def redis_server(version: str) -> str:
 
 
 def node_environment(name: str, packages: Sequence[str]) -> Path:
-    """A folder whose ``node_modules`` has these npm packages.
+    """Return a cached folder whose ``node_modules`` contains these npm packages.
 
-    It is made anew when the list has changed. Raises subprocess.CalledProcessError, or
+    The folder is recreated if the list has changed. Raises subprocess.CalledProcessError, or
     FileNotFoundError without npm.
     """
     folder = cache() / name
