@@ -1,1 +1,1 @@
-"""Measurements of pyredis beside redis-server, on one machine, in one run."""
+"""Benchmarks that compare pyredis with redis-server on the same machine in the same run."""

@@ -1,4 +1,4 @@
-"""`python -m bench`: measure both servers, print the tables, keep the results."""
+"""`python -m bench`: benchmark both servers, print the tables and save the results."""
 
 import argparse
 import signal
@@ -42,7 +42,7 @@ def arguments() -> argparse.Namespace:
 
 
 def version(target: Target, core: int) -> str:
-    """Return what the server says it is; it is started for the question."""
+    """Start the server and return the name and version that INFO reports."""
     with running(target, core) as server:
         try:
             fields = info(server.port, b"server")
@@ -85,7 +85,7 @@ def tables(
 
 
 def main() -> int:
-    """Return 0 after a whole run, also where a bound was missed; the summary names those."""
+    """Run the benchmarks. Return 0 even if a bound was missed; the summary lists those."""
     options = arguments()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that servers are stopped
     targets = (

@@ -1,8 +1,8 @@
-"""The append-only file: how fast it is loaded, and what it costs a SET.
+"""AOF benchmarks: loading time, and the overhead of the AOF on SET.
 
-Loading: an increment of a million SETs of small strings is put into a folder, and each server
-says in its log how long it took. Writing: this server beside itself, one without the file and
-one with ``appendfsync everysec``, both on the same core, the load alternating between them.
+Loading: an incremental AOF file with a million SETs of small strings is generated, and the time is
+read from each server's log. Writing: two pyredis servers, one without an AOF and one with
+``appendfsync everysec``, run on the same core, and the load alternates between them.
 """
 
 import re
@@ -31,7 +31,7 @@ _LOADED = re.compile(r"DB loaded from append only file: ([0-9.]+) seconds")
 
 @contextmanager
 def log_of(keys: int) -> Iterator[Path]:
-    """Yield a folder with an append-only file of so many strings; it is removed at the end."""
+    """Yield a temporary folder that contains an AOF with `keys` string keys."""
     with tempfile.TemporaryDirectory(prefix="bench-aof-") as name:
         folder = Path(name)
         parts = folder / "appendonlydir"
@@ -47,7 +47,7 @@ def log_of(keys: int) -> Iterator[Path]:
 
 
 def parse_log(text: str) -> float:
-    """Return the seconds that loading took; ReplyError where the log does not tell."""
+    """Return the AOF loading time in seconds from a server log. Raises ReplyError if absent."""
     found = _LOADED.search(text)
     if found is None:
         raise ReplyError(f"no append-only file was loaded: {text[-1000:]}")
@@ -55,7 +55,7 @@ def parse_log(text: str) -> float:
 
 
 def loading_s(target: Target, folder: Path, core: int) -> float:
-    """Return how long the server says it took."""
+    """Start a server on the AOF in `folder` and return the loading time it logs, in seconds."""
     log = folder / f"{target.name}.log"
     log.unlink(missing_ok=True)
     options = ("--appendonly", "yes", "--dir", str(folder), "--logfile", str(log))
@@ -65,7 +65,7 @@ def loading_s(target: Target, folder: Path, core: int) -> float:
 
 
 def load_table(targets: tuple[Target, Target], rounds: int, keys: int, core: int) -> Table:
-    """Return the line with the medians of both servers, started in turn."""
+    """Return a table of the median AOF loading times of both servers, started alternately."""
     with log_of(keys) as folder:
         rows = [[loading_s(target, folder, core) for target in targets] for _ in range(rounds)]
     redis, ours = zip(*rows, strict=True)
@@ -81,7 +81,7 @@ def load_table(targets: tuple[Target, Target], rounds: int, keys: int, core: int
 
 
 def cost_line(section: Section, plain: list[Sample], logged: list[Sample]) -> Line:
-    """Return the medians of both, and the ratio of each round."""
+    """Return the median throughput without and with the AOF, and the ratio between them."""
     ratios = [two.rate / one.rate for one, two in zip(plain, logged, strict=True)]
     cpu_plain_us, cpu_logged_us = (
         median(sample.cpu_us for sample in samples) for samples in (plain, logged)
@@ -98,7 +98,7 @@ def cost_line(section: Section, plain: list[Sample], logged: list[Sample]) -> Li
 
 
 def cost_table(ours: Target, rounds: int, scale: float, core: int) -> Table:
-    """Return what ``everysec`` leaves of this server's own throughput."""
+    """Return a table of pyredis' throughput with ``appendfsync everysec`` and without an AOF."""
     lines = []
     with ExitStack() as stack:
         targets = (ours, Target("everysec", (*ours.command, "--appendonly", "yes")))

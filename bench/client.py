@@ -1,8 +1,8 @@
-"""The smallest Redis client that the measurements need: one command, one reply line.
+"""A minimal Redis client for the benchmarks: one command, one reply line.
 
-A client library would bring its own cost and its own retries into the figures. Here a command is
-encoded by hand and only the first line of the reply is read, which is enough for PING, FLUSHALL,
-DBSIZE and SET. `info` and `fields` are the exception: they read a bulk reply whole.
+A client library would add its own overhead and retries to the figures. This client encodes a
+command directly and reads only the first line of the reply, which is enough for PING, FLUSHALL,
+DBSIZE and SET. Only `info` and `fields` read a whole bulk reply.
 """
 
 import socket
@@ -18,7 +18,7 @@ class ReplyError(RuntimeError):
 
 
 def connect(port: int) -> socket.socket:
-    """Return a connected socket; OSError when nobody listens on the port."""
+    """Return a socket connected to a local port. Raises OSError if the connection fails."""
     return socket.create_connection((HOST, port), timeout=TIMEOUT_S)
 
 
@@ -35,7 +35,7 @@ def read_line(connection: socket.socket) -> tuple[bytes, bytes]:
 
 
 def call(port: int, *args: bytes) -> bytes:
-    """Return the first line of one command's reply; ReplyError when it is an error."""
+    """Send one command and return the first line of its reply. Raises ReplyError for an error."""
     with connect(port) as connection:
         connection.sendall(encode_command(args))
         line, _ = read_line(connection)
@@ -50,7 +50,7 @@ def info(port: int, section: bytes) -> dict[str, str]:
 
 
 def fields(port: int, *args: bytes) -> dict[str, str]:
-    """Return the `name:value` lines of a bulk reply as a dict; ReplyError when it is none."""
+    """Send a command and parse its `name:value` lines. Raises ReplyError for a non-bulk reply."""
     with connect(port) as connection:
         connection.sendall(encode_command(args))
         line, text = read_line(connection)

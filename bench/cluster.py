@@ -1,20 +1,19 @@
-"""`python -m bench.cluster`: what cluster mode costs, and whether more primaries serve more.
+"""`python -m bench.cluster`: the overhead of cluster mode, and scaling to three primaries.
 
     python -m bench.cluster                           everything, about 15 minutes
     python -m bench.cluster --quick --only p16        shorter rounds, one table
 
-**One node.** The same server with and without cluster mode, on one core, under redis-benchmark on
-another; the load alternates between them test by test (see `compare.py`). A node that has all slots
-need not look at the slot of a single key; one that lacks a slot must. So there are two cluster
-nodes: one has all slots, the other all but one, in which no key of the load falls. The keys
-of MSET and MGET share one hash tag. Rounds are many and short: the difference to be measured is
-smaller than what the speed of a machine varies by within seconds.
+One node: the same server runs with and without cluster mode on one core, with redis-benchmark on
+another, and the load alternates between them test by test (see `compare.py`). A node that owns all
+slots can skip the slot check for a single key; one that lacks a slot cannot. Two cluster nodes are
+therefore measured: one owns all slots, the other all but one that the load does not use. The keys
+of MSET and MGET share a hash tag. There are many short rounds, because the difference being
+measured is smaller than the variation in machine speed within seconds.
 
-**Three primaries.** They share two cores with the load, so no rate is three times another here.
-What the cores allow is seen from three servers that know nothing of each other: each gets a load of
-its own, all at the same time. Then three primaries of one cluster get the same. If they reach what
-those reach, being in a cluster costs nothing that more cores would not buy. One server alone stands
-beside it.
+Three primaries: they share two cores with the load, so throughput cannot triple. The baseline is
+three independent servers, each under its own load at the same time. Three primaries of one cluster
+then get the same load. If they match the baseline, clustering adds no overhead that would limit
+scaling on more cores. A single server is shown for comparison.
 """
 
 import argparse
@@ -61,7 +60,7 @@ CASES = (
     _case("mset", *(word for at in range(5) for word in (f"{{k}}{at}:__rand_int__", "xxx"))),
     _case("mget", *(f"{{k}}{at}:__rand_int__" for at in range(5))),
 )
-"""Those that read find what those before them have written."""
+"""The order matters: read commands use the data written by the preceding cases."""
 SECTIONS = (
     Section("plain", "no pipelining", 1, 50, 20_000, CASES, {}, FLOOR.value, KEYS),
     Section("p16", "16 a pipeline", 16, 50, 64_000, CASES, {}, FLOOR.value, KEYS),
@@ -69,7 +68,7 @@ SECTIONS = (
 
 
 def free_slot() -> int:
-    """A slot that the keys of the load leave empty."""
+    """Return a hash slot that no key of the load maps to."""
     words = {word for case in CASES for word in case.arguments[1:]}
     numbers = [f"{number:012d}" for number in range(KEYS)]
     taken = {
@@ -81,13 +80,13 @@ def free_slot() -> int:
 
 
 def node(name: str) -> Target:
-    """A server in cluster mode. Its bus port is the last word of the command."""
+    """Return a target in cluster mode. Its bus port is the last word of the command."""
     options = "--cluster-enabled yes --cluster-require-full-coverage no --cluster-port"
     return Target(name, (*OURS.command, *options.split(), str(free_port())))
 
 
 def own(server: Server, *ranges: tuple[int, int]) -> None:
-    """Have a node own these slots, and return when it serves them."""
+    """Assign these slot ranges to a node and wait until it serves them."""
     words = [b"%d" % end for each in ranges for end in each]
     call(server.port, b"CLUSTER", b"ADDSLOTSRANGE", *words)
     name = tag_of(ranges[0][0])
@@ -103,7 +102,7 @@ def own(server: Server, *ranges: tuple[int, int]) -> None:
 
 
 def one_node(section: Section, rounds: int, scale: float, core: int) -> Iterator[Table]:
-    """Yield a table for each of the two cluster nodes, beside the same server without cluster."""
+    """Yield a table for each of the two cluster nodes, compared with a standalone server."""
     hole = free_slot()
     parts = {
         "all slots": [(0, SLOTS - 1)],
@@ -141,13 +140,13 @@ def three_primaries() -> Iterator[list[Server]]:
 
 
 def knows_all(server: Server) -> bool:
-    """Whether a node knows who has each slot."""
+    """Return whether a node sees three primaries that cover all slots."""
     found = fields(server.port, b"CLUSTER", b"INFO")
     return found["cluster_slots_ok"] == str(SLOTS) and found["cluster_size"] == "3"
 
 
 def spend(servers: list[Server], pipeline: int, requests: int) -> tuple[float, float]:
-    """Return SETs a second of all servers together, and what one costs in µs of their CPU time."""
+    """Load all servers at once; return (total SETs per second, CPU µs per SET)."""
     loads = []
     cpu_s, begun_s = sum(server.cpu_s() for server in servers), time.perf_counter()
     for at, server in enumerate(servers):
@@ -165,7 +164,7 @@ def spend(servers: list[Server], pipeline: int, requests: int) -> tuple[float, f
 
 
 def scaling(rounds: int, scale: float) -> Table:
-    """Return what three primaries reach beside three lone servers, and beside one."""
+    """Return a table that compares three primaries with three standalone servers and with one."""
     count = len(os.sched_getaffinity(0))
     lines = []
     with three_primaries() as primaries, ExitStack() as stack:
@@ -188,7 +187,7 @@ def scaling(rounds: int, scale: float) -> Table:
 
 
 def main() -> int:
-    """Return 0 after a whole run, also where a bound was missed; the summary names those."""
+    """Run the benchmarks. Return 0 even if a bound was missed; the summary lists those."""
     names = [*(section.key for section in SECTIONS), "scaling"]
     parser = argparse.ArgumentParser(prog="python -m bench.cluster")
     parser.add_argument("--rounds", type=int, default=25)

@@ -1,19 +1,19 @@
-"""`python -m bench.cluster_failover`: how long the slots of a killed primary have no owner.
+"""`python -m bench.cluster_failover`: how long the slots of a killed primary are unavailable.
 
-    python -m bench.cluster_failover --trials 30              everything, in ten minutes
-    python -m bench.cluster_failover --trials 5 --only 2000   some of it
+    python -m bench.cluster_failover --trials 30                   everything, in ten minutes
+    python -m bench.cluster_failover --trials 5 --only ours-2000   one case
 
-A trial: a primary is killed (SIGKILL), and a client writes to its replica, again and again. The
-time from the kill to the first acknowledged write counts. The node timeout is a part of it that
-nobody can save.
+In each trial a primary is killed (SIGKILL) and a client keeps trying to write to its replica. The
+result is the time from the kill to the first acknowledged write, which necessarily includes the
+node timeout.
 
-Most of a trial is waiting. So clusters of Redis, of ours, and of both kinds run side by side, each
-at its own pace, and in each of them three shards take turns: while one is without its primary,
-the one before gets its old primary back as a replica.
+A trial is mostly waiting, so Redis, pyredis and mixed clusters run concurrently. Within each, the
+trials rotate over three shards: while one fails over, the previous one regains its old primary as a
+replica.
 
-In ``mixed`` each shard has one node of each kind, so a majority mostly needs a voter of Redis.
-``mostly-ours`` has the same three shards, and four of ours that only vote. The difference between
-the two is the time by which Redis' voters suspect later.
+In ``mixed``, each shard has one Redis node and one pyredis node, so a majority usually needs a
+Redis voter. ``mostly-ours`` has the same three shards plus four pyredis shards that only vote. The
+difference between the two is the extra time that Redis voters take to flag the primary as PFAIL.
 """
 
 import sys
@@ -30,7 +30,7 @@ from bench.report import Line
 from tests.cluster.groups import Shard, shards
 from tests.sentinel.groups import OURS, REDIS
 
-SIDE_BY_SIDE: Final = 2  # clusters of each make
+SIDE_BY_SIDE: Final = 2  # concurrent clusters of each kind
 KEYS: Final = 10_000  # in each shard
 MIXED: Final = [(OURS, REDIS), (REDIS, OURS), (OURS, REDIS)]
 MAKES: Final = {
@@ -44,11 +44,11 @@ CASES: Final = [
     for timeout_ms in (1000, 2000, 5000)
     for kind, more_ms in (("ours", 500), ("mixed", 1100), ("mostly-ours", 1100))
 ]
-"""Name, make, node timeout, and what the median is to reach."""
+"""Each case is (name, kind of cluster, node timeout in ms, target for the median in ms)."""
 
 
 def trials_of(make: Sequence[tuple[str, str]], timeout_ms: int, trials: int) -> list[float]:
-    """Run one cluster; returns the milliseconds of each trial."""
+    """Run trials on one cluster and return the failover time of each, in ms."""
     spent = []
     with (
         tempfile.TemporaryDirectory(prefix="pyredis-bench-") as folder,
@@ -65,7 +65,7 @@ def trials_of(make: Sequence[tuple[str, str]], timeout_ms: int, trials: int) -> 
 
 
 def fill(shard: Shard) -> None:
-    """Give a shard its data."""
+    """Write KEYS keys to a shard."""
     for first in range(0, KEYS, 1000):
         pairs = [
             word
@@ -78,7 +78,7 @@ def fill(shard: Shard) -> None:
 def measure(
     kind: str, timeout_ms: int, goal_ms: int, known: dict[int, list[float]], trials: int
 ) -> Line:
-    """Return the figures of a make; ``known`` keeps those of Redis."""
+    """Measure one kind of cluster against Redis. ``known`` caches Redis' times by node timeout."""
     kinds = [kind] if timeout_ms in known else ["Redis", kind]
     shares = [
         trials * (at + 1) // SIDE_BY_SIDE - trials * at // SIDE_BY_SIDE
@@ -102,7 +102,7 @@ def measure(
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line."""
+    """Run the command-line interface and return the exit status."""
     known: dict[int, list[float]] = {}
     cases = [(name, partial(measure, *rest, known)) for name, *rest in CASES]
     return run(

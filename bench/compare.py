@@ -1,13 +1,13 @@
-"""Throughput of the two servers under redis-benchmark, as a ratio.
+"""Measures the throughput ratio of two servers under redis-benchmark.
 
-A figure in requests per second belongs to a machine and to a minute; a ratio taken within seconds
-keeps its meaning. So both servers run at the same time on the same core, the load alternates
-between them test by test, each round gives one ratio, and the median of the rounds is the result.
-The idle server costs a timer tick now and then, the same for both.
+Absolute throughput depends on the machine and varies over time, whereas a ratio measured within
+seconds is stable. Both servers therefore run at the same time on the same core, and the load
+alternates between them test by test. Each round yields one ratio, and the result is the median over
+the rounds. The idle server costs only an occasional timer tick, equally for both.
 
-Where one load generator cannot keep a server busy, requests per second compare the generator with
-itself and flatter the slower server. The server's CPU time per request has no such ceiling, so it
-is shown beside every ratio.
+If the load generator cannot saturate a server, requests per second measure the generator and favour
+the slower server. The server's CPU time per request has no such limit, so it is shown next to every
+ratio.
 """
 
 import csv
@@ -27,17 +27,17 @@ LOAD_TIMEOUT_S = 300.0
 
 @dataclass(frozen=True)
 class Sample:
-    """What one run of redis-benchmark said, and what the server spent on it."""
+    """The results of one redis-benchmark run, and the server's CPU time per request."""
 
     rate: float
     p50_ms: float
     p99_ms: float
-    cpu_us: float = 0.0  # a request
+    cpu_us: float = 0.0  # per request
 
 
 @dataclass(frozen=True)
 class Samples:
-    """All rounds of one test, the two servers in step."""
+    """The samples of one test: parallel lists with one entry per round for each server."""
 
     test: Case
     redis: list[Sample]
@@ -48,9 +48,9 @@ class Samples:
 
 
 def parse_csv(text: str) -> Sample:
-    """Return the last test in redis-benchmark's CSV; ValueError when there is none.
+    """Parse the last test in redis-benchmark's CSV output. Raises ValueError if there is none.
 
-    Warnings may precede the header line, so reading starts where the header does.
+    Any warnings before the header line are skipped.
     """
     start = text.find('"test"')
     rows = list(csv.DictReader(io.StringIO(text[start:]))) if start >= 0 else []
@@ -61,7 +61,7 @@ def parse_csv(text: str) -> Sample:
 
 
 def load(server: Server, section: Section, test: Case, scale: float) -> Sample:
-    """Return one measured run, on the caller's core; RuntimeError when redis-benchmark fails."""
+    """Run redis-benchmark once, on the caller's core. Raises RuntimeError if it fails."""
     if test.fresh:
         call(server.port, b"FLUSHALL")
     if test.fill:
@@ -103,9 +103,9 @@ def alternate(
 def table(
     section: Section, results: list[Samples], names: tuple[str, str] = ("redis", "ours")
 ) -> Table:
-    """Return medians, the ratio with its spread over the rounds, and CPU time a request.
+    """Return a table of median throughput, the ratio and its range, and CPU time per request.
 
-    ``names`` are those of the two servers.
+    ``names`` labels the two servers.
     """
     redis, ours = names
     lines = []

@@ -1,14 +1,15 @@
-"""Eviction: whether the right keys are evicted, and what it costs.
+"""Eviction benchmarks: the hit rate of each policy, and the cost of evicting.
 
-**Hit rate.** Both servers are caches with room for a tenth of the keys, and get the same traffic:
-GET, and SET after a miss. The popularity of keys follows Zipf's law. Batches alternate between the
-servers, so both run for the same time: the LRU clock has a resolution of seconds. ``maxmemory`` is
-what the server itself reports with so many keys. It is corrected twice under traffic, since tables
-and buffers need more memory then. The table shows how many keys each server had at the end: more
-keys make a better hit rate.
+Hit rate: both servers act as caches that fit a tenth of the keys, and receive the same traffic:
+GET, then SET after a miss. Key popularity follows Zipf's law. Batches alternate between the servers
+so that both run for the same time, because the LRU clock has a resolution of one second.
+``maxmemory`` is set to the memory usage that the server reports with that many keys, then corrected
+twice under traffic, when tables and buffers need more memory. The table also shows each server's
+final number of keys, since more keys give a better hit rate.
 
-**Cost.** Each server twice: with a limit and full, and without. Nearly all keys are new, so
-with the limit each SET evicts a key. As everywhere, rounds alternate and the ratio is the median.
+Cost: each server runs twice, once full with a memory limit and once without a limit. Nearly all
+keys are new, so with the limit each SET evicts a key. Rounds alternate, and the median ratio is
+reported.
 """
 
 import random
@@ -55,7 +56,7 @@ class Cache:
         self.hits += len(keys) - len(missing)
 
     def fill(self, keys: list[bytes]) -> None:
-        """Ask for all of them, in batches."""
+        """Request all keys in batches, which stores the missing ones."""
         for start in range(0, len(keys), BATCH):
             self.ask(keys[start : start + BATCH])
 
@@ -87,7 +88,7 @@ class Cache:
 
 
 def traffic(keys: int, requests: int, seed: int = 1) -> list[bytes]:
-    """Return the keys asked for, in order: the n-th most popular with weight 1 / n."""
+    """Return a random sequence of keys in which the n-th most popular key has weight 1 / n."""
     rng = random.Random(seed)
     names = [b"key:%012d" % number for number in range(keys)]
     rng.shuffle(names)
@@ -96,9 +97,9 @@ def traffic(keys: int, requests: int, seed: int = 1) -> list[bytes]:
 
 
 def limit_to(cache: Cache, policy: str, keys: list[bytes], warming: list[bytes]) -> None:
-    """Set maxmemory so that the server holds that many keys, and empty it."""
+    """Set the policy, and a maxmemory at which the server holds len(keys) keys; then flush it."""
     port = cache.server.port
-    call(port, b"CONFIG", b"SET", b"maxmemory", b"16gb")  # we keep an account only with a limit
+    call(port, b"CONFIG", b"SET", b"maxmemory", b"16gb")  # pyredis tracks usage only with a limit
     call(port, b"CONFIG", b"SET", b"maxmemory-policy", policy.encode())
     empty = int(info(port, b"memory")["used_memory"])
     cache.fill(keys)
@@ -141,7 +142,7 @@ def hit_rates(
 
 
 def load(server: Server, pipeline: int, requests: int) -> tuple[float, float]:
-    """Return SETs of random keys a second, and the server's CPU time for one in microseconds."""
+    """Send SETs of random keys; return (requests per second, server CPU µs per request)."""
     command = ["redis-benchmark", "-p", str(server.port), "-t", "set", "-r", "1000000000"]
     command += ["-d", "64", "-P", str(pipeline), "-n", str(requests), "--csv"]
     before_s = server.cpu_s()
@@ -183,7 +184,7 @@ def cost(target: Target, pipeline: int, rounds: int, requests: int, core: int) -
 def tables(
     targets: tuple[Target, Target], rounds: int, scale: float, core: int
 ) -> tuple[Table, Table]:
-    """Return the table of hit rates and that of the cost."""
+    """Return the hit rate table and the eviction cost table."""
     keys, requests = int(100_000 * scale), int(500_000 * scale)
     rates = [hit_rates(targets, policy, keys, requests, core) for policy in POLICIES]
     lines = [

@@ -1,15 +1,14 @@
-"""`python -m bench.failover`: how long clients are without a primary, beside Redis' Sentinel.
+"""`python -m bench.failover`: Sentinel failover time, compared with Redis Sentinel.
 
     python -m bench.failover --trials 30                   everything, in a quarter of an hour
-    python -m bench.failover --trials 5 --only kill-1000   some of it
+    python -m bench.failover --trials 5 --only kill-1000   one case
 
-A trial: the primary is killed (SIGKILL) or frozen (SIGSTOP). A client asks the Sentinels for the
-primary, again and again, and writes there as soon as they name another. The time from the fault to
-the first acknowledged write counts.
+In each trial the primary is killed (SIGKILL) or frozen (SIGSTOP). A client polls the Sentinels for
+the primary's address and writes to it as soon as it changes. The result is the time from the fault
+to the first acknowledged write.
 
-A group needs some seconds after that until everybody is in his place again. So several groups of
-three Sentinels and three nodes take turns, those of Redis alone and ours, and while one of them is
-without its primary nothing happens to the others.
+A group of three Sentinels and three nodes then needs several seconds to recover. The trials
+therefore rotate over several Redis and pyredis groups, with only one failover at a time.
 """
 
 import argparse
@@ -39,7 +38,7 @@ ALONE = (OURS, OURS, OURS)
 
 @dataclass(frozen=True)
 class Case:
-    """A fault, and what our group is to reach: the median, and the slowest but for one in 20."""
+    """A fault scenario, with pyredis' targets for the median and the 95th percentile, in ms."""
 
     key: str
     title: str
@@ -94,16 +93,16 @@ def trial(group: Group, old: Process, fault: Callable[[Process], None]) -> float
 
 
 def is_written(address: tuple[str, int]) -> bool:
-    """Return whether a write is acknowledged there."""
+    """Send a SET to the address and return whether it is acknowledged."""
     with contextlib.suppress(OSError), contextlib.closing(WireClient(address[1], 1.0)) as client:
         return bool(client("SET", "key", "value") == b"OK")
     return False
 
 
 def come_back(group: Group, old: Process) -> None:
-    """Have the lost primary follow the new one; that goes on while others have their turn.
+    """Restart or resume the old primary and make it a replica, without waiting for the sync.
 
-    It is told so here, since Redis' Sentinels take ten seconds to see to it.
+    REPLICAOF is sent directly, because Redis Sentinel takes ten seconds to send it.
     """
     if old.is_frozen:
         old.thaw()
@@ -113,9 +112,9 @@ def come_back(group: Group, old: Process) -> None:
 
 
 def measure(case: Case, known: dict[object, list[float]], trials: int) -> Line:
-    """Return the figures of both kinds; their trials alternate.
+    """Measure one case on Redis and pyredis, alternating their trials.
 
-    ``known`` keeps those of Redis, which are the same for cases that differ in our group only.
+    ``known`` caches Redis' times, which cases that differ only in the pyredis group share.
     """
     condition = case.fault, case.down_after_ms
     kinds = {} if condition in known else {REDIS: partial(Group, [REDIS] * 3, [REDIS] * 3)}
@@ -148,7 +147,7 @@ def line(
     median_ms: int | None = None,
     late_ms: int | None = None,
 ) -> Line:
-    """Return the figures of a case; the median is judged, or the late ones if they are too late."""
+    """Return a case's table row. The median is checked first, then the 95th percentile."""
     figures = {
         "Redis": median(real),
         "Redis 95 %": late(real),
@@ -163,7 +162,7 @@ def line(
 
 
 def late(spent: list[float]) -> float:
-    """Return the time that one trial in 20 takes longer than."""
+    """Return the 95th percentile, or the maximum if there are fewer than 20 trials."""
     return quantiles(spent, n=20)[-1] if len(spent) >= 20 else max(spent)
 
 
@@ -174,9 +173,10 @@ def run(
     cases: Iterable[tuple[str, Callable[[int], Line]]],
     arguments: list[str] | None,
 ) -> int:
-    """Measure each case, of which there is its name and what does it; print and keep the table.
+    """Parse the command line, measure the selected cases, and print and save the table.
 
-    Returns 0 after a whole run, also where a bound was missed; the summary names those.
+    ``cases`` holds (name, function that takes the number of trials). Return 0 even if a bound was
+    missed; the summary lists those.
     """
     known = dict(cases)
     parser = argparse.ArgumentParser(program, description=description)
@@ -202,7 +202,7 @@ def run(
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line."""
+    """Run the command-line interface and return the exit status."""
     known: dict[object, list[float]] = {}
     cases = [(case.key, partial(measure, case, known)) for case in CASES]
     return run("Failover by Sentinel", "python -m bench.failover", __doc__, cases, arguments)

@@ -59,7 +59,7 @@ def batches(
 
 
 def filling(command: Sequence[bytes], commands: int) -> list[bytes]:
-    """Return the batches to feed before `commands` of these; none where nothing is read."""
+    """Return batches that create data for `commands` runs of the command; [] if it needs none."""
     filler = FILLERS.get(command[0].upper())
     if filler is None:
         return []
@@ -67,7 +67,7 @@ def filling(command: Sequence[bytes], commands: int) -> list[bytes]:
 
 
 def feed_all(engine: Engine, session: Session, work: Sequence[bytes]) -> None:
-    """Run each batch as the shell does, up to the joined bytes it would write."""
+    """Run each batch as the network layer does, including joining the output but not writing it."""
     for data in work:
         engine.begin_batch()
         engine.feed(session, data)
@@ -78,7 +78,7 @@ def feed_all(engine: Engine, session: Session, work: Sequence[bytes]) -> None:
 
 
 def check(engine: Engine, session: Session, data: bytes) -> None:
-    """Feed one batch; ValueError when the first reply is an error, which would be cheap to make."""
+    """Run one batch; raise ValueError if the first reply is an error, which would skew timings."""
     engine.feed(session, data)
     first = b"".join(session.out).split(b"\r\n", 1)[0]
     engine.take_output()

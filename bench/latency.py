@@ -1,8 +1,8 @@
-"""Latency as redis-benchmark's clients saw it, at full load without pipelining.
+"""Latency as measured by redis-benchmark's clients, at full load without pipelining.
 
-The 50 clients each wait for a reply before they ask again, so these figures are mostly the time in
-the queue: the median is about 50 divided by the throughput. What they add to the ratio is the tail:
-a pause (a collection of garbage, a resized table) shows in p99 and nowhere else.
+Each of the 50 clients waits for a reply before sending again, so latency is mostly queueing time:
+the median is about 50 divided by the throughput. The new information is in the tail, since a pause
+(garbage collection, resizing a table) shows only in p99.
 """
 
 from statistics import median
@@ -14,7 +14,7 @@ CEILING = Bound("<=", 1.2)
 
 
 def table(title: str, results: list[Samples]) -> Table:
-    """Return the medians over the rounds of both percentiles for both servers."""
+    """Return a table of p50 and p99 latency for both servers, as medians over the rounds."""
     lines = []
     for samples in results:
         figures = {

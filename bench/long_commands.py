@@ -1,10 +1,11 @@
-"""Single commands that take long: what they cost, and how long other clients wait meanwhile.
+"""Benchmarks of slow commands: their CPU cost, and how long they block other clients.
 
-Both servers get the same data, and run each command in turn. Its cost is the CPU time of the
-server. Until its reply has come a second client asks PING once a millisecond; the longest wait for
-a PONG is how long the loop was held. The PINGs add a few percent to the cost.
+Both servers get the same data and run each command in turn. The cost is the server's CPU time.
+Until the reply arrives, a second client sends a PING every millisecond; its longest wait shows how
+long the event loop was blocked. The PINGs add a few percent to the cost.
 
-SAVE and the reload stand for both sides of a full sync, with values that LZF compresses.
+SAVE and DEBUG RELOAD represent the two sides of a full synchronization, with values that LZF can
+compress.
 """
 
 import random
@@ -20,7 +21,7 @@ from bench.report import Line, Table
 from bench.servers import Server, Target, running
 from pyredis.protocol.resp import encode_command
 
-ARGUMENTS_MAX = 10_000  # of a command that fills
+ARGUMENTS_MAX = 10_000  # per command that loads data
 PING_PERIOD_S = 0.001
 END = b"end of the reply"
 
@@ -28,7 +29,7 @@ Commands = Iterator[list[bytes]]
 
 
 def filling(head: str, arguments: Iterable[bytes]) -> Commands:
-    """Yield commands that begin with `head` and have all the arguments between them."""
+    """Yield commands that start with `head` and carry the arguments, in batches."""
     source = iter(arguments)
     while some := list(islice(source, ARGUMENTS_MAX)):
         yield head.encode().split() + some
@@ -51,7 +52,7 @@ def numbers(rng: random.Random, size: int) -> Commands:
 
 
 def sorted_sets(rng: random.Random, size: int) -> Commands:
-    """Two that share half of their members."""
+    """Yield commands that create two sorted sets that share half of their members."""
     yield from filling("ZADD a", in_turn(digits(rng, size), names(0, size)))
     yield from filling("ZADD b", in_turn(digits(rng, size), names(size // 2, size)))
 
@@ -80,14 +81,14 @@ def counters(_: random.Random, size: int) -> Commands:
 
 
 def documents(rng: random.Random, size: int) -> Commands:
-    """JSON of about 300 bytes each."""
+    """Return commands that store `size` JSON documents of about 300 bytes each."""
     item = b'{"product":%b,"state":"delivered","currency":"EUR"}'
     values = [b"[%b]" % b",".join(item % each for each in digits(rng, 5)) for _ in range(size)]
     return filling("MSET", in_turn(names(0, size), values))
 
 
 class Case(NamedTuple):
-    """A command and its data. The title has a place for their size."""
+    """A command and the generator of its data. `title` has a format field for the data size."""
 
     title: str
     size: int
@@ -112,7 +113,7 @@ CASES = (
 
 
 def run(server: Server, command: str) -> tuple[float, float]:
-    """Return the CPU time and the longest wait for a PONG, in ms; ReplyError if it fails."""
+    """Run a command; return (CPU time, longest PING latency) in ms. Raises ReplyError."""
     with connect(server.port) as client, connect(server.port) as other:
         before_s, wait_s, reply = server.cpu_s(), 0.0, bytearray()
         give_up = time.perf_counter() + TIMEOUT_S

@@ -1,10 +1,10 @@
-"""Resident memory with a dataset: VmRSS of the whole process, and its growth by the loading.
+"""Measures resident memory (VmRSS) with a dataset, and how much loading the dataset adds.
 
-Keys of 16 bytes with values of 64 bytes, all distinct, are sent through the protocol, because a
-dataset made in process could share objects that a real one does not. VmRSS is read when it has
-stopped changing: redis-server frees its old hash table some time after the last write. The highest
-VmRSS on the way is shown too: it is what the machine must have. The second line is of
-the same servers, emptied and filled again: it shows what earlier data leave behind.
+Distinct 16-byte keys with 64-byte values are sent over the protocol, because a dataset built in
+process could share objects that a real one does not. VmRSS is read once it is stable, since
+redis-server frees its old hash table some time after the last write. Peak VmRSS is shown too, as
+that is the memory the machine must have. The second row shows the same servers after being flushed
+and refilled, which reveals memory retained from earlier data.
 """
 
 import time
@@ -20,16 +20,16 @@ SETTLE_STEP_S = 0.5
 SETTLE_LIMIT_S = 20.0
 
 Growth = tuple[int, int, int]
-"""KiB: VmRSS at the start, its growth since, and the highest VmRSS."""
+"""The initial VmRSS, its growth and its peak, in KiB."""
 
 
 def pair(index: int) -> tuple[bytes, bytes]:
-    """Return the key and value of one index: 16 and 64 bytes, both unlike any other's."""
+    """Return the unique 16-byte key and 64-byte value for an index."""
     return b"key:%012d" % index, b"value:%058d" % index
 
 
 def fill(server: Server, keys: int) -> None:
-    """Store keys 0 up to `keys`; ReplyError unless the server then counts exactly so many."""
+    """Store `keys` keys. Raises ReplyError if a SET fails or DBSIZE then differs."""
     with connect(server.port) as connection:
         for start in range(0, keys, BATCH):
             batch = range(start, min(start + BATCH, keys))

@@ -1,7 +1,7 @@
-"""`python -m bench.micro`: microseconds the engine needs for each command, without sockets.
+"""`python -m bench.micro`: the engine's time per command in microseconds, without sockets.
 
-The best of several passes is shown beside the median: noise only ever adds time, so the best pass
-is nearest to the cost of the code, and the distance to the median shows how noisy the machine was.
+The best of several passes is shown next to the median. Noise only adds time, so the best pass is
+closest to the true cost, and its distance from the median shows how noisy the machine was.
 """
 
 import argparse
@@ -34,7 +34,7 @@ COMMANDS = (
 
 
 def line(command: str, pipeline: int) -> Line:
-    """Return the figures of one command on an engine of its own."""
+    """Measure one command on a fresh engine and return its table row."""
     engine, session = open_engine()
     argv = command.encode().split()
     work = batches(argv, pipeline, BATCHES)

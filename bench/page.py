@@ -23,7 +23,7 @@ the tables. Another machine gives other ratios: `make bench` prints yours.
 
 
 def draw(runs: list[dict[str, Any]], path: Path) -> None:
-    """Write the chart; KeyError if a run lacks one of its sections."""
+    """Write the chart. Raises KeyError if a run lacks one of the charted sections."""
     from matplotlib import rc_context
     from matplotlib.figure import Figure
 

@@ -1,12 +1,12 @@
-"""What is measured, as data: the tests, the sections they run in, and the floor of each.
+"""The benchmark plan as data: the tests, the sections they run in, and their floors.
 
-A floor is the least share of redis-server's throughput that counts as good enough. It applies to a
-section with one fixed key and to its twin with random keys alike: random keys are the harder case
-because new keys really appear.
+A *floor* is the minimum acceptable fraction of redis-server's throughput. It applies both to a
+section with one fixed key and to its twin with random keys, which is the harder case because it
+creates new keys.
 
-Words: a *test* is one command under load; a *section* runs tests with one setting of pipeline and
-clients; *fresh* means that the dataset is emptied first. Tests that pop are not fresh: they consume
-what the tests before them pushed, in redis-benchmark's own order.
+A *test* is one command under load. A *section* runs tests with one pipeline depth and number of
+clients. A *fresh* test starts with an empty dataset. Tests that pop are not fresh: they consume
+what the preceding tests pushed, in redis-benchmark's own order.
 """
 
 from collections.abc import Mapping
@@ -59,7 +59,10 @@ LRANGES = tuple(_lrange(count) for count in (100, 300, 500, 600))
 
 @dataclass(frozen=True)
 class Section:
-    """Tests under one setting. `floors` by test name; `floor_else` for all the others."""
+    """A group of tests with the same pipeline depth and number of clients.
+
+    `floors` maps test names to floors; `floor_else` applies to all other tests.
+    """
 
     key: str
     title: str
@@ -69,10 +72,10 @@ class Section:
     tests: tuple[Case, ...]
     floors: Mapping[str, float]
     floor_else: float | None = None
-    random_keys: int = 0  # how many
+    random_keys: int = 0  # the size of the key space; 0 for one fixed key
 
     def bound(self, test: Case) -> Bound | None:
-        """Return the floor for one test, or None when it is only shown."""
+        """Return the floor of a test, or None if its result is only reported."""
         floor = self.floors.get(test.name, self.floor_else)
         return None if floor is None else Bound(">=", floor)
 

@@ -1,11 +1,11 @@
 """`python -m bench.profile`: where a command spends its time inside the engine.
 
-First by step (see steps.py), then by sampling. A profiler that hooks every call makes small
-functions look dear, and this code is all small functions; so an interval timer interrupts the run
-about a thousand times a second and notes the function and line it finds. Python delivers a signal
-only at certain points (entering a function, turning a loop, returning from a call into C), so a
-sample can land one such point late: what precedes a call may be charged to the first line of the
-callee. Read neighbours together. Microseconds are shares of the fastest pass.
+The time is broken down first by step (see steps.py), then by sampling. A tracing profiler
+exaggerates the cost of small functions, which is most of this code. Instead, an interval timer
+interrupts the run about a thousand times per second and records the current function and line.
+Python handles signals only at certain points (function entry, loop iteration, return from C), so a
+sample can be late: the code before a call may be charged to the callee's first line. Read adjacent
+lines together. The microsecond figures are shares of the fastest pass.
 """
 
 import argparse
@@ -27,7 +27,7 @@ DEFAULT = ["SET", "key:__rand_int__", "xxx"]
 
 
 class Sampler:
-    """Counts (file, function, line) of the running frame while it is entered."""
+    """A context manager that samples the running (file, function, line) on a timer."""
 
     def __init__(self) -> None:
         self.counts: Counter[tuple[str, str, int]] = Counter()
@@ -48,7 +48,7 @@ class Sampler:
 
 
 def short(filename: str) -> str:
-    """Return a path from the package's own folder on, or the bare name of another file."""
+    """Return a path relative to the repository, or only the file name for an external file."""
     parts = Path(filename).parts
     for package in ("pyredis", "bench"):
         if package in parts:
@@ -57,7 +57,7 @@ def short(filename: str) -> str:
 
 
 def shares(title: str, counts: Counter[str], total_us: float, limit: int) -> Table:
-    """Return the heaviest names with their share of the samples and of the time a command."""
+    """Return a table of the `limit` most sampled names, with their share and µs per command."""
     total = counts.total()
     lines = [
         Line(name, {"share %": 100 * count / total, "µs": total_us * count / total})
@@ -67,7 +67,7 @@ def shares(title: str, counts: Counter[str], total_us: float, limit: int) -> Tab
 
 
 def tables(counts: Counter[tuple[str, str, int]], total_us: float) -> list[Table]:
-    """Return the same samples by file, by function and by line."""
+    """Return three tables of the samples: by file, by function and by line."""
     files: Counter[str] = Counter()
     functions: Counter[str] = Counter()
     lines: Counter[str] = Counter()

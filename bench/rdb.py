@@ -1,8 +1,8 @@
-"""Snapshots: how fast they are written and loaded, and whom a background save holds up.
+"""RDB benchmarks: saving and loading speed, and client latency during BGSAVE.
 
-A million small strings are made (DEBUG POPULATE), saved with SAVE, and loaded again with DEBUG
-RELOAD NOSAVE, each timed from outside. Then BGSAVE runs while a client asks PING all the time:
-the longest wait for a PONG is the longest that anything has held the loop, the fork included.
+A million small strings are created (DEBUG POPULATE), saved with SAVE and loaded with DEBUG RELOAD
+NOSAVE, both timed by the client. Then BGSAVE runs while a client sends PINGs continuously. The
+longest PING latency is the longest time that the event loop was blocked, including the fork.
 """
 
 import time
@@ -19,14 +19,14 @@ TIMEOUT_S = 60.0
 
 
 def timed(server: Server, *command: bytes) -> float:
-    """Return the seconds until the reply."""
+    """Send a command and return the seconds until its reply."""
     began = time.perf_counter()
     call(server.port, *command)
     return time.perf_counter() - began
 
 
 def worst_ping_ms(server: Server) -> float:
-    """Return the longest wait for a PONG from BGSAVE until it has ended."""
+    """Run BGSAVE and return the longest PING latency until it ends, in ms."""
     call(server.port, b"BGSAVE")
     worst_ms = 0.0
     began = time.perf_counter()
@@ -45,7 +45,7 @@ def worst_ping_ms(server: Server) -> float:
 def tables(
     targets: tuple[Target, Target], rounds: int, keys: int, core: int
 ) -> tuple[Table, Table]:
-    """Return the table of speed and that of pauses."""
+    """Return the table of save and load times, and the table of latency during BGSAVE."""
     saves: list[list[float]] = []
     loads: list[list[float]] = []
     pauses: list[list[float]] = []

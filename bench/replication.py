@@ -1,17 +1,17 @@
-"""Replication: what replicas cost their primary, and whether they keep up.
+"""Replication benchmarks: the overhead on the primary, and whether replicas keep up.
 
-**Cost.** SETs in pipelines of 16 to two primaries of the same kind, one of them with two replicas.
-The replicas are redis-server's, whichever the primary is: they need little of the core that they
-share with the load, so the figure is the primary's own. As everywhere, rounds alternate and the
-ratio is the median. The CPU time for a request does not depend on the core's other work at all.
+Overhead: SETs are sent in pipelines of 16 to two primaries of the same implementation, one of which
+has two replicas. The replicas are always redis-server, which uses little of the core shared with
+the load generator, so the result reflects the primary alone. Rounds alternate, and the median ratio
+is reported. CPU time per request is independent of other work on the core.
 
-**Keeping up.** A primary and a replica of the same kind run on cores of their own. The replica is
-attached, a load runs, and its CPU time is set against the primary's: below 1, it applies the
-stream with less work than the primary had with the requests.
+Keeping up: a primary and a replica of the same implementation run on separate cores. Under load,
+the replica's CPU time is divided by the primary's. A ratio below 1 means that applying the
+replication stream costs less than serving the requests did.
 
-**Full sync.** A primary with many keys is asked PING all the time while a replica synchronises
-with it, to disk and without one. The longest time to a PONG is the longest that anything has
-held the loop, the fork included.
+Full synchronization: a client continuously sends PINGs to a primary with many keys while a replica
+synchronizes, disk-based or diskless. The longest PING latency is the longest time that the event
+loop was blocked, including the fork.
 """
 
 import subprocess
@@ -32,7 +32,7 @@ SYNC_TIMEOUT_S = 60.0
 
 
 def load(server: Server, requests: int) -> tuple[float, float]:
-    """Return SETs a second, and the server's CPU time for one in microseconds."""
+    """Send pipelined SETs; return (requests per second, server CPU µs per request)."""
     command = ["redis-benchmark", "-p", str(server.port), "-t", "set", "-r", "100000"]
     command += ["-P", str(PIPELINE), "-n", str(requests), "--csv"]
     before_s = server.cpu_s()
@@ -43,13 +43,13 @@ def load(server: Server, requests: int) -> tuple[float, float]:
 
 
 def attach(replica: Server, primary: Server) -> None:
-    """Make it a replica, and return when its link is up."""
+    """Make `replica` replicate `primary`, and wait until the link is up."""
     call(replica.port, b"REPLICAOF", b"127.0.0.1", b"%d" % primary.port)
     await_field(replica, "master_link_status", "up")
 
 
 def await_field(server: Server, name: str, value: str) -> None:
-    """Return when INFO replication says so; TimeoutError if it never does."""
+    """Wait until a field of INFO replication has this value. Raises TimeoutError."""
     give_up = time.perf_counter() + SYNC_TIMEOUT_S
     while info(server.port, b"replication").get(name) != value:
         if time.perf_counter() > give_up:
@@ -58,7 +58,7 @@ def await_field(server: Server, name: str, value: str) -> None:
 
 
 def caught_up(replica: Server, primary: Server) -> None:
-    """Return when the replica has applied all of the stream."""
+    """Wait until the replica has applied the whole replication stream."""
     call(primary.port, b"WAIT", b"1", b"60000")
     await_field(
         replica, "slave_repl_offset", info(primary.port, b"replication")["master_repl_offset"]
@@ -66,7 +66,7 @@ def caught_up(replica: Server, primary: Server) -> None:
 
 
 def cost(target: Target, rounds: int, requests: int, core: int, load_core: int) -> Line:
-    """Return the throughput of a primary with two replicas beside that of one without."""
+    """Return the throughput of a primary with two replicas, compared with one without."""
     samples: list[tuple[float, float, float, float]] = []
     with (
         running(target, core) as alone,
@@ -92,7 +92,7 @@ def cost(target: Target, rounds: int, requests: int, core: int, load_core: int) 
 
 
 def keeping_up(target: Target, requests: int, core: int, load_core: int) -> Line:
-    """Return the CPU time for a request of a primary and of its replica."""
+    """Return the CPU time per request of a primary and of its replica."""
     with running(target, core) as primary, running(target, load_core) as replica:
         attach(replica, primary)
         before_s = replica.cpu_s()
@@ -108,7 +108,7 @@ def keeping_up(target: Target, requests: int, core: int, load_core: int) -> Line
 
 
 def full_sync(target: Target, diskless: bool, keys: int, core: int, load_core: int) -> Line:
-    """Return how long a sync takes, and the longest wait for a PONG meanwhile."""
+    """Return the duration of a full synchronization and the longest PING latency during it."""
     with running(target, core) as primary, running(REDIS, load_core) as replica:
         call(primary.port, b"CONFIG", b"SET", b"repl-diskless-sync-delay", b"0")
         call(primary.port, b"CONFIG", b"SET", b"repl-diskless-sync", b"yes" if diskless else b"no")
@@ -138,7 +138,7 @@ def full_sync(target: Target, diskless: bool, keys: int, core: int, load_core: i
 def tables(
     targets: tuple[Target, Target], rounds: int, scale: float, core: int, load_core: int
 ) -> tuple[Table, Table, Table]:
-    """Return the tables of cost, of keeping up, and of full syncs."""
+    """Return the tables for primary overhead, replica CPU time and full synchronization."""
     requests = int(500_000 * scale)
     with_debug = [
         Target(each.name, (*each.command, "--enable-debug-command", "yes")) for each in targets

@@ -1,7 +1,7 @@
-"""Tables of figures, the verdict on each line, and the files that keep a run.
+"""Result tables, the check of each row against its bound, and the result files.
 
-One rendering serves the terminal and the results file: an aligned Markdown table reads well as
-plain text too. The JSON beside it holds the same lines as numbers, for comparing runs.
+The terminal and the results file use the same aligned Markdown table, which is also readable as
+plain text. A JSON file holds the same rows as numbers, for comparing runs.
 """
 
 import json
@@ -17,7 +17,7 @@ from typing import Literal
 
 @dataclass(frozen=True)
 class Bound:
-    """What a figure must reach: a floor (>=) or a ceiling (<=)."""
+    """A target for a figure: a floor (>=) or a ceiling (<=)."""
 
     relation: Literal[">=", "<="]
     value: float
@@ -31,7 +31,7 @@ class Bound:
 
 @dataclass(frozen=True)
 class Line:
-    """Named figures of one test. The figure called `judged` is held against the bound."""
+    """A table row: the named figures of one test. Figure `judged` is checked against `bound`."""
 
     name: str
     figures: Mapping[str, float]
@@ -40,13 +40,13 @@ class Line:
 
     @property
     def reached(self) -> bool | None:
-        """True or False where there is a bound, otherwise None."""
+        """Whether the bound is met, or None if there is no bound."""
         return None if self.bound is None else self.bound.holds(self.figures[self.judged])
 
 
 @dataclass(frozen=True)
 class Table:
-    """Lines that share their columns, with a title and perhaps a note on how to read them."""
+    """A titled table of rows with the same columns, and an optional explanatory note."""
 
     title: str
     lines: Sequence[Line]
@@ -70,7 +70,7 @@ class Table:
 
 
 def number(value: float) -> str:
-    """Return a figure as people read it: thousands whole and grouped, small ones with decimals."""
+    """Format a figure with thousands separators and 0 to 2 decimals, depending on its size."""
     decimals = 0 if abs(value) >= 1000 else 1 if abs(value) >= 100 else 2
     return f"{value:,.{decimals}f}"
 
@@ -94,7 +94,7 @@ def summary(tables: Sequence[Table]) -> str:
 
 
 def interpreter_build() -> str:
-    """Return the compiler and the optimizations of this Python, which make a tenth of its speed."""
+    """Return this Python's compiler and build optimizations, which affect speed by about 10 %."""
     options = sysconfig.get_config_var("CONFIG_ARGS") or ""
     flags = sysconfig.get_config_var("PY_CORE_CFLAGS") or ""
     found = {
@@ -107,7 +107,7 @@ def interpreter_build() -> str:
 
 
 def machine() -> dict[str, str]:
-    """Return what the figures depend on: processor, cores, kernel, Python, and the load now."""
+    """Return a description of the machine: processor, cores, kernel, Python and current load."""
     text = Path("/proc/cpuinfo").read_text()
     models = [line.split(":", 1)[1].strip() for line in text.splitlines() if "model name" in line]
     return {

@@ -1,12 +1,12 @@
-"""Starting the two servers, pinning them to one core, and asking the kernel what they used.
+"""Starts servers pinned to a CPU core, and reads their CPU and memory usage from the kernel.
 
-Both servers live on the same core and the load on another one, so that neither the load generator
-nor the other server changes which core a server runs on. With a single core everything shares it,
-and the figures say little; `cores()` says which case it is.
+Both servers run on the same core and the load generator on another, so that neither affects where a
+server is scheduled. With a single core everything shares it and the figures mean little; `cores()`
+tells which case applies.
 
-CPU time is read from the kernel's clock of the server's whole process: the same sum of user and
-system time as utime + stime in /proc/PID/stat, but in nanoseconds instead of ticks of 10 ms. It is
-Linux only, as are /proc and the affinity calls.
+CPU time is read from the kernel's CPU clock for the server process. This is the same sum of user
+and system time as utime + stime in /proc/PID/stat, but in nanoseconds instead of 10 ms ticks. Like
+/proc and the affinity calls, it requires Linux.
 """
 
 import os
@@ -30,7 +30,7 @@ STOP_TIMEOUT_S = 10.0
 
 @dataclass(frozen=True)
 class Target:
-    """A server that can be started: its column name and its command with a {port} in it."""
+    """A server to benchmark: its column name and its command line, with a {port} placeholder."""
 
     name: str
     command: tuple[str, ...]
@@ -85,7 +85,7 @@ def cores() -> tuple[int, int]:
 
 @contextmanager
 def pinned(core: int) -> Iterator[None]:
-    """Keep this process on one core for a while; processes started meanwhile inherit that."""
+    """Temporarily pin this process to one core. Child processes inherit the affinity."""
     before = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {core})
     try:
@@ -96,7 +96,7 @@ def pinned(core: int) -> Iterator[None]:
 
 @contextmanager
 def spawned(target: Target, core: int) -> Iterator[tuple["subprocess.Popen[bytes]", int]]:
-    """Yield the process, perhaps not listening yet, and its port; stop it whatever happens."""
+    """Start a server and yield (process, port), perhaps before it listens; stop it on exit."""
     port = free_port()
     # An installed package has its byte code cached; so must a checkout, wherever this runs.
     environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTHONDONTWRITEBYTECODE": ""}
@@ -126,7 +126,7 @@ def spawned(target: Target, core: int) -> Iterator[tuple["subprocess.Popen[bytes
 
 
 def await_pong(process: "subprocess.Popen[bytes]", port: int) -> None:
-    """Return at the first PONG; ReplyError when the process ends or stays silent too long."""
+    """Wait until the server answers PING. Raises ReplyError if it exits or times out."""
     give_up = time.perf_counter() + READY_TIMEOUT_S
     while time.perf_counter() < give_up:
         try:
@@ -142,7 +142,7 @@ def await_pong(process: "subprocess.Popen[bytes]", port: int) -> None:
 
 @contextmanager
 def running(target: Target, core: int) -> Iterator[Server]:
-    """Yield a server that answers; it is stopped and its folder removed at the end."""
+    """Start a server and yield it once it answers PING. Stop it and delete its folder on exit."""
     with spawned(target, core) as (process, port):
         await_pong(process, port)
         yield Server(target.name, process.pid, port)

@@ -1,8 +1,8 @@
-"""Time from starting the process to its first PONG.
+"""Measures the time from starting a server process to its first PONG.
 
-A tight loop on the other core connects and asks PING until the answer comes, so the figure holds
-the interpreter's start, the imports, the listening and one reply. The first start of each server is
-not counted: it fills the file cache and compiles modules.
+A tight loop on the other core connects and sends PING until it is answered, so the figure includes
+interpreter startup, imports, opening the listener and one reply. The first start of each server is
+not counted, because it fills the page cache and compiles modules.
 """
 
 import time
@@ -23,7 +23,7 @@ def first_pong_ms(target: Target, core: int) -> float:
 
 
 def table(targets: tuple[Target, Target], rounds: int, core: int) -> Table:
-    """Return the line with the medians of both servers, started in turn."""
+    """Return a table of the median startup times of both servers, started alternately."""
     for target in targets:
         first_pong_ms(target, core)
     rows = [[first_pong_ms(target, core) for target in targets] for _ in range(rounds)]

@@ -1,13 +1,13 @@
-"""A command's time split into steps, by leaving steps out and seeing what is saved.
+"""Breaks a command's time down into steps, by removing steps and measuring the time saved.
 
-Timers around steps of 100 ns would cost as much as the steps. So whole passes are timed: as they
-are; with a handler that returns a ready reply (what is missing is the handler); then also with a
-clock that costs nearly nothing (what is missing is the timing of each command). Splitting the
-input, joining the output and an empty batch are timed alone. What is left is the engine's own loop:
-header checks, dispatch, counters, encoding.
+Timers around steps of 100 ns would cost as much as the steps themselves, so whole passes are timed
+in three variants: unchanged; with a stub handler that returns a prepared reply (the difference is
+the handler); and additionally with an almost free clock (the difference is the timing of each
+command). Splitting the input, joining the output and an empty batch are timed separately. The
+remainder is the engine's own loop: header checks, dispatch, counters and encoding.
 
-The variants take turns, the best pass of each counts, and CPU time is read instead of the wall
-clock, because noise only ever adds. Differences below 0.03 µs still mean nothing.
+The variants alternate. Because noise only adds time, the best pass of each is used and CPU time is
+measured instead of wall-clock time. Differences below 0.03 µs are still not significant.
 """
 
 import time
@@ -25,7 +25,7 @@ BATCHES = 300
 
 
 class FreeClock:
-    """A clock that stands still and is one C call."""
+    """A frozen clock that is as cheap as possible to read: `steady_ns` is a single C call."""
 
     steady_ns = staticmethod(repeat(0).__next__)
 
@@ -39,9 +39,9 @@ class FreeClock:
 def best_us(
     variants: Mapping[str, Callable[[], object]], commands: int, before: Callable[[], object]
 ) -> dict[str, float]:
-    """Return for each variant the microseconds a command of its fastest pass.
+    """Return each variant's time per command in its fastest pass, in microseconds.
 
-    `before` runs ahead of each round of passes and is not counted.
+    `before` runs before each round of passes and is not timed.
     """
     best_s = dict.fromkeys(variants, float("inf"))
     for _ in range(PASSES):
@@ -56,9 +56,9 @@ def best_us(
 def without_handler(
     engine: Engine, session: Session, command: Sequence[bytes], data: bytes
 ) -> None:
-    """Let the engine answer this command with what it answers now, doing nothing for it.
+    """Replace the command's handler with a stub that returns the reply it gives now.
 
-    ValueError when it does not know the command.
+    Raises ValueError for an unknown command.
     """
     entry = engine.table.find(command)
     if entry is None:
@@ -79,7 +79,7 @@ def without_handler(
 
 
 def table(command: Sequence[bytes], pipeline: int) -> Table:
-    """Return the steps of one command; ValueError when the engine does not know it."""
+    """Return a table of one command's time by step. Raises ValueError for an unknown command."""
     work = batches(command, pipeline, BATCHES)
     whole, idle, free = open_engine(), open_engine(), open_engine(FreeClock())
     fill = filling(command, BATCHES * pipeline)
