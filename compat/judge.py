@@ -8,8 +8,8 @@ The order of clients matters, so a follower must have replied to everything befo
 sends. If a client is blocked on the leader, it must be blocked on the follower, too (CLIENT LIST).
 Messages, and replies to blocked clients, are read from the followers when the leader has them.
 
-At the end of a sequence every client is unblocked and reset. That also shows output that nobody
-expected. Then the harness compares keyspace events, statistics (hits, misses, changes, expired
+At the end of a sequence every client is unblocked and reset. That also reveals any unexpected
+output. Then the harness compares keyspace events, statistics (hits, misses, changes, expired
 keys), the propagated commands (see ``propagation.py``) and all data.
 """
 
@@ -39,7 +39,7 @@ from pyredis.protocol.resp import encode_command
 
 RESET: Final = [b"RESET"]
 _END: Final = [b"PUBLISH", ENOUGH, b""]
-_AFRESH: Final = [b"PUBLISH", b"__afresh", b""]  # a channel that nobody listens to
+_AFRESH: Final = [b"PUBLISH", b"__afresh", b""]  # a channel without subscribers
 _SLEEP: Final = [b"DEBUG", b"SLEEP"]
 _SCRIPT_AT: Final = re.compile(rb" script: [^ ,]+, on @user_\w+:\d+\.$")
 _CONTENT: Final[dict[bytes, Argv]] = {
