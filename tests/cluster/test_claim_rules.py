@@ -393,3 +393,10 @@ def test_meet_starts_a_handshake_and_a_hard_reset_draws_a_new_id() -> None:
     assert [each.bus_port for each in rig.cluster.handshakes.values()] == [10_001]
     changes.reset(rig.cluster, b"HARD")
     assert list(rig.cluster.nodes) == [rig.a.id] != ["a" * 40]
+
+
+def test_a_switch_names_a_shard_without_an_id_by_its_old_primary() -> None:
+    rig = Rig("b")
+    rig.a.shard_id = ""  # Redis 7.0 has no shard IDs
+    roles.tell_switch(rig.cluster, rig.a, rig.r)
+    assert rig.did(Switched)[0][0] == rig.a.id

@@ -280,3 +280,12 @@ def test_the_target_connects_logs_in_and_asks_for_the_copy(login: tuple[bytes, .
     assert target.step(0, Connected(2, Address("", ""))) == [Send(2, each) for each in requests]
     target.step(0, Received(2, b"-NOTREADY yet\r\n"))
     assert target.is_postponed
+
+
+def test_the_removal_of_a_mark_counts_as_an_unsaved_change() -> None:
+    engine = new_client().engine
+    trimmer = Trimmer(engine)
+    trimmer.expect(1)
+    before = engine.ks.dirty
+    trimmer.keep(1)
+    assert engine.ks.dirty == before + 1
