@@ -395,8 +395,9 @@ def test_meet_starts_a_handshake_and_a_hard_reset_draws_a_new_id() -> None:
     assert list(rig.cluster.nodes) == [rig.a.id] != ["a" * 40]
 
 
-def test_a_switch_names_a_shard_without_an_id_by_its_old_primary() -> None:
+@pytest.mark.parametrize("shard_id", ["shard", ""])  # Redis 7.0 has no shard IDs
+def test_a_switch_names_its_shard_or_else_the_old_primary(shard_id: str) -> None:
     rig = Rig("b")
-    rig.a.shard_id = ""  # Redis 7.0 has no shard IDs
+    rig.a.shard_id = shard_id
     roles.tell_switch(rig.cluster, rig.a, rig.r)
-    assert rig.did(Switched)[0][0] == rig.a.id
+    assert rig.did(Switched)[0][0] == (shard_id or rig.a.id)
