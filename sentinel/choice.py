@@ -26,15 +26,16 @@ The eligible servers are sorted by these criteria, the most important first:
    was down, or it had more data than any replica has;
 2. the best evidence that it has the group's data (``lineage.py``);
 3. a replica before any other server that reports the primary role, whose data may have diverged;
-4. a server that is not known to be out of date (``_is_stale``);
-5. the lowest priority number;
-6. the largest replication offset, so that as few writes as possible are lost;
-7. the smallest run ID, so that every Sentinel would select the same replica.
+4. a server whose replication history has not been replaced by a later one (``_is_superseded``);
+5. a server that is not known to be out of date (``_is_stale``);
+6. the lowest priority number;
+7. the largest replication offset, so that as few writes as possible are lost;
+8. the smallest run ID, so that every Sentinel would select the same replica.
 
 INFO is requested as soon as the primary is SDOWN, and the selection waits briefly for the replies
 (``is_informed``), because offsets that are ten seconds old do not show which replica is ahead.
 
-Differs from Redis: it has no eligibility rules 5 and 6, and sorts by criteria 5 to 7 only
+Differs from Redis: it has no eligibility rules 5 and 6, and sorts by criteria 6 to 8 only
 (``compareSlavesForPromotion``). It can therefore promote a replica without the group's data.
 """
 
@@ -49,6 +50,7 @@ from sentinel.lineage import (
     Standing,
     follows_outsider,
     has_data,
+    is_current,
     is_stranger,
     standing,
     useful_offset,
@@ -103,6 +105,7 @@ def _keeper(group: Group, now_ms: int, replica: Node, is_forced: bool) -> Node |
     is_empty = standing(group, replica) is Standing.EMPTY
     for node in group.nodes():
         # A silent server may be frozen or partitioned. Only a refused connection proves it dead.
+        # That its last INFO showed no keys proves nothing: it may have accepted writes since.
         may_live = responds(group, now_ms, node) if is_forced else not node.link.refusals
         if may_live and has_data(group, node) and (is_empty or node.info_ms is not None):
             return node
@@ -146,6 +149,17 @@ def _rivals(group: Group) -> list[Node]:
     return [each for each in group.replicas.values() if not each.is_down and has_data(group, each)]
 
 
+def _is_superseded(group: Group, replica: Node) -> bool:
+    """Return whether another replica has the primary's last history, and this one does not.
+
+    A primary that restarts from an AOF starts a new history at offset 0, so a replica that missed
+    the restart has the largest offset and the oldest data. A history without keys replaces none.
+    """
+    return not is_current(group, replica) and any(
+        is_current(group, each) and not each.report.is_empty for each in _rivals(group)
+    )
+
+
 def _is_stale(group: Group, replica: Node) -> bool:
     """Return whether a good priority must not outweigh what is known about a replica's data."""
     report = replica.report
@@ -164,6 +178,7 @@ def sort_key(group: Group, replica: Node) -> tuple[int | str, ...]:
         not has_taken_over(group, replica),
         standing(group, replica),
         report.is_primary,
+        _is_superseded(group, replica),
         _is_stale(group, replica),
         report.priority,
         -useful_offset(group, replica),
@@ -197,7 +212,7 @@ def ranking(group: Group, now_ms: int, eligible: list[Node]) -> list[str]:
         if report.is_primary:
             role = "has taken over" if has_taken_over(group, node) else "has data of its own"
             facts = f"a primary that {role}, {facts}"
-        elif _is_stale(group, node):
+        elif _is_superseded(group, node) or _is_stale(group, node):
             facts = f"a replica that is out of date, {facts}"
         lines.append(f"{rank}. {node.name}: {facts}")
     for node in group.replicas.values():

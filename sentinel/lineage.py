@@ -77,6 +77,12 @@ def is_descendant(group: Group, node: Node) -> bool:
     return any(each in group.replids for each in node.report.replids)
 
 
+def is_current(group: Group, node: Node) -> bool:
+    """Return whether a server shares a replication ID with the primary's last INFO."""
+    report = group.primary.report
+    return report.is_primary and any(each in report.replids for each in node.report.replids)
+
+
 def is_stranger(group: Group, node: Node) -> bool:
     """Return whether an unrelated server seems to have taken over a replica's address.
 

@@ -133,7 +133,8 @@ def _ask_info(group: Group, now_ms: int, node: Node) -> None:
     since_ms = max(node.link.commands.since_ms, now_ms - group.shared.periods.info_ms)
     is_whole = node.change_since_ms is None or not node.info or node.whole_info_ms <= since_ms
     # Only a full INFO shows whether an empty server has received keys.
-    is_whole = is_whole or lineage.standing(group, node) is lineage.Standing.EMPTY
+    if node.report.is_empty and not is_whole:  # the choice of a replica depends on the keyspace
+        is_whole = group.primary.is_down or lineage.standing(group, node) is lineage.Standing.EMPTY
     sections = () if is_whole else ("replication",)
     node.link.request("INFO", *sections, on_reply=partial(_informed, group, node, is_whole))
 

@@ -241,3 +241,48 @@ at 4s kill a
 at 5s start s
 """
     play(steps + B_WINS, replicas="c", sentinels="s")
+
+
+@pytest.mark.parametrize("variant", ["", "config c: replica-priority 1"])
+def test_an_offset_from_before_a_restart_of_the_primary_does_not_count(variant: str) -> None:
+    play(f"""
+config a: appendonly yes
+{variant}
+at 2s a: SET k {"x" * 9000}
+at 2500ms partition a from c
+at 3s kill a
+at 3100ms start a
+at 5s a: SET k new
+at 6s kill a
+{B_WINS}""")
+
+
+@pytest.mark.parametrize(("write", "winner"), [("", "c"), ("at 5s a: SET k new", "b")])
+def test_a_later_history_wins_only_if_it_has_keys(write: str, winner: str) -> None:
+    play(f"""
+at 2s a: SET k {"x" * 9000}
+at 2500ms partition a from c
+at 3s kill a
+at 3100ms start a
+{write}
+at 6s kill a
+expect at 8s primary m == {winner}
+end 8s
+""")
+
+
+def test_a_silent_primary_may_have_keys_that_its_last_info_did_not_show() -> None:
+    play(
+        """
+at 3s kill b
+at 3500ms a: SET k v
+at 4s pause a
+at 4100ms start b
+expect at 6s s: SENTINEL WHY m contains "it is empty"
+at 6s resume a
+expect at 9s b: GET k == v
+end 9s
+""",
+        nodes="a b",
+        replicas="b",
+    )
