@@ -206,7 +206,13 @@ class Inquiry:
         chosen = _before_restarts(victor)
         is_older = chosen.start_us < self._client.acknowledged[self._number].time_us
         # A server restarted as a second primary, and a later failover replaced the first one.
-        is_successor = writer.start not in _ELECTED and chosen.start in _ELECTED
+        # A restart alone does not make an elected primary the second one: it must be deposed.
+        own = _before_restarts(writer)
+        is_second = own.start is Start.BOOT or any(
+            each.start in _ELECTED and own.start_us < each.start_us < chosen.start_us
+            for each in since
+        )
+        is_successor = is_second and writer.start not in _ELECTED and chosen.start in _ELECTED
         if was_primary or is_older or is_successor:
             return Verdict(Cause.TWO_PRIMARIES, f"{writer.node} was a second primary; {why}")
         return Verdict(None, f"{why}, which no failover had chosen")

@@ -26,6 +26,7 @@ from pyredis.sim.scenario import GROUP_CHECKS
 from pyredis.sim.world import US_PER_MS, US_PER_S
 from sentinel.lab.liveness import SLACK_US, Liveness, serves
 from sentinel.lab.process import SentinelNode
+from sentinel.names import is_ip
 
 if TYPE_CHECKING:
     from pyredis.sim.simulation import Simulation
@@ -173,7 +174,10 @@ class GroupChecks:
         is_asked = max(each.commanded_us for each in self._run.machines.values()) > since_us
         calm_us = self._calm.since_us(primary, self._sentinels)
         for each in self._sentinels:
-            if each.life > 1 or primary.calm_us:  # else it has the right address in its cache
+            its = each.sentinel.groups.get(group.name) if each.life else None
+            needs_lookup = its is not None and not is_ip(its.primary.host)
+            # The cache has the right address unless the Sentinel or the primary had a fault.
+            if needs_lookup and (each.life > 1 or primary.calm_us):
                 calm_us = max(calm_us, self._calm.resolves_since_us(each))
         if not is_asked and calm_us <= since_us:
             self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")

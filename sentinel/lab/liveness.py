@@ -270,7 +270,21 @@ class Liveness:
         lost_us = min(view.record.watched_us[node.name] for node in view.groups)
         lost_us = max(lost_us, since_us if primary is None else primary.calm_us)
         oldest_us = lost_us - _LINK_DOWN_FACTOR * view.down_after_us
-        return any(self._was_current_us(each) >= max(0, oldest_us) for each in replicas)
+        current_us = [self._was_current_us(each) for each in replicas]
+        if len(current_us) == len(view.nodes) and max(current_us, default=0) < 0:
+            return self._are_proven_dead(view, missing, since_us)
+        return any(each >= max(0, oldest_us) for each in current_us)
+
+    def _are_proven_dead(self, view: _View, missing: list[DataNode], since_us: int) -> bool:
+        """Whether all other servers refuse connections. Only then is an empty one promoted."""
+        return all(
+            len(self._known(group)) == len(group.nodes())  # else an address has no machine
+            and all(
+                each.host.powered and self._run.network.is_calm(node.name, each.name, since_us)
+                for each in missing
+            )
+            for node, group in view.groups.items()
+        )
 
     def _was_current_us(self, node: DataNode) -> int:
         """Return when a server last replicated, by its INFO; negative if it restarted empty."""

@@ -68,6 +68,9 @@ class GroupSuccession(Succession):
             ),
             None,
         )
+        is_handover = order is not None and "COORDINATED" in order.words
+        if is_handover and choice.is_odown:  # an automatic failover now: the order excuses nothing
+            order, is_handover = None, False
         old = self.run.nodes.get(choice.old)
         calm_us = choice.begun_us - _RECONNECT_US
         if old is not None and old.state is State.DOWN:
@@ -86,7 +89,7 @@ class GroupSuccession(Succession):
         return Election(
             {each.name: choice.begun_us for each in candidates},
             order,
-            is_handover=order is not None and "COORDINATED" in order.words and not choice.is_odown,
+            is_handover=is_handover,
             replaced=choice.old,
             suspect=(choice.old, self._suspected_us(choice)),
             outranked=frozenset(

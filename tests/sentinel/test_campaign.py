@@ -97,6 +97,23 @@ expect primary mymaster == b
 expect lost-writes of y > 0
 end 8s
 """,
+    "a failover while the former primary has restarted": """\
+nodes a b c
+config {b,c}: replicaof {a}
+config b: replica-priority 1
+config *: repl-diskless-sync-delay 0
+sentinels s
+monitor mymaster a quorum 1 down-after 500ms
+load y to a rate 10 mix none from 4500ms until 5s
+at 2s kill a
+at 3500ms partition a from s
+at 4s start a
+at 5s kill b
+at 6500ms heal
+expect primary mymaster == c
+expect lost-writes of y > 0
+end 12s
+""",
     # The switch goes on as an ordinary failover, which loses what a has accepted meanwhile.
     "a coordinated failover of a primary that is cut off": """\
 nodes a b

@@ -78,6 +78,15 @@ def test_a_replica_of_the_wrong_server_violates_agreement(monkeypatch: pytest.Mo
     assert failure(run("at 3s c: REPLICAOF b\nend 4s", timeout="2s")) == ("agreement", 41.0)
 
 
+@pytest.mark.parametrize(("fault", "is_judged"), [("kill", True), ("power-off", False)])
+def test_an_empty_replica_must_be_promoted_if_all_others_are_proven_dead(
+    fault: str, is_judged: bool
+) -> None:
+    outcome = run(f"at 3s kill c\nat 4s {fault} b\nat 4s kill a\nat 5s start c\nend 6s")
+    assert outcome.succeeded, outcome.violations[0]
+    assert outcome.checks_made["liveness"] == is_judged
+
+
 @pytest.mark.parametrize(
     "obstacle",
     ["at 3s kill t", "at 3s kill b\nat 3s kill c", "config {b,c}: replica-priority 0"],
