@@ -19,6 +19,9 @@ If no replica is eligible, SENTINEL FAILOVER waives rules 6 and 7 for a primary 
 rule 5 if no server with the data answers. A stranded primary (``health.is_stranded``) is a
 candidate too.
 
+Rule 7 cannot judge a server that has restarted or was detached. If such a server is the best one,
+the rule is waived for the replicas that are known to have later data (``_is_ahead``).
+
 The eligible servers are sorted by these criteria, the most important first:
 
 1. a server that has already taken over, through an operator or a failover whose leader died: it
@@ -125,6 +128,8 @@ def _outdated(group: Group, now_ms: int, replica: Node) -> str | None:
         lost_ms = min(lost_ms, primary.role_since_ms - group.shared.periods.info_ms)
     if primary.is_rebooting:
         lost_ms = min(lost_ms, primary.link.pong_ms)
+    if primary.is_down:  # TILT postpones SDOWN by up to 30 s
+        lost_ms = min(lost_ms, primary.link.pong_ms + down_after_ms)
     # Redis' limit. The time since the primary failed is not the replica's fault, so it is added.
     if report.link_down_ms > now_ms - lost_ms + 10 * down_after_ms:
         return f"it has been without its primary for {report.link_down_ms // 1000} seconds"
@@ -200,7 +205,23 @@ def candidates(
     eligible = [node for node in nodes if not objection(group, now_ms, node)]
     if is_forced and not eligible:
         eligible = [node for node in nodes if not objection(group, now_ms, node, True)]
-    return sorted(eligible, key=partial(sort_key, group))
+    key = partial(sort_key, group)
+    if eligible:
+        best = min(eligible, key=key)
+        ahead = [node for node in nodes if node not in eligible and _is_ahead(node, best)]
+        eligible += [node for node in ahead if not objection(group, now_ms, node, True)]
+    return sorted(eligible, key=key)
+
+
+def _is_ahead(replica: Node, unconnected: Node) -> bool:
+    """Return whether a disconnected replica has later data than a server that never connected."""
+    report, other = replica.report, unconnected.report
+    if not report.link_down_ms or not (other.is_primary or other.has_never_synced):
+        return False
+    replid, offset = other.copied
+    if replid in report.replids:
+        return report.offset > offset
+    return report.link_down_ms < other.uptime_ms
 
 
 def ranking(group: Group, now_ms: int, eligible: list[Node]) -> list[str]:

@@ -315,6 +315,12 @@ class Failover:
             end_offset = self._end_offset
             if end_offset is None or eligible[0].report.offset < end_offset:
                 return end_ms  # the best replica is still catching up with the paused primary
+        if eligible and eligible[0].report.is_receiving and not self.is_forced:
+            # Differs from Redis: it promotes the replica with its old data, although the primary
+            # is still sending the current data, for example while it waits to shut down.
+            limit_ms = min(group.shared.periods.election_ms, group.settings.failover_timeout_ms)
+            if now_ms < self.state_ms + limit_ms:
+                return self.state_ms + limit_ms
         self.ranking = ranking(group, now_ms, eligible)
         if not eligible and self._rejected:
             reasons = [f"{node.name} {why}" for node, why in self._rejected.items()]

@@ -16,12 +16,13 @@ from sentinel.settings import PORT_MAX
 _FACT: Final = re.compile(
     rb"\n(run_id|role|slave\d+|slave_priority|slave_repl_offset|replica_announced|master_(?:host|port"
     rb"|link_status|link_down_since_seconds|repl_offset|failover_state|replid2?)|second_repl_offset"
-    rb"|startup_guard):([^\r\n]*)"
+    rb"|startup_guard|uptime_in_seconds|master_sync_last_io_seconds_ago):([^\r\n]*)"
 )
 _SLAVE: Final = re.compile(r"slave\d+\Z")
 # no whitespace: hosts are written to the configuration file
 _HOST: Final = re.compile(r"[!-~]{1,255}")
 _NO_HOST: Final = "0.0.0.0"  # stands for a primary whose address is malformed
+_IDLE_S: Final = 2  # a primary that prepares a snapshot sends a newline every second
 _NUMBER: Final = re.compile(r"\d{1,18}")
 
 
@@ -43,6 +44,8 @@ class Report(NamedTuple):
     has_never_synced: bool = False  # a replica that has not been connected since it became one
     is_empty: bool = False  # it had no keys at the last INFO with a keyspace section
     is_guarded: bool = False  # it has started empty, and startup-guard protects its replicas
+    uptime_ms: int = 0  # at the last INFO with a server section
+    is_receiving: bool = False  # in a full sync, and its primary has just sent something
 
     @property
     def is_failing_over(self) -> bool:
@@ -56,8 +59,8 @@ _NO_REPORT: Final = Report()
 def read(text: bytes, last: Report = _NO_REPORT) -> Report:
     """Parse an INFO reply. ``last`` is the same server's previous report.
 
-    Two facts are kept from ``last`` if the reply omits them: the priority, which a primary does not
-    report, and whether there are keys, which ``INFO replication`` does not show.
+    Some facts are kept from ``last`` if the reply omits them: the priority, which a primary does
+    not report, and the uptime and whether there are keys, which ``INFO replication`` does not show.
     """
     facts = {name.decode(): decode(value) for name, value in _FACT.findall(b"\n" + text)}
     is_primary = facts.get("role") == "master"
@@ -71,6 +74,7 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
         priority=last.priority,
         replids=tuple(each for each in replids if each.strip("0")),
         is_empty=b":keys=" not in keyspace if has_keyspace else last.is_empty,
+        uptime_ms=1000 * _number(facts, "uptime_in_seconds", last.uptime_ms // 1000),
     )
     if is_primary:
         attached = [_replica(facts[name]) for name in facts if _SLAVE.match(name)]
@@ -89,6 +93,7 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
         copied=(facts.get("master_replid", ""), _number(facts, "slave_repl_offset")),
         is_announced=facts.get("replica_announced", "1") != "0",
         has_never_synced=facts.get("master_link_down_since_seconds") == "-1",
+        is_receiving=_number(facts, "master_sync_last_io_seconds_ago", _IDLE_S) < _IDLE_S,
     )
 
 

@@ -286,3 +286,56 @@ end 9s
         nodes="a b",
         replicas="b",
     )
+
+
+def test_the_time_in_tilt_is_not_held_against_a_replica() -> None:
+    steps = """
+at 2s clock s +100s
+at 3s kill a
+expect at 34s primary m == b
+end 34s
+"""
+    play(steps, nodes="a b", replicas="b", sentinels="s")
+
+
+@pytest.mark.parametrize("files", ["config c: appendonly yes", "at 2800ms c: SAVE"])
+@pytest.mark.parametrize("role", ["at 10ms c: REPLICAOF a", "config c: replicaof {a}"])
+def test_a_replica_that_lost_its_primary_long_ago_beats_one_that_lost_it_earlier(
+    files: str, role: str
+) -> None:
+    steps = f"""
+{role}
+at 1500ms a: SET k old
+{files}
+at 3s kill c
+at 3s partition a from c
+at 3100ms start c
+at 5s a: SET k new
+at 6s kill s
+at 6s kill a
+at 11s start s
+expect at 13s primary m == b
+expect at 13s b: GET k == new
+end 13s
+"""
+    play(steps, replicas="b", sentinels="s", down_after="300ms")
+
+
+@pytest.mark.parametrize(("fault", "value"), [("", "new"), ("at 4300ms power-off a", "old")])
+def test_a_full_sync_of_the_best_replica_is_awaited_while_data_arrives(
+    fault: str, value: str
+) -> None:
+    steps = f"""
+config b: appendonly yes
+config a: rdb-key-save-delay 1500000
+at 1500ms a: SET k old
+at 3s kill b
+at 3500ms a: SET k new
+at 4s start b
+at 4s partition a from s
+{fault}
+expect at 9s primary m == b
+expect at 9s b: GET k == {value}
+end 9s
+"""
+    play(steps, nodes="a b", replicas="b", sentinels="s")
