@@ -50,6 +50,7 @@ class Failover:
         self._target: tuple[str, int] | None = None
         self._force = False
         self._end_ms: int | None = None
+        self._inherited: dict[str, tuple[int, bool]] = {}  # pauses at the end of the last one
 
     @property
     def active(self) -> bool:
@@ -132,7 +133,17 @@ class Failover:
         if self.state is State.HANDING_OVER and self._target is not None:
             target = self._target
             self._clear()
+            self._inherited = dict(self._node.engine.pause.reasons)
             self._node.moving.go(*target)
+
+    def is_stream_paused(self) -> bool:
+        """Return whether a pause keeps this server from applying its primary's stream.
+
+        Differs from Redis: a pause that was set before the end of a FAILOVER holds only clients.
+        A Sentinel that dies during the hand-over leaves such a pause behind.
+        """
+        pauses = self._node.engine.pause.reasons
+        return any(each is not self._inherited.get(reason) for reason, each in pauses.items())
 
     def _find(self, target: tuple[str, int]) -> AttachedReplica | None:
         host, port = target

@@ -370,7 +370,7 @@ class Replication(MachinePart):
         if self.session is None:
             return  # closed by an earlier output of the same batch
         self.received_bytes += len(data)
-        if self.engine.pause.active or self._held:
+        if self._held or (self.engine.pause.active and self.failover.is_stream_paused()):
             self._held.append(data)
             self.unapplied_bytes += len(data)
         else:

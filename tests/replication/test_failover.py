@@ -58,6 +58,21 @@ def test_writes_wait_for_as_long_as_somebody_wants() -> None:
     assert (writer.replies(), late.replies()) == ([READONLY], [READONLY])
 
 
+def test_a_pause_from_before_the_hand_over_does_not_hold_the_stream() -> None:
+    group = Group()
+    former, successor = group.pair()
+    former("CLIENT", "PAUSE", "60000", "WRITE")
+    assert former("FAILOVER") == b"OK"
+    group.wait(2000)
+    successor("SET", "a", "1")
+    assert former("GET", "a") == b"1"
+    former("CLIENT", "PAUSE", "1000", "WRITE")  # a pause of the replica holds it, as in Redis
+    successor("SET", "a", "2")
+    assert former("GET", "a") == b"1"
+    former("CLIENT", "UNPAUSE")
+    assert former("GET", "a") == b"2"
+
+
 def test_writes_wait_and_then_learn_where_to_go() -> None:
     group = Group()
     primary, replica = group.pair()
