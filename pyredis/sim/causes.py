@@ -206,12 +206,18 @@ class Inquiry:
         chosen = _before_restarts(victor)
         is_older = chosen.start_us < self._client.acknowledged[self._number].time_us
         # A server restarted as a second primary, and a later failover replaced the first one.
-        # A restart alone does not make an elected primary the second one: it must be deposed.
+        # An elected primary is the second one only if it was deposed, or was never followed
+        # because the leader of its failover died.
         own = _before_restarts(writer)
-        is_second = own.start is Start.BOOT or any(
+        is_deposed = any(
             each.start in _ELECTED and own.start_us < each.start_us < chosen.start_us
             for each in since
         )
+        is_followed = any(
+            each.term is not None and own in each.term.lineage()
+            for each in writer.witnesses.values()
+        )
+        is_second = own.start is Start.BOOT or is_deposed or not is_followed
         is_successor = is_second and writer.start not in _ELECTED and chosen.start in _ELECTED
         if was_primary or is_older or is_successor:
             return Verdict(Cause.TWO_PRIMARIES, f"{writer.node} was a second primary; {why}")
