@@ -171,3 +171,33 @@ def test_the_campaign_draws_what_operators_do() -> None:
         *("-failover", "rename-command", "masterauth", "primary of group_", " 180000"),
     ):
         assert sum(words in text for text in texts) >= 4, words
+
+
+def test_a_promoted_server_that_no_replica_followed_is_a_second_primary() -> None:
+    """The leader dies before it records the switch; a later failover demotes the restarted b."""
+    scenario = parse_scenario("""\
+nodes a b c
+config c: replicaof {a}
+config b: replica-priority 1
+config *: repl-diskless-sync-delay 0
+sentinels s
+monitor mymaster a quorum 1 down-after 500ms
+load x to a rate 10 mix none until 2s
+load y to b rate 10 mix none from 4500ms until 5s
+at 10ms b: REPLICAOF a
+at 2900ms delay b -> s 100ms
+at 3s s: SENTINEL FAILOVER mymaster
+at 3150ms kill s
+at 3500ms heal
+expect at 3900ms b: ROLE contains master
+at 4s kill b
+at 4100ms erase b
+at 4200ms start b
+at 5s kill a
+at 5s start s
+expect primary mymaster == c
+expect lost-writes of y > 0
+end 18s
+""")
+    outcome = Runner(SENTINELS).run(scenario, 1)
+    assert outcome.succeeded, outcome.violations[0]
