@@ -158,10 +158,13 @@ def _is_superseded(group: Group, replica: Node) -> bool:
     """Return whether another replica has the primary's last history, and this one does not.
 
     A primary that restarts from an AOF starts a new history at offset 0, so a replica that missed
-    the restart has the largest offset and the oldest data. A history without keys replaces none.
+    the restart has the largest offset and the oldest data. A primary that restarts empty starts a
+    new history too, and then that replica has the only copy. The number of keys tells the two cases
+    apart: a later history counts only if it has at least half as many keys as this replica.
     """
+    keys_needed = max(1, replica.report.key_count / 2)
     return not is_current(group, replica) and any(
-        is_current(group, each) and not each.report.is_empty for each in _rivals(group)
+        is_current(group, each) and each.report.key_count >= keys_needed for each in _rivals(group)
     )
 
 

@@ -43,6 +43,7 @@ class Report(NamedTuple):
     replids: tuple[str, ...] = ()  # its current replication ID, then the previous one, if any
     has_never_synced: bool = False  # a replica that has not been connected since it became one
     is_empty: bool = False  # it had no keys at the last INFO with a keyspace section
+    key_count: int = 0  # in all databases, at that INFO
     is_guarded: bool = False  # it has started empty, and startup-guard protects its replicas
     uptime_ms: int = 0  # at the last INFO with a server section
     is_receiving: bool = False  # in a full sync, and its primary has just sent something
@@ -54,13 +55,14 @@ class Report(NamedTuple):
 
 
 _NO_REPORT: Final = Report()
+_KEYS: Final = re.compile(rb":keys=(\d{1,18})")
 
 
 def read(text: bytes, last: Report = _NO_REPORT) -> Report:
     """Parse an INFO reply. ``last`` is the same server's previous report.
 
     Some facts are kept from ``last`` if the reply omits them: the priority, which a primary does
-    not report, and the uptime and whether there are keys, which ``INFO replication`` does not show.
+    not report, and the uptime and the number of keys, which ``INFO replication`` does not show.
     """
     facts = {name.decode(): decode(value) for name, value in _FACT.findall(b"\n" + text)}
     is_primary = facts.get("role") == "master"
@@ -74,6 +76,7 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
         priority=last.priority,
         replids=tuple(each for each in replids if each.strip("0")),
         is_empty=b":keys=" not in keyspace if has_keyspace else last.is_empty,
+        key_count=sum(map(int, _KEYS.findall(keyspace))) if has_keyspace else last.key_count,
         uptime_ms=1000 * _number(facts, "uptime_in_seconds", last.uptime_ms // 1000),
     )
     if is_primary:

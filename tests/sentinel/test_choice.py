@@ -271,6 +271,22 @@ end 8s
 """)
 
 
+@pytest.mark.parametrize(("persistence", "winner"), [("no", "c"), ("yes", "b")])
+def test_a_later_history_does_not_replace_the_only_copy(persistence: str, winner: str) -> None:
+    play(f"""
+config a: appendonly {persistence}
+at 2s a: MSET k {"x" * 9000} l 1 m 1 n 1 o 1
+at 12500ms partition a from c
+at 13s kill a
+at 13100ms start a
+at 15s a: SET p new
+at 16s kill a
+expect at 18s primary m == {winner}
+expect at 18s {winner}: GET o == 1
+end 18s
+""")
+
+
 def test_a_silent_primary_may_have_keys_that_its_last_info_did_not_show() -> None:
     play(
         """
