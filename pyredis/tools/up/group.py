@@ -209,6 +209,12 @@ class Group:
         asked = [each for each in self.layout.sentinels if self._watch.seen[each.name]]
         if not asked:
             raise ToolError("No Sentinel answers, so nobody can switch")
+        # A Sentinel that has not yet reconnected to a restarted replica would promote another one.
+        _until(
+            lambda: _sees_in_sync(asked[0], process.node),
+            SWITCH_S,
+            f"{asked[0].name} does not see {name} as a connected replica",
+        )
         _, priority = ask(process.node, "CONFIG", "GET", "replica-priority")
         _set_priority(process.node, "1")  # the lowest is chosen
         try:
@@ -233,6 +239,20 @@ def _until(is_so: Callable[[], bool], limit_s: float, objection: str) -> None:
         if time.monotonic() > end_s:
             raise ToolError(f"{objection} after {limit_s:.0f} seconds")
         time.sleep(LOOK_S)
+
+
+def _sees_in_sync(sentinel: Node, replica: Node) -> bool:
+    """Return whether a Sentinel reaches a replica and knows that its replication link is up."""
+    wanted = {
+        b"ip": replica.host.encode(),
+        b"port": b"%d" % replica.port,
+        b"flags": b"slave",
+        b"master-link-status": b"ok",
+    }
+    return any(
+        wanted.items() <= set(zip(fields[::2], fields[1::2], strict=True))
+        for fields in ask(sentinel, "SENTINEL", "REPLICAS", GROUP_NAME)
+    )
 
 
 def _answers(process: Process) -> bool:
