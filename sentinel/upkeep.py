@@ -136,7 +136,7 @@ def _ask_info(group: Group, now_ms: int, node: Node) -> None:
     if node.report.is_empty and not is_whole:  # the choice of a replica depends on the keyspace
         is_whole = group.primary.is_down or lineage.standing(group, node) is lineage.Standing.EMPTY
     # Replicas with different histories are compared by their keys (``choice._is_superseded``).
-    if group.primary.is_down and not is_whole:
+    if group.primary.is_down and group.primary.report.replids and not is_whole:
         is_whole = not all(lineage.is_current(group, each) for each in group.replicas.values())
     sections = () if is_whole else ("replication",)
     node.link.request("INFO", *sections, on_reply=partial(_informed, group, node, is_whole))
