@@ -1,8 +1,7 @@
-"""The optional compiled build: ``PYREDIS_COMPILE=1 pip install .``
+"""The list of packages, and the optional compiled build: ``PYREDIS_COMPILE=1 pip install .``
 
-Without that variable this file adds nothing to pyproject.toml, and the package is pure Python. With
-it, mypyc translates the modules that every request passes into C. ARCHITECTURE.md lists what their
-code has to take care of.
+Without that variable the package is pure Python. With it, mypyc translates the modules on the path
+of every request into C. ARCHITECTURE.md lists the restrictions on their code.
 """
 
 import os
@@ -10,13 +9,25 @@ import shlex
 import shutil
 import sys
 import sysconfig
-import tomllib
 from pathlib import Path
 
-from setuptools import Distribution, setup
+from setuptools import Distribution, find_packages, setup
 from setuptools.command.build import build
 
-# A class gains only together with the functions that use it.
+if sys.version_info < (3, 11):
+    sys.exit(
+        f"pyredis needs Python 3.11 or newer; this is Python {sysconfig.get_python_version()}."
+    )
+
+# The folders sentinel/ and cluster/ are installed inside pyredis (package-dir in pyproject.toml).
+PACKAGES = sorted(
+    {
+        name if name.startswith("pyredis") else f"pyredis.{name}"
+        for name in find_packages(include=["pyredis*", "sentinel*", "cluster*"])
+    }
+)
+
+# Compiling a class only pays off if the functions that use it are compiled too.
 COMPILED = {
     "protocol": "resp doubles",
     "specs": "registry",
@@ -33,14 +44,14 @@ COMPILED = {
 
 
 class CompiledDistribution(Distribution):
-    """Has extension modules, though they are known only when it is built."""
+    """A distribution whose extension modules are known only at build time."""
 
     def has_ext_modules(self) -> bool:
         return True
 
 
 class CompilingBuild(build):
-    """Runs mypyc first. Here it runs once; this file is run several times."""
+    """A build command that runs mypyc first; setup.py itself is executed several times."""
 
     def run(self) -> None:
         from mypyc.build import mypycify
@@ -57,7 +68,7 @@ class CompilingBuild(build):
 
 
 def missing() -> str:
-    """What is needed for compiling and is not there; empty if nothing is."""
+    """Return the first missing requirement of the compiled build, or an empty string."""
     compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")[0]
     if shutil.which(compiler) is None:
         return f"a C compiler ({compiler} was not found)"
@@ -69,12 +80,15 @@ def missing() -> str:
 
 
 if os.environ.get("PYREDIS_COMPILE", "") in ("", "0"):
-    setup()
+    setup(packages=PACKAGES)
 elif what := missing():
     sys.exit(f"PYREDIS_COMPILE needs {what}; without it, pyredis is installed as pure Python.")
 else:
+    import tomllib
+
     extras = tomllib.loads(Path("pyproject.toml").read_text())["project"]["optional-dependencies"]
     setup(
+        packages=PACKAGES,
         setup_requires=[each for each in extras["dev"] if each.startswith("mypy==")],
         distclass=CompiledDistribution,
         cmdclass={"build": CompilingBuild},

@@ -34,8 +34,8 @@ from bench.compare import LOAD_TIMEOUT_S, alternate, table
 from bench.plan import Case, Section
 from bench.report import Bound, Line, Table
 from bench.servers import OURS, Server, Target, cores, pinned, running
-from cluster.slots import SLOTS, slot_of, tag_of
-from pyredis.sim.real.ports import free_port
+from pyredis.cluster.model.slots import SLOTS, slot_of, tag_of
+from pyredis.lab.real.ports import free_port
 
 RESULTS = Path(__file__).parent / "results"
 KEYS = 1000

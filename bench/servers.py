@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bench.client import ReplyError, call
-from pyredis.sim.real.ports import free_port
+from pyredis.lab.real.ports import free_port
 
 ROOT = Path(__file__).resolve().parents[1]
 READY_TIMEOUT_S = 20.0

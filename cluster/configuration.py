@@ -15,14 +15,15 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from cluster import gossip, health, members, messages, slots
-from cluster.actions import Follow
-from cluster.nodes import LONG_AGO, Contact, Handshake, Health, Node
-from cluster.packets import EPOCH_END
-from cluster.redirects import client_port, data_address
+from pyredis.cluster.model import messages, slots
+from pyredis.cluster.model.actions import Follow
+from pyredis.cluster.model.nodes import LONG_AGO, Contact, Handshake, Health, Node
+from pyredis.cluster.model.packets import EPOCH_END
+from pyredis.cluster.rules import gossip, health, members
+from pyredis.cluster.rules.redirects import client_port, data_address
 
 if TYPE_CHECKING:
-    from cluster.view import Cluster
+    from pyredis.cluster.model.view import Cluster
 
 _ADDRESS: Final = re.compile(r"(.*):(\d{1,5})(?:@(\d{1,5}))?")
 _EPOCH_MAX: Final = EPOCH_END - 1  # the limits of the fields in a packet

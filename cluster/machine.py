@@ -12,7 +12,7 @@
 before it serves clients, so that a node whose process was stalled first finds out whether it has
 been replaced.
 
-Client commands call the functions of ``changes.py``, ``status.py`` and ``redirects.py``. These can
+Client commands call the functions of ``admin.py``, ``status.py`` and ``redirects.py``. These can
 produce actions too, which must be performed before the reply is sent:
 
     reply = changes.meet(machine.at(now_ms), host, port)
@@ -24,10 +24,11 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING
 
-from cluster import configuration, heartbeats, reception, rules
-from cluster.actions import OVERFLOW, Accepted, Action, Event, Persist
-from cluster.packets import StreamError
-from cluster.view import SAVE_AGAIN_MS, SYNC_DELAY_MS, Cluster, Server
+from pyredis.cluster import configuration
+from pyredis.cluster.model.actions import OVERFLOW, Accepted, Action, Event, Persist
+from pyredis.cluster.model.packets import StreamError
+from pyredis.cluster.model.view import SAVE_AGAIN_MS, SYNC_DELAY_MS, Cluster, Server
+from pyredis.cluster.rules import cron, dispatch, heartbeats
 from pyredis.pace import NEVER
 from pyredis.ports.machine import Connected, Lost, Received, Tick
 
@@ -94,10 +95,10 @@ class Machine:
     def finish(self) -> list[Action]:
         """Run the rules that are due, and return the pending actions, in order."""
         cluster = self.cluster
-        rules.tend(cluster)
+        cron.tend(cluster)
         actions = list(cluster.actions)
         cluster.actions.clear()
-        self._due_ms = rules.deadline(cluster)
+        self._due_ms = cron.deadline(cluster)
         return actions
 
     def take_persist(self) -> Persist | None:
@@ -114,7 +115,7 @@ class Machine:
         cluster.sync_at_ms = NEVER if is_synced else later_ms
         cluster.save_at_ms, cluster.must_sync = NEVER, False
         cluster.after_save.clear()
-        self._due_ms = rules.deadline(cluster)
+        self._due_ms = cron.deadline(cluster)
         return Persist(configuration.write(cluster), votes, is_synced)
 
     def not_saved(self, action: Persist) -> None:
@@ -123,7 +124,7 @@ class Machine:
         cluster.after_save = {send.link: send for send in action.then} | cluster.after_save
         cluster.save_at_ms = min(cluster.save_at_ms, cluster.now_ms + SAVE_AGAIN_MS)
         cluster.must_sync = cluster.must_sync or action.is_synced
-        self._due_ms = rules.deadline(cluster)
+        self._due_ms = cron.deadline(cluster)
 
     def _received(self, event: Received) -> None:
         cluster = self.cluster
@@ -132,7 +133,7 @@ class Machine:
             return  # the link has just been closed
         try:
             for message in cluster.bus.receive(link, event.data):
-                reception.receive(cluster, link, message)
+                dispatch.receive(cluster, link, message)
         except StreamError as error:
             cluster.log("warning", f"Bad message received from Cluster bus: {error}")
             heartbeats.lost(cluster, link)

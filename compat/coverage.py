@@ -24,9 +24,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cluster.commands import command_table as cluster_table
 from compat.differences import ROWS
 from compat.generate import Generator
+from pyredis.cluster.server.commands import command_table as cluster_table
 from pyredis.commands.table import command_table
 
 NAMES: Final = Path(__file__).parent / "redis-commands.txt"

@@ -34,12 +34,12 @@ from pyredis.clients.session import Session
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
+from pyredis.lab.real.ports import free_port
 from pyredis.node.node import DataNode
 from pyredis.ports.host import Host
 from pyredis.ports.machine import Address
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode_command
-from pyredis.sim.real.ports import free_port
 
 ROOT = Path(__file__).resolve().parent.parent
 PATIENCE_S = 1.0

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from pyredis.sim.real.ports import free_port
+from pyredis.lab.real.ports import free_port
 
 ROOT: Final = Path(__file__).resolve().parent.parent
 OURS: Final = (sys.executable, "-m", "pyredis")

@@ -29,7 +29,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         ignore_locale()
     words = sys.argv[1:] if arguments is None else arguments
     if "--sentinel" in words or "redis-sentinel" in os.path.basename(sys.argv[0]):
-        from sentinel.__main__ import main as run_sentinel
+        from pyredis.sentinel.__main__ import main as run_sentinel
 
         return run_sentinel(words)
     from pyredis.programs.data_node import DataServer
@@ -41,7 +41,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _program(config: Config) -> type[Program]:
     """Return the server class that the configuration selects: cluster node or standalone."""
     if config.cluster_enabled:
-        from cluster.process import ClusterServer
+        from pyredis.cluster.server.process import ClusterServer
 
         return ClusterServer
     from pyredis.programs.data_node import DataServer

@@ -1,4 +1,4 @@
-"""The entry point of ``pyredis-sentinel`` and ``python -m sentinel``.
+"""The entry point of ``pyredis-sentinel`` and ``python -m pyredis.sentinel``.
 
 Most imports are deferred into ``main``; ``pyredis/__main__.py`` explains why.
 """
@@ -18,7 +18,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if arguments is None:
         ignore_locale()
     from pyredis.programs.launch import launch
-    from sentinel.process import SentinelProcess
+    from pyredis.sentinel.server.process import SentinelProcess
 
     return launch(sys.argv[1:] if arguments is None else arguments, SentinelProcess)
 

@@ -22,14 +22,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import ConfigError, LineError, SentinelLine
 from pyredis.config.kinds import quoted
-from sentinel.instances import Instance, node_name
-from sentinel.names import is_ip, normal_ip
-from sentinel.settings import PORT_MAX, GroupSettings, Periods
-from sentinel.votes import Ballot
+from pyredis.sentinel.model.instances import Instance, node_name
+from pyredis.sentinel.model.names import is_ip, normal_ip
+from pyredis.sentinel.model.settings import PORT_MAX, GroupSettings, Periods
+from pyredis.sentinel.model.votes import Ballot
 
 if TYPE_CHECKING:
-    from sentinel.group import Group
-    from sentinel.machine import Sentinel
+    from pyredis.sentinel.machine import Sentinel
+    from pyredis.sentinel.model.group import Group
 
 _PLAIN: Final = re.compile(r"[!$-&(-\[\]-~]+")  # no blank, quote, backslash or "#"
 _INTEGER: Final = re.compile(r"\s*[+-]?[0-9]{1,20}")

@@ -10,10 +10,10 @@ A driver (``service.py`` in a real process, or the simulator) runs it like this:
         perform(sentinel.step(now_ms, event))
 
 ``now_ms`` comes from a monotonic clock. Client commands are calls of methods here and of functions
-in ``changes.py``. They can queue actions too, so the driver performs ``take()`` before it sends
+in ``admin.py``. They can queue actions too, so the driver performs ``take()`` before it sends
 their replies.
 
-Each step runs the rules (``rules.py``) of the groups that an event has affected or whose deadline
+Each step runs the rules (``timer.py``) of the groups that an event has affected or whose deadline
 has passed.
 """
 
@@ -26,14 +26,15 @@ from typing import TYPE_CHECKING
 from pyredis.pace import NEVER
 from pyredis.ports.machine import Connected, Lost, Received, Tick
 from pyredis.ports.machine import Event as LinkEvent
-from sentinel import configuration, election, hello
-from sentinel.actions import Action, Persist, Resolved, ScriptEnded, ScriptStarted
-from sentinel.group import Group
-from sentinel.names import RETRY_MS
-from sentinel.rules import tend
-from sentinel.settings import GroupSettings, Settings
-from sentinel.shared import Shared, Surroundings
-from sentinel.tilt import Tilt
+from pyredis.sentinel import configuration
+from pyredis.sentinel.model.actions import Action, Persist, Resolved, ScriptEnded, ScriptStarted
+from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.model.names import RETRY_MS
+from pyredis.sentinel.model.settings import GroupSettings, Settings
+from pyredis.sentinel.model.shared import Shared, Surroundings
+from pyredis.sentinel.rules import election, hello
+from pyredis.sentinel.rules.tilt import Tilt
+from pyredis.sentinel.rules.timer import tend
 
 if TYPE_CHECKING:
     from pyredis.config.config import SentinelLine

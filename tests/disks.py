@@ -6,8 +6,8 @@ import errno
 import os
 from collections.abc import Callable
 
+from pyredis.lab.world.disk import SimDisk
 from pyredis.ports.system import ChildEnd, ChildReport, Job, StreamJob
-from pyredis.sim.disk import SimDisk
 
 
 def safe_bytes(disk: SimDisk, name: str) -> bytes:

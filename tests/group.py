@@ -21,6 +21,7 @@ from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.config.kinds import PrimaryAddress
 from pyredis.engine.engine import Engine
+from pyredis.lab.world.disk import SimDisk
 from pyredis.node.node import DataNode
 from pyredis.ports.machine import (
     Action,
@@ -37,7 +38,6 @@ from pyredis.ports.machine import (
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.role import Replication
-from pyredis.sim.disk import SimDisk
 from tests.disks import InlineChildren
 from tests.support import parse_reply, to_argv
 

@@ -26,8 +26,8 @@ from typing import Any
 
 from pyredis.commands.table import command_table
 from pyredis.keyspace.digest import data_digest
+from pyredis.lab.world.disk import PowerCut, SimDisk
 from pyredis.ports.system import ManualClock
-from pyredis.sim.disk import PowerCut, SimDisk
 from pyredis.specs.registry import Table
 from tests.simserver import SimServer
 from tests.support import EngineClient, new_client

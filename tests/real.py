@@ -23,9 +23,9 @@ from fnmatch import fnmatch
 from functools import partial
 from pathlib import Path
 
-from pyredis.sim.cli import SHIPPED
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.real.lab import CannotBeReal, check_possible
+from pyredis.lab.cli import SHIPPED
+from pyredis.lab.real.lab import CannotBeReal, check_possible
+from pyredis.lab.scenario.parser import parse_scenario
 from tests.support import ROOT
 
 FOLDERS = (SHIPPED, ROOT / "tests" / "scenarios", ROOT / "tests" / "cluster" / "scenarios")

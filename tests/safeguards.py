@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from pyredis.sim.kinds import Kind
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.runner import Runner
+from pyredis.lab.run.kinds import Kind
+from pyredis.lab.run.runner import Runner
+from pyredis.lab.scenario.parser import parse_scenario
 
 
 def assert_needed(kind: Kind, name: str, check: str, text: str, seeds: Sequence[int]) -> None:

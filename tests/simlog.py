@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from pyredis.keyspace.digest import data_digest
+from pyredis.lab.world.disk import SimDisk
 from pyredis.protocol.resp import encode_command
-from pyredis.sim.disk import SimDisk
 from tests.simserver import SimServer
 
 FOLDER = "appendonlydir/"

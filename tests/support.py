@@ -24,12 +24,12 @@ from typing import Any
 from pyredis.clients.session import Session
 from pyredis.engine.batch import serve
 from pyredis.engine.engine import Engine
+from pyredis.lab.real.ports import free_port
 from pyredis.node.node import DataNode
 from pyredis.node.node import Node as AnyNode
 from pyredis.ports.machine import Address
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import RequestReader, encode_command
-from pyredis.sim.real.ports import free_port
 
 REDIS_SERVER = shutil.which("redis-server")
 ROOT = Path(__file__).resolve().parent.parent

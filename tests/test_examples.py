@@ -14,13 +14,13 @@ from typing import Any
 
 import pytest
 
-from cluster.machine import Machine
+from pyredis.cluster.machine import Machine
 from pyredis.config.config import Config
 from pyredis.ports.machine import Tick
 from pyredis.ports.system import ManualClock
 from pyredis.replication.replica import Replica
-from sentinel.machine import Sentinel
-from sentinel.settings import Settings
+from pyredis.sentinel.machine import Sentinel
+from pyredis.sentinel.model.settings import Settings
 from tests.support import new_node
 
 ROOT = Path(__file__).parent.parent

@@ -21,10 +21,10 @@ SHELL = {
     "pyredis/__main__.py",
     "pyredis/config/file.py",
     "pyredis/ports/system.py",
-    "cluster/process.py",
-    "sentinel/process.py",
+    "cluster/server/process.py",
+    "sentinel/server/process.py",
 }
-SHELL_ROOMS = tuple(f"pyredis/{room}/" for room in "net process programs sim/real tools".split())
+SHELL_ROOMS = tuple(f"pyredis/{room}/" for room in "net process programs lab/real tools".split())
 FORBIDDEN_IMPORTS = {"socket", "asyncio", "select", "selectors", "subprocess", "threading", "ssl"}
 FORBIDDEN_CALLS = re.compile(
     r"\b(time\.(time|monotonic|perf_counter)(_ns)?|datetime\.now|os\.urandom"
@@ -53,8 +53,10 @@ def test_file(path: Path) -> None:
     if text.strip():
         assert ast.get_docstring(tree), "opens without its theory"
     assert text.count("\n") <= 800, "does not fit in a head any more"
+    top_level = {name.split(".")[0] for name in imports(tree)}
+    assert not top_level & {"sentinel", "cluster"}, "these are installed inside pyredis"
     if not is_shell(path):
-        used = {name.split(".")[0] for name in imports(tree)} & FORBIDDEN_IMPORTS
+        used = top_level & FORBIDDEN_IMPORTS
         assert not used, f"the core imports {used}"
         assert not FORBIDDEN_CALLS.search(text), "the core reads a clock or draws random numbers"
         for node in ast.walk(tree):
@@ -67,7 +69,7 @@ def test_no_file_of_tests_is_too_long() -> None:
 
 
 def test_circles_of_type_imports_are_small() -> None:
-    graph = grimp.build_graph(*(package.name for package in PACKAGES), cache_dir=None)
+    graph = grimp.build_graph("pyredis", cache_dir=None)
     for module in graph.modules:
         circle = graph.find_upstream_modules(module) & graph.find_downstream_modules(module)
         assert len(circle | {module}) <= 10, sorted(circle)
@@ -80,6 +82,7 @@ def test_no_module_is_dead() -> None:
     used.update(module_names())
     for path in FILES:
         name = ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__")
+        name = name if name.startswith("pyredis") else f"pyredis.{name}"
         if name not in ("pyredis", "pyredis.__main__") and path.read_text().strip():
             assert any(each == name or each.startswith(f"{name}.") for each in used), name
 

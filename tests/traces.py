@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pyredis.sim
-from pyredis.sim.runner import Runner
-from pyredis.sim.trace import Trace
+import pyredis.lab
+from pyredis.lab.run.runner import Runner
+from pyredis.lab.world.trace import Trace
 from pyredis.tools.cli import main as pyredis_main
 
 SEEDS = range(1, 101)
@@ -17,7 +17,7 @@ SEEDS = range(1, 101)
 
 def main() -> None:
     """Print them."""
-    for path in sorted(Path(pyredis.sim.__file__).with_name("scenarios").glob("*.txt")):
+    for path in sorted(Path(pyredis.lab.__file__).with_name("scenarios").glob("*.txt")):
         pyredis_main(["lab", "run", path.stem])
     runner = Runner()
     for seed in SEEDS:

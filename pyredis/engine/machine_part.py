@@ -13,8 +13,10 @@ from pyredis.engine.moments import Due
 from pyredis.ports.machine import Tick
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from pyredis.engine.engine import Engine
-    from pyredis.ports.machine import Action, Event
+    from pyredis.ports.machine import Action, Decision, Event
 
 
 class MachinePart:
@@ -23,6 +25,7 @@ class MachinePart:
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.link_actions: list[Action] = []
+        self.observers: list[Callable[[Decision], None]] = []  # called with each decision
         self._due_ms: int | None = None  # the latest result of ``deadline``
 
     def deliver(self, event: Event) -> None:

@@ -7,8 +7,8 @@ A state machine uses no sockets and reads no clock. It receives an event and ret
 
 The component around it (a ``LinkUser``) performs the actions that concern the server itself:
 logging, writing files, messages to clients. The actions defined here go to its driver
-(``net/driver.py`` for real sockets, ``sim/links.py`` in simulation), which performs them at the end
-of the batch (one event loop iteration).
+(``net/driver.py`` for real sockets, ``lab/world/links.py`` in simulation), which performs them at
+the end of the batch (one event loop iteration).
 
 A file that a state machine asks to persist is durable before its next action is performed. Since
 link actions and replies are sent only at the end of the batch, no other node can learn of a vote
@@ -109,6 +109,16 @@ class Resume(NamedTuple):
 
 
 Action = Connect | Send | Close | Hold | Resume
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """Action: report what a protocol rule has decided, such as a vote granted or refused.
+
+    Each protocol derives its typed events from this class, with the rule's inputs and a reason code
+    as fields. The driver passes them to the component's ``observers``, so that checks and
+    explanations need not parse log text. Reporting a decision has no other effect.
+    """
 
 
 class LinkUser(Protocol):

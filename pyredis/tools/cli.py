@@ -43,7 +43,7 @@ def _server(arguments: list[str], program: str) -> int:
 
 
 def _sentinel(arguments: list[str], program: str) -> int:
-    from sentinel.__main__ import main
+    from pyredis.sentinel.__main__ import main
 
     return main(arguments)
 
@@ -97,9 +97,9 @@ def _up(arguments: list[str], program: str) -> int:
 
 
 def _lab(arguments: list[str], program: str) -> int:
-    from cluster.lab.kind import CLUSTERS
-    from pyredis.sim.cli import main
-    from sentinel.lab.kind import SENTINELS
+    from pyredis.lab.cli import main
+    from pyredis.lab.cluster.kind import CLUSTERS
+    from pyredis.lab.sentinel.kind import SENTINELS
 
     return main(arguments, program, (SENTINELS, CLUSTERS))
 

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from cluster.slots import describe, of
+from pyredis.cluster.model.slots import describe, of
 from pyredis.protocol.nodes import Line
 from pyredis.quorum import majority
 from pyredis.tools.client import Client, Refused, Target, add_login, target_at

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cluster.slots import ALL
+from pyredis.cluster.model.slots import ALL
 from pyredis.protocol.nodes import Line, read_line
 
 

@@ -19,7 +19,7 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from cluster.slots import SLOTS
+from pyredis.cluster.model.slots import SLOTS
 from tests.cluster.groups import is_served, knows, my_id, nodes
 from tests.sentinel.groups import OURS, REDIS, Process, until
 from tests.support import REDIS_SERVER

@@ -24,7 +24,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from cluster.slots import tag_of
+from pyredis.cluster.model.slots import tag_of
 from pyredis.tools.cluster_views import read_view
 from tests.sentinel.groups import DATA, HOST, Process, TookTooLongError, quiet_port, until
 from tests.support import WireClient

@@ -20,7 +20,7 @@ from collections.abc import Sequence
 from statistics import median
 from typing import Any, Final
 
-from cluster.slots import slot_of
+from pyredis.cluster.model.slots import slot_of
 from pyredis.tools.console import exit_on_signals
 from tests.cluster.groups import Shard, is_served, key_in, my_id, try_out
 from tests.sentinel.groups import OURS, REDIS, Process, until

@@ -25,7 +25,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from cluster.slots import members, slot_of
+from pyredis.cluster.model.slots import members, slot_of
 from pyredis.protocol.resp import encode_command
 from pyredis.tools.client import Target
 from pyredis.tools.cluster_doctor import Patient, examine

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from cluster import members, reception, roles
-from cluster.messages import MEET, Body, Heartbeat, Message, Profile
-from cluster.nodes import Node
-from cluster.packets import decode
-from cluster.slots import ALL, span
+from pyredis.cluster.model.messages import MEET, Body, Heartbeat, Message, Profile
+from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.packets import decode
+from pyredis.cluster.model.slots import ALL, span
+from pyredis.cluster.rules import dispatch, members, roles
 from pyredis.pace import NEVER
 from pyredis.ports.machine import Send
 from tests.cluster.world import World
@@ -85,7 +85,7 @@ class Rig:
         body = Heartbeat() if body is None and kind <= MEET else body
         assert node.link is not None
         message = Message(kind, self.header(node, **header), epoch, node.offset, marks, body)
-        reception.receive(self.cluster, node.link, message)
+        dispatch.receive(self.cluster, node.link, message)
 
     def told(self, kind: int) -> str:
         """Return the letters of the nodes that were sent a message of that type, sorted."""

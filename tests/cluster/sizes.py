@@ -10,7 +10,7 @@ from __future__ import annotations
 import argparse
 import time
 
-from cluster.lab.forming import Place, nodes_conf
+from pyredis.lab.cluster.forming import Place, nodes_conf
 from tests.cluster.world import World
 
 INTRODUCED_MAX = 100

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import time
 
-from cluster.lab.kind import CLUSTERS
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.runner import Runner, few_collections
+from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.run.runner import Runner, few_collections
+from pyredis.lab.scenario.parser import parse_scenario
 
 STORY = """\
 cluster 3 x 2

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.sim.network import Network
+from pyredis.lab.world.network import Network
 from tests.cluster.test_lab import run
 
 

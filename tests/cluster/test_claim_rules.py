@@ -6,24 +6,19 @@ import struct
 
 import pytest
 
-from cluster import (
-    changes,
-    claims,
-    members,
-    messages,
-    open_slots,
-    roles,
-)
-from cluster.actions import DropKeys, Follow, Lead, RoutesChanged, Switched
-from cluster.messages import (
+from pyredis.cluster.model import messages
+from pyredis.cluster.model.actions import DropKeys, Follow, Lead, RoutesChanged, Switched
+from pyredis.cluster.model.messages import (
     PING,
     PONG,
     UPDATE,
     Extension,
     Update,
 )
-from cluster.nodes import Health
-from cluster.slots import span
+from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.model.slots import span
+from pyredis.cluster.rules import claims, members, open_slots, roles
+from pyredis.cluster.server import admin
 from pyredis.pace import NEVER
 from pyredis.ports.machine import Close
 from pyredis.protocol.resp import Error
@@ -175,8 +170,8 @@ def test_added_slots_are_withheld_while_a_connected_primary_claims_them() -> Non
     rig = Rig("a")
     for node in (rig.b, rig.t):
         rig.receive(node, PONG)
-    changes.delslots(rig.cluster, b"100")
-    changes.addslots(rig.cluster, b"100")
+    admin.delslots(rig.cluster, b"100")
+    admin.addslots(rig.cluster, b"100")
     rig.clear()
     end_ms = rig.now + claims.WITHHOLD_MS
     assert claims.end_withholding(rig.cluster) == rig.now + claims.WITHHOLD_MIN_MS
@@ -293,7 +288,7 @@ def test_a_rejected_command_changes_nothing(me: str, keys: int, command: str, er
         (word * 40 if word.islower() and not word[1:] else word).encode() for word in words
     ]
     with pytest.raises(Error, match=error):
-        getattr(changes, name)(rig.cluster, *arguments)
+        getattr(admin, name)(rig.cluster, *arguments)
     assert (rig.cluster.actions, rig.is_saved) == ([], False)
 
 
@@ -302,32 +297,32 @@ def test_a_manual_failover_without_its_primary_needs_an_option(trouble: str) -> 
     rig = Rig("r")
     vars(rig.a).update({"health": Health.FAIL} if trouble == "failed" else {"link": None})
     with pytest.raises(Error, match="FORCE"):
-        changes.failover(rig.cluster)
-    changes.failover(rig.cluster, b"FORCE")
+        admin.failover(rig.cluster)
+    admin.failover(rig.cluster, b"FORCE")
     assert (rig.cluster.handover.is_electing, rig.r.is_replica) == (True, True)
-    changes.failover(rig.cluster, b"TAKEOVER")
+    admin.failover(rig.cluster, b"TAKEOVER")
     assert (rig.r.slots, rig.r.config_epoch, rig.cluster.epoch) == (A, 4, 4)
 
 
 def test_open_slots_are_saved_announced_to_replicas_and_closed() -> None:
     rig = Rig("a")
     cluster, rig.server.keys = rig.cluster, 1
-    changes.setslot(cluster, b"1", b"MIGRATING", rig.b.raw_id)
+    admin.setslot(cluster, b"1", b"MIGRATING", rig.b.raw_id)
     assert (cluster.save_at_ms, cluster.must_sync, rig.told(PONG)) == (rig.now, False, "rs")
-    changes.setslot(cluster, b"0", b"MIGRATING", rig.b.raw_id)
+    admin.setslot(cluster, b"0", b"MIGRATING", rig.b.raw_id)
     assert cluster.must_sync, "keys may leave now"
     for slot in (b"0", b"1"):
-        changes.setslot(cluster, slot, b"NODE", rig.a.raw_id)
+        admin.setslot(cluster, slot, b"NODE", rig.a.raw_id)
     assert (list(cluster.migrating), rig.a.config_epoch) == ([0], 1)
-    changes.setslot(cluster, b"100", b"IMPORTING", rig.b.raw_id)
+    admin.setslot(cluster, b"100", b"IMPORTING", rig.b.raw_id)
     cluster.held = 4
-    changes.setslot(cluster, b"100", b"NODE", rig.b.raw_id)
-    changes.setslot(cluster, b"3", b"NODE", rig.a.raw_id)
-    for command in ((changes.setslot, b"100", b"NODE", rig.a.raw_id), (changes.bumpepoch,)):
+    admin.setslot(cluster, b"100", b"NODE", rig.b.raw_id)
+    admin.setslot(cluster, b"3", b"NODE", rig.a.raw_id)
+    for command in ((admin.setslot, b"100", b"NODE", rig.a.raw_id), (admin.bumpepoch,)):
         with pytest.raises(Error, match="TRYAGAIN"):
             command[0](cluster, *command[1:])
     for slot in (b"0", b"100"):
-        changes.setslot(cluster, slot, b"STABLE")
+        admin.setslot(cluster, slot, b"STABLE")
     assert (cluster.migrating, cluster.importing) == ({}, {})
 
 
@@ -336,14 +331,14 @@ def test_a_primary_that_gives_away_its_last_slot_follows_the_new_owner(obstacle:
     rig = Rig("a", cluster_allow_replica_migration=obstacle != "forbidden")
     rig.cluster.assign(span(obstacle != "not ours", 99), rig.b)
     rig.cluster.importing[200], rig.server.keys = rig.c, (obstacle == "importing") << 200
-    changes.setslot(rig.cluster, b"0", b"NODE", rig.b.raw_id)
+    admin.setslot(rig.cluster, b"0", b"NODE", rig.b.raw_id)
     assert rig.a.primary is (None if obstacle else rig.b)
 
 
 @pytest.mark.parametrize(("direction", "closed"), [(b"TO", 1), (b"FROM", 0), (b"ALL", 1)])
 def test_debug_closes_the_links_of_one_direction(direction: bytes, closed: int) -> None:
     rig = Rig("a")
-    changes.kill_links(rig.cluster, direction, rig.b.raw_id)
+    admin.kill_links(rig.cluster, direction, rig.b.raw_id)
     assert (len(rig.did(Close)), rig.is_due(rig.b)) == (closed, closed)
 
 
@@ -351,47 +346,47 @@ def test_a_config_epoch_is_set_only_once() -> None:
     rig = Rig("a")
     members.reset(rig.cluster, is_hard=True)
     rig.clear()
-    changes.set_config_epoch(rig.cluster, b"5")
+    admin.set_config_epoch(rig.cluster, b"5")
     assert (rig.cluster.epoch, rig.cluster.must_sync) == (5, True)
     with pytest.raises(Error, match="already non-zero"):
-        changes.set_config_epoch(rig.cluster, b"6")
+        admin.set_config_epoch(rig.cluster, b"6")
 
 
 def test_assigning_and_releasing_slots_by_command() -> None:
     rig = Rig("a")
     cluster = rig.cluster
-    changes.flushslots(cluster)
+    admin.flushslots(cluster)
     with pytest.raises(Error, match="already unassigned"):
-        changes.delslots(cluster, b"0")
+        admin.delslots(cluster, b"0")
     cluster.importing[0] = rig.b
-    changes.addslots(cluster, b"0")
+    admin.addslots(cluster, b"0")
     assert (rig.a.slots, cluster.importing, cluster.must_sync) == (1, {}, True)
     rig.clear()
-    changes.saveconfig(cluster)
+    admin.saveconfig(cluster)
     assert cluster.must_sync
     rig.server.slots_in_migration = lambda: 1  # type: ignore[method-assign]
     with pytest.raises(Error, match="atomic slot migration"):
-        changes.setslot(cluster, b"0", b"STABLE")
+        admin.setslot(cluster, b"0", b"STABLE")
 
 
 def test_replicate_moves_a_replica_with_keys_and_can_be_repeated() -> None:
     rig = Rig("r")
     rig.server.keys = 1
-    changes.replicate(rig.cluster, rig.b.raw_id)
+    admin.replicate(rig.cluster, rig.b.raw_id)
     assert (rig.r.primary, rig.r.shard_id) == (rig.b, rig.b.shard_id)
     rig.clear()
-    changes.replicate(rig.cluster, rig.b.raw_id)
+    admin.replicate(rig.cluster, rig.b.raw_id)
     assert rig.cluster.actions == [Follow(rig.b.host, rig.b.port)]
     members.remove(rig.cluster, rig.b)
     with pytest.raises(Error, match="unknown to me"):
-        changes.failover(rig.cluster)
+        admin.failover(rig.cluster)
 
 
 def test_meet_starts_a_handshake_and_a_hard_reset_draws_a_new_id() -> None:
     rig = Rig("a")
-    changes.meet(rig.cluster, b"10.0.0.8", b"1")
+    admin.meet(rig.cluster, b"10.0.0.8", b"1")
     assert [each.bus_port for each in rig.cluster.handshakes.values()] == [10_001]
-    changes.reset(rig.cluster, b"HARD")
+    admin.reset(rig.cluster, b"HARD")
     assert list(rig.cluster.nodes) == [rig.a.id] != ["a" * 40]
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from cluster import claims, configuration, election, messages
-from cluster.messages import Update
-from cluster.nodes import Node
-from cluster.redirects import settled
-from cluster.slots import span
+from pyredis.cluster import configuration
+from pyredis.cluster.model import messages
+from pyredis.cluster.model.messages import Update
+from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.slots import span
+from pyredis.cluster.rules import claims, election
+from pyredis.cluster.rules.redirects import settled
 from tests.cluster.test_commands import run
 from tests.cluster.world import Member, World
 

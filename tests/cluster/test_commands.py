@@ -8,16 +8,17 @@ from typing import Any
 
 import pytest
 
-from cluster import changes, slots, status
-from cluster.nodes import Health
-from cluster.redirects import settled
+from pyredis.cluster.model import slots
+from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.rules.redirects import settled
+from pyredis.cluster.server import admin, status
 from pyredis.protocol.resp import Error, encode
 from tests.cluster.world import Member, World
 from tests.support import REDIS_SERVER, RealRedis, free_port, parse_reply
 
 COMMANDS: dict[str, Callable[..., Any]] = {
     **{
-        name.upper().replace("_", "-"): getattr(changes, name)
+        name.upper().replace("_", "-"): getattr(admin, name)
         for name in (
             *("addslots", "addslotsrange", "bumpepoch", "delslots", "delslotsrange", "failover"),
             *("flushslots", "forget", "meet", "replicate", "reset", "saveconfig"),

@@ -7,11 +7,11 @@ from random import Random
 
 import pytest
 
-from cluster.changes import set_config_epoch
-from cluster.configuration import ConfigurationError, check_data, read, write
-from cluster.nodes import Health
-from cluster.slots import span
-from cluster.view import Cluster
+from pyredis.cluster.configuration import ConfigurationError, check_data, read, write
+from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.model.slots import span
+from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.server.admin import set_config_epoch
 from tests.cluster.world import World
 
 A, B, C, D = (

@@ -7,10 +7,10 @@ from random import Random
 
 import pytest
 
-from cluster.migration.copying import SLICE_BYTES, Copy
-from cluster.migration.wire import Frames
-from cluster.slots import ALL, slot_of, span
 from pyredis.clients.session import Session
+from pyredis.cluster.model.slots import ALL, slot_of, span
+from pyredis.cluster.server.migration.copying import SLICE_BYTES, Copy
+from pyredis.cluster.server.migration.wire import Frames
 from pyredis.engine.engine import Engine
 from pyredis.keyspace.digest import data_digest
 from pyredis.ports.machine import Address
@@ -46,8 +46,10 @@ def run(commands: list[bytes], engine: Engine) -> None:
 
 @pytest.mark.parametrize("seed", range(30))
 def test_both_sides_are_equal(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cluster.migration.copying.SLICE_BYTES", 100)
-    monkeypatch.setattr("cluster.migration.copying.LARGE_ELEMENTS", 1 + seed % 2 * 1000)
+    monkeypatch.setattr("pyredis.cluster.server.migration.copying.SLICE_BYTES", 100)
+    monkeypatch.setattr(
+        "pyredis.cluster.server.migration.copying.LARGE_ELEMENTS", 1 + seed % 2 * 1000
+    )
     rng = Random(seed)
     client, other = new_client(), new_client().engine
     engine = client.engine
@@ -114,7 +116,7 @@ def copy_under_load(client: EngineClient, write: Callable[[int], object]) -> lis
 def test_sort_is_not_replayed_without_its_inputs(
     option: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cluster.migration.copying.SLICE_BYTES", 1)
+    monkeypatch.setattr("pyredis.cluster.server.migration.copying.SLICE_BYTES", 1)
     client = new_client()
     client("MSET", "w1", 3, "w2", 2, "w3", 1)
     client("RPUSH", "list", 1, 2, 3)
@@ -136,7 +138,7 @@ def test_a_large_key_is_sent_once_whatever_reads_it(command: str) -> None:
 
 
 def test_new_keys_do_not_prolong_the_copy(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cluster.migration.copying.SLICE_BYTES", 1)
+    monkeypatch.setattr("pyredis.cluster.server.migration.copying.SLICE_BYTES", 1)
     client = new_client()
     client("MSET", "a", 1, "b", 2)
     copy_under_load(client, lambda turn: client("MSET", f"x{turn}", 1, f"y{turn}", 2))
@@ -173,8 +175,8 @@ APPEND s abc|SETRANGE s 20 x|PEXPIRE s 4|GETEX s PERSIST|ZADD z 0.1 F inf F -0 F
 def test_values_that_are_sent_in_pieces_keep_groups_and_deadlines(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cluster.migration.copying.SLICE_BYTES", 30)
-    monkeypatch.setattr("cluster.migration.copying.LARGE_BYTES", -1)
+    monkeypatch.setattr("pyredis.cluster.server.migration.copying.SLICE_BYTES", 30)
+    monkeypatch.setattr("pyredis.cluster.server.migration.copying.LARGE_BYTES", -1)
     rng, client, other = Random(seed), new_client(), new_client()
     choices = {"ID": ["1-1"], "G": list("gh"), "C": list("cd"), "F": list("abcde")}
 

@@ -6,13 +6,32 @@ from typing import Any
 
 import pytest
 
-from cluster import election, epochs, handover, health, heartbeats, inquiry, roles, spares, state
-from cluster.actions import DeferWrites, DropKeys, PauseWrites, ResumeWrites, Switched
-from cluster.attempts import Stall, State
-from cluster.messages import AUTH_ACK, AUTH_REQUEST, FAIL, MFSTART, PAUSED, PING, UPDATE, Failure
-from cluster.nodes import Health, Node
-from cluster.redirects import Request, redirect, settled
-from cluster.slots import tag_of
+from pyredis.cluster.model.actions import DeferWrites, DropKeys, PauseWrites, ResumeWrites, Switched
+from pyredis.cluster.model.attempts import Stall, State
+from pyredis.cluster.model.messages import (
+    AUTH_ACK,
+    AUTH_REQUEST,
+    FAIL,
+    MFSTART,
+    PAUSED,
+    PING,
+    UPDATE,
+    Failure,
+)
+from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.slots import tag_of
+from pyredis.cluster.rules import (
+    availability,
+    election,
+    epochs,
+    health,
+    heartbeats,
+    inquiry,
+    manual_failover,
+    replica_migration,
+    roles,
+)
+from pyredis.cluster.rules.redirects import Request, redirect, settled
 from pyredis.pace import NEVER
 from pyredis.replication.outcomes import Log
 from tests.cluster.rig import A, B, C, Rig
@@ -290,21 +309,21 @@ def test_a_primary_pauses_only_for_its_own_replica_and_not_during_a_handoff() ->
     rig = Rig("a")
     rig.receive(rig.t, MFSTART)
     rig.receive(rig.r, MFSTART, primary_id="")
-    handover.resume(rig.cluster)
+    manual_failover.resume(rig.cluster)
     rig.cluster.held = 1
     rig.receive(rig.r, MFSTART)
     assert not rig.cluster.actions
     rig.cluster.held = 0
-    handover.resume(rig.cluster)
+    manual_failover.resume(rig.cluster)
     assert (len(rig.did(PauseWrites)), rig.told(PING), rig.cluster.is_awake) == (1, "r", True)
     for duration_ms in (9, 1):
         rig.wait(duration_ms)
-        handover.advance(rig.cluster)
+        manual_failover.advance(rig.cluster)
     assert rig.told(PING) == "rr", "the offset is sent again"
     rig.receive(rig.s, MFSTART)
     assert (rig.cluster.handover.other, len(rig.did(ResumeWrites))) == (rig.s, 1)
-    rig.wait(handover.LIMIT_MS)
-    handover.advance(rig.cluster)
+    rig.wait(manual_failover.LIMIT_MS)
+    manual_failover.advance(rig.cluster)
     assert (rig.cluster.handover.state, len(rig.did(ResumeWrites))) == (State.IDLE, 2)
 
 
@@ -320,10 +339,10 @@ def test_a_replica_asks_for_votes_at_exactly_the_final_offset_of_its_primary() -
 
     def state_at(offset: int) -> State:
         rig.server.written = offset
-        handover.advance(rig.cluster)
+        manual_failover.advance(rig.cluster)
         return rig.cluster.handover.state
 
-    handover.ask(rig.cluster, rig.a, is_forced=False)
+    manual_failover.ask(rig.cluster, rig.a, is_forced=False)
     rig.a.offset = 7
     rig.receive(rig.b, AUTH_ACK, marks=PAUSED)
     rig.receive(rig.a, AUTH_ACK, marks=PAUSED << 1)
@@ -339,7 +358,7 @@ def test_a_replica_asks_for_votes_at_exactly_the_final_offset_of_its_primary() -
     assert state_at(7) is State.CATCHING_UP, "it is not connected to its primary"
     rig.server.heard_ms = rig.now
     assert state_at(7) is State.ELECTION
-    assert handover.advance(rig.cluster) == rig.now - 100 + handover.LIMIT_MS
+    assert manual_failover.advance(rig.cluster) == rig.now - 100 + manual_failover.LIMIT_MS
     roles.follow(rig.cluster, rig.b)
     assert state_at(7) is State.IDLE
 
@@ -359,24 +378,24 @@ def test_only_our_primary_can_invite_us_to_take_over(no_failover: bool) -> None:
 def test_full_coverage_is_required_only_by_its_setting(needs_all: bool) -> None:
     rig = Rig("a", cluster_require_full_coverage=needs_all)
     fail(rig, rig.t, rig.e)
-    assert state.objection(rig.cluster) is None
+    assert availability.objection(rig.cluster) is None
     rig.cluster.assign(1, None)
-    assert bool(state.objection(rig.cluster)) == needs_all
+    assert bool(availability.objection(rig.cluster)) == needs_all
     rig.cluster.assign(1, rig.a)
     fail(rig, rig.b)
-    assert bool(state.objection(rig.cluster)) == needs_all
+    assert bool(availability.objection(rig.cluster)) == needs_all
 
 
 @pytest.mark.parametrize(("me", "delay_ms"), [("a", 2000), ("r", 0)])
 def test_a_primary_that_rejoins_the_majority_waits_before_it_serves(me: str, delay_ms: int) -> None:
     rig = Rig(me)
     fail(rig, rig.b, rig.c, how=Health.PFAIL)
-    state.update(rig.cluster)
+    availability.update(rig.cluster)
     assert (rig.cluster.is_ok, rig.cluster.is_awake) == (False, True)
     health.become(rig.cluster, rig.b, Health.OK)
-    assert state.update(rig.cluster) == (rig.now + delay_ms if delay_ms else NEVER)
+    assert availability.update(rig.cluster) == (rig.now + delay_ms if delay_ms else NEVER)
     rig.wait(delay_ms)
-    state.update(rig.cluster)
+    availability.update(rig.cluster)
     assert rig.cluster.is_ok
 
 
@@ -385,9 +404,9 @@ def test_a_starting_primary_serves_only_after_a_majority_has_answered() -> None:
     rig.wait(1)
     rig.cluster.is_ok, rig.cluster.started_ms, rig.cluster.answered_ms = False, rig.now, NEVER
     rig.wait(5000)
-    assert (state.update(rig.cluster), rig.cluster.is_ok) == (NEVER, False)
+    assert (availability.update(rig.cluster), rig.cluster.is_ok) == (NEVER, False)
     rig.b.pong_ms = rig.now
-    assert state.update(rig.cluster) == rig.now + state.REJOIN_MIN_MS
+    assert availability.update(rig.cluster) == rig.now + availability.REJOIN_MIN_MS
 
 
 @pytest.mark.parametrize(
@@ -401,14 +420,14 @@ def test_after_a_stop_writes_wait_for_a_majority(me: str, news: str, serves: boo
     heartbeats.was_suspended(rig.cluster, rig.now - 4000)
     assert (rig.cluster.bus.links, rig.cluster.is_awake, rig.is_due(rig.b)) == ({}, True, True)
     assert (rig.t.owes_since_ms, rig.cluster.myself.owes_since_ms) == (1, None)
-    state.end_stall(rig.cluster)
+    availability.end_stall(rig.cluster)
     assert rig.did(DeferWrites) == [DeferWrites(True)]
     rig.cluster.epoch += news == "epoch"
     if news == "FAIL":
         health.hear_failure(rig.cluster, rig.b, Failure(me * 40))
     heartbeats.was_suspended(rig.cluster, rig.now)  # a second stop keeps what the first has shown
     rig.b.pong_ms = rig.now
-    state.end_stall(rig.cluster)
+    availability.end_stall(rig.cluster)
     assert (rig.did(DeferWrites)[-1], rig.cluster.is_ok) == (DeferWrites(False), serves)
 
 
@@ -420,7 +439,7 @@ def test_deferred_writes_do_not_wait_for_answers_that_no_longer_matter(loss: str
         rig.cluster.assign(A, rig.e)
     else:
         fail(rig, rig.b, rig.c)
-    state.end_stall(rig.cluster)
+    availability.end_stall(rig.cluster)
     assert (rig.did(DeferWrites), rig.cluster.is_ok) == ([DeferWrites(False)], True)
 
 
@@ -444,17 +463,20 @@ def test_a_spare_replica_moves_to_an_orphan(obstacle: str) -> None:
     rig.cluster.settings.cluster_migration_barrier = 2 if obstacle == "barrier" else 1
     rig.cluster.is_ok, rig.b.had_replicas = obstacle != "down", obstacle != "never had one"
     fail(rig, rig.t, *{"sibling": [rig.s], "failed": [rig.b]}.get(obstacle, []))
-    for duration_ms in (0, spares.DELAY_MS - 1, 1):
+    for duration_ms in (0, replica_migration.DELAY_MS - 1, 1):
         assert rig.r.primary is rig.a
         rig.wait(duration_ms)
-        spares.migrate(rig.cluster)
+        replica_migration.migrate(rig.cluster)
     assert rig.r.primary is (rig.a if obstacle else rig.b)
 
 
 def test_replicas_of_a_primary_without_slots_are_no_spares() -> None:
     rig = Rig("r")
     rig.cluster.assign(B | C, rig.c)
-    assert spares.living_replicas(rig.cluster) == {rig.a.id: [rig.r, rig.s], rig.c.id: []}
+    assert replica_migration.living_replicas(rig.cluster) == {
+        rig.a.id: [rig.r, rig.s],
+        rig.c.id: [],
+    }
 
 
 # Redirects

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from cluster.commands import command_table
 from compat.differences import OLDEST
 from compat.generate import Template
+from pyredis.cluster.server.commands import command_table
 from tests.cluster.groups import nodes, settle
 from tests.cluster.test_routes import ONE, OTHER, start
 from tests.sentinel.groups import HOST, OURS, REDIS

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster import explain
+from pyredis.cluster.server import explain
 from tests.cluster.world import Member, World
 
 

@@ -7,21 +7,20 @@ from typing import Any
 
 import pytest
 
-from cluster import (
-    changes,
+from pyredis.cluster.model import messages
+from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.rules import (
+    dispatch,
     election,
-    handover,
     health,
     heartbeats,
     inquiry,
-    messages,
-    reception,
+    manual_failover,
     roles,
-    status,
     votes,
 )
-from cluster.nodes import Health, Node
-from cluster.view import Cluster
+from pyredis.cluster.server import admin, status
 from tests.cluster.world import TICK, Member, World
 
 
@@ -89,7 +88,7 @@ def test_a_request_for_votes_tells_that_a_node_is_a_replica_now() -> None:
     (heir,) = shard(world, primary)
     for voter in world.members[1:3]:  # they have not heard of it yet
         roles.set_primary_of(voter.cluster, voter.cluster.nodes[heir.id], None)
-    heir.command(lambda: changes.failover(heir.cluster))
+    heir.command(lambda: admin.failover(heir.cluster))
     assert world.run(100, lambda: heir.is_primary)
 
 
@@ -175,7 +174,9 @@ def test_a_primary_hands_over() -> None:
         world.write()
     replica.server.written -= 3  # it lags behind
     begin_ms = world.now_ms
-    replica.command(lambda: handover.ask(replica.cluster, replica.cluster.myself.shard, False))
+    replica.command(
+        lambda: manual_failover.ask(replica.cluster, replica.cluster.myself.shard, False)
+    )
     assert world.run(100, lambda: primary.server.is_paused)
     written = primary.server.written
     assert not world.run(300, lambda: replica.is_primary)
@@ -193,12 +194,16 @@ def test_a_handover_ends_when_the_primary_does_not_answer() -> None:
     primary = world.members[0]
     (replica,) = shard(world, primary)
     world.freeze(primary)
-    replica.command(lambda: handover.ask(replica.cluster, replica.cluster.myself.shard, False))
-    assert replica.cluster.handover.state is handover.State.ASKED
+    replica.command(
+        lambda: manual_failover.ask(replica.cluster, replica.cluster.myself.shard, False)
+    )
+    assert replica.cluster.handover.state is manual_failover.State.ASKED
     world.run(5100)
-    assert replica.cluster.handover.state is handover.State.IDLE
+    assert replica.cluster.handover.state is manual_failover.State.IDLE
     assert not replica.is_primary
-    replica.command(lambda: handover.ask(replica.cluster, replica.cluster.myself.shard, True))
+    replica.command(
+        lambda: manual_failover.ask(replica.cluster, replica.cluster.myself.shard, True)
+    )
     assert world.run(100, lambda: replica.is_primary)
 
 
@@ -326,8 +331,8 @@ def test_the_suspicion_of_a_voter_ends_with_its_vote() -> None:
 def test_a_newcomer_that_crashes_at_once_is_still_a_member() -> None:
     world = World(primaries=2, replicas=0)
     one, other = world.members
-    one.command(lambda: changes.set_config_epoch(one.cluster, b"1"))
-    one.command(lambda: changes.meet(one.cluster, other.host.encode(), b"%d" % other.port))
+    one.command(lambda: admin.set_config_epoch(one.cluster, b"1"))
+    one.command(lambda: admin.meet(one.cluster, other.host.encode(), b"%d" % other.port))
     assert world.run(100, world.is_known)
     world.kill(other)
     other.start()
@@ -339,7 +344,7 @@ def test_old_packets_that_come_again_undo_no_failover(seed: int) -> None:
     world = formed(seed=seed)
     world.repeat = 0.5
     for heir in (world.members[3], world.members[0], world.members[3]):
-        heir.command(lambda heir=heir: changes.failover(heir.cluster, b"FORCE"))
+        heir.command(lambda heir=heir: admin.failover(heir.cluster, b"FORCE"))
         world.run(5000)
         assert heir.is_primary
         assert world.is_settled()
@@ -437,11 +442,11 @@ def test_an_old_request_of_the_promoted_replica_undoes_no_failover() -> None:
     world = formed()
     old, heir = world.members[0], world.members[3]
     request = heir.cluster.message(messages.MFSTART)
-    heir.command(lambda: changes.failover(heir.cluster, b"FORCE"))
+    heir.command(lambda: admin.failover(heir.cluster, b"FORCE"))
     assert world.run(1000, lambda: not old.is_primary)
     link = old.cluster.nodes[heir.id].inbound
     assert link is not None
-    old.command(lambda: reception.receive(old.cluster, link, request))
+    old.command(lambda: dispatch.receive(old.cluster, link, request))
     assert not world.run(1000, lambda: old.is_primary)
 
 
@@ -471,7 +476,7 @@ def test_links_that_break_again_and_again_replace_nobody() -> None:
     primary = world.members[0]
     for _ in range(20):
         for member in world.members:
-            member.command(lambda m=member: changes.kill_links(m.cluster, b"all", b"all"))
+            member.command(lambda m=member: admin.kill_links(m.cluster, b"all", b"all"))
         world.run(300)
     assert primary.is_primary
     assert not [line for member in world.members for line in member.log if "failing" in line]
@@ -482,7 +487,7 @@ def test_more_open_slots_than_a_heartbeat_holds() -> None:
     source, target, _, heir = world.members[:4]
     for slot in range(150):
         words = b"%d" % slot, b"MIGRATING", target.id.encode()
-        source.command(lambda w=words: changes.setslot(source.cluster, *w))
+        source.command(lambda w=words: admin.setslot(source.cluster, *w))
     world.run(10)
     world.kill(source)
     assert world.run(5000, world.is_settled)

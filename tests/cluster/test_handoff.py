@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.slots import slot_of
+from pyredis.cluster.model.slots import slot_of
 from tests.cluster.test_lab import run
 
 SLOT = slot_of(b"b")

@@ -6,10 +6,10 @@ from random import Random
 
 import pytest
 
-from cluster import gossip, heartbeats
-from cluster.configuration import read, write
-from cluster.messages import HOSTNAME, HUMAN_NAME, Gossip, text_extension
-from cluster.packets import HEADER_BYTES, encode
+from pyredis.cluster.configuration import read, write
+from pyredis.cluster.model.messages import HOSTNAME, HUMAN_NAME, Gossip, text_extension
+from pyredis.cluster.model.packets import HEADER_BYTES, encode
+from pyredis.cluster.rules import gossip, heartbeats
 from pyredis.ports.machine import Received
 from tests.cluster.world import World
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
-from cluster import keys
-from cluster.slots import slot_of
+from pyredis.cluster.model.slots import slot_of
+from pyredis.cluster.server import keys
 from pyredis.keyspace.keyspace import Keyspace
 
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.lab.kind import CLUSTERS
-from pyredis.sim.clients import missing_writes
-from pyredis.sim.losses import ledgers
-from pyredis.sim.outcome import Outcome, Violation
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.render import render
-from pyredis.sim.runner import Runner
-from pyredis.sim.scenario import Scenario, ScenarioError
-from pyredis.sim.shrink import Shrinker
-from pyredis.sim.simulation import Simulation
+from pyredis.lab.checks.losses import ledgers
+from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.clients.client import missing_writes
+from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.run.runner import Runner
+from pyredis.lab.run.shrink import Shrinker
+from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.model import Scenario, ScenarioError
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import render
 
 CLUSTER = "cluster 3 x 2\nconfig *: cluster-node-timeout 1000\n"
 

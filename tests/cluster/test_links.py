@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from cluster import changes, members, messages
-from cluster.bus import DROP_ALL, DROP_NONE
-from cluster.nodes import Health
+from pyredis.cluster.model import messages
+from pyredis.cluster.model.bus import DROP_ALL, DROP_NONE
+from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.rules import members
+from pyredis.cluster.server import admin
 from tests.cluster.world import Member, World
 
 
@@ -29,7 +31,7 @@ def test_killed_links_are_opened_again(direction: bytes, closed: list[bool]) -> 
     one, two, three = world.members
     peer, bystander = one.cluster.nodes[two.id], one.cluster.nodes[three.id]
     links = [peer.link, peer.inbound, bystander.link, bystander.inbound]
-    one.command(lambda: changes.kill_links(one.cluster, direction, two.id.encode()))
+    one.command(lambda: admin.kill_links(one.cluster, direction, two.id.encode()))
     assert [link is not None and not link.is_open for link in links] == [*closed, False, False]
     assert world.run(100, lambda: peer.is_connected and peer.inbound is not None)
 

@@ -7,15 +7,15 @@ from typing import cast
 
 import pytest
 
-from cluster import election, state
-from cluster.lab.kind import CLUSTERS
-from cluster.lab.liveness import bounds_ms
-from cluster.lab.process import ClusterNode
-from cluster.view import Cluster
+from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.rules import availability, election
+from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.cluster.liveness import bounds_ms
+from pyredis.lab.cluster.process import ClusterNode
+from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.world.world import US_PER_S
 from pyredis.pace import NEVER
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.simulation import Simulation
-from pyredis.sim.world import US_PER_S
 from tests.cluster.test_lab import CLUSTER, run
 
 ERASED = "at 3s kill a1\nat 3s erase a1\nat 3100ms start a1\nat 4s repair\n"
@@ -79,7 +79,7 @@ def test_an_ask_circle_is_a_violation_unless_the_operator_made_it() -> None:
 
 def test_a_cluster_that_does_not_serve_again_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def never_ready(cluster: Cluster) -> None:
-        monkeypatch.setattr(state, "ready_ms", lambda cluster: NEVER)
+        monkeypatch.setattr(availability, "ready_ms", lambda cluster: NEVER)
 
     found = failure("at 4s kill a1\nat 4s start a1\n", a1=never_ready)
     assert found.startswith("served: ")

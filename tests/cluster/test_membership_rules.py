@@ -6,17 +6,10 @@ from typing import Any
 
 import pytest
 
-from cluster import (
-    changes,
-    gossip,
-    health,
-    heartbeats,
-    members,
-    messages,
-)
-from cluster.actions import Deliver, DropData, Follow, RoutesChanged
-from cluster.attempts import Stall
-from cluster.messages import (
+from pyredis.cluster.model import messages
+from pyredis.cluster.model.actions import Deliver, DropData, Follow, RoutesChanged
+from pyredis.cluster.model.attempts import Stall
+from pyredis.cluster.model.messages import (
     FAIL,
     MEET,
     PING,
@@ -25,8 +18,10 @@ from cluster.messages import (
     Gossip,
     Heartbeat,
 )
-from cluster.nodes import Health, Node
-from cluster.packets import decode
+from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.packets import decode
+from pyredis.cluster.rules import gossip, health, heartbeats, members
+from pyredis.cluster.server import admin as changes
 from pyredis.pace import NEVER
 from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send
 from tests.cluster.rig import B, Rig

@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 import redis
 
-from cluster import epochs, handover, roles
-from cluster.migration.part import RETRY_MS
-from cluster.migration.tasks import State
-from cluster.migration.wire import SNAPSHOT, chunk, eof
-from cluster.nodes import Node
-from cluster.service import ClusterNode
-from cluster.slots import slot_of, span
+from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.slots import slot_of, span
+from pyredis.cluster.rules import epochs, manual_failover, roles
+from pyredis.cluster.server.migration.component import RETRY_MS
+from pyredis.cluster.server.migration.tasks import State
+from pyredis.cluster.server.migration.wire import SNAPSHOT, chunk, eof
+from pyredis.cluster.server.service import ClusterNode
 from pyredis.ports.machine import Connected, Lost, Received
 from pyredis.protocol.resp import encode_command
 from tests.cluster.groups import nodes, settle
@@ -201,7 +201,7 @@ def test_a_handover_waits_until_slots_have_changed_hands() -> None:
     replica = know(node, "b")
     roles.set_primary_of(cluster, replica, cluster.myself)
     service.hold(1)
-    handover.asked(cluster, replica)
+    manual_failover.asked(cluster, replica)
     assert not cluster.handover.is_pausing
     service.hold(0)
     assert cluster.handover.is_pausing

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from cluster import internal
-from cluster.lab.kind import CLUSTERS
-from cluster.migration import wire
-from cluster.migration.part import FAILURES_MAX
-from cluster.slots import slot_of
+from pyredis.cluster.model.slots import slot_of
+from pyredis.cluster.rules import internal
+from pyredis.cluster.server.migration import wire
+from pyredis.cluster.server.migration.component import FAILURES_MAX
 from pyredis.keyspace.digest import data_digest
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.simulation import Simulation
+from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.parser import parse_scenario
 from tests.cluster.test_lab import CLUSTER
 from tests.cluster.test_service import know
 from tests.cluster.test_trimming import serving
@@ -206,7 +206,7 @@ def test_an_import_evicts_nothing_until_it_completes(policy: str, count: int, st
 
 
 def test_clients_see_each_key_in_one_shard_and_no_events(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cluster.migration.trimming.PAGES_MAX", 1)
+    monkeypatch.setattr("pyredis.cluster.server.migration.trimming.PAGES_MAX", 1)
     events: list[bytes] = []
     shards = (("a1", "a2"), ("b1", "b2"))
 

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster.migration import exporting, importing, wire
-from cluster.migration.tasks import IMPORT, MIGRATE, TRANSITIONS, State, Task
+from pyredis.cluster.server.migration import exporting, importing, wire
+from pyredis.cluster.server.migration.tasks import IMPORT, MIGRATE, TRANSITIONS, State, Task
 from pyredis.config.config import Config
 from pyredis.ports.machine import Close, Connect, Connected, Lost, Received, Send, Tick
 from pyredis.protocol.resp import RequestReader

@@ -9,13 +9,20 @@ from typing import Any
 
 import pytest
 
-from cluster.migration import exporting, wire
-from cluster.migration.copying import Copy
-from cluster.migration.exporting import End, HoldWrites, Promise, ResumeWrites, TakeBack, Tell
-from cluster.migration.importing import Abandon, Claim, Expect, Importer
-from cluster.migration.tasks import IMPORT, MIGRATE, State, Task
-from cluster.migration.trimming import MARK, Trimmer
-from cluster.slots import ALL, slot_of, tag_of
+from pyredis.cluster.model.slots import ALL, slot_of, tag_of
+from pyredis.cluster.server.migration import exporting, wire
+from pyredis.cluster.server.migration.copying import Copy
+from pyredis.cluster.server.migration.exporting import (
+    End,
+    HoldWrites,
+    Promise,
+    ResumeWrites,
+    TakeBack,
+    Tell,
+)
+from pyredis.cluster.server.migration.importing import Abandon, Claim, Expect, Importer
+from pyredis.cluster.server.migration.tasks import IMPORT, MIGRATE, State, Task
+from pyredis.cluster.server.migration.trimming import MARK, Trimmer
 from pyredis.config.config import Config
 from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send, Tick
 from pyredis.protocol.resp import encode_command

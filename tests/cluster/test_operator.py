@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.lab.campaign import random_scenario
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.render import render, show_action
+from pyredis.lab.cluster.campaign import random_scenario
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import render, show_action
 from tests.cluster.test_lab import run
 
 CLOSED = 'expect a1: CLUSTER NODES lacks "->-"\nexpect b1: CLUSTER NODES lacks "-<-"\nend 5s\n'

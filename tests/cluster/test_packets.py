@@ -14,10 +14,17 @@ from random import Random
 
 import pytest
 
-from cluster import messages
-from cluster.messages import Extension, Failure, Heartbeat, Message, Publication, Update
-from cluster.packets import PacketError, PacketReader, StreamError, decode, encode
-from cluster.slots import ALL, span
+from pyredis.cluster.model import messages
+from pyredis.cluster.model.messages import (
+    Extension,
+    Failure,
+    Heartbeat,
+    Message,
+    Publication,
+    Update,
+)
+from pyredis.cluster.model.packets import PacketError, PacketReader, StreamError, decode, encode
+from pyredis.cluster.model.slots import ALL, span
 
 CAPTURES = {
     path.name.removesuffix(".gz"): gzip.decompress(path.read_bytes())

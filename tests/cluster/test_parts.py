@@ -6,22 +6,22 @@ from random import Random
 
 import pytest
 
-from cluster import (
+from pyredis.cluster.model import messages
+from pyredis.cluster.model.messages import Message
+from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.slots import SLOTS, span
+from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.rules import (
     claims,
     election,
     epochs,
     gossip,
     health,
     members,
-    messages,
     open_slots,
     roles,
     votes,
 )
-from cluster.messages import Message
-from cluster.nodes import Health, Node
-from cluster.slots import SLOTS, span
-from cluster.view import Cluster
 from tests.cluster.world import World
 
 

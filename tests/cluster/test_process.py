@@ -17,7 +17,7 @@ import redis
 import trustme
 from redis.cluster import ClusterNode, RedisCluster
 
-from cluster.process import InUseError, NodesFile, is_exposed
+from pyredis.cluster.server.process import InUseError, NodesFile, is_exposed
 from pyredis.net.listeners import Listener
 from pyredis.tools.cli import main
 from tests.cluster.groups import (

@@ -6,8 +6,9 @@ import re
 from enum import Enum
 from pathlib import Path
 
-import cluster
-from cluster import attempts, health
+from pyredis import cluster
+from pyredis.cluster.model import attempts
+from pyredis.cluster.rules import health
 
 README = Path(cluster.__file__).with_name("README.md").read_text()
 

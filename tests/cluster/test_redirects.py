@@ -6,11 +6,11 @@ from collections.abc import Sequence
 
 import pytest
 
-from cluster import slots
-from cluster.nodes import Node
-from cluster.redirects import Request, redirect
-from cluster.slots import slot_of
-from cluster.view import Cluster
+from pyredis.cluster.model import slots
+from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.slots import slot_of
+from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.rules.redirects import Request, redirect
 from pyredis.config.config import Config
 from tests.cluster.world import World
 

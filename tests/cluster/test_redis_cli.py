@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster.slots import slot_of
+from pyredis.cluster.model.slots import slot_of
 from tests.cluster.groups import (
     REDIS_CLI,
     cli,

@@ -13,13 +13,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster import roles
-from cluster.admission import Admission
-from cluster.commands import command_table
-from cluster.nodes import Node
-from cluster.routes import Routes, key_places
-from cluster.service import ClusterNode
-from cluster.slots import ALL, slot_of
+from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.slots import ALL, slot_of
+from pyredis.cluster.rules import roles
+from pyredis.cluster.server.admission import Admission
+from pyredis.cluster.server.commands import command_table
+from pyredis.cluster.server.routes import Routes, key_places
+from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.keyspace.digest import data_digest

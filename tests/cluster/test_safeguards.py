@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.lab.kind import CLUSTERS
+from pyredis.lab.cluster.kind import CLUSTERS
 from tests.safeguards import assert_complete, assert_needed
 
 pytestmark = pytest.mark.timeout(600)  # some have to try many seeds

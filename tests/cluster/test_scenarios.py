@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from cluster.lab.kind import CLUSTERS
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.runner import Runner
+from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.run.runner import Runner
+from pyredis.lab.scenario.parser import parse_scenario
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -7,12 +7,14 @@ from random import Random
 
 import pytest
 
-from cluster import changes, members, roles, slots, status
-from cluster.commands import command_table
-from cluster.nodes import Node
-from cluster.service import LONG_MS, ClusterNode
-from cluster.slots import ALL, slot_of
-from cluster.view import SAVE_AGAIN_MS, SYNC_DELAY_MS
+from pyredis.cluster.model import slots
+from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.slots import ALL, slot_of
+from pyredis.cluster.model.view import SAVE_AGAIN_MS, SYNC_DELAY_MS
+from pyredis.cluster.rules import members, roles
+from pyredis.cluster.server import admin, status
+from pyredis.cluster.server.commands import command_table
+from pyredis.cluster.server.service import LONG_MS, ClusterNode
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.ports.machine import Send
@@ -223,7 +225,7 @@ def test_nodes_conf_is_written_once_for_a_batch() -> None:
     assert isinstance(shell, Shell)
     service.start()
     for slot in range(10):
-        changes.addslots(service.cluster, b"%d" % slot)
+        admin.addslots(service.cluster, b"%d" % slot)
         service.finish()
     node.engine.end_batch()
     assert (shell.writes, shell.is_synced) == (1, True)

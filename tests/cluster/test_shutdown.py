@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster import handover
+from pyredis.cluster.rules import manual_failover
 from tests.cluster.test_lab import run
 
 ON = 'config *: auto-failover-on-shutdown yes\nconfig *: save ""\n'
@@ -64,7 +64,7 @@ def test_the_replica_with_an_aof_is_chosen() -> None:
 
 def test_a_replica_that_ignores_the_request_is_passed_over(monkeypatch: pytest.MonkeyPatch) -> None:
     """A Redis replica does that."""
-    monkeypatch.setattr(handover, "invited", lambda cluster, primary: None)
+    monkeypatch.setattr(manual_failover, "invited", lambda cluster, primary: None)
     text = """
         at 4s stop a1
         expect at 5300ms down a1

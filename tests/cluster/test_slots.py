@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from cluster import slots
+from pyredis.cluster.model import slots
 
 
 @pytest.mark.parametrize(

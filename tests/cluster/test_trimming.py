@@ -6,11 +6,12 @@ from random import Random
 
 import pytest
 
-from cluster import keys, roles
-from cluster.claims import accept
-from cluster.migration.trimming import MARK, Trimmer
-from cluster.service import ClusterNode
-from cluster.slots import ALL, describe, of, parse, slot_of, tag_of
+from pyredis.cluster.model.slots import ALL, describe, of, parse, slot_of, tag_of
+from pyredis.cluster.rules import roles
+from pyredis.cluster.rules.claims import accept
+from pyredis.cluster.server import keys
+from pyredis.cluster.server.migration.trimming import MARK, Trimmer
+from pyredis.cluster.server.service import ClusterNode
 from pyredis.ports.system import ManualClock
 from tests.cluster.test_service import know, make
 from tests.support import EngineClient

@@ -18,8 +18,9 @@ from collections.abc import Callable, Iterable
 from random import Random
 from typing import Any
 
-from cluster import members, roles, slots
-from cluster.actions import (
+from pyredis.cluster.machine import Machine
+from pyredis.cluster.model import slots
+from pyredis.cluster.model.actions import (
     Accepted,
     DeferWrites,
     DropKeys,
@@ -29,10 +30,10 @@ from cluster.actions import (
     ResumeWrites,
     RoutesChanged,
 )
-from cluster.changes import set_config_epoch
-from cluster.machine import Machine
-from cluster.nodes import Health
-from cluster.redirects import settled
+from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.rules import members, roles
+from pyredis.cluster.rules.redirects import settled
+from pyredis.cluster.server.admin import set_config_epoch
 from pyredis.config.config import Config
 from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send, Tick
 from pyredis.replication.outcomes import Log

@@ -10,7 +10,7 @@ import pytest
 from compat import today
 from compat.commands import NEW_SETTINGS
 from pyredis.config.config import Config
-from sentinel.settings import GroupSettings
+from pyredis.sentinel.model.settings import GroupSettings
 
 SECTIONS = today.sections()
 

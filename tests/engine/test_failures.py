@@ -26,10 +26,10 @@ from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.batch import serve
 from pyredis.engine.engine import Engine
+from pyredis.lab.world.disk import SimDisk
 from pyredis.net.server import Server
 from pyredis.node.node import DataNode
 from pyredis.ports.system import SystemClock
-from pyredis.sim.disk import SimDisk
 from pyredis.specs.registry import Table
 from tests.simserver import SimServer
 from tests.support import EngineClient, free_port

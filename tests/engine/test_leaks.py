@@ -5,7 +5,7 @@ from __future__ import annotations
 import gc
 
 from pyredis.commands.table import command_table
-from pyredis.sim.disk import SimDisk
+from pyredis.lab.world.disk import SimDisk
 from tests.leaks import DATA, failing
 from tests.simserver import SimServer
 

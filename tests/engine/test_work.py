@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
+from pyredis.lab.world.disk import SimDisk
 from pyredis.net.connection import Connection
 from pyredis.net.poller import READABLE
 from pyredis.net.server import Server
@@ -17,7 +18,6 @@ from pyredis.node.shutdown import ShutdownOptions
 from pyredis.persistence.loading import LoadError
 from pyredis.ports.machine import Address, Received
 from pyredis.protocol.resp import encode_command
-from pyredis.sim.disk import SimDisk
 from tests.group import Group, Member
 from tests.simserver import SimServer
 

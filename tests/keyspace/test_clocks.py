@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.sim.disk import SimDisk
+from pyredis.lab.world.disk import SimDisk
 from tests.group import Group
 from tests.persistence.test_saver import Server
 from tests.simserver import SimServer

@@ -25,7 +25,7 @@ from tests.mutation.trials import Trials
 
 ROOT = Path(__file__).parents[2]
 TREE = ["pyredis", "sentinel", "cluster", "tests", "compat", "bench"]
-TESTS = ["tests/sentinel", "tests/cluster", "tests/sim/test_scenarios.py"]
+TESTS = ["tests/sentinel", "tests/cluster", "tests/lab/test_scenarios.py"]
 
 
 def main() -> int:

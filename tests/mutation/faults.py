@@ -24,15 +24,15 @@ RULES = {
         instances lineage links machine names orders rules shared tilt upkeep votes""",
     "cluster": """attempts changes claims election epochs gossip handover health heartbeats inquiry
         machine members open_slots reception redirects roles rules spares state view votes""",
-    "cluster/migration": "copying exporting importing trimming",
+    "cluster/server/migration": "copying exporting importing trimming",
 }
 PATHS = [f"{folder}/{name}.py" for folder, names in RULES.items() for name in names.split()]
 
 # Part of every draw, because the tests once missed them: file, function, old code, new code.
 NAMED = [
-    ("sentinel/failover.py", None, "max(0, group.settings.parallel_syncs - syncing)", "None"),
+    ("sentinel/rules/failover.py", None, "max(0, group.settings.parallel_syncs - syncing)", "None"),
     ("sentinel/machine.py", "is_master_down", "not self.shared.in_tilt", "True"),
-    ("cluster/election.py", "hear_vote", "voter.is_voter", "True"),
+    ("cluster/rules/election.py", "hear_vote", "voter.is_voter", "True"),
 ]
 LOGGING = {"log", "record"}
 PROBE = "__probe__"  # the global function that instrumented code calls

@@ -16,6 +16,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from pyredis.lab.world.disk import SimDisk
 from pyredis.net.connection import Connection
 from pyredis.net.listeners import listen_tcp, listen_unix
 from pyredis.net.poller import READABLE, WRITABLE
@@ -23,7 +24,6 @@ from pyredis.net.server import Server
 from pyredis.net.startup import load_data
 from pyredis.ports.machine import Address
 from pyredis.protocol.resp import encode_command
-from pyredis.sim.disk import SimDisk
 from tests.simserver import SimServer
 from tests.support import Node, Status, WireClient, free_port, new_node, parse_reply
 

@@ -12,16 +12,16 @@ import sys
 from pyredis.commands.connection import connection
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
+from pyredis.lab.world import node as machines
+from pyredis.lab.world.network import Network
+from pyredis.lab.world.program import EngineProgram, Tables
+from pyredis.lab.world.trace import Trace
+from pyredis.lab.world.world import US_PER_S, World
 from pyredis.net.server import Server
 from pyredis.node.context import NodeContext
 from pyredis.node.node import Node
 from pyredis.ports.machine import Action, Connect, Connected, Event, Received, Send
 from pyredis.ports.system import SystemClock
-from pyredis.sim import node as machines
-from pyredis.sim.network import Network
-from pyredis.sim.program import EngineProgram, Tables
-from pyredis.sim.trace import Trace
-from pyredis.sim.world import US_PER_S, World
 from pyredis.specs.registry import CommandGroup, Table
 from tests.support import free_port
 

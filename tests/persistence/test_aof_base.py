@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.sim.disk import SimDisk
+from pyredis.lab.world.disk import SimDisk
 from tests.disks import safe_bytes
 from tests.simlog import (
     FOLDER,

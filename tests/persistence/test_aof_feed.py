@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from pyredis.lab.world.disk import SimDisk
 from pyredis.protocol.resp import encode_command
-from pyredis.sim.disk import SimDisk
 from tests.disks import safe_bytes
 from tests.simlog import info, names
 from tests.simserver import SimServer

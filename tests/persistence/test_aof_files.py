@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 
-from pyredis.sim.disk import PowerCut, SimDisk
+from pyredis.lab.world.disk import PowerCut, SimDisk
 from tests.simlog import (
     FOLDER,
     SET_A,

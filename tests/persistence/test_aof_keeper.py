@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.aof.loading import AofLoading
 from pyredis.protocol.resp import encode_command
-from pyredis.sim.disk import SimDisk
 from tests.disks import safe_bytes
 from tests.samples import VALUES
 from tests.scripting.test_scripting import PassingClock

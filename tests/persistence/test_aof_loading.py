@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from pyredis.lab.world.disk import SimDisk, SimInput
 from pyredis.persistence.loading import LoadError
 from pyredis.protocol.resp import encode_command
-from pyredis.sim.disk import SimDisk, SimInput
 from tests.simlog import (
     FOLDER,
     SET_A,

@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 
+from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.aof.syntax import AofReader
 from pyredis.ports.system import ManualClock
-from pyredis.sim.disk import SimDisk
 from tests.samples import VALUES
 from tests.simserver import SimServer
 from tests.support import REDIS_SERVER, RealRedis

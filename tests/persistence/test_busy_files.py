@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.saver import RdbFile
 from pyredis.process.disk import WorkingDirectory
 from pyredis.protocol.resp import encode_command
-from pyredis.sim.disk import SimDisk
 from tests.group import Group, Member
 from tests.persistence.test_saver import Server, loading_server
 from tests.simserver import SimServer

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.lab.world.disk import PowerCut, SimDisk
 from pyredis.ports.system import Disk
 from pyredis.process.disk import WorkingDirectory
-from pyredis.sim.disk import PowerCut, SimDisk
 from tests.disks import safe_bytes
 
 

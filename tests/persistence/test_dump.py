@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.rdb.encoding import crc64
-from pyredis.sim.disk import SimDisk
 from tests.samples import HASHES, SETS, STREAMS, STRINGS, VALUES, ZSETS
 from tests.simserver import SimServer
 from tests.support import EngineClient, Listener, Twin, new_client

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from pyredis.config.config import Config
+from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.rdb.dataset import load
-from pyredis.sim.disk import SimDisk
 from tests.payloads import file, group, intset, node, packed, seal, stream
 from tests.simserver import SimServer
 from tests.support import EngineClient, new_client

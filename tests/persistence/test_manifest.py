@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.aof.manifest import (
     Manifest,
     ManifestError,
@@ -16,7 +17,6 @@ from pyredis.persistence.aof.manifest import (
     decode,
     load,
 )
-from pyredis.sim.disk import SimDisk
 
 NAME = "appendonly.aof"
 FULL = (

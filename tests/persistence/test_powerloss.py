@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.lab.world.disk import SimOutput
 from pyredis.persistence.aof import syntax as aof_load
-from pyredis.sim.disk import SimOutput
 from tests import powerloss
 
 CHUNK = 50

@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from pyredis.config.config import Config
 from pyredis.keyspace.digest import data_digest
 from pyredis.keyspace.keyspace import Keyspace
+from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.rdb.dataset import Dataset, Loader, load
 from pyredis.persistence.rdb.encoding import Encoder, Short, Source, crc64, encode_length
 from pyredis.persistence.rdb.format import (
@@ -33,7 +34,6 @@ from pyredis.persistence.rdb.format import (
 )
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.persistence.rdb.writer import Marks, Options, write
-from pyredis.sim.disk import SimDisk
 from tests.persistence.test_listpack import ziplist
 from tests.samples import VALUES
 from tests.simserver import SimServer

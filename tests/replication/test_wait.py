@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyredis.sim.disk import SimDisk
+from pyredis.lab.world.disk import SimDisk
 from tests.group import Group
 from tests.simserver import SimServer
 from tests.support import EngineClient, Twin

@@ -37,7 +37,10 @@ HOST: Final = "127.0.0.1"
 REDIS_SENTINEL: Final = shutil.which("redis-sentinel")
 
 DATA: Final = {OURS: (sys.executable, "-m", "pyredis"), REDIS: (REDIS_SERVER or "",)}
-SENTINELS: Final = {OURS: (sys.executable, "-m", "sentinel"), REDIS: (REDIS_SENTINEL or "",)}
+SENTINELS: Final = {
+    OURS: (sys.executable, "-m", "pyredis.sentinel"),
+    REDIS: (REDIS_SENTINEL or "",),
+}
 _PORTS: Final = range(10_000, 32_000)  # below those that outgoing connections take
 _ATTEMPTS_FOR_PORT: Final = 100
 _given: Final[set[int]] = set()

@@ -9,10 +9,10 @@ from functools import partial
 from typing import Any
 
 from pyredis.protocol.resp import RequestReader
-from sentinel.actions import Publish
-from sentinel.group import Group
-from sentinel.instances import Instance, Node
-from sentinel.links import OnReply
+from pyredis.sentinel.model.actions import Publish
+from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.model.instances import Instance, Node
+from pyredis.sentinel.model.links import OnReply
 from tests.sentinel.world import World
 
 

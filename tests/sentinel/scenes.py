@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.runner import Runner
-from sentinel.lab.kind import SENTINELS
+from pyredis.lab.run.runner import Runner
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.sentinel.kind import SENTINELS
 
 _COMMON = """
 config *: repl-diskless-sync-delay 0

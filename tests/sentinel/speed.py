@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import time
 
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.runner import Runner, few_collections
-from sentinel.lab.kind import SENTINELS
+from pyredis.lab.run.runner import Runner, few_collections
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.sentinel.kind import SENTINELS
 
 STORY = """\
 nodes a b c

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.render import render
-from pyredis.sim.runner import Runner
-from sentinel.lab.kind import SENTINELS
+from pyredis.lab.run.runner import Runner
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import render
+from pyredis.lab.sentinel.kind import SENTINELS
 
 FOUND = {
     # The primary follows b, and no Sentinel has seen why.

@@ -12,7 +12,7 @@ from random import Random
 import pytest
 
 from pyredis.protocol.resp import Error
-from sentinel.changes import failover
+from pyredis.sentinel.server.admin import failover
 from tests.sentinel.world import NAME, World
 
 FAULTS = "kill kill start freeze thaw part heal forced clock wait".split()

@@ -12,10 +12,10 @@ import pytest
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.ports.system import ManualClock
-from sentinel.commands import command_table
-from sentinel.machine import Sentinel
-from sentinel.service import SentinelNode
-from sentinel.settings import Settings
+from pyredis.sentinel.machine import Sentinel
+from pyredis.sentinel.model.settings import Settings
+from pyredis.sentinel.server.commands import command_table
+from pyredis.sentinel.server.service import SentinelNode
 from tests.sentinel.groups import quiet_port, redis_sentinel
 from tests.support import EngineClient, NullArray, Twin
 

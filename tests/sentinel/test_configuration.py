@@ -14,12 +14,13 @@ from pyredis.config.file import DiskFiles, Loader, parse_command_line, rewrite_f
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import Error
-from sentinel import changes, identity
-from sentinel.actions import Resolve, Resolved
-from sentinel.configuration import write
-from sentinel.machine import Sentinel
-from sentinel.reports import read
-from sentinel.settings import Settings
+from pyredis.sentinel.configuration import write
+from pyredis.sentinel.machine import Sentinel
+from pyredis.sentinel.model.actions import Resolve, Resolved
+from pyredis.sentinel.model.info import read
+from pyredis.sentinel.model.settings import Settings
+from pyredis.sentinel.rules import identity
+from pyredis.sentinel.server import admin
 from tests.sentinel.groups import quiet_port, redis_sentinel
 
 REDIS_SENTINEL = shutil.which("redis-sentinel")
@@ -221,14 +222,14 @@ def test_no_setting_makes_the_file_unreadable() -> None:
     text = M + f"sentinel resolve-hostnames yes\nsentinel known-sentinel m nowhere 5 {OTHER}"
     sentinel = load(parse(text))
     for words in (["failover-timeout", str(1 << 62)], ["rename-command", "a b", "c d"]):
-        changes.set_options(sentinel, 0, "m", words)
+        admin.set_options(sentinel, 0, "m", words)
         assert_it_starts_again(sentinel)
     with pytest.raises(Error, match="'nowhere' has no address"):
-        changes.set_settings(sentinel, 0, ["resolve-hostnames", "no"])
+        admin.set_settings(sentinel, 0, ["resolve-hostnames", "no"])
     assert_it_starts_again(sentinel)
     sentinel.start(0)
     sentinel.step(0, Resolved("nowhere", ("10.0.0.1",)))
-    changes.set_settings(sentinel, 0, ["resolve-hostnames", "no"])
+    admin.set_settings(sentinel, 0, ["resolve-hostnames", "no"])
     assert_it_starts_again(sentinel)
 
 

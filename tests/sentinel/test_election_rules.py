@@ -8,11 +8,11 @@ import pytest
 
 from pyredis.pace import NEVER
 from pyredis.protocol.replies import Failure
-from sentinel import election, health, hello
-from sentinel.failover import State
-from sentinel.hello import Hello
-from sentinel.links import PENDING_MAX
-from sentinel.votes import Ballot
+from pyredis.sentinel.model.links import PENDING_MAX
+from pyredis.sentinel.model.votes import Ballot
+from pyredis.sentinel.rules import detection, election, hello
+from pyredis.sentinel.rules.failover import State
+from pyredis.sentinel.rules.hello import Hello
 from tests.sentinel.rig import Rig, address
 
 ASK = "SENTINEL is-master-down-by-addr"
@@ -48,27 +48,27 @@ def test_a_peer_gets_the_state_of_this_millisecond(rig: Rig) -> None:
 def test_odown_needs_our_own_sdown_and_recent_answers(rig: Rig) -> None:
     for peer in (rig.p, rig.q):
         peer.says_down, peer.answered_ms = True, rig.now
-    assert health.agree(rig.group, rig.now) == NEVER
+    assert detection.agree(rig.group, rig.now) == NEVER
     assert not rig.events
     rig.a.down_since_ms = rig.now
-    assert health.agree(rig.group, rig.now) == rig.now + 5000
+    assert detection.agree(rig.group, rig.now) == rig.now + 5000
     assert (rig.events, rig.group.is_awake) == (["+odown"], True)
     rig.clear()
-    health.agree(rig.group, rig.now + 5000)
+    detection.agree(rig.group, rig.now + 5000)
     assert (rig.events, rig.group.is_awake, rig.group.odown_since_ms) == (["-odown"], True, None)
 
 
 def test_a_change_of_sdown_requests_info_at_once(rig: Rig) -> None:
     rig.b.link.silent_since_ms = rig.now - 1000
-    health.judge(rig.group, rig.now)
+    detection.judge(rig.group, rig.now)
     assert (rig.events, rig.group.is_awake) == (["+sdown"], True)
     assert rig.c.asked_ms, "only the loss of the primary calls for fresh offsets"
     rig.clear()
     rig.b.link.silent_since_ms = None
-    health.judge(rig.group, rig.now)
+    detection.judge(rig.group, rig.now)
     assert (rig.events, rig.group.is_awake, rig.b.asked_ms) == (["-sdown"], True, 0)
     rig.a.link.silent_since_ms = rig.now - 1000
-    health.judge(rig.group, rig.now)
+    detection.judge(rig.group, rig.now)
     assert rig.c.asked_ms == 0
 
 
@@ -77,17 +77,17 @@ def test_a_change_of_sdown_requests_info_at_once(rig: Rig) -> None:
 )
 def test_a_script_is_killed_once_when_its_server_is_down(rig: Rig, error: str, kill: str) -> None:
     rig.b.link.ping_error = error
-    health.judge(rig.group, rig.now)
+    detection.judge(rig.group, rig.now)
     assert not rig.sent(rig.b)
     rig.b.link.silent_since_ms = rig.c.link.silent_since_ms = rig.now - 1000
     for _ in range(2):
-        health.judge(rig.group, rig.now)
+        detection.judge(rig.group, rig.now)
     assert (rig.sent(rig.b), rig.sent(rig.c)) == ([f"{kill} KILL"], [])
 
 
 def test_when_a_primary_that_reports_the_replica_role_is_down(rig: Rig) -> None:
     def delay_ms() -> int:
-        return health.down_at_ms(rig.group, rig.a) - rig.now
+        return detection.down_at_ms(rig.group, rig.a) - rig.now
 
     rig.a.role_since_ms = rig.now
     rig.report(rig.a, is_primary=False, primary=("10.9.9.9", 1))
@@ -109,11 +109,11 @@ def test_when_a_primary_that_reports_the_replica_role_is_down(rig: Rig) -> None:
 def test_an_empty_primary_is_down_only_for_a_live_replica_with_data(rig: Rig) -> None:
     rig.report(rig.a, is_guarded=True)
     rig.c.down_since_ms = rig.now
-    assert health.has_lost_data(rig.group)
+    assert detection.has_lost_data(rig.group)
     rig.b.info_ms = None
-    assert not health.has_lost_data(rig.group)
+    assert not detection.has_lost_data(rig.group)
     rig.report(rig.b, is_empty=True, has_never_synced=True)
-    assert not health.has_lost_data(rig.group)
+    assert not detection.has_lost_data(rig.group)
 
 
 # Asking and voting
@@ -377,9 +377,9 @@ def test_a_question_is_no_request_for_a_vote(rig: Rig) -> None:
 
 def test_only_peers_that_say_down_count_for_odown(rig: Rig) -> None:
     rig.a.down_since_ms = rig.p.answered_ms = rig.q.answered_ms = rig.now
-    health.agree(rig.group, rig.now)
+    detection.agree(rig.group, rig.now)
     assert not rig.events
     rig.p.says_down = True
     for _ in range(2):
-        health.agree(rig.group, rig.now)
+        detection.agree(rig.group, rig.now)
     assert rig.events == ["+odown"]

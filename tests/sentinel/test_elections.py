@@ -8,9 +8,9 @@ import pytest
 
 from pyredis.protocol.replies import Failure
 from pyredis.protocol.resp import Error
-from sentinel import election
-from sentinel.instances import Reconf
-from sentinel.votes import EPOCH_CEILING
+from pyredis.sentinel.model.instances import Reconf
+from pyredis.sentinel.model.votes import EPOCH_CEILING
+from pyredis.sentinel.rules import election
 from tests.sentinel.scenes import play
 from tests.sentinel.test_failover import leader, names, ready
 from tests.sentinel.test_rules import asked_why

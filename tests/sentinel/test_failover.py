@@ -7,9 +7,9 @@ from itertools import pairwise
 import pytest
 
 from pyredis.protocol.resp import Error
-from sentinel import election
-from sentinel.changes import failover, remove, reset
-from sentinel.failover import TRANSITIONS, State, diagram
+from pyredis.sentinel.rules import election
+from pyredis.sentinel.rules.failover import TRANSITIONS, State, diagram
+from pyredis.sentinel.server.admin import failover, remove, reset
 from tests.sentinel.world import NAME, Data, Watcher, World
 from tests.support import ROOT
 

@@ -9,12 +9,13 @@ import pytest
 from pyredis.pace import NEVER
 from pyredis.protocol.replies import Failure
 from pyredis.protocol.resp import Error
-from sentinel import changes, choice, corrections, election, lineage
-from sentinel.actions import Exit
-from sentinel.failover import State, advance
-from sentinel.instances import Reconf
-from sentinel.lineage import Standing
-from sentinel.votes import Ballot
+from pyredis.sentinel.model.actions import Exit
+from pyredis.sentinel.model.instances import Reconf
+from pyredis.sentinel.model.votes import Ballot
+from pyredis.sentinel.rules import election, lineage, reconfigure, selection
+from pyredis.sentinel.rules.failover import State, advance
+from pyredis.sentinel.rules.lineage import Standing
+from pyredis.sentinel.server import admin
 from tests.sentinel.rig import Rig, address
 
 OUTSIDER = ("10.9.9.9", 1)
@@ -74,7 +75,7 @@ def test_the_server_that_the_primary_has_synchronized_with_has_the_data(rig: Rig
     rig.report(rig.a, is_synced=True)
     assert lineage.standing(rig.group, rig.b) is Standing.PROVEN
     assert lineage.standing(rig.group, rig.c) is Standing.LIKELY
-    assert choice.has_taken_over(rig.group, rig.b)
+    assert selection.has_taken_over(rig.group, rig.b)
 
 
 def test_only_replication_ids_of_a_working_primary_are_remembered(rig: Rig) -> None:
@@ -110,69 +111,69 @@ def test_priority_does_not_outweigh_stale_data(rig: Rig, facts: Any, is_stale: b
     rig.group.replids = ["ours"]
     rig.report(rig.b, replids=("ours",), **facts)
     rig.report(rig.c, replids=("ours",), offset=9)
-    assert choice.candidates(rig.group, rig.now)[0] is (rig.c if is_stale else rig.b)
+    assert selection.candidates(rig.group, rig.now)[0] is (rig.c if is_stale else rig.b)
 
 
 def test_a_promoted_replica_has_taken_over_if_it_had_the_most_data(rig: Rig) -> None:
     rig.report(rig.b, is_primary=True, copied=("ours", 10))
     for copied, expected in ((("ours", 10), False), (("other", 9), False), (("ours", 9), True)):
         rig.report(rig.c, copied=copied)
-        assert choice.has_taken_over(rig.group, rig.b) is expected
+        assert selection.has_taken_over(rig.group, rig.b) is expected
     rig.report(rig.b, is_empty=True)
-    assert not choice.has_taken_over(rig.group, rig.b)
+    assert not selection.has_taken_over(rig.group, rig.b)
     rig.report(rig.b, is_empty=False)
     rig.c.down_since_ms = rig.now
-    assert not choice.has_taken_over(rig.group, rig.b), "there is no replica to compare with"
+    assert not selection.has_taken_over(rig.group, rig.b), "there is no replica to compare with"
     rig.b.has_risen = True
-    assert choice.has_taken_over(rig.group, rig.b)
+    assert selection.has_taken_over(rig.group, rig.b)
 
 
 def test_force_waives_the_age_of_data_only_if_the_primary_is_down(rig: Rig) -> None:
     rig.report(rig.b, link_down_ms=11_000, is_synced=False)
-    assert choice.objection(rig.group, rig.now, rig.b, is_forced=True)
+    assert selection.objection(rig.group, rig.now, rig.b, is_forced=True)
     rig.fail_primary()
-    assert choice.objection(rig.group, rig.now, rig.b)
-    assert choice.candidates(rig.group, rig.now, is_forced=True) == [rig.c]
+    assert selection.objection(rig.group, rig.now, rig.b)
+    assert selection.candidates(rig.group, rig.now, is_forced=True) == [rig.c]
     rig.c.down_since_ms = rig.now
-    assert choice.candidates(rig.group, rig.now) == []
-    assert choice.candidates(rig.group, rig.now, is_forced=True) == [rig.b]
+    assert selection.candidates(rig.group, rig.now) == []
+    assert selection.candidates(rig.group, rig.now, is_forced=True) == [rig.b]
 
 
 def test_time_since_a_demotion_or_restart_does_not_age_a_replica(rig: Rig) -> None:
     rig.report(rig.b, link_down_ms=15_000)
     rig.a.link.pong_ms = rig.a.role_since_ms = rig.now - 6000
-    assert choice.objection(rig.group, rig.now, rig.b)
+    assert selection.objection(rig.group, rig.now, rig.b)
     rig.a.rebooted_ms = rig.now
-    assert not choice.objection(rig.group, rig.now, rig.b)
+    assert not selection.objection(rig.group, rig.now, rig.b)
     rig.a.rebooted_ms = None
     rig.report(rig.a, is_primary=False)
-    assert not choice.objection(rig.group, rig.now, rig.b)
+    assert not selection.objection(rig.group, rig.now, rig.b)
 
 
 @pytest.mark.parametrize("facts", [{"has_never_synced": True}, {"is_primary": True}], ids=str)
 def test_an_unconnected_replica_waits_for_a_starting_primary(rig: Rig, facts: Any) -> None:
     rig.report(rig.b, **facts)
-    assert not choice.objection(rig.group, rig.now, rig.b)
+    assert not selection.objection(rig.group, rig.now, rig.b)
     rig.a.link.refusals, rig.a.link.silent_since_ms = 3, rig.now - 999
-    assert "still be starting" in str(choice.objection(rig.group, rig.now, rig.b))
-    assert not choice.objection(rig.group, rig.now, rig.c)
-    assert not choice.objection(rig.group, rig.now + 1, rig.b)
+    assert "still be starting" in str(selection.objection(rig.group, rig.now, rig.b))
+    assert not selection.objection(rig.group, rig.now, rig.c)
+    assert not selection.objection(rig.group, rig.now + 1, rig.b)
     rig.b.has_risen = True
-    assert bool(choice.objection(rig.group, rig.now, rig.b)) != rig.b.report.is_primary
+    assert bool(selection.objection(rig.group, rig.now, rig.b)) != rig.b.report.is_primary
 
 
 def test_an_info_from_an_earlier_connection_does_not_count(rig: Rig) -> None:
     rig.b.link.commands.since_ms = rig.now + 1
-    assert choice.objection(rig.group, rig.now, rig.b) == "its last INFO is too old"
-    assert not choice.is_informed(rig.group, rig.now, 0)
+    assert selection.objection(rig.group, rig.now, rig.b) == "its last INFO is too old"
+    assert not selection.is_informed(rig.group, rig.now, 0)
     rig.b.link.commands.is_open = False
-    assert choice.is_informed(rig.group, rig.now, 0), "it cannot answer"
+    assert selection.is_informed(rig.group, rig.now, 0), "it cannot answer"
 
 
 def test_a_hand_over_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
     rig.report(rig.b, is_synced=False)
-    assert choice.candidates(rig.group, rig.now, is_coordinated=True) == [rig.c]
-    assert choice.candidates(rig.group, rig.now) == [rig.b, rig.c]
+    assert selection.candidates(rig.group, rig.now, is_coordinated=True) == [rig.c]
+    assert selection.candidates(rig.group, rig.now) == [rig.b, rig.c]
 
 
 # The states of a failover
@@ -207,12 +208,12 @@ def test_a_forced_failover_waits_until_the_replica_has_all_writes(rig: Rig) -> N
     reach(rig, State.SELECT_SLAVE, is_forced=True)
     assert rig.sent(rig.a, "CLIENT") == ["CLIENT PAUSE 1000 WRITE"]
     assert rig.b.asked_ms == 0
-    assert advance(rig.group, rig.now) == rig.now + choice.INFO_WAIT_MS
+    assert advance(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
     rig.reply(rig.a, "INFO", Failure("NOPERM"))
     rig.group.is_awake = False
     rig.reply(rig.a, "INFO", b"role:master\r\nmaster_repl_offset:7\r\n")
     assert rig.group.is_awake
-    assert advance(rig.group, rig.now) == rig.now + choice.INFO_WAIT_MS
+    assert advance(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
     rig.report(rig.b, offset=7)
     advance(rig.group, rig.now)
     assert rig.group.failover.target is rig.b
@@ -225,8 +226,8 @@ def test_a_forced_failover_waits_until_the_replica_has_all_writes(rig: Rig) -> N
 def test_the_choice_waits_only_briefly(rig: Rig, kind: Any) -> None:
     reach(rig, State.SELECT_SLAVE, **kind)
     rig.c.info_ms = rig.now - 1
-    assert advance(rig.group, rig.now) == rig.now + choice.INFO_WAIT_MS
-    advance(rig.group, rig.now + choice.INFO_WAIT_MS)
+    assert advance(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
+    advance(rig.group, rig.now + selection.INFO_WAIT_MS)
     assert rig.group.failover.target is rig.b
 
 
@@ -416,12 +417,12 @@ def wayward(rig: Rig) -> None:
 
 def test_a_wayward_replica_is_corrected_once_for_each_info_and_ping_period(rig: Rig) -> None:
     wayward(rig)
-    assert corrections.correct(rig.group, rig.now - 1) == rig.now
-    corrections.correct(rig.group, rig.now)
+    assert reconfigure.correct(rig.group, rig.now - 1) == rig.now
+    reconfigure.correct(rig.group, rig.now)
     assert (rig.events, rig.group.is_awake, rig.b.asked_ms) == (["+convert-to-slave"], True, 0)
-    assert corrections.correct(rig.group, rig.now + 1) == NEVER
+    assert reconfigure.correct(rig.group, rig.now + 1) == NEVER
     rig.b.info_ms = rig.now + 1
-    assert corrections.correct(rig.group, rig.now + 1) == rig.now + 1000
+    assert reconfigure.correct(rig.group, rig.now + 1) == rig.now + 1000
     assert rig.sent(rig.b, "SLAVEOF") == ["SLAVEOF 10.0.0.1 7000"]
 
 
@@ -444,7 +445,7 @@ def test_no_replica_is_corrected_in_doubt(rig: Rig, doubt: str) -> None:
     rig.a.info_ms = rig.now - 1
     wayward(rig)
     DOUBTS[doubt](rig)
-    corrections.correct(rig.group, rig.now)
+    reconfigure.correct(rig.group, rig.now)
     assert "+convert-to-slave" not in rig.events
 
 
@@ -455,19 +456,19 @@ def test_a_deposed_primary_is_corrected_early_only_by_a_current_sentinel(
     rig.b.is_deposed, rig.b.role_since_ms = True, rig.now
     rig.report(rig.b, is_primary=True)
     rig.p.heard_ms, rig.q.heard_ms = rig.now * is_current, 0
-    corrections.correct(rig.group, rig.now + 100)
+    reconfigure.correct(rig.group, rig.now + 100)
     assert bool(rig.events) == is_current
 
 
 def test_a_replica_is_outdated_if_it_returns_to_a_former_primary(rig: Rig) -> None:
     rig.report(rig.b, primary=OUTSIDER)
-    assert not corrections.is_outdated(rig.group, rig.b)
+    assert not reconfigure.is_outdated(rig.group, rig.b)
     rig.report(rig.b, primary=address(rig.c))
-    assert not corrections.is_outdated(rig.group, rig.b)
+    assert not reconfigure.is_outdated(rig.group, rig.b)
     rig.c.was_primary = True
-    assert corrections.is_outdated(rig.group, rig.b)
+    assert reconfigure.is_outdated(rig.group, rig.b)
     rig.group.switched_ms = rig.now
-    assert not corrections.is_outdated(rig.group, rig.b), "the leader is responsible for it"
+    assert not reconfigure.is_outdated(rig.group, rig.b), "the leader is responsible for it"
 
 
 def test_a_connection_that_a_blocked_hello_holds_up_is_renewed_once(rig: Rig) -> None:
@@ -477,7 +478,7 @@ def test_a_connection_that_a_blocked_hello_holds_up_is_renewed_once(rig: Rig) ->
         rig.report(node, failover="waiting-for-sync")
         node.link.silent_since_ms = rig.now
     rig.c.link.commands.since_ms = rig.now
-    corrections.correct(rig.group, rig.now)
+    reconfigure.correct(rig.group, rig.now)
     assert (rig.b.link.is_open, rig.c.link.is_open, rig.group.is_awake) == (False, True, True)
 
 
@@ -485,7 +486,7 @@ def test_a_connection_that_a_blocked_hello_holds_up_is_renewed_once(rig: Rig) ->
 def test_a_replica_is_not_corrected_while_its_primary_is_unknown(rig: Rig, host: str) -> None:
     rig.report(rig.b, primary=(host, rig.a.port))
     rig.shared.names.request(rig.now, host)
-    assert corrections.correct(rig.group, rig.now) == NEVER
+    assert reconfigure.correct(rig.group, rig.now) == NEVER
 
 
 # What a failover reports, and rare turns
@@ -558,11 +559,11 @@ def test_an_ended_hand_over_is_tried_again_only_if_its_target_was_lost(
     ("word", "state"), [("election", State.SELECT_SLAVE), ("promotion", State.RECONF_SLAVES)]
 )
 def test_a_simulated_crash_happens_at_its_point(rig: Rig, word: str, state: State) -> None:
-    modes = changes.simulate_failure(rig.machine, ["HELP"])
+    modes = admin.simulate_failure(rig.machine, ["HELP"])
     with pytest.raises(Error, match="Unknown failure simulation"):
-        changes.simulate_failure(rig.machine, ["sometime"])
+        admin.simulate_failure(rig.machine, ["sometime"])
     assert f"crash-after-{word}" in modes
-    changes.simulate_failure(rig.machine, [f"crash-after-{word}"])
+    admin.simulate_failure(rig.machine, [f"crash-after-{word}"])
     reach(rig, list(State)[list(State).index(state) - 1])
     assert Exit not in map(type, rig.shared.outbox.actions)
     reach(rig, state)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from sentinel import changes, explain
-from sentinel.reports import read
-from sentinel.votes import EPOCH_CEILING, EPOCH_LEAP_MAX
+from pyredis.sentinel.model.info import read
+from pyredis.sentinel.model.votes import EPOCH_CEILING, EPOCH_LEAP_MAX
+from pyredis.sentinel.server import admin, explain
 from tests.sentinel.test_failover import ready
 from tests.sentinel.test_identity import IP, assert_fails_over, events
 from tests.sentinel.world import NAME, Watcher, World
@@ -55,8 +55,8 @@ def test_remove_and_monitor_give_no_second_vote_in_an_epoch() -> None:
     world = ready()
     machine = world.watchers[0].machine
     assert machine.is_master_down(world.now_ms, IP, 7000, 1, "first")[1] == "first"
-    changes.remove(machine, world.now_ms, NAME)
-    changes.monitor(machine, world.now_ms, NAME, IP, "7000", "2")
+    admin.remove(machine, world.now_ms, NAME)
+    admin.monitor(machine, world.now_ms, NAME, IP, "7000", "2")
     assert machine.is_master_down(world.now_ms, IP, 7000, 1, "second")[1] != "second"
     assert machine.is_master_down(world.now_ms, IP, 7000, 2, "second")[1] == "second"
 
@@ -83,7 +83,7 @@ def test_two_sentinels_with_one_id_do_not_lead_in_the_same_epoch(seed: int) -> N
     world.start(second)
     world.run(5000)
     for watcher in world.watchers:
-        changes.reset(watcher.machine, world.now_ms, "*")
+        admin.reset(watcher.machine, world.now_ms, "*")
         watcher.serve()
     world.run(12_000)
     third.group.turn.retry_ms = third.group.turn.free_ms = world.now_ms + 5000  # it only votes

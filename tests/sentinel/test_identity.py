@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from sentinel import changes, explain
-from sentinel.actions import Outbox
-from sentinel.names import NAMES_MAX, UNUSED_MS, Names
+from pyredis.sentinel.model.actions import Outbox
+from pyredis.sentinel.model.names import NAMES_MAX, UNUSED_MS, Names
+from pyredis.sentinel.server import admin, explain
 from tests.sentinel.world import NAME, Data, Watcher, World
 
 IP = "10.0.0.1"
@@ -158,7 +158,7 @@ def test_a_planned_switch_and_back_with_a_primary_known_by_name() -> None:
     world.run(11_000)
     for expected in (second, first):
         watcher = world.watchers[0]
-        changes.failover(watcher.machine, world.now_ms, NAME, "coordinated")
+        admin.failover(watcher.machine, world.now_ms, NAME, "coordinated")
         watcher.serve()
         world.run(3000)
         assert world.primary() is expected

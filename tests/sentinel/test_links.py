@@ -7,10 +7,10 @@ from typing import Any
 
 from pyredis.ports.machine import Address, Close, Connect, Send
 from pyredis.protocol.resp import RequestReader
-from sentinel.actions import Outbox
-from sentinel.links import ATTEMPT_MS, Link
-from sentinel.names import Names
-from sentinel.settings import Periods
+from pyredis.sentinel.model.actions import Outbox
+from pyredis.sentinel.model.links import ATTEMPT_MS, Link
+from pyredis.sentinel.model.names import Names
+from pyredis.sentinel.model.settings import Periods
 
 ENDS = Address("10.0.0.1:6379", "10.0.0.9:5000")
 

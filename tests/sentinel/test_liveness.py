@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.sim.outcome import Outcome
-from pyredis.sim.parser import parse_scenario
-from pyredis.sim.runner import Runner
-from sentinel import corrections, election
-from sentinel.group import Group
-from sentinel.lab.kind import SENTINELS
+from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.run.runner import Runner
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.sentinel.kind import SENTINELS
+from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.rules import election, reconfigure
 
 GROUP = """\
 nodes a b c
@@ -67,14 +67,14 @@ def test_the_default_backoff_exceeds_the_liveness_bound() -> None:
 
 
 def test_a_second_primary_violates_liveness(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(corrections, "is_sane", lambda group, now_ms: False)
+    monkeypatch.setattr(reconfigure, "is_sane", lambda group, now_ms: False)
     outcome = run("at 3s c: REPLICAOF NO ONE\nend 4s", timeout="2s")
     assert failure(outcome) == ("liveness", 39.0)
     assert outcome.violations[0].text.endswith("all name a, but c is a primary too")
 
 
 def test_a_replica_of_the_wrong_server_violates_agreement(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(corrections, "is_sane", lambda group, now_ms: False)
+    monkeypatch.setattr(reconfigure, "is_sane", lambda group, now_ms: False)
     assert failure(run("at 3s c: REPLICAOF b\nend 4s", timeout="2s")) == ("agreement", 41.0)
 
 

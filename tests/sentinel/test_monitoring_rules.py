@@ -10,10 +10,12 @@ from pyredis.pace import NEVER
 from pyredis.ports.machine import Close, Connect, Tick
 from pyredis.protocol.replies import Failure, Status
 from pyredis.protocol.resp import Error
-from sentinel import changes, election, hello, identity, names, orders, upkeep
-from sentinel.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
-from sentinel.instances import Node, Reconf
-from sentinel.links import ATTEMPT_MS, PENDING_MAX, REPLY_MAX_BYTES
+from pyredis.sentinel.model import names
+from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
+from pyredis.sentinel.model.instances import Node, Reconf
+from pyredis.sentinel.model.links import ATTEMPT_MS, PENDING_MAX, REPLY_MAX_BYTES
+from pyredis.sentinel.rules import election, hello, identity, monitoring, orders
+from pyredis.sentinel.server import admin
 from tests.sentinel.rig import Rig, address
 from tests.sentinel.test_links import Story
 from tests.sentinel.world import NAME
@@ -27,7 +29,7 @@ def rig() -> Rig:
 def inform(rig: Rig, node: Node, follows: Node | None, run_id: str = "", more: str = "") -> None:
     """Answer a request for the whole INFO of a node."""
     node.asked_ms, node.info = 0, b""
-    upkeep.listen(rig.group, rig.now)
+    monitoring.listen(rig.group, rig.now)
     lines = [f"run_id:{run_id or node.run_id}", f"role:{'slave' if follows else 'master'}"]
     if follows:
         lines += [f"master_host:{follows.host}", f"master_port:{follows.port}"]
@@ -45,7 +47,7 @@ def test_an_overloaded_link_gets_no_more_requests(rig: Rig) -> None:
     for member in (rig.b, rig.p):
         member.link.commands.pending.extend([None] * PENDING_MAX)
     election.wait_for(rig.group, rig.now, rig.p.run_id)
-    for rule in (upkeep.keep_links, upkeep.listen, election.watch_leader):
+    for rule in (monitoring.keep_links, monitoring.listen, election.watch_leader):
         rule(rig.group, rig.now + 10_000)
     assert (rig.sent(rig.b), rig.sent(rig.p)) == ([], [])
     assert [text.split()[0] for text in rig.sent(rig.c)] == ["PING", "INFO", "PUBLISH"]
@@ -53,7 +55,7 @@ def test_an_overloaded_link_gets_no_more_requests(rig: Rig) -> None:
 
 def test_a_link_that_another_group_has_just_pinged_is_skipped(rig: Rig) -> None:
     rig.p.link.ping_sent_ms = rig.now + 900
-    upkeep.keep_links(rig.group, rig.now + 1000)
+    monitoring.keep_links(rig.group, rig.now + 1000)
     assert (rig.sent(rig.p), rig.sent(rig.q)) == ([], ["PING"])
 
 
@@ -61,7 +63,7 @@ def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
     rig.group.turn.leader, rig.b.holds_writes = "x", True
     rig.report(rig.c, failover="waiting-for-sync")
     rig.group.greet()
-    upkeep.listen(rig.group, rig.now)
+    monitoring.listen(rig.group, rig.now)
     assert [each for each in rig.group.members() if rig.sent(each, "PUBLISH")] == [rig.p, rig.q]
 
 
@@ -73,12 +75,12 @@ def test_redis_sentinels_learn_later_of_the_successor_of_a_dead_primary(
     rig.b.link.silent_since_ms = 1
     rig.group.switch(rig.now, *address(rig.b), 1)
     assert (rig.b.link.silent_since_ms, rig.c.asked_ms) == (rig.now, 0)
-    upkeep.listen(rig.group, rig.now)
+    monitoring.listen(rig.group, rig.now)
     assert bool(rig.sent(rig.p)) != is_down
     rig.group.is_awake = False
     rig.reply(rig.q, "PUBLISH", 1)
     assert (rig.q.acknowledged_epoch, rig.group.is_awake) == (1, True)
-    upkeep.listen(rig.group, rig.now + 200)
+    monitoring.listen(rig.group, rig.now + 200)
     assert rig.sent(rig.p)
 
 
@@ -91,7 +93,7 @@ def test_a_repeated_info_asks_only_for_the_replication_section(rig: Rig, reason:
     node.link.commands.since_ms = rig.now if reason == "reconnected" else 1
     node.info = b"" if reason == "first" else node.info
     rig.report(node, is_empty=reason == "empty", has_never_synced=True)
-    upkeep.listen(rig.group, rig.now)
+    monitoring.listen(rig.group, rig.now)
     assert rig.sent(node, "INFO") == ["INFO" if reason else "INFO replication"]
     rig.reply(node, "INFO", Failure("NOPERM"))
     assert not rig.group.is_awake
@@ -217,7 +219,7 @@ def test_a_probe_asks_once_and_finds_an_alias(rig: Rig, is_known: bool) -> None:
 
 def test_a_peer_that_is_this_sentinel_is_dropped(rig: Rig) -> None:
     rig.p.link.reported_id = rig.my_id
-    upkeep.keep_identities(rig.group, rig.now)
+    monitoring.keep_identities(rig.group, rig.now)
     assert (rig.events, rig.is_saved, len(rig.group.peers)) == (["-dup-sentinel"], True, 1)
 
 
@@ -356,18 +358,18 @@ def test_a_change_is_published_and_saved(rig: Rig, name: str, arguments: Any, ev
     failover = rig.group.failover
     rig.shared.awake.clear()
     rig.clear()
-    getattr(changes, name)(rig.machine, rig.now, *arguments)
+    getattr(admin, name)(rig.machine, rig.now, *arguments)
     assert (rig.events, rig.is_saved, bool(rig.shared.awake)) == ([event], True, True)
     is_kept = name in ("monitor", "set_options")
     assert failover.is_active == rig.a.link.is_open == rig.b.link.is_open == is_kept
 
 
 def test_new_credentials_renew_the_links_that_use_them(rig: Rig) -> None:
-    changes.set_settings(rig.machine, rig.now, ["announce-port", "1"])
+    admin.set_settings(rig.machine, rig.now, ["announce-port", "1"])
     assert (rig.p.link.is_open, rig.p.greeted_ms, rig.is_saved) == (True, 0, True)
-    changes.set_settings(rig.machine, rig.now, ["sentinel-pass", "x"])
+    admin.set_settings(rig.machine, rig.now, ["sentinel-pass", "x"])
     assert (rig.p.link.is_open, rig.b.link.is_open) == (False, True)
-    changes.set_options(rig.machine, rig.now, NAME, ["auth-pass", "secret"])
+    admin.set_options(rig.machine, rig.now, NAME, ["auth-pass", "secret"])
     assert not rig.b.link.is_open
     assert "secret" not in str(rig.shared.outbox.actions)
 
@@ -403,51 +405,51 @@ def test_a_rejected_command_changes_nothing(
     rig: Rig, name: str, arguments: Any, error: str
 ) -> None:
     with pytest.raises(Error, match=error):
-        getattr(changes, name)(rig.machine, rig.now, *arguments)
+        getattr(admin, name)(rig.machine, rig.now, *arguments)
     assert (rig.shared.outbox.actions, rig.is_saved) == ([], False)
 
 
 def test_a_manual_failover_needs_a_replica_and_no_other_failover(rig: Rig) -> None:
     rig.report(rig.a, failover="")
     with pytest.raises(Error, match="NOGOODPRIMARY"):
-        changes.failover(rig.machine, rig.now, NAME, "COORDINATED")
+        admin.failover(rig.machine, rig.now, NAME, "COORDINATED")
     with pytest.raises(Error, match="NOGOODSLAVE"):
-        changes.failover(rig.machine, rig.now + 60_000, NAME)
-    changes.failover(rig.machine, rig.now, NAME)
+        admin.failover(rig.machine, rig.now + 60_000, NAME)
+    admin.failover(rig.machine, rig.now, NAME)
     with pytest.raises(Error, match="INPROG"):
-        changes.failover(rig.machine, rig.now, NAME)
+        admin.failover(rig.machine, rig.now, NAME)
 
 
 def test_ckquorum_names_only_what_is_missing(rig: Rig) -> None:
     rig.p.down_since_ms, rig.group.settings.quorum = rig.now, 3
     with pytest.raises(Error, match=r"2 usable Sentinels\. [^.]*specified quorum[^.]*$"):
-        changes.check_quorum(rig.machine, NAME)
+        admin.check_quorum(rig.machine, NAME)
     rig.q.down_since_ms, rig.group.settings.quorum = rig.now, 1
     with pytest.raises(Error, match=r"1 usable Sentinels\. [^.]*majority[^.]*$"):
-        changes.check_quorum(rig.machine, NAME)
+        admin.check_quorum(rig.machine, NAME)
 
 
 def test_options_and_periods_take_effect(rig: Rig) -> None:
     rig.shared.settings.deny_scripts_reconfig = False
     with pytest.raises(Error, match="non executable"):
-        changes.set_options(rig.machine, rig.now, NAME, ["notification-script", "/missing"])
+        admin.set_options(rig.machine, rig.now, NAME, ["notification-script", "/missing"])
     words = "parallel-syncs 3 fast-fail yes auth-user u rename-command a b rename-command a A"
-    changes.set_options(rig.machine, rig.now, NAME, [*words.split(), "notification-script", ""])
+    admin.set_options(rig.machine, rig.now, NAME, [*words.split(), "notification-script", ""])
     settings = rig.group.settings
     assert (settings.parallel_syncs, settings.fast_fail, settings.auth_user) == (3, True, "u")
     assert not settings.renamed
     rig.clear()
     for words in ("ping-period", "ping-period 0", "unknown 1"):
         with pytest.raises(Error):
-            changes.set_periods(rig.machine, words.split())
-    changes.set_periods(rig.machine, ["ping-period", "7"])
+            admin.set_periods(rig.machine, words.split())
+    admin.set_periods(rig.machine, ["ping-period", "7"])
     assert (rig.shared.periods.ping_ms, rig.group.is_awake) == (7, True)
-    assert changes.get_settings(rig.machine, ["*-PORT"]) == {b"announce-port": b"0"}
+    assert admin.get_settings(rig.machine, ["*-PORT"]) == {b"announce-port": b"0"}
 
 
 def test_a_warning_runs_the_notification_script_and_a_failed_script_is_retried(rig: Rig) -> None:
     rig.shared.periods.script_retry_ms = 1
-    changes.set_options(rig.machine, rig.now, NAME, ["quorum", "2"])
+    admin.set_options(rig.machine, rig.now, NAME, ["quorum", "2"])
     rig.group.settings.notification_script = "/bin/notify"
     for level in ("debug", "notice", "warning"):
         rig.group.tell(level, level, "text")
@@ -463,7 +465,7 @@ def test_a_warning_runs_the_notification_script_and_a_failed_script_is_retried(r
 def test_a_removed_group_is_left_alone(rig: Rig) -> None:
     identity.probe(rig.group, rig.now, "10.0.0.2", 1)
     identity.run_probes(rig.group, rig.now)
-    changes.remove(rig.machine, rig.now, NAME)
+    admin.remove(rig.machine, rig.now, NAME)
     rig.machine.tend(rig.now)
     assert (rig.shared.outbox.connections, rig.machine.deadline()) == ({}, None)
     rig.shared.save_soon()
@@ -487,14 +489,14 @@ def test_peers_are_asked_with_sentinel_pass_or_else_requirepass(
 def test_monitor_waits_for_the_lookup_of_a_name(rig: Rig) -> None:
     rig.shared.settings.resolve_hostnames = True
     arguments = (rig.machine, rig.now, "m", "name", "1", "1")
-    assert not changes.monitor(*arguments)
+    assert not admin.monitor(*arguments)
     rig.shared.names.resolved(rig.now, "name", ())
     with pytest.raises(Error, match="hostname"):
-        changes.monitor(*arguments)
+        admin.monitor(*arguments)
     rig.shared.names.resolved(rig.now - names.RETRY_MS, "name", ["10.0.0.2"])
-    assert changes.monitor(*arguments), "a known address serves while it is looked up again"
+    assert admin.monitor(*arguments), "a known address serves while it is looked up again"
     rig.clear()
-    assert (changes.reset(rig.machine, rig.now, "x*"), rig.is_saved) == (0, False)
+    assert (admin.reset(rig.machine, rig.now, "x*"), rig.is_saved) == (0, False)
 
 
 def test_groups_share_the_link_to_a_peer(rig: Rig) -> None:
@@ -520,7 +522,7 @@ def test_entries_are_not_merged_by_an_address_that_may_be_out_of_date(rig: Rig) 
     for answer, merges in ((["10.0.0.1"], None), ([], 0), (["10.0.0.1"], 1)):
         rig.shared.names.resolved(rig.now, "name", answer)
         if merges is not None:
-            upkeep.keep_identities(rig.group, rig.now)
+            monitoring.keep_identities(rig.group, rig.now)
             assert rig.events == ["-dup-slave"] * merges
 
 

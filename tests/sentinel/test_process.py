@@ -15,7 +15,7 @@ import trustme
 from pyredis.config.config import Config
 from pyredis.config.file import FatalConfigError
 from pyredis.programs.launch import launch, load_config
-from sentinel.process import SentinelProcess, Surroundings
+from pyredis.sentinel.server.process import SentinelProcess, Surroundings
 from tests.sentinel.groups import (
     DATA,
     HOST,
@@ -33,7 +33,7 @@ from tests.sentinel.groups import (
 from tests.support import ROOT, Push, WireClient
 
 OURS_COMMANDS = {
-    "pyredis-sentinel": [sys.executable, "-m", "sentinel"],
+    "pyredis-sentinel": [sys.executable, "-m", "pyredis.sentinel"],
     "--sentinel": [sys.executable, "-m", "pyredis"],
 }
 

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sentinel.hello import Hello, parse
-from sentinel.reports import Report, read
+from pyredis.sentinel.model.info import Report, read
+from pyredis.sentinel.rules.hello import Hello, parse
 
 PRIMARY = b"""# Server\r\nrun_id:abc\r\n# Replication\r\nrole:master\r\nconnected_slaves:2\r
 slave0:ip=10.0.0.2,port=6380,state=online,offset=5,lag=0\r

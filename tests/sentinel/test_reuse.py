@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyredis.protocol.resp import Error
-from sentinel import changes
+from pyredis.sentinel.server import admin
 from tests.sentinel.test_identity import IP, NAMES, assert_fails_over, events, ready
 from tests.sentinel.world import NAME, Data, Watcher, World
 
@@ -77,7 +77,7 @@ def test_a_stranger_at_the_address_of_a_deleted_replica_gets_no_order(
     watcher, primary = world.watchers[0], world.data[0]
     stranger = replace_by_stranger(world, world.data[-1])
     if not by_name:
-        changes.monitor(watcher.machine, world.now_ms, "other", stranger.host, "7000", "1")
+        admin.monitor(watcher.machine, world.now_ms, "other", stranger.host, "7000", "1")
         watcher.serve()
     world.run(15_000)
     world.kill(primary)
@@ -90,7 +90,7 @@ def test_a_stranger_at_the_address_of_a_deleted_replica_gets_no_order(
 def test_two_groups_may_monitor_the_same_servers() -> None:
     world = pods(2)
     watcher, (primary, replica) = world.watchers[0], world.data
-    changes.monitor(watcher.machine, world.now_ms, "other", "db0", "7000", "1")
+    admin.monitor(watcher.machine, world.now_ms, "other", "db0", "7000", "1")
     watcher.serve()
     world.run(3000)
     world.kill(replica)
@@ -150,7 +150,7 @@ def test_a_working_connection_survives_the_loss_of_its_name() -> None:
     watcher = world.watchers[0]
     world.names["new"] = world.names.pop("db0")  # one host, renamed while its server runs
     world.run(12_000)
-    changes.monitor(watcher.machine, world.now_ms, "other", "new", "7001", "1")
+    admin.monitor(watcher.machine, world.now_ms, "other", "new", "7001", "1")
     watcher.serve()
     world.run(5000)
     assert not events(world, "+sdown")

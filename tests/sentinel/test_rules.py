@@ -10,16 +10,16 @@ import pytest
 from pyredis.pace import NEVER, next_try
 from pyredis.ports.machine import Tick
 from pyredis.protocol.resp import Error
-from sentinel import election
-from sentinel.actions import Log, Publish
-from sentinel.changes import failover, find, reset, set_options
-from sentinel.choice import candidates, objection, sort_key
-from sentinel.explain import why
-from sentinel.group import Group
-from sentinel.health import down_at_ms
-from sentinel.instances import Node
-from sentinel.reports import Report
-from sentinel.status import flags
+from pyredis.sentinel.model.actions import Log, Publish
+from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.model.info import Report
+from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.rules import election
+from pyredis.sentinel.rules.detection import down_at_ms
+from pyredis.sentinel.rules.selection import candidates, objection, sort_key
+from pyredis.sentinel.server.admin import failover, find, reset, set_options
+from pyredis.sentinel.server.explain import why
+from pyredis.sentinel.server.status import flags
 from tests.sentinel.test_failover import names, ready
 from tests.sentinel.world import NAME, Watcher, World
 

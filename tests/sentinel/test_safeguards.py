@@ -10,11 +10,11 @@ import re
 
 import pytest
 
-from pyredis.sim.cli import main
-from pyredis.sim.safeguards import Safeguard
-from sentinel import election
-from sentinel.lab.kind import SENTINELS, SentinelKind
-from sentinel.lab.safeguards import SAFEGUARDS
+from pyredis.lab.cli import main
+from pyredis.lab.run.safeguards import Safeguard
+from pyredis.lab.sentinel.kind import SENTINELS, SentinelKind
+from pyredis.lab.sentinel.safeguards import SAFEGUARDS
+from pyredis.sentinel.rules import election
 from tests.safeguards import assert_complete, assert_needed
 
 SEEDS = range(1, 11)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from sentinel.actions import KillScript, Outbox, RunScript, ScriptEnded, ScriptStarted
-from sentinel.scripts import ATTEMPTS_MAX, QUEUE_MAX, RUNNING_MAX, Scripts
-from sentinel.settings import Periods
+from pyredis.sentinel.model.actions import KillScript, Outbox, RunScript, ScriptEnded, ScriptStarted
+from pyredis.sentinel.model.scripts import ATTEMPTS_MAX, QUEUE_MAX, RUNNING_MAX, Scripts
+from pyredis.sentinel.model.settings import Periods
 
 
 def new() -> tuple[Scripts, Outbox, list[tuple[str, ...]]]:

@@ -8,9 +8,9 @@ import pytest
 
 from pyredis.ports.machine import Received, Tick
 from pyredis.protocol.resp import encode_command
-from sentinel import configuration
-from sentinel.actions import Resolved
-from sentinel.machine import SAVE_DELAY_MS
+from pyredis.sentinel import configuration
+from pyredis.sentinel.machine import SAVE_DELAY_MS
+from pyredis.sentinel.model.actions import Resolved
 from tests.sentinel.test_commands import NAME, new_sentinel
 from tests.sentinel.world import World
 

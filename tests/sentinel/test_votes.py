@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyredis.quorum import is_split, majority, winner
-from sentinel.votes import Ballot, may_grant
+from pyredis.sentinel.model.votes import Ballot, may_grant
 
 
 def test_two_majorities_share_a_voter() -> None:

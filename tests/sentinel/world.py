@@ -23,10 +23,10 @@ from pyredis.config.config import SentinelLine
 from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send, Tick
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import Error, RequestReader, Simple, encode
-from sentinel.actions import Exit, Log, Persist, Publish, Resolve, Resolved
-from sentinel.machine import Sentinel
-from sentinel.settings import Settings
-from sentinel.status import fields
+from pyredis.sentinel.machine import Sentinel
+from pyredis.sentinel.model.actions import Exit, Log, Persist, Publish, Resolve, Resolved
+from pyredis.sentinel.model.settings import Settings
+from pyredis.sentinel.server.status import fields
 
 NAME = "mymaster"
 REFUSED = "Connection refused"

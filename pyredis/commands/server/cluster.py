@@ -2,7 +2,7 @@
 
 As in Redis, these commands exist in every mode and are listed by COMMAND, but all of them, even
 CLUSTER HELP, return the same error unless ``cluster-enabled`` is set. A cluster node uses the same
-specs with other handlers: see ``cluster/commands.py``.
+specs with other handlers: see ``cluster/server/commands.py``.
 """
 
 from __future__ import annotations

@@ -1,1 +1,0 @@
-"""Clusters in the simulator: see ``pyredis/sim/README.md``."""

@@ -1,0 +1,124 @@
+"""The actions and events of the cluster state machine, beyond those for outbound links.
+
+Actions are performed in order. ``Persist`` is requested separately (``Machine.take_persist``) and
+precedes every send: a vote must be on disk before it is given, or a restarted node could vote twice
+in one epoch. ``Persist.then`` holds the packets that depend on a successful write.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.ports.machine import Action as LinkAction
+from pyredis.ports.machine import Event as LinkEvent
+from pyredis.ports.machine import Send
+from pyredis.replication.outcomes import Log
+
+if TYPE_CHECKING:
+    from pyredis.ports.machine import Address
+
+
+OVERFLOW: Final = "cluster-link-sendbuf-limit"
+"""The reason in ``Lost`` when the driver closes a link because its send buffer is too large."""
+
+
+class Accepted(NamedTuple):
+    """An event: another node has opened a link to this one.
+
+    The driver numbers inbound links -1, -2, -3 and so on. Otherwise they work like outbound links.
+    """
+
+    link: int
+    address: Address
+
+
+class Persist(NamedTuple):
+    """An action: replace the contents of ``nodes.conf`` with ``text`` now.
+
+    With ``is_synced`` the write must survive a power failure; without, only a crash of the process.
+    The driver sends ``then`` only if the write succeeds. If it fails, the driver logs the error,
+    calls ``Machine.not_saved`` and continues.
+    """
+
+    text: str
+    then: tuple[Send, ...] = ()
+    is_synced: bool = True
+
+
+class Follow(NamedTuple):
+    """An action: replicate the server at this address; with an empty host, wait for an address."""
+
+    host: str
+    port: int
+
+
+class Lead(NamedTuple):
+    """An action: stop replicating and become a primary, keeping the data."""
+
+
+class PauseWrites(NamedTuple):
+    """An action: add nothing to the replication stream for this long, or until ``ResumeWrites``."""
+
+    duration_ms: int
+
+
+class ResumeWrites(NamedTuple):
+    """An action: end the pause that ``PauseWrites`` began."""
+
+
+class DeferWrites(NamedTuple):
+    """An action: start or stop holding back writes after a process stall (``availability.py``)."""
+
+    is_on: bool
+
+
+class DropKeys(NamedTuple):
+    """An action: delete the keys of slots that this shard has lost, here and on the replicas."""
+
+    slots: int
+
+
+class DropData(NamedTuple):
+    """An action: delete all keys, because this replica is leaving its cluster."""
+
+
+class Deliver(NamedTuple):
+    """An action: deliver a Pub/Sub message from another node to the local subscribers."""
+
+    channel: bytes
+    message: bytes
+    is_sharded: bool
+
+
+class Switched(NamedTuple):
+    """An action: notify clients that a replica has replaced its primary."""
+
+    shard_id: str
+    old_host: str
+    old_port: int
+    new_host: str
+    new_port: int
+
+
+class RoutesChanged(NamedTuple):
+    """An action: update client routing, because the set of slots served here has changed.
+
+    Blocked clients and subscribers of sharded channels may have to be redirected.
+    """
+
+
+Event = LinkEvent | Accepted
+Action = (
+    LinkAction
+    | Log
+    | Follow
+    | Lead
+    | PauseWrites
+    | ResumeWrites
+    | DeferWrites
+    | DropKeys
+    | DropData
+    | Deliver
+    | RoutesChanged
+    | Switched
+)

@@ -1,0 +1,60 @@
+"""A timer heap with the next deadline of each peer.
+
+A contact has at most one valid entry: the one that equals its ``tend_ms``. Superseded entries stay
+in the heap, and are dropped when they reach the top.
+"""
+
+from __future__ import annotations
+
+import heapq
+from typing import TYPE_CHECKING, Final
+
+from pyredis.pace import NEVER
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.nodes import Contact
+
+_GONE: Final = -1
+
+
+class Agenda:
+    """A priority queue of contacts, ordered by the time at which their rules must run."""
+
+    def __init__(self) -> None:
+        self._heap: list[tuple[int, int, Contact]] = []
+        self._count = 0
+
+    def add(self, contact: Contact) -> None:
+        """Schedule a new contact to run immediately."""
+        self.move(0, contact)
+
+    def move(self, at_ms: int, contact: Contact) -> None:
+        """Set a contact's deadline to ``at_ms``, even if it had an earlier one."""
+        contact.tend_ms = NEVER
+        self.put(at_ms, contact)
+
+    def remove(self, contact: Contact) -> None:
+        """Cancel a contact's deadline, and ignore later calls of ``put`` for it."""
+        contact.tend_ms = _GONE
+
+    def put(self, at_ms: int, contact: Contact) -> None:
+        """Set a contact's deadline to ``at_ms``, unless it has an earlier one."""
+        if at_ms < contact.tend_ms:
+            contact.tend_ms = at_ms
+            self._count += 1
+            heapq.heappush(self._heap, (at_ms, self._count, contact))
+
+    def next_ms(self) -> int:
+        """Return the earliest deadline, or ``NEVER``."""
+        heap = self._heap
+        while heap and heap[0][2].tend_ms != heap[0][0]:
+            heapq.heappop(heap)
+        return heap[0][0] if heap else NEVER
+
+    def pop(self, now_ms: int) -> Contact | None:
+        """Remove and return a contact whose deadline has passed, or return None."""
+        if self.next_ms() > now_ms:
+            return None
+        contact = heapq.heappop(self._heap)[2]
+        contact.tend_ms = NEVER
+        return contact

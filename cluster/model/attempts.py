@@ -1,0 +1,89 @@
+"""The state of a failover in progress.
+
+The rules for an ``Election`` are in ``election.py``, and those for a ``Handover`` (a manual
+failover) in ``manual_failover.py``.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.cluster.model.actions import ResumeWrites
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.view import Cluster
+
+
+class Election:
+    """A replica's attempts to be elected, kept until its primary recovers or is replaced."""
+
+    def __init__(self, primary: Node | None = None) -> None:
+        self.primary = primary  # the primary to replace; None if there is no election
+        self.since_ms = 0
+        self.random_part = 0.0  # jitter, from 0 to 1
+        self.epoch = 0  # the epoch of the current vote request; 0 before the first
+        self.asked_ms = 0
+        self.again_ms = 0  # when the request was last repeated to silent voters
+        self.attempts = 0
+        self.votes: dict[int, set[str]] = {}  # epoch -> voter IDs; late votes still count
+
+
+class State(Enum):
+    """The state of a manual failover; ``manual_failover.py`` has the diagram."""
+
+    IDLE = "idle"
+    ASKED = "asked"
+    CATCHING_UP = "catching_up"
+    ELECTION = "election"
+    PAUSING = "pausing"
+
+
+TRANSITIONS: Final = {
+    State.IDLE: (State.ASKED, State.ELECTION, State.PAUSING),
+    State.ASKED: (State.CATCHING_UP, State.IDLE),
+    State.CATCHING_UP: (State.ELECTION, State.IDLE),
+    State.ELECTION: (State.IDLE,),
+    State.PAUSING: (State.IDLE,),
+}
+
+
+class Handover:
+    """The manual failover that this node takes part in, as the primary or as the replica."""
+
+    def __init__(self) -> None:
+        self.state = State.IDLE
+        self.other: Node | None = None  # our primary or our replica
+        self.since_ms = 0
+        self.tried_ms = 0
+        self.offset = -1  # the paused primary's final replication offset
+        self.next: Node | None = None  # a replica whose request waits for a slot handoff to end
+
+    @property
+    def is_electing(self) -> bool:
+        """Whether this replica requests votes even if its primary is not flagged FAIL."""
+        return self.state is State.ELECTION
+
+    @property
+    def is_pausing(self) -> bool:
+        """Whether this primary has paused writes for a manual failover."""
+        return self.state is State.PAUSING
+
+    def become(self, cluster: Cluster, state: State) -> None:
+        """Change the state, and resume writes when leaving PAUSING."""
+        assert state in TRANSITIONS[self.state], (self.state, state)
+        if self.state is State.PAUSING:
+            cluster.actions.append(ResumeWrites())
+        self.state = state
+        cluster.wake()
+
+
+class Stall(NamedTuple):
+    """A suspension of this primary's process that was long enough for a failover
+    (``availability.py``).
+    """
+
+    resumed_ms: int
+    epoch: int  # the current epoch before the stall
+    is_failed: bool = False  # another node has declared us failed

@@ -1,0 +1,103 @@
+"""The cluster bus: the links between nodes, and sending and receiving on them.
+
+Every node opens an outbound link to every other and sends its messages on it, so each pair of nodes
+has two links. Only a PONG is sent back on the link that its PING arrived on.
+
+Only this module knows how messages are transported. The rules call ``cluster.tell`` and get
+messages from ``dispatch.py``, so they would work with another transport.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Final
+
+from pyredis.cluster.model.messages import Message
+from pyredis.cluster.model.packets import PacketError, PacketReader, decode, encode
+from pyredis.ports.machine import Close, Connect, Send
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.actions import Action
+    from pyredis.cluster.model.nodes import Contact, Node
+
+DROP_NONE: Final = -1
+DROP_ALL: Final = -2
+
+
+class Link:
+    """One inbound or outbound bus connection (``clusterLink`` in Redis)."""
+
+    def __init__(self, number: int, now_ms: int, contact: Contact | None, host: str = "") -> None:
+        self.number = number
+        self.since_ms = now_ms
+        self.contact = contact  # the peer of an outbound link; None if inbound
+        self.sender: Node | None = None  # the peer of an inbound link, once it is known
+        self.is_open = contact is None
+        self.host = host  # the address of the other end
+        self.local_host = ""  # the address of our end
+        self.reader = PacketReader()
+
+
+class Bus:
+    """All bus links of one node, with message counters."""
+
+    def __init__(self, actions: list[Action]) -> None:
+        self.links: dict[int, Link] = {}
+        self.sent: Counter[int] = Counter()  # messages by type
+        self.received: Counter[int] = Counter()
+        self.overflows = 0  # links closed by cluster-link-sendbuf-limit
+        self.dropped_type = DROP_NONE  # set by DEBUG DROP-CLUSTER-PACKET-FILTER
+        self._actions = actions
+        self._count = 0
+
+    def open(self, now_ms: int, contact: Contact, host: str, tls: bool) -> None:
+        """Ask the driver to connect to ``contact`` at ``host``, an IP address or a host name."""
+        self._count += 1
+        contact.link = self.links[self._count] = Link(self._count, now_ms, contact, host)
+        self._actions.append(Connect(self._count, host, contact.bus_port, tls))
+
+    def accept(self, now_ms: int, number: int, host: str, local_host: str) -> None:
+        """Register an inbound link."""
+        link = self.links[number] = Link(number, now_ms, None, host)
+        link.local_host = local_host
+
+    def close(self, link: Link) -> None:
+        """Unregister a link, and ask the driver to close it."""
+        if self.forget(link.number) is not None:
+            self._actions.append(Close(link.number))
+
+    def forget(self, number: int) -> Link | None:
+        """Unregister a link and return it; None if it is not registered."""
+        link = self.links.pop(number, None)
+        if link is not None:
+            link.is_open = False
+            if link.contact is not None:
+                link.contact.link = None
+            elif link.sender is not None:
+                link.sender.inbound = None
+        return link
+
+    def receive(self, link: Link, data: bytes) -> Iterator[Message]:
+        """Yield the messages that ``data`` completes, skipping bad packets. Raises StreamError."""
+        for packet in link.reader.feed(data):
+            if not link.is_open:
+                return  # handling the previous message has closed the link
+            try:
+                message = decode(packet)
+            except PacketError:
+                continue
+            self.received[message.type] += 1
+            if self.dropped_type not in (message.type, DROP_ALL):
+                yield message
+
+    def send(self, links: Iterable[Link], message: Message) -> None:
+        """Send a message on each of ``links``."""
+        self._actions += self.prepare(links, message)
+
+    def prepare(self, links: Iterable[Link], message: Message) -> list[Send]:
+        """Encode and count a message, and return its ``Send`` actions without queuing them."""
+        packet = encode(message)
+        sends = [Send(link.number, packet) for link in links]
+        self.sent[message.type] += len(sends)
+        return sends

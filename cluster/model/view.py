@@ -1,0 +1,301 @@
+"""One node's view of the cluster: the state that all rules read and change.
+
+A cluster has no authoritative state, only the view of each node. ``Cluster`` holds that view, like
+``clusterState`` in Redis. The rules are functions in other modules that take it as an argument.
+
+``version`` is incremented on every change of roles, slots, epochs or the cluster state, so that
+values derived from them can be cached.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from random import Random
+from typing import TYPE_CHECKING, Protocol
+
+from pyredis.cluster.model.actions import Action, RoutesChanged
+from pyredis.cluster.model.agenda import Agenda
+from pyredis.cluster.model.attempts import Election, Handover, Stall
+from pyredis.cluster.model.bus import Bus
+from pyredis.cluster.model.messages import (
+    EXT_DATA,
+    MYSELF,
+    NOFAILOVER,
+    PAUSED,
+    PRIMARY,
+    PYREDIS,
+    REPLICA,
+    Body,
+    Message,
+    Profile,
+)
+from pyredis.cluster.model.nodes import LONG_AGO, Contact, Handshake, Node
+from pyredis.cluster.model.table import SlotTable
+from pyredis.cluster.rules.members import BUS_PORT_OFFSET
+from pyredis.pace import NEVER
+from pyredis.replication.outcomes import Log
+
+if TYPE_CHECKING:
+    from pyredis.config.config import Config
+    from pyredis.ports.machine import Send
+
+NODE_TIMEOUT_MIN_MS = 200
+"""Redis sends a PING in one 100 ms cron run and checks it in the next, so smaller timeouts are
+harmless there. Our timers are exact: without this floor, links would be closed before they open.
+"""
+
+RECORDS_MAX = 50
+SAVE_DELAY_MS = 500
+"""The longest delay before saving a change that other nodes would resend. It batches writes."""
+
+SYNC_DELAY_MS = 500
+"""The delay between an unsynced write of ``nodes.conf`` and its fsync."""
+
+SAVE_AGAIN_MS = 1000
+"""When to try again after ``nodes.conf`` could not be written."""
+
+
+class Server(Protocol):
+    """The queries that the cluster state machine makes of its data node."""
+
+    def calendar_ms(self) -> int:
+        """Return the wall clock as Unix time in milliseconds. It may jump."""
+
+    def offset(self) -> int:
+        """Return the replication offset; 0 on a replica that has no usable data."""
+
+    def silence_ms(self) -> int:
+        """Return how long this replica has received nothing from its primary."""
+
+    def is_loading(self) -> bool:
+        """Return whether the dataset is still being loaded."""
+
+    def slots_with_keys(self) -> int:
+        """Return the bitmap of the slots that have at least one key on this node."""
+
+    def count_keys(self, slot: int) -> int:
+        """Return the number of keys that this node has in ``slot``."""
+
+    def keys_in_slot(self, slot: int, count: int) -> list[bytes]:
+        """Return up to ``count`` keys of ``slot``."""
+
+    def slots_in_migration(self) -> int:
+        """Return the bitmap of the slots in an atomic migration from or to this node."""
+
+    def send_buffer(self, link: int) -> tuple[int, int]:
+        """Return the allocated and the used bytes of a bus link's send buffer."""
+
+
+class Cluster:
+    """This node's view of the cluster. Sets of slots are integer bitmaps (``slots.py``)."""
+
+    def __init__(
+        self, settings: Config, rng: Random, server: Server, node_id: str = "", shard_id: str = ""
+    ) -> None:
+        self.settings = settings
+        self.rng = rng
+        self.server = server
+        self.now_ms = 0  # the time of the current step, on the monotonic clock
+        self.actions: list[Action] = []
+        self.bus = Bus(self.actions)
+        self.agenda = Agenda()
+        self.myself = Node(node_id or self.new_id())
+        self.myself.shard_id = shard_id or self.new_id()
+        self.nodes: dict[str, Node] = {self.myself.id: self.myself}
+        self.handshakes: dict[str, Handshake] = {}
+        self.forgotten: dict[str, int] = {}  # banned node ID -> end of the ban
+        self.table = SlotTable()
+        self.migrating: dict[int, Node] = {}  # MIGRATING slot -> target
+        self.importing: dict[int, Node] = {}  # IMPORTING slot -> source
+        # On a replica: slots that its shard has lost, but whose keys its primary has not deleted
+        # yet.
+        self.lost = 0
+        self.secret = b""  # the password for internal connections to this node: internal.py
+        self.unconfirmed = 0  # slots that our shard has lost only by an UPDATE: see claims.py
+        self.unconfirmed_epoch = 0  # our config epoch when the first of them was lost
+        self.withheld = 0  # slots of ours that we do not claim yet: see claims.withhold
+        self.withheld_ms = 0  # when the last of them was added
+        self.held = 0  # our slots whose writes are paused for a handoff to another node
+        # The handoff in progress, saved in nodes.conf: the target's ID, and the slots it may claim.
+        self.promise: tuple[str, int] | None = None
+        self.epoch = 0  # currentEpoch: the largest election number seen
+        self.vote_epoch = 0  # lastVoteEpoch: the epoch of our last vote
+        self.vote = ""  # the ID of the node that got that vote
+        self.last_denial = ""
+        self.records: list[str] = []  # the last votes, for CLUSTER WHY
+        self.is_ok = False  # whether clients are served: see state.py
+        self.started_ms = 0
+        self.answered_ms = NEVER  # when a majority of the voters had first answered after the start
+        self.is_minority = False  # whether a majority of the voters is unreachable
+        self.minority_ms = LONG_AGO  # when this node last left a minority partition
+        self.unsure_until_ms = LONG_AGO  # after a process stall, FAIL is not set before this time
+        self.stall: Stall | None = None  # set while writes wait after a process stall: see state.py
+        self.election = Election()
+        self.handover = Handover()
+        self.suspects: list[Node] = []  # the nodes flagged PFAIL
+        self.failed: list[Node] = []  # the nodes flagged FAIL
+        self.news: dict[Node, int] = {}  # new node -> how many more times gossip names it first
+        self.gossip_queue: list[Node] = []  # the nodes to gossip about next, round-robin
+        self.next_random_ping_ms = 0
+        self.phase_ms = rng.randrange(1000)  # so that not all nodes ping in the same instant
+        self.announced: Profile | None = None  # the header that we last broadcast
+        self.version = 0
+        self.is_awake = True  # whether the rules must run before this step ends
+        self.tend_ms = 0  # the earliest deadline of the rules
+        self.save_at_ms = NEVER
+        self.sync_at_ms = NEVER  # when to fsync an unsynced write of nodes.conf
+        self.must_sync = False  # whether the next write of nodes.conf needs an fsync
+        self.after_save: dict[int, Send] = {}  # link -> vote to send once it is on disk
+        self._profile: tuple[int, Profile] | None = None
+
+    def new_id(self) -> str:
+        """Return a random node or shard ID of 40 hexadecimal digits."""
+        return f"{self.rng.getrandbits(160):040x}"
+
+    # Time
+
+    @property
+    def node_timeout_ms(self) -> int:
+        """How long a node may leave a PING unanswered: ``cluster-node-timeout``, with a floor."""
+        return max(self.settings.cluster_node_timeout, NODE_TIMEOUT_MIN_MS)
+
+    def wake(self) -> None:
+        """Make the cluster-wide rules run before this step ends."""
+        self.is_awake = True
+
+    def wake_for(self, contact: Contact) -> None:
+        """Make the rules for ``contact`` run before this step ends."""
+        self.agenda.put(0, contact)
+
+    def calendar_shift_ms(self) -> int:
+        """Return the offset that converts a monotonic time to wall-clock time."""
+        return self.server.calendar_ms() - self.now_ms
+
+    # Changes
+
+    def changed(self, is_urgent: bool = False) -> None:
+        """Record a change of roles, slots or epochs: increment ``version`` and schedule a save.
+
+        Votes and epochs are urgent: they must be on disk before a message contains them.
+        """
+        self.version += 1
+        self.is_awake = True
+        self.save(is_urgent)
+
+    def save(self, is_urgent: bool = False) -> None:
+        """Schedule a write of ``nodes.conf``; if urgent, synced before this step sends anything."""
+        delay_ms = 0 if is_urgent else SAVE_DELAY_MS
+        self.must_sync = self.must_sync or is_urgent
+        self.save_at_ms = min(self.save_at_ms, self.now_ms + delay_ms)
+        self.is_awake = True
+
+    def assign(self, slots: int, node: Node | None) -> None:
+        """Assign ``slots`` to ``node``, or unassign them. Every change of owner goes through here.
+
+        A change of our own slots is written to ``nodes.conf`` before it is announced. New slots are
+        also synced: a slot forgotten in a power failure would go to any old claim, and its keys
+        would be lost.
+        """
+        if not slots:
+            return
+        myself, shard = self.myself, self.myself.shard
+        before = shard.slots
+        if node is not None and any(n.had_replicas and n.slots & slots for n in self.voters()):
+            node.had_replicas = True
+        self.table.assign(slots, node)
+        self.unconfirmed &= ~shard.slots
+        self.withheld &= myself.slots
+        for slot in [slot for slot in self.migrating if not myself.slots >> slot & 1]:
+            del self.migrating[slot]
+        if shard.slots != before:
+            self.tell_routes()
+            if not myself.is_replica:
+                self.save_at_ms = self.now_ms
+        self.changed(is_urgent=node is myself)
+
+    def reroute(self) -> None:
+        """Record a change of our role or open slots: save it now, and update client routing."""
+        self.tell_routes()
+        self.save_at_ms = self.now_ms
+        self.changed()
+
+    def tell_routes(self) -> None:
+        """Emit ``RoutesChanged``, unless it is already the last pending action."""
+        if not self.actions or type(self.actions[-1]) is not RoutesChanged:
+            self.actions.append(RoutesChanged())
+
+    # Membership
+
+    def voters(self) -> list[Node]:
+        """Return the primaries that own slots, reachable or not. Majorities are counted of them."""
+        return self.table.holders
+
+    def replicas(self, primary: Node) -> list[Node]:
+        """Return the known replicas of ``primary``."""
+        return [node for node in self.nodes.values() if node.primary is primary]
+
+    # Logging and sending
+
+    def log(self, level: str, text: str) -> None:
+        """Write a line to the log."""
+        self.actions.append(Log(level, text))
+
+    def record(self, text: str) -> None:
+        """Add a line to the vote history that CLUSTER WHY shows."""
+        self.records.append(text)
+        del self.records[:-RECORDS_MAX]
+
+    def message(self, kind: int, body: Body = None, marks: int = 0) -> Message:
+        """Build a bus message of type ``kind`` with our header and the flags ``marks``."""
+        marks |= EXT_DATA | PYREDIS | (PAUSED if self.handover.is_pausing else 0)
+        return Message(kind, self.profile(), self.epoch, self.server.offset(), marks, body)
+
+    def tell(self, nodes: Iterable[Node], kind: int, body: Body = None, marks: int = 0) -> None:
+        """Send one message to each of ``nodes`` that has an open link; skip the others."""
+        links = [node.link for node in nodes if node.link is not None and node.link.is_open]
+        if links:
+            self.bus.send(links, self.message(kind, body, marks))
+
+    def tell_when_saved(self, node: Node, kind: int) -> None:
+        """Queue a message that is sent only after ``nodes.conf`` has been written."""
+        if node.link is not None and node.link.is_open:
+            (send,) = self.bus.prepare([node.link], self.message(kind))
+            self.after_save[send.link] = send
+
+    def profile(self) -> Profile:
+        """Return the header fields that describe this node, cached by ``version``."""
+        if self._profile is None or self._profile[0] != self.version:
+            self._profile = self.version, self._describe_myself()
+        return self._profile[1]
+
+    def _describe_myself(self) -> Profile:
+        myself, primary = self.myself, self.myself.primary
+        flags = MYSELF | (REPLICA if myself.is_replica else PRIMARY)
+        if self.settings.cluster_replica_no_failover:
+            flags |= NOFAILOVER
+        port, other_port, bus_port = self.ports()
+        return Profile(
+            node_id=myself.id,
+            config_epoch=myself.shard.config_epoch,
+            slots=myself.shard.claimed & ~self.withheld,
+            primary_id="" if primary is None else primary.id,
+            host=self.settings.cluster_announce_ip,
+            port=port,
+            other_port=other_port,
+            bus_port=bus_port,
+            flags=flags,
+            is_ok=self.is_ok,
+        )
+
+    def ports(self) -> tuple[int, int, int]:
+        """Return the announced client port, other client port, and bus port.
+
+        The first is the TLS port with ``tls-cluster``, and the plaintext port otherwise.
+        """
+        settings = self.settings
+        port = settings.cluster_announce_port or settings.port
+        tls_port = settings.cluster_announce_tls_port or settings.tls_port
+        base_port = settings.tls_port if settings.tls_cluster else settings.port
+        bus_port = settings.cluster_announce_bus_port or settings.cluster_port
+        bus_port = bus_port or base_port + BUS_PORT_OFFSET
+        return (tls_port, port, bus_port) if settings.tls_cluster else (port, tls_port, bus_port)

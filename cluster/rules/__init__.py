@@ -1,0 +1,1 @@
+"""The rules of the cluster protocol: gossip, failure detection, elections and slot claims."""

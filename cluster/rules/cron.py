@@ -1,0 +1,58 @@
+"""The time-driven rules and the loop that runs them: the counterpart of ``clusterCron``.
+
+A rule does what is due and returns its next deadline, whereas Redis polls at 10 Hz. The per-node
+rules are in ``heartbeats.tend``; the cluster-wide rules are in ``RULES``. A rule that changes the
+input of another calls ``Cluster.wake``, and all of them run again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from pyredis.cluster.rules import (
+    availability,
+    claims,
+    election,
+    heartbeats,
+    inquiry,
+    manual_failover,
+    replica_migration,
+)
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.view import Cluster
+
+Rule = Callable[["Cluster"], int]
+
+RULES: Final[tuple[Rule, ...]] = (
+    inquiry.ask_about_suspects,
+    manual_failover.advance,
+    election.run,
+    availability.end_stall,
+    availability.update,
+    claims.end_withholding,
+    replica_migration.migrate,
+    heartbeats.ping_at_random,
+    heartbeats.announce_changes,
+)
+
+_ROUNDS_MAX: Final = 100
+
+
+def tend(cluster: Cluster) -> None:
+    """Run the rules until none is due."""
+    agenda = cluster.agenda
+    for _ in range(_ROUNDS_MAX):
+        while (contact := agenda.pop(cluster.now_ms)) is not None:
+            agenda.put(heartbeats.tend(cluster, contact), contact)
+        if cluster.tend_ms > cluster.now_ms and not cluster.is_awake:
+            return
+        cluster.is_awake = False
+        cluster.tend_ms = min(rule(cluster) for rule in RULES)
+    raise AssertionError("the rules do not come to rest")
+
+
+def deadline(cluster: Cluster) -> int:
+    """Return the earliest time at which a rule or a write of ``nodes.conf`` is due."""
+    return min(cluster.agenda.next_ms(), cluster.tend_ms, cluster.save_at_ms, cluster.sync_at_ms)

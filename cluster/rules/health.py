@@ -1,0 +1,157 @@
+"""Failure detection: the PFAIL and FAIL flags.
+
+    OK --ping unanswered for a node timeout--> PFAIL --a majority of the voters agrees--> FAIL
+    PFAIL --the node answers--> OK
+    FAIL --the node answers (a slot owner: two node timeouts after FAIL at the earliest)--> OK
+
+PFAIL ("possible failure") is one node's opinion; this package also says that the node is
+*suspected*. It spreads by gossip. Each node keeps the failure reports of the voters for two node
+timeouts. The first node to count a majority sets FAIL and broadcasts a FAIL message, which the
+others accept without counting. Only FAIL starts an automatic failover.
+
+Specification: "Failure detection".
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from pyredis.cluster.model import messages
+from pyredis.cluster.model.messages import Failure
+from pyredis.cluster.model.nodes import Health, Node
+from pyredis.pace import NEVER
+from pyredis.quorum import majority
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.view import Cluster
+
+TRANSITIONS: Final = {
+    Health.OK: (Health.PFAIL, Health.FAIL),
+    Health.PFAIL: (Health.OK, Health.FAIL),
+    Health.FAIL: (Health.OK,),
+}
+
+
+def become(cluster: Cluster, node: Node, health: Health) -> None:
+    """Change a node's health. Every transition goes through here."""
+    assert health in TRANSITIONS[node.health], (node.health, health)
+    for state, nodes in ((Health.PFAIL, cluster.suspects), (Health.FAIL, cluster.failed)):
+        if node.health is state:
+            nodes.remove(node)
+        if health is state:
+            nodes.append(node)
+    node.health = health
+    node.health_since_ms = cluster.now_ms
+    node.asked_ms = 0
+    if health is not Health.PFAIL:
+        cluster.save()
+    cluster.wake()
+
+
+def judge(cluster: Cluster, node: Node) -> int:
+    """Set or clear a node's PFAIL and FAIL flags as time passes. Return the next deadline."""
+    if node.owes_since_ms is None:
+        return _recover(cluster, node)
+    if node.health is not Health.OK:
+        agree(cluster, node)
+        return _trust_ms(cluster)  # a PONG also triggers the next check
+    # Any message counts as a sign of life: a PONG can be stuck behind heavy Pub/Sub traffic.
+    at_ms = max(node.owes_since_ms, node.heard_ms) + cluster.node_timeout_ms
+    if cluster.now_ms < at_ms:
+        return at_ms
+    become(cluster, node, Health.PFAIL)
+    cluster.log("debug", f"*** NODE {node.id} possibly failing")
+    agree(cluster, node)
+    return _trust_ms(cluster)
+
+
+def _trust_ms(cluster: Cluster) -> int:
+    """Return when this node may set FAIL again after a process stall; ``NEVER`` if it may now."""
+    return cluster.unsure_until_ms if cluster.now_ms < cluster.unsure_until_ms else NEVER
+
+
+def _recover(cluster: Cluster, node: Node) -> int:
+    """Clear the flags of a node that answers again (``clearNodeFailureIfNeeded``)."""
+    if node.health is Health.OK:
+        return NEVER
+    # A replica may be taking over this primary's slots: give the election time to finish. Nodes
+    # without slots are never replaced, so they are cleared at once.
+    if node.health is Health.FAIL and node.is_voter:
+        at_ms = node.health_since_ms + 2 * cluster.node_timeout_ms
+        if cluster.now_ms < at_ms:
+            return at_ms
+    if node.health is Health.FAIL:
+        cluster.log("notice", f"Clear FAIL state for node {node.id}: it is reachable again.")
+    become(cluster, node, Health.OK)
+    return NEVER
+
+
+# Agreement
+
+
+def living_voters(cluster: Cluster) -> int:
+    """Return how many voters are flagged neither PFAIL nor FAIL."""
+    unhealthy = sum(node.is_voter for nodes in (cluster.suspects, cluster.failed) for node in nodes)
+    return len(cluster.voters()) - unhealthy
+
+
+def has_majority(cluster: Cluster) -> bool:
+    """Return whether a majority of the voters is reachable from this node."""
+    return living_voters(cluster) >= majority(len(cluster.voters()))
+
+
+def report(cluster: Cluster, node: Node, voter: Node) -> None:
+    """Record that ``voter`` flags ``node`` PFAIL or FAIL (``clusterNodeAddFailureReport``)."""
+    if node is cluster.myself or node is voter:
+        return
+    if voter.id not in node.reports:
+        cluster.log("debug", f"Node {voter.id} reported node {node.id} as not reachable.")
+    node.reports[voter.id] = cluster.now_ms
+    agree(cluster, node)
+
+
+def count_reports(cluster: Cluster, node: Node) -> int:
+    """Return how many other voters report ``node`` as failing, after dropping invalid reports.
+
+    Redis: ``clusterNodeFailureReportsCount``.
+    """
+    oldest_ms = cluster.now_ms - 2 * cluster.node_timeout_ms
+    for voter_id, since_ms in list(node.reports.items()):
+        # Reports expire, so that unrelated outages do not add up to a majority. The report of a
+        # replaced primary is dropped too, or its shard would count twice.
+        if since_ms < oldest_ms or not cluster.nodes[voter_id].is_voter:
+            del node.reports[voter_id]
+    return len(node.reports)
+
+
+def suspecting(cluster: Cluster, node: Node) -> int:
+    """Return how many voters, including this node, flag ``node`` PFAIL or FAIL."""
+    return count_reports(cluster, node) + (cluster.myself.is_voter and node.health is not Health.OK)
+
+
+def agree(cluster: Cluster, node: Node) -> None:
+    """Raise PFAIL to FAIL, and broadcast it, if a majority of the voters reports the node.
+
+    Redis: ``markNodeAsFailingIfNeeded``.
+    """
+    # Reports alone are not enough: this node must be unable to reach the node too.
+    # Differs from Redis: after a stall of this process, the reports that queued up are stale, so
+    # FAIL is not set until all nodes have had a node timeout to answer.
+    if node.health is not Health.PFAIL or cluster.now_ms < cluster.unsure_until_ms:
+        return
+    if suspecting(cluster, node) >= majority(len(cluster.voters())):
+        cluster.log("notice", f"Marking node {node.id} as failing (quorum reached).")
+        become(cluster, node, Health.FAIL)
+        cluster.tell(cluster.nodes.values(), messages.FAIL, Failure(node.id))
+
+
+def hear_failure(cluster: Cluster, sender: Node, failure: Failure) -> None:
+    """Handle a FAIL message: flag the node at once, since the sender has counted a majority."""
+    node = cluster.nodes.get(failure.node_id)
+    # We were declared failed during a stall, so a failover may be under way (``availability.py``).
+    if node is cluster.myself and cluster.stall is not None:
+        cluster.stall = cluster.stall._replace(is_failed=True)
+    if node is None or node is cluster.myself or node.health is Health.FAIL:
+        return
+    cluster.log("notice", f"FAIL message received from {sender.id} about {node.id}")
+    become(cluster, node, Health.FAIL)

@@ -1,0 +1,61 @@
+"""Collecting failure reports quickly, so that PFAIL becomes FAIL within milliseconds.
+
+Failure reports travel in every PING and PONG, but the next regular one may be seconds away. So a
+voter that flags another voter PFAIL at once pings the *witnesses*, the first eight healthy voters
+by ID, whose PONGs carry their own reports. All nodes pick the same witnesses, so even in a large
+cluster a few nodes soon have all reports. The pings are repeated with backoff until there is a
+majority. The replicas of the suspected node ask too, since they have to act. After 100 ms so do all
+other nodes, because the voters may all be Redis nodes, which do not ask.
+
+Differs from Redis, whose nodes send failure reports only with their regular pings. They answer ours
+all the same. But their node timeout starts at their next ping, not when the link breaks, so they
+set PFAIL up to half a node timeout later. The backoff stays short for that long.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.rules import heartbeats
+from pyredis.pace import NEVER, next_try
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.view import Cluster
+
+WITNESSES: Final = 8
+PATIENCE_MS: Final = 100  # the wait of nodes that are neither voters nor the suspect's replicas
+PAUSE_BY_NODE_MS: Final = 10  # per node, so that a witness' load is independent of cluster size
+
+
+def ask_about_suspects(cluster: Cluster) -> int:
+    """Ping the witnesses while a voter is flagged PFAIL. Return the next deadline."""
+    myself, next_ms, is_due = cluster.myself, NEVER, False
+    for suspect in cluster.suspects:
+        if suspect.is_voter:
+            is_ours = myself.is_voter or myself.primary is suspect
+            at_ms = 0 if is_ours else suspect.health_since_ms + PATIENCE_MS
+            if suspect.asked_ms:
+                at_ms = _again_ms(cluster, suspect)
+            if at_ms <= cluster.now_ms:
+                is_due = True
+                suspect.asked_ms = cluster.now_ms
+                at_ms = _again_ms(cluster, suspect)
+            next_ms = min(next_ms, at_ms)
+    if is_due:
+        for witness in witnesses(cluster):
+            heartbeats.ping(cluster, witness)
+    return next_ms
+
+
+def _again_ms(cluster: Cluster, suspect: Node) -> int:
+    longest_ms = cluster.node_timeout_ms // 2
+    if suspect.asked_ms - suspect.health_since_ms <= longest_ms:
+        longest_ms = min(longest_ms, PAUSE_BY_NODE_MS * len(cluster.nodes))
+    return next_try(suspect.health_since_ms, suspect.asked_ms, longest_ms)
+
+
+def witnesses(cluster: Cluster) -> list[Node]:
+    """Return the nodes to ask for failure reports: the first healthy, connected voters by ID."""
+    able = [node for node in cluster.voters() if node.health is Health.OK and node.is_connected]
+    return sorted(able, key=lambda node: node.id)[:WITNESSES]

@@ -1,0 +1,150 @@
+"""Redirection: whether a command is served here, or which error sends the client elsewhere.
+
+The first matching line decides:
+
+    the command has no key                           served
+    the slot has no owner                            CLUSTERDOWN Hash slot not served
+    the keys are in different slots                  CROSSSLOT
+    the cluster is down                              CLUSTERDOWN, unless such reads are allowed
+    the slot is open, and the command is MIGRATE     served
+    MIGRATING, and some of the keys are missing      TRYAGAIN
+    MIGRATING, and all of the keys are missing       ASK <slot> <target>
+    IMPORTING, and the client has sent ASKING        served; TRYAGAIN if one of several is missing
+    a READONLY read on a replica of the owner        served
+    another node owns the slot                       MOVED <slot> <owner>
+
+ASK redirects one command; MOVED tells the client to update its slot map. A transaction is checked
+as one command with all of its keys.
+
+Redis: ``getNodeByQuery``. Specification: "Redirection and resharding".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.cluster.model.slots import of, slot_of
+from pyredis.protocol.resp import Error
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.view import Cluster
+
+CROSSSLOT: Final = "CROSSSLOT Keys in request don't hash to the same slot"
+TRYAGAIN: Final = "TRYAGAIN Multiple keys request during rehashing of slot"
+UNOWNED: Final = "CLUSTERDOWN Hash slot not served"
+DOWN: Final = "CLUSTERDOWN The cluster is down"
+READS_ONLY: Final = "CLUSTERDOWN The cluster is down and only accepts read commands"
+
+
+class Request(NamedTuple):
+    """The properties of a command and its client that decide about redirection."""
+
+    keys: Sequence[bytes]  # or sharded channels
+    is_write: bool = False
+    is_asking: bool = False  # ASKING was sent just before
+    is_readonly: bool = False  # the client has sent READONLY
+    is_migrate: bool = False
+    is_sharded: bool = False  # the keys are sharded channels, which cannot be missing
+    is_tls: bool = False  # redirections must name the TLS port
+
+
+def redirect(
+    cluster: Cluster, request: Request, count_missing: Callable[[Sequence[bytes]], int]
+) -> Error | None:
+    """Return the redirection or error for a request, or None if it is served here.
+
+    ``count_missing`` returns how many of the given keys do not exist here. It is called only for
+    open slots.
+    """
+    keys, myself = request.keys, cluster.myself
+    if not keys:
+        return None
+    slot = slot_of(keys[0])
+    owner = cluster.table.owners[slot]
+    if owner is None:
+        return Error(UNOWNED)
+    if any(slot_of(key) != slot for key in keys[1:]):
+        return Error(CROSSSLOT)
+    if not cluster.is_ok and (text := _refusal(cluster, request)):
+        return Error(text)
+    target, is_coming = cluster.migrating.get(slot), slot in cluster.importing
+    if target is not None or is_coming:
+        if request.is_migrate:
+            return None
+        missing = 0 if request.is_sharded else count_missing(keys)
+        if target is not None and missing:
+            # A missing key may have moved already, and new keys must be created on the target. If
+            # only some are missing, neither node can run the command until the rest have moved.
+            is_mixed = missing < len(keys)
+            return Error(TRYAGAIN) if is_mixed else _point(cluster, "ASK", slot, target, request)
+        # ASKING shows that the source has sent the client here. Without it the key may still be on
+        # the source, and a write here would create a second copy.
+        if is_coming and request.is_asking:
+            is_one = all(key == keys[0] for key in keys)  # a transaction may repeat one key
+            return Error(TRYAGAIN) if missing and not is_one else None
+    if owner is myself or _may_read(cluster, request, owner):
+        return None
+    return _point(cluster, "MOVED", slot, owner, request)
+
+
+def settled(cluster: Cluster, for_reads: bool = False) -> int:
+    """Return the slots in which every single-slot request is served without further checks.
+
+    ``for_reads`` considers only reads of READONLY clients. Every change of the result is
+    accompanied by a ``RoutesChanged`` action.
+    """
+    myself = cluster.myself
+    if not cluster.is_ok:
+        return 0
+    if myself.is_replica:
+        return myself.shard.slots if for_reads and myself.primary is not None else 0
+    return myself.slots & ~of(cluster.migrating) & ~of(cluster.importing) & ~cluster.held
+
+
+def _refusal(cluster: Cluster, request: Request) -> str:
+    """Return the error for a request while the cluster is down; empty if it is allowed."""
+    settings = cluster.settings
+    if request.is_sharded:
+        return "" if settings.cluster_allow_pubsubshard_when_down else DOWN
+    if not settings.cluster_allow_reads_when_down:
+        return DOWN
+    return READS_ONLY if request.is_write else ""
+
+
+def _may_read(cluster: Cluster, request: Request, owner: Node) -> bool:
+    """Return whether this replica serves the request: a READONLY read, or a sharded channel."""
+    may_read = request.is_sharded or (request.is_readonly and not request.is_write)
+    return may_read and cluster.myself.primary is owner
+
+
+def _point(cluster: Cluster, word: str, slot: int, node: Node, request: Request) -> Error:
+    port = client_port(cluster, node, request.is_tls)
+    return Error(f"{word} {slot} {endpoint(cluster, node) or ''}:{port}")
+
+
+def endpoint(cluster: Cluster, node: Node) -> str | None:
+    """Return a node's IP address or host name, by ``cluster-preferred-endpoint-type``.
+
+    None (``unknown-endpoint``) tells a client to keep the host that it is connected to.
+    """
+    kind = cluster.settings.cluster_preferred_endpoint_type
+    if kind == "hostname":
+        is_self = node is cluster.myself
+        return (cluster.settings.cluster_announce_hostname if is_self else node.hostname) or "?"
+    return node.host if kind == "ip" else None
+
+
+def client_port(cluster: Cluster, node: Node, is_tls: bool) -> int:
+    """Return a node's TLS or plaintext client port, or its only one."""
+    port, other_port = (
+        cluster.ports()[:2] if node is cluster.myself else (node.port, node.other_port)
+    )
+    wants_other = is_tls != cluster.settings.tls_cluster
+    return (other_port or port) if wants_other else port
+
+
+def data_address(cluster: Cluster, node: Node) -> tuple[str, int]:
+    """Return the host and port to replicate from ``node``, honoring ``tls-replication``."""
+    return node.host, client_port(cluster, node, cluster.settings.tls_replication)

@@ -1,0 +1,1 @@
+"""The cluster node as a server: commands, redirection and the process."""

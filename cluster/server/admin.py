@@ -1,0 +1,359 @@
+"""The CLUSTER subcommands that change the configuration.
+
+Each function applies the change and returns the reply, or raises Redis' error and changes nothing.
+Any write of ``nodes.conf`` that is due happens before the reply is sent.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from typing import TYPE_CHECKING, Final
+
+from pyredis.cluster.model import slots
+from pyredis.cluster.model.actions import Follow
+from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.packets import EPOCH_END
+from pyredis.cluster.rules import (
+    claims,
+    election,
+    epochs,
+    heartbeats,
+    manual_failover,
+    members,
+    roles,
+)
+from pyredis.cluster.rules.redirects import data_address
+from pyredis.commands.args import c_string, integer, syntax_error
+from pyredis.protocol.resp import OK, Error, Reply, Simple
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.view import Cluster
+
+PORT_MAX: Final = 65535
+
+
+def find(cluster: Cluster, node_id: bytes, error: str = "ERR Unknown node {}") -> Node:
+    """Return the node with this ID, or raise ``error`` with the ID filled in."""
+    node = cluster.nodes.get(node_id.decode("latin-1"))
+    if node is None:
+        raise Error(error.format(c_string(node_id).decode("utf-8", "surrogateescape")))
+    return node
+
+
+def slot_number(arg: bytes) -> int:
+    """Parse a slot number. Raises Error if it is invalid or out of range."""
+    error = "ERR Invalid or out of range slot"
+    number = integer(arg, error)
+    if not 0 <= number < slots.SLOTS:
+        raise Error(error)
+    return number
+
+
+# Slots
+
+
+def _slot_list(arguments: tuple[bytes, ...]) -> list[int]:
+    return [slot_number(arg) for arg in arguments]
+
+
+def _slot_ranges(name: str, arguments: tuple[bytes, ...]) -> list[int]:
+    if len(arguments) % 2:
+        raise Error(f"ERR wrong number of arguments for 'cluster|{name}' command")
+    found: list[int] = []
+    for first, last in zip(*[map(slot_number, arguments)] * 2, strict=True):
+        if first > last:
+            raise Error(f"ERR start slot number {first} is greater than end slot number {last}")
+        found += range(first, last + 1)
+    return found
+
+
+def _take(cluster: Cluster, chosen: list[int]) -> Reply:
+    """Assign the ``chosen`` slots to this node. Raises Error if one has an owner."""
+    wanted = 0
+    for slot in chosen:
+        if cluster.table.owners[slot] is not None:
+            raise Error(f"ERR Slot {slot} is already busy")
+        wanted = _add_once(wanted, slot)
+    for slot in chosen:
+        cluster.importing.pop(slot, None)
+    cluster.assign(wanted, cluster.myself)
+    claims.withhold(cluster, wanted)
+    return OK
+
+
+def _give_up(cluster: Cluster, chosen: list[int]) -> Reply:
+    """Unassign the ``chosen`` slots in this node's view. Raises Error if one has no owner."""
+    unwanted = 0
+    for slot in chosen:
+        if cluster.table.owners[slot] is None:
+            raise Error(f"ERR Slot {slot} is already unassigned")
+        unwanted = _add_once(unwanted, slot)
+    cluster.assign(unwanted, None)
+    return OK
+
+
+def _add_once(found: int, slot: int) -> int:
+    if found >> slot & 1:
+        raise Error(f"ERR Slot {slot} specified multiple times")
+    return found | 1 << slot
+
+
+def addslots(cluster: Cluster, *arguments: bytes) -> Reply:
+    """Assign unowned slots to this node: CLUSTER ADDSLOTS slot [slot ...]."""
+    return _take(cluster, _slot_list(arguments))
+
+
+def addslotsrange(cluster: Cluster, *arguments: bytes) -> Reply:
+    """Assign ranges of unowned slots to this node: CLUSTER ADDSLOTSRANGE start end [...]."""
+    return _take(cluster, _slot_ranges("addslotsrange", arguments))
+
+
+def delslots(cluster: Cluster, *arguments: bytes) -> Reply:
+    """Unassign slots in this node's view: CLUSTER DELSLOTS slot [slot ...]."""
+    return _give_up(cluster, _slot_list(arguments))
+
+
+def delslotsrange(cluster: Cluster, *arguments: bytes) -> Reply:
+    """Unassign slot ranges in this node's view: CLUSTER DELSLOTSRANGE start end [...]."""
+    return _give_up(cluster, _slot_ranges("delslotsrange", arguments))
+
+
+def flushslots(cluster: Cluster) -> Reply:
+    """Unassign all slots of this node, which must have no keys: CLUSTER FLUSHSLOTS."""
+    if cluster.server.slots_with_keys():
+        raise Error("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.")
+    cluster.assign(cluster.myself.slots, None)
+    return OK
+
+
+# Moving slots
+
+
+def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes) -> Reply:
+    """Open, close or assign a slot: CLUSTER SETSLOT slot IMPORTING|MIGRATING|NODE id, or STABLE."""
+    if cluster.myself.is_replica:
+        raise Error("ERR Please use SETSLOT only with masters.")
+    slot, word = slot_number(slot_text), action.upper()
+    if cluster.server.slots_in_migration() >> slot & 1:
+        raise Error(
+            f"ERR Slot {slot} is currently in an active atomic slot migration. CLUSTER SETSLOT "
+            "cannot be used at this time. To perform a legacy slot migration instead, first cancel "
+            "the ongoing task with CLUSTER MIGRATION CANCEL"
+        )
+    if word == b"STABLE" and not arguments:
+        cluster.migrating.pop(slot, None)
+        cluster.importing.pop(slot, None)
+    elif word == b"MIGRATING" and len(arguments) == 1:
+        cluster.migrating[slot] = _other_end(cluster, slot, arguments[0], is_ours=True)
+        # If a power failure lost this mark, clients would recreate the keys that have left.
+        cluster.save(is_urgent=cluster.server.count_keys(slot) > 0)
+    elif word == b"IMPORTING" and len(arguments) == 1:
+        cluster.importing[slot] = _other_end(cluster, slot, arguments[0], is_ours=False)
+    elif word == b"NODE" and len(arguments) == 1:
+        _set_owner(cluster, slot, _primary(find(cluster, arguments[0])))
+    else:
+        raise Error("ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP")
+    cluster.reroute()
+    heartbeats.announce(cluster, cluster.replicas(cluster.myself))  # they inherit open slots
+    return OK
+
+
+def _other_end(cluster: Cluster, slot: int, node_id: bytes, is_ours: bool) -> Node:
+    is_mine = bool(cluster.myself.slots >> slot & 1)
+    if is_ours and not is_mine:
+        raise Error(f"ERR I'm not the owner of hash slot {slot}")
+    if is_mine and not is_ours:
+        raise Error(f"ERR I'm already the owner of hash slot {slot}")
+    return _primary(find(cluster, node_id, "ERR I don't know about node {}"))
+
+
+def _primary(node: Node) -> Node:
+    if node.is_replica:
+        raise Error("ERR Target node is not a master")
+    return node
+
+
+def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
+    """Assign a slot to ``owner``, which completes or aborts a migration: SETSLOT NODE."""
+    myself, was_mine = cluster.myself, bool(cluster.myself.slots >> slot & 1)
+    if was_mine and owner is not myself and cluster.server.count_keys(slot):
+        raise Error(
+            f"ERR Can't assign hashslot {slot} to a different node "
+            "while I still hold keys for this hash slot."
+        )
+    if owner is myself and slot in cluster.importing:
+        _require_free_epoch(cluster)
+    if slot in cluster.migrating and not cluster.server.count_keys(slot):
+        del cluster.migrating[slot]
+    cluster.assign(1 << slot, owner)
+    # If the move is given up, the target stays importing: ASK must still reach the keys it has.
+    if owner is myself and (source := cluster.importing.pop(slot, None)) is not None:
+        claims.claim_imported(cluster, slot, source)
+    # Differs from Redis, which also follows while it is importing keys, and so deletes them.
+    is_empty = was_mine and not myself.slots and not claims.may_have_only_copies(cluster)
+    if is_empty and cluster.settings.cluster_allow_replica_migration:
+        cluster.log("warning", f"Configuration change detected: following {owner.id} now")
+        roles.follow(cluster, owner)
+
+
+# Epochs and the file
+
+
+def _require_free_epoch(cluster: Cluster) -> None:
+    # Differs from Redis: there the target picks its epoch, so the source has promised none.
+    if epochs.is_frozen(cluster):
+        raise Error("TRYAGAIN The config epoch cannot change during a slot migration handoff")
+
+
+def bumpepoch(cluster: Cluster) -> Reply:
+    """Take a new config epoch without a vote, unless ours is the largest: CLUSTER BUMPEPOCH."""
+    _require_free_epoch(cluster)
+    word = "BUMPED" if epochs.bump(cluster) else "STILL"
+    return Simple(f"{word} {cluster.myself.config_epoch}".encode())
+
+
+def set_config_epoch(cluster: Cluster, text: bytes) -> Reply:
+    """Set the config epoch of a new node: CLUSTER SET-CONFIG-EPOCH config-epoch."""
+    epoch = integer(text)
+    if not 0 <= epoch < EPOCH_END // 2:  # leave headroom for later increments
+        raise Error(f"ERR Invalid config epoch specified: {epoch}")
+    if len(cluster.nodes) > 1:
+        raise Error(
+            "ERR The user can assign a config epoch only when the node "
+            "does not know any other node."
+        )
+    if cluster.myself.config_epoch:
+        raise Error("ERR Node config epoch is already non-zero")
+    cluster.myself.config_epoch = epoch
+    epochs.adopt(cluster, epoch)
+    cluster.changed(is_urgent=True)
+    return OK
+
+
+def saveconfig(cluster: Cluster) -> Reply:
+    """Schedule a synced write of ``nodes.conf``: CLUSTER SAVECONFIG."""
+    cluster.save(is_urgent=True)
+    return OK
+
+
+# Members
+
+
+def meet(
+    cluster: Cluster, host: bytes, port_text: bytes, bus_port_text: bytes | None = None
+) -> Reply:
+    """Start a handshake with another node: CLUSTER MEET ip port [cluster-bus-port]."""
+    port = integer(port_text, f"ERR Invalid base port specified: {_shown(port_text)}")
+    bus_port = port + members.BUS_PORT_OFFSET
+    if bus_port_text is not None:
+        error = f"ERR Invalid bus port specified: {_shown(bus_port_text)}"
+        bus_port = integer(bus_port_text, error)
+    try:
+        address = str(ipaddress.ip_address(host.decode("latin-1")))
+    except ValueError:
+        address = ""
+    if not address or "%" in address or not 0 < port <= PORT_MAX or not 0 < bus_port <= PORT_MAX:
+        raise Error(f"ERR Invalid node address specified: {_shown(host)}:{_shown(port_text)}")
+    members.shake_hands(cluster, address, port, bus_port, is_invited=True)
+    return OK
+
+
+def _shown(text: bytes) -> str:
+    return c_string(text).decode("utf-8", "surrogateescape")
+
+
+def forget(cluster: Cluster, node_id: bytes) -> Reply:
+    """Remove a node and ban its ID for a minute: CLUSTER FORGET node-id.
+
+    Bans spread between nodes, so an ID that is already banned is not an error.
+    """
+    if members.is_forgotten(cluster, node_id.decode("latin-1")):
+        return OK
+    node = find(cluster, node_id)
+    if node is cluster.myself:
+        raise Error("ERR I tried hard but I can't forget myself...")
+    if node is cluster.myself.primary:
+        raise Error("ERR Can't forget my master!")
+    members.forget(cluster, node)
+    heartbeats.announce(cluster, list(cluster.nodes.values()))
+    return OK
+
+
+def kill_links(cluster: Cluster, direction: bytes, node_id: bytes) -> None:
+    """Close bus links: DEBUG CLUSTERLINK KILL TO|FROM|ALL node-id|ALL."""
+    word = direction.upper()
+    if word not in (b"TO", b"FROM", b"ALL"):
+        raise Error(f"ERR Unknown direction {_shown(direction)}")
+    is_all = node_id.upper() == b"ALL"
+    for node in cluster.nodes.values() if is_all else [find(cluster, node_id)]:
+        for name, link in ((b"TO", node.link), (b"FROM", node.inbound)):
+            if link is not None and word in (name, b"ALL"):
+                heartbeats.lost(cluster, link)
+                cluster.bus.close(link)
+
+
+def replicate(cluster: Cluster, node_id: bytes) -> Reply:
+    """Make this node a replica of a primary: CLUSTER REPLICATE node-id."""
+    node, myself = find(cluster, node_id), cluster.myself
+    if node is myself:
+        raise Error("ERR Can't replicate myself")
+    if node.is_replica:
+        raise Error("ERR I can only replicate a master, not a replica.")
+    if not myself.is_replica and (myself.slots or cluster.server.slots_with_keys()):
+        raise Error("ERR To set a master the node must be empty and without assigned slots.")
+    if myself.primary is not node:
+        roles.follow(cluster, node)
+    else:  # reconnects a replica that has stopped after an error; no effect otherwise
+        cluster.actions.append(Follow(*data_address(cluster, node)))
+    return OK
+
+
+def reset(cluster: Cluster, *arguments: bytes) -> Reply:
+    """Leave the cluster, unless this is a primary with keys: CLUSTER RESET [HARD|SOFT]."""
+    word = _option("RESET", arguments) or b"SOFT"
+    if word not in (b"HARD", b"SOFT"):
+        syntax_error()
+    if not cluster.myself.is_replica and cluster.server.slots_with_keys():
+        raise Error("ERR CLUSTER RESET can't be called with master nodes containing keys")
+    members.reset(cluster, is_hard=word == b"HARD")
+    return OK
+
+
+def _option(command: str, arguments: tuple[bytes, ...]) -> bytes:
+    """Return a subcommand's single optional argument in upper case; empty if there is none."""
+    if len(arguments) > 1:
+        raise Error(
+            f"ERR unknown subcommand or wrong number of arguments for '{command}'. "
+            "Try CLUSTER HELP."
+        )
+    return arguments[0].upper() if arguments else b""
+
+
+# Failover
+
+
+def failover(cluster: Cluster, *arguments: bytes) -> Reply:
+    """Make this replica replace its primary: CLUSTER FAILOVER [FORCE|TAKEOVER]."""
+    word = _option("FAILOVER", arguments)
+    if word not in (b"", b"FORCE", b"TAKEOVER"):
+        syntax_error()
+    myself, primary = cluster.myself, cluster.myself.primary
+    if not myself.is_replica:
+        raise Error("ERR You should send CLUSTER FAILOVER to a replica")
+    if primary is None:
+        raise Error("ERR I'm a replica but my master is unknown to me")
+    if not word and (primary.health is Health.FAIL or not primary.is_connected):
+        raise Error("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
+    if word == b"TAKEOVER":
+        _take_over(cluster)
+    else:
+        manual_failover.ask(cluster, primary, is_forced=word == b"FORCE")
+    return OK
+
+
+def _take_over(cluster: Cluster) -> None:
+    """Become the primary with a new epoch and no election, for when no majority is left."""
+    cluster.log("warning", "Taking over the master (user request).")
+    epoch = epochs.largest(cluster) + 1
+    epochs.adopt(cluster, epoch)
+    election.take_over(cluster, epoch)

@@ -1,0 +1,232 @@
+"""The slot check that every client command passes in cluster mode before it runs.
+
+``redirects.py`` makes the decision. This module collects its inputs from the command and the
+client:
+
+    keys        those of the command, or of all queued commands for EXEC; sharded channels count too
+    READONLY    applies until READWRITE or RESET
+    ASKING      applies to the next command, or to the whole transaction if that is MULTI
+
+Commands that a script calls pass the same check, with the modes of the script's client. Functions,
+and scripts with a shebang, are limited to one slot unless they have the flag
+``allow-cross-slot-keys``. A blocked client is checked again when slots change owners
+(``service.py``).
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.cluster.model.slots import slot_of
+from pyredis.cluster.rules.redirects import (
+    CROSSSLOT,
+    DOWN,
+    READS_ONLY,
+    TRYAGAIN,
+    UNOWNED,
+    Request,
+    redirect,
+    settled,
+)
+from pyredis.cluster.server.routes import Routes, key_places
+from pyredis.engine.gates import POSTPONED, flags_of, read_only, requests_of
+from pyredis.protocol.resp import Error, Wire, encode
+from pyredis.specs.keys import find_keys
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from pyredis.clients.session import Session
+    from pyredis.cluster.server.service import Service
+    from pyredis.engine.engine import Engine
+    from pyredis.specs.registry import Entry
+
+SHARDED: Final = frozenset(("SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH"))
+_WRITING: Final = frozenset(("write", "may_replicate"))
+_FOREIGN: Final = "ERR Script attempted to access a non local key in a cluster node"
+_APART: Final = "ERR Script attempted to access keys that do not hash to the same slot"
+_FOR_SCRIPTS: Final = {  # a script cannot be redirected
+    DOWN: "ERR Script attempted to execute a command while the cluster is down",
+    READS_ONLY: "ERR Script attempted to execute a write command while the cluster is down "
+    "and readonly",
+    UNOWNED: "ERR Script attempted to access a slot not served",
+    CROSSSLOT: "ERR Command '{}' in script attempted to access keys that don't hash to the same "
+    "slot",
+    TRYAGAIN: "ERR Unable to execute command '{}' in script because undeclared keys were accessed "
+    "during rehashing of the slot",
+}
+
+
+class Admission:
+    """The gate (pre-execution check) that redirects commands for slots not served here."""
+
+    def __init__(self, service: Service) -> None:
+        self._service = service
+        table = service.engine.table
+        self._places = key_places(table)
+        self._places_read = key_places(table, reads_only=True)
+        self.update()
+        service.engine.screen_for = self._screen_for
+
+    def update(self) -> None:
+        """Rebuild the fast-path filters of all clients. Call this on every ``RoutesChanged``."""
+        cluster = self._service.cluster
+        self._routes = Routes((self.judge,), self._places, settled(cluster))
+        self._read_routes = self._routes
+        if cluster.myself.is_replica:
+            gates = self.judge, read_only  # reads also pass the replica's read-only gate
+            self._read_routes = Routes(gates, self._places_read, settled(cluster, True))
+        self._service.engine.refresh_all()
+
+    def _screen_for(self, session: Session) -> Routes | None:
+        """Return a client's fast-path filter; None after ASKING, which needs the full check."""
+        if session.asking is not None:
+            return None
+        return self._read_routes if session.readonly else self._routes
+
+    # The modes of a client
+
+    def ask(self, session: Session) -> None:
+        """Handle ASKING: let the client's next command use slots that are being imported."""
+        if not session.in_script:  # a script uses the modes of its caller
+            session.asking = True
+            self._service.engine.refresh(session)
+
+    def read(self, session: Session, wanted: bool) -> None:
+        """Allow (READONLY) or forbid (READWRITE) this client to read from a replica."""
+        if not session.in_script:
+            session.readonly = wanted
+            self._service.engine.refresh(session)
+
+    # The gate
+
+    def judge(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+        """Return None if the command may run here, otherwise its error reply or ``POSTPONED``."""
+        if session.blocked is not None:
+            return self.judge_waiting(session, is_woken=True)
+        run = self._service.node.scripting.run if session.in_script else None
+        if run is None:
+            return self._judge(session, session, entry, argv)
+        if entry.write and read_only in session.gates:
+            return None  # that gate refuses it
+        error = self._judge(session, run.caller, entry, argv)
+        if (
+            error is None
+            and run.one_slot
+            and (keys := _keys(entry, argv) or _channels(entry, argv))
+        ):
+            if run.first_key is None:
+                run.first_key = keys[0]
+            if slot_of(keys[0]) != slot_of(run.first_key):
+                return Error(_APART)
+        return error
+
+    def _judge(self, session: Session, client: Session, entry: Entry, argv: list[bytes]) -> Any:
+        """Check one command, as ``judge`` does, but without a script's one-slot limit.
+
+        ``client`` is the session that sent the command, or that started the script which calls it.
+        """
+        engine = self._service.engine
+        routes = self._screen_for(client)
+        if routes is not None and routes.passes(argv[0], argv[1:]):
+            return None
+        name = entry.spec.name
+        is_asking = "asking" in entry.spec.flags
+        if session.in_script:
+            is_asking = is_asking or client.asking is not None
+        else:
+            is_asking = self._use_asking(session, name) or is_asking
+        requests = requests_of(session, entry, argv)
+        stored = [key for each in requests for key in _keys(*each)]
+        keys = stored + [channel for each in requests for channel in _channels(*each)]
+        held = self._service.cluster.held
+        if held and _must_wait(keys, held, engine, session, entry, argv):
+            return Error(_FOREIGN) if session.in_script else POSTPONED
+        if not keys or self._routes.serves(keys):
+            return None
+        request = Request(
+            keys=keys,
+            is_write="write" in flags_of(engine, session, entry, argv),
+            is_asking=is_asking,
+            is_readonly=client.readonly,
+            is_migrate=name == "MIGRATE",
+            is_sharded=not stored,
+            is_tls=client.address.tls,
+        )
+        error = redirect(self._service.cluster, request, lambda _: self._count_missing(stored))
+        if error is None:
+            return None
+        if session.in_script:
+            return Error(
+                _FOR_SCRIPTS.get(error.text.decode("latin-1"), _FOREIGN).format(name.lower())
+            )
+        if name == "EXEC":  # the transaction is over, and the client learns where to repeat it
+            entry.rejected += 1
+            engine.stats.count_error(error)
+            session.asking = None
+            engine.discard(session)
+            return Wire([encode(error, session.resp3)])
+        return error
+
+    def _use_asking(self, session: Session, name: str) -> bool:
+        """Return whether ASKING applies to this command, and consume it unless MULTI is open."""
+        holds = session.asking
+        if holds is None:
+            return False
+        if not holds:  # the previous command has consumed it
+            session.asking = None
+            self._service.engine.refresh(session)
+        elif name != "MULTI" and (session.multi is None or name in ("EXEC", "DISCARD")):
+            session.asking = False
+        return holds
+
+    def judge_waiting(self, session: Session, is_woken: bool = False) -> Error | None:
+        """Return the redirection or error for a blocked client; None if it may stay.
+
+        Keys missing from an open slot count only when the client is woken to run its command again.
+        """
+        state = session.blocked
+        if state is None or not state.block.keys:
+            return None
+        if not self._service.cluster.is_ok:
+            return Error(DOWN)
+        request = Request(
+            keys=state.block.keys,
+            is_write="write" in state.entry.spec.flags,
+            is_asking=True,
+            is_readonly=session.readonly,
+            is_tls=session.address.tls,
+        )
+        count_missing = self._count_missing if is_woken else lambda keys: 0
+        return redirect(self._service.cluster, request, count_missing)
+
+    def _count_missing(self, keys: Sequence[bytes]) -> int:
+        db = self._service.engine.ks.dbs[0]
+        return sum(key not in db.data or db.is_expired(key) for key in keys)
+
+
+def _keys(entry: Entry, argv: list[bytes]) -> list[bytes]:
+    if entry.spec.name in SHARDED:
+        return []
+    return [argv[found.at] for found in find_keys(entry.spec, argv)]
+
+
+def _channels(entry: Entry, argv: list[bytes]) -> list[bytes]:
+    if entry.spec.name not in SHARDED:
+        return []
+    return argv[1:2] if entry.spec.name == "SPUBLISH" else argv[1:]
+
+
+def _must_wait(
+    keys: Sequence[bytes],
+    held: int,
+    engine: Engine,
+    session: Session,
+    entry: Entry,
+    argv: list[bytes],
+) -> bool:
+    """Return whether a command may write to ``held``, the slots paused for a handoff."""
+    flags, requests = flags_of(engine, session, entry, argv), requests_of(session, entry, argv)
+    if not keys or any(each.write and not each.spec.keys for each, _ in requests):
+        return "write" in flags  # a write without keys, such as FLUSHALL, may touch any slot
+    return bool(held >> slot_of(keys[0]) & 1) and not flags.isdisjoint(_WRITING)

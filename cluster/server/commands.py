@@ -1,0 +1,273 @@
+"""The command table of a cluster node.
+
+A standalone data node lists the cluster commands too, but rejects them. This module gives those
+entries working handlers, mostly the functions of ``admin.py`` and ``status.py``. The actions that
+a command causes are performed before its reply is sent.
+"""
+
+from __future__ import annotations
+
+import importlib
+import sys
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.cluster.model import messages
+from pyredis.cluster.model.messages import Publication
+from pyredis.cluster.model.slots import slot_of, slot_of_pattern
+from pyredis.cluster.rules import internal
+from pyredis.cluster.server import admin, explain, status
+from pyredis.cluster.server.migration import commands as migration_commands
+from pyredis.commands.args import subcommand_error
+from pyredis.commands.help import help_reply
+from pyredis.commands.table import module_names
+from pyredis.config.config import encode
+from pyredis.protocol.resp import OK, Error, Reply
+from pyredis.specs.registry import CommandGroup, Table
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.view import Cluster
+    from pyredis.cluster.server.service import ClusterContext
+
+command = CommandGroup("cluster")
+
+_SUBCOMMANDS: Final[dict[str, Callable[..., Reply]]] = {
+    "ADDSLOTS": admin.addslots,
+    "ADDSLOTSRANGE": admin.addslotsrange,
+    "BUMPEPOCH": admin.bumpepoch,
+    "COUNT-FAILURE-REPORTS": status.count_failure_reports,
+    "COUNTKEYSINSLOT": status.countkeysinslot,
+    "DELSLOTS": admin.delslots,
+    "DELSLOTSRANGE": admin.delslotsrange,
+    "FAILOVER": admin.failover,
+    "FLUSHSLOTS": admin.flushslots,
+    "FORGET": admin.forget,
+    "GETKEYSINSLOT": status.getkeysinslot,
+    "INFO": status.info,
+    "KEYSLOT": lambda cluster, key: status.keyslot(key),
+    "LINKS": status.links,
+    "MYID": status.myid,
+    "MYSHARDID": status.myshardid,
+    "REPLICATE": admin.replicate,
+    "RESET": admin.reset,
+    "SET-CONFIG-EPOCH": admin.set_config_epoch,
+    "SETSLOT": admin.setslot,
+}
+_WITH_PORTS: Final[dict[str, Callable[..., Reply]]] = {
+    "NODES": status.nodes,
+    "REPLICAS": status.replicas,
+    "SLAVES": status.replicas,
+}
+"""The subcommands whose reply has TLS or plaintext ports, matching the client's connection."""
+
+
+def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
+    """Build a cluster node's command table, with its own statistics. Raises ValueError."""
+    modules = [importlib.import_module(name) for name in module_names()]
+    table = Table.of(*modules, sys.modules[__name__], migration_commands)
+    subcommands = table.entries["CLUSTER"].children
+    for name, function in _SUBCOMMANDS.items():
+        subcommands[name.encode()].handler = _handler(function)
+    for name, function in _WITH_PORTS.items():
+        subcommands[name.encode()].handler = _handler_with_ports(function)
+    subcommands[b"SLOTS"].handler = _slots
+    subcommands[b"SHARDS"].handler = _shards
+    subcommands[b"MEET"].handler = _meet
+    subcommands[b"SAVECONFIG"].handler = _saveconfig
+    subcommands[b"HELP"].handler = lambda ctx: help_reply(ctx, "CLUSTER")
+    for name, handler in (
+        ("ASKING", asking),
+        ("READONLY", readonly),
+        ("READWRITE", readwrite),
+        ("PUBLISH", publish),
+        ("SPUBLISH", spublish),
+    ):
+        table.entries[name].handler = handler
+    for name, refusal in _REFUSALS.items():
+        entry = table.entries[name]
+        entry.handler = _unless(refusal, entry.handler)
+    migration_commands.adapt_to_stream(table)
+    table.entries["AUTH"].handler = partial(_auth, table.entries["AUTH"].handler)
+    for old, new in renamed:
+        table.rename(encode(old), encode(new))
+    return table
+
+
+def _auth(as_user: Callable[..., Reply], ctx: ClusterContext, *credentials: bytes) -> Reply:
+    """Handle AUTH, including the login of another node's internal connection."""
+    if len(credentials) != 2 or credentials[0] != internal.USER:
+        return as_user(ctx, *credentials)
+    if not internal.is_secret(ctx.node.service.cluster, credentials[1]):
+        raise Error("WRONGPASS invalid internal password")
+    session = ctx.session
+    if ctx.ks.unit.depth:  # the rest of the transaction would run without the gate
+        raise Error("ERR Command not allowed inside a transaction")
+    session.user, session.restricted = None, internal.permitted
+    session.authenticated = True
+    ctx.engine.refresh(session)
+    return OK
+
+
+# Commands that would access another database, or keys outside their slot
+
+
+def _sort_refusal(key: bytes, *options: bytes) -> str:
+    at = 0
+    while at < len(options) - 1 and (word := options[at].upper()) in _SORT_WORDS:
+        pattern = options[at + 1]
+        names_keys = (word == b"GET" and pattern != b"#") or (word == b"BY" and b"*" in pattern)
+        if names_keys and slot_of_pattern(pattern) != slot_of(key):
+            return (
+                f"ERR {word.decode()} option of SORT denied in Cluster mode when keys formed by "
+                "the pattern may be in different slots."
+            )
+        at += _SORT_WORDS[word]
+    return ""
+
+
+_SORT_WORDS: Final = {
+    b"ASC": 1,
+    b"DESC": 1,
+    b"ALPHA": 1,
+    b"BY": 2,
+    b"GET": 2,
+    b"STORE": 2,
+    b"LIMIT": 3,
+}
+"""The options of SORT, and how many words each has."""
+_REFUSALS: Final[dict[str, Callable[..., str]]] = {
+    "MOVE": lambda *arguments: "ERR MOVE is not allowed in cluster mode",
+    "SORT": _sort_refusal,
+    "SORT_RO": _sort_refusal,
+    "SWAPDB": lambda *arguments: "ERR SWAPDB is not allowed in cluster mode",
+}
+
+
+def _unless(refusal: Callable[..., str], handler: Callable[..., Reply]) -> Callable[..., Reply]:
+    def handle(ctx: ClusterContext, *arguments: bytes) -> Reply:
+        if text := refusal(*arguments):
+            raise Error(text)
+        return handler(ctx, *arguments)
+
+    return handle
+
+
+def _handler(function: Callable[..., Reply]) -> Callable[..., Reply]:
+    def handle(ctx: ClusterContext, *arguments: bytes) -> Reply:
+        return _perform(ctx, function, *arguments)
+
+    return handle
+
+
+def _handler_with_ports(function: Callable[..., Reply]) -> Callable[..., Reply]:
+    def handle(ctx: ClusterContext, *arguments: bytes) -> Reply:
+        return _perform(ctx, partial(function, is_tls=_is_tls(ctx)), *arguments)
+
+    return handle
+
+
+def _is_tls(ctx: ClusterContext) -> bool:
+    run = ctx.node.scripting.run if ctx.session.in_script else None
+    return (ctx.session if run is None else run.caller).address.tls
+
+
+def _slots(ctx: ClusterContext) -> Reply:
+    resp3 = None if ctx.session.in_script else ctx.resp3
+    return _perform(ctx, partial(status.slot_ranges, is_tls=_is_tls(ctx), resp3=resp3))
+
+
+def _shards(ctx: ClusterContext) -> Reply:
+    return _perform(ctx, partial(status.shards, is_encoded=not ctx.session.in_script))
+
+
+def _meet(ctx: ClusterContext, *arguments: bytes) -> Reply:
+    if len(arguments) > 3:
+        subcommand_error(ctx)
+    return _perform(ctx, admin.meet, *arguments)
+
+
+def _saveconfig(ctx: ClusterContext) -> Reply:
+    reply = _perform(ctx, admin.saveconfig)
+    ctx.node.flush()  # the reply reports the result of the write
+    if reason := ctx.node.service.save_error:
+        raise Error(f"ERR error saving the cluster node config: {reason}")
+    return reply
+
+
+def _perform(ctx: ClusterContext, function: Callable[..., Any], *arguments: bytes) -> Any:
+    service = ctx.node.service
+    cluster = service.machine.at(service.engine.steady_ms)
+    try:
+        return function(cluster, *arguments)
+    finally:
+        service.finish()
+
+
+@command(
+    "CLUSTER SLOT-STATS",
+    arity=-4,
+    flags="stale loading",
+    tips="nondeterministic_output",
+    since="8.2.0",
+    complexity="O(N log N) where N is the number of slots of this shard",
+    usage="<SLOTSRANGE start-slot end-slot|ORDERBY metric [LIMIT limit] [ASC|DESC]>",
+)
+def slot_stats(ctx: ClusterContext, *arguments: bytes) -> Reply:
+    """Returns how many keys the hash slots of this shard have."""
+    found: Reply = _perform(ctx, status.slot_stats, *arguments)
+    return found
+
+
+@command("CLUSTER WHY", arity=2, flags="stale loading", since="7.4.0", complexity="O(N)")
+def why(ctx: ClusterContext) -> Reply:
+    """Explains what keeps a failover from happening, and what the cluster would survive."""
+    found: Reply = _perform(ctx, explain.why)
+    return found
+
+
+# Clients
+
+
+def asking(ctx: ClusterContext) -> Reply:
+    """Lets the next command use a hash slot that is being moved here."""
+    ctx.node.service.admission.ask(ctx.session)
+    return OK
+
+
+def readonly(ctx: ClusterContext) -> Reply:
+    """Lets this connection read from a replica."""
+    ctx.node.service.admission.read(ctx.session, True)
+    return OK
+
+
+def readwrite(ctx: ClusterContext) -> Reply:
+    """Ends READONLY for this connection."""
+    ctx.node.service.admission.read(ctx.session, False)
+    return OK
+
+
+# Pub/Sub. The bus carries the messages to other nodes, so they are not replicated.
+
+
+def publish(ctx: ClusterContext, channel: bytes, message: bytes) -> Reply:
+    """Sends a message to the subscribers at all nodes; returns how many are here."""
+
+    def tell(cluster: Cluster) -> None:
+        publication = Publication(channel, message)
+        cluster.tell(cluster.nodes.values(), messages.PUBLISH, publication)
+
+    _perform(ctx, tell)
+    return ctx.engine.pubsub.publish(channel, message)
+
+
+def spublish(ctx: ClusterContext, channel: bytes, message: bytes) -> Reply:
+    """Sends a message to the subscribers at all nodes of this shard; returns how many are here."""
+
+    def tell(cluster: Cluster) -> None:
+        shard = cluster.myself.shard
+        nodes = [node for node in cluster.nodes.values() if node.shard is shard]
+        cluster.tell(nodes, messages.PUBLISHSHARD, Publication(channel, message))
+
+    _perform(ctx, tell)
+    return ctx.engine.pubsub.spublish(channel, message)

@@ -1,0 +1,147 @@
+"""The index of keys by hash slot.
+
+A database can have an index of its keys (``pyredis/types/index.py``), which it updates for every
+key that is added or removed. In a cluster that index also groups the keys by slot. It is built in
+O(n) when the keys of a slot are first requested, and maintained from then on, so a node whose slots
+never move pays nothing for it. ``slots_of`` and ``within`` work without it.
+
+Differs from Redis, which always stores keys by slot.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from pyredis.cluster.model.slots import members, of, slot_of
+from pyredis.types.index import KeyIndex
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from pyredis.keyspace.database import Database
+
+
+class SlotIndex(KeyIndex):
+    """A database's key index that also groups the keys by hash slot."""
+
+    __slots__ = ("by_slot",)
+
+    def __init__(self, keys: Iterable[bytes] = ()) -> None:
+        super().__init__(keys)
+        self.by_slot: dict[int, dict[bytes, None]] = {}
+        for key in self.order:
+            self._enter(key)
+
+    @classmethod
+    def grown_from(cls, index: KeyIndex) -> SlotIndex:
+        """Convert a plain key index, keeping each key's position so that no SCAN misses one."""
+        found = cls()
+        found.order, found.stale = index.order, index.stale
+        found.place, found.numbers = index.place, index.numbers
+        for key in found.order:
+            if key not in found.stale:
+                found._enter(key)
+        return found
+
+    def _enter(self, key: bytes) -> None:
+        self.by_slot.setdefault(slot_of(key), {})[key] = None
+
+    def _leave(self, key: bytes) -> None:
+        slot = slot_of(key)
+        keys = self.by_slot[slot]
+        del keys[key]
+        if not keys:
+            del self.by_slot[slot]
+
+    def add(self, key: bytes) -> None:
+        """Add a new key to the index."""
+        self._enter(key)
+        super().add(key)
+
+    def discard(self, key: bytes) -> None:
+        """Remove a deleted key from the index."""
+        self._leave(key)
+        super().discard(key)
+
+    def cut(self, place: int) -> None:
+        """Remove the entry at position ``place``, and its key from its slot unless it is stale."""
+        key = self.order[place]
+        if key not in self.stale:
+            self._leave(key)
+        super().cut(place)
+
+    def clear(self) -> None:
+        """Remove all keys from the index."""
+        self.by_slot.clear()
+        super().clear()
+
+
+def slots_of(db: Database) -> int:
+    """Return the bitmap of the slots that have keys. O(n) without the slot index."""
+    if isinstance(db.key_index, SlotIndex):
+        return of(db.key_index.by_slot)
+    return of({slot_of(key) for key in db.data})
+
+
+def may_have(db: Database, slots: int) -> bool:
+    """Return whether ``slots`` may have keys: exact with the slot index, else always True."""
+    return not isinstance(db.key_index, SlotIndex) or bool(slots_of(db) & slots)
+
+
+def within(db: Database, slots: int) -> list[bytes]:
+    """Return all keys in ``slots``. O(n) without the slot index."""
+    if isinstance(db.key_index, SlotIndex):
+        by_slot = db.key_index.by_slot
+        return [key for slot in by_slot if slots >> slot & 1 for key in by_slot[slot]]
+    return [key for key in db.data if slots >> slot_of(key) & 1]
+
+
+def candidates(db: Database, slots: int) -> dict[bytes, None]:
+    """Return a new ordered set that contains at least the keys in ``slots``.
+
+    Without the slot index it contains all keys. That takes O(n), but computes no hash slot.
+    """
+    return dict.fromkeys(within(db, slots) if isinstance(db.key_index, SlotIndex) else db.data)
+
+
+def pages(db: Database, slots: int, size: int) -> Iterator[list[bytes]]:
+    """Yield the keys in ``slots``, at most ``size`` at a time. Some may be deleted by then.
+
+    A page takes O(size). The first one also takes O(n), without the slot index only to copy
+    references.
+    """
+    if isinstance(db.key_index, SlotIndex):
+        by_slot = db.key_index.by_slot
+        for slot in members(slots):
+            names = list(by_slot.get(slot, ()))
+            for at in range(0, len(names), size):
+                yield names[at : at + size]
+        return
+    names = list(db.data)
+    for at in range(0, len(names), size):
+        yield [key for key in names[at : at + size] if slots >> slot_of(key) & 1]
+
+
+def count(db: Database, slot: int) -> int:
+    """Return the number of keys in ``slot``. Builds the slot index on first use."""
+    return len(_index(db).by_slot.get(slot, ()))
+
+
+def count_within(db: Database, slots: int) -> int:
+    """Return the number of keys in ``slots``. O(slots) once the slot index exists."""
+    by_slot = _index(db).by_slot
+    return sum(len(by_slot.get(slot, ())) for slot in members(slots))
+
+
+def some(db: Database, slot: int, limit: int) -> list[bytes]:
+    """Return up to ``limit`` keys of ``slot``. Builds the slot index on first use."""
+    return list(islice(_index(db).by_slot.get(slot, ()), limit))
+
+
+def _index(db: Database) -> SlotIndex:
+    if not isinstance(db.key_index, SlotIndex):
+        db.key_index = (
+            SlotIndex(db.data) if db.key_index is None else SlotIndex.grown_from(db.key_index)
+        )
+    return db.key_index

@@ -1,0 +1,250 @@
+"""The cluster node as a process: a data server with a bus listener and a ``nodes.conf``."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Iterable
+from contextlib import suppress
+from ipaddress import ip_address
+from typing import TYPE_CHECKING
+
+from pyredis.cluster import configuration
+from pyredis.cluster.rules.members import BUS_PORT_OFFSET
+from pyredis.cluster.rules.redirects import data_address
+from pyredis.cluster.server.commands import command_table
+from pyredis.cluster.server.service import ClusterNode
+from pyredis.config.config import ConfigError
+from pyredis.config.file import overwrite_instead
+from pyredis.net.listeners import Listener, ListenError, listen_tcp
+from pyredis.net.tls import TLSError, server_context
+from pyredis.programs.data_node import DataServer
+
+if TYPE_CHECKING:
+    from pyredis.config.config import Config
+    from pyredis.process.log import Log
+    from pyredis.process.process import Supervisor
+    from pyredis.specs.registry import Table
+
+PORT_MAX = 65535
+PAGE_BYTES = 4096
+
+
+def is_exposed(bus: Listener) -> bool:
+    """Return whether other hosts can connect to this bus listener without TLS."""
+    return not bus.tls and not ip_address(bus.sock.getsockname()[0]).is_loopback
+
+
+class InUseError(Exception):
+    """Another process has locked this ``nodes.conf``."""
+
+
+class NodesFile:
+    """The ``nodes.conf`` file: locked by one process, and replaced atomically.
+
+    The lock is on the file itself, so a replacement is locked before it is renamed over the old
+    file. Only the lock holder writes, so the temporary file has a fixed name, and one left by a
+    crash is overwritten the next time.
+
+    Renaming over a file is slow even without fsync. So a write that only has to survive a process
+    crash is done in place, if it fits into the old file and into one memory page. A power failure
+    then leaves the old or the new text, on disks whose sectors are that large. Empty lines pad the
+    text. The size must not change, because it reaches the disk separately and could cut off the
+    last line, which holds the vote.
+    """
+
+    def __init__(self, path: str) -> None:
+        self.path = os.path.realpath(path)  # a symbolic link stays one
+        self.fd = -1
+
+    def open(self) -> str:
+        """Lock the file and return its text, empty if it is new. Raises OSError or InUseError."""
+        while True:
+            fd = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+            try:
+                fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                is_current = os.path.samestat(os.fstat(fd), os.stat(self.path))
+            except BlockingIOError:
+                os.close(fd)
+                raise InUseError(self.path) from None
+            except FileNotFoundError:
+                is_current = False
+            if is_current:
+                self.fd = fd
+                with open(self.path, encoding="utf-8", errors="surrogateescape") as file:
+                    return file.read()
+            os.close(fd)  # the file was replaced between open and flock: try again
+
+    def write(self, text: str, is_synced: bool = True) -> None:
+        """Replace the file's contents. With ``is_synced`` they are durable on return.
+
+        Raises OSError, in which case the old contents remain.
+        """
+        data = text.encode("utf-8", "surrogateescape")
+        size = os.fstat(self.fd).st_size
+        if not is_synced and len(data) <= size <= PAGE_BYTES:
+            os.pwrite(self.fd, data.ljust(size, b"\n"), 0)
+            return
+        try:
+            self._replace(data)
+        except OSError as error:
+            overwrite_instead(error, self.path, data)
+
+    def _replace(self, data: bytes) -> None:
+        temporary = f"{self.path}.tmp"
+        fd = os.open(temporary, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
+        try:
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            with suppress(OSError):  # not every file system has modes
+                os.fchmod(fd, os.fstat(self.fd).st_mode & 0o7777)
+            with open(fd, "wb", closefd=False) as file:
+                file.write(data)
+            os.fsync(fd)
+            os.rename(temporary, self.path)
+        except BaseException:
+            os.close(fd)
+            with suppress(OSError):
+                os.unlink(temporary)
+            raise
+        old, self.fd = self.fd, fd
+        os.close(old)
+        folder = os.open(os.path.dirname(self.path), os.O_RDONLY)
+        try:
+            os.fsync(folder)
+        finally:
+            os.close(folder)
+
+
+class ClusterServer(DataServer):
+    """The server process of a cluster node. It also implements ``service.Shell``."""
+
+    mode = "cluster"
+
+    node: ClusterNode
+
+    def __init__(self, config: Config, log: Log, supervisor: Supervisor, home: str) -> None:
+        self.file = NodesFile(config.cluster_config_file)
+        config.subscribe(("tls-cluster",), self._keep_bus)  # before other nodes are told
+        super().__init__(config, log, supervisor, home)
+        self._driver = self.server.driver_of(self.node.service)
+        self._bus: list[Listener] = []
+
+    @staticmethod
+    def table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
+        """Return the command table of a data node, with the cluster commands enabled."""
+        return command_table(renamed)
+
+    def make_node(self) -> ClusterNode:
+        """Create the data node with its cluster service."""
+        return ClusterNode(self.engine, self)
+
+    def _open(self) -> bool:
+        """Lock and load ``nodes.conf``, and open all ports. Log and return False on failure."""
+        return self._read_nodes() and super()._open() and self._open_bus()
+
+    def _read_nodes(self) -> bool:
+        path = self.config.cluster_config_file
+        try:
+            text = self.file.open()
+            if text:
+                configuration.read(self.node.service.cluster, text)
+                self.log("notice", f"Node configuration loaded, I'm {self._id}")
+            else:
+                self.log("notice", f"No cluster configuration found, I'm {self._id}")
+        except InUseError:
+            self.log(
+                "warning",
+                f"Sorry, the cluster configuration file {path} is already used by a different "
+                "Redis Cluster node. Please make sure that different nodes use different cluster "
+                "configuration files.",
+            )
+        except configuration.ConfigurationError as error:
+            self.log("warning", f"Unrecoverable error: corrupted cluster config file: {error}")
+        except OSError as error:
+            self.log("warning", f"Can't open {path} in order to acquire a lock: {error.strerror}")
+        else:
+            return True
+        return False
+
+    @property
+    def _id(self) -> str:
+        return self.node.service.cluster.myself.id
+
+    def _open_bus(self) -> bool:
+        config = self.config
+        base = config.tls_port if config.tls_cluster else config.port
+        port = config.cluster_port or base + BUS_PORT_OFFSET
+        if not base or port > PORT_MAX:
+            self.log(
+                "warning",
+                "The cluster bus needs a port: that for clients plus 10000, no higher than 65535, "
+                "or cluster-port. With tls-cluster that for clients is tls-port.",
+            )
+            return False
+        if config.cluster_bus_port_protected_mode and not config.tls_cluster:
+            self.log("warning", "cluster-bus-port-protected-mode needs tls-cluster yes, aborting.")
+            return False
+        try:
+            if config.tls_cluster:
+                server_context(config, for_nodes=True)
+            self._bus = listen_tcp(
+                config.bind,
+                port,
+                config.tcp_backlog,
+                config.tls_cluster,
+                config.socket_mark_id,
+                lambda reason: self.log("warning", reason),
+            )
+        except (ListenError, TLSError) as error:
+            self.log("warning", str(error))
+            self.log("warning", f"Failed listening on port {port} (cluster), aborting.")
+            return False
+        if any(map(is_exposed, self._bus)):
+            self.log(
+                "warning",
+                f"WARNING: Whoever reaches port {port} can join this cluster and take its slots: "
+                "the bus has no passwords. Set tls-cluster yes, or keep others out by a firewall.",
+            )
+        return True
+
+    def _keep_bus(self) -> None:
+        """Reject a change of ``tls-cluster``: the bus port would change and drop all links."""
+        if any(each.tls != self.config.tls_cluster for each in self._bus):
+            raise ConfigError("The cluster bus is open: restart the node to change tls-cluster")
+
+    def connect(self) -> None:
+        """Start as a replica if ``nodes.conf`` says so, to allow a partial resynchronization."""
+        super().connect()
+        primary = self.node.service.cluster.myself.primary
+        if primary is not None and primary.host:
+            self.node.replication.begin_as_replica(
+                *data_address(self.node.service.cluster, primary)
+            )
+
+    def ready(self) -> None:
+        """Join the cluster, now that the dataset is loaded.
+
+        The bus stays silent until then, so a primary that loads for longer than the node timeout is
+        replaced by a replica that can serve.
+        """
+        super().ready()
+        self.server.batch(self.node.service.start)
+        self._driver.listen(self._bus)
+
+    def _on_child(self, title: str) -> None:
+        os.close(self.file.fd)  # or the lock would outlive the server
+        super()._on_child(title)
+
+    # The shell of the service
+
+    def save(self, text: str, is_synced: bool) -> None:
+        """Write ``nodes.conf``, and fsync it if ``is_synced``. Raises OSError."""
+        self.file.write(text, is_synced)
+
+    def unsent_bytes(self, link: int) -> int:
+        """Return the number of bytes in a bus link's send buffer."""
+        return self._driver.unsent_bytes(link)
+
+    def give_up(self, link: int, reason: str) -> None:
+        """Close a bus link, and report it to the state machine as ``Lost``."""
+        self._driver.give_up(link, reason)

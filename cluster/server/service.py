@@ -1,0 +1,470 @@
+"""The glue between a data node and the cluster state machine: events in, actions performed.
+
+    links     -->  ``deliver``; the resulting Send, Connect and Close actions run after the batch
+    time      -->  ``deliver(Tick())`` once the deadline has passed: before a batch, so that no
+                   client is served from an outdated view, and after it
+    commands  -->  ``commands.py`` calls the state machine, then ``finish``
+    keys      -->  ``admission.py`` checks them before a command runs
+
+Actions are performed in order. ``nodes.conf`` is written at most once per batch, at its end, before
+any packet or reply is sent. If the write fails, the node continues, grants no votes, and retries
+later.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, Protocol
+
+from pyredis.cluster import configuration
+from pyredis.cluster.machine import Machine
+from pyredis.cluster.model.actions import (
+    OVERFLOW,
+    Accepted,
+    DeferWrites,
+    Deliver,
+    DropData,
+    DropKeys,
+    Follow,
+    Lead,
+    PauseWrites,
+    Persist,
+    ResumeWrites,
+    RoutesChanged,
+    Switched,
+)
+from pyredis.cluster.model.slots import of, slot_of
+from pyredis.cluster.rules import internal, manual_failover
+from pyredis.cluster.server import admin, keys
+from pyredis.cluster.server.admission import Admission
+from pyredis.cluster.server.migration.component import Migration
+from pyredis.cluster.server.migration.trimming import Trimmer
+from pyredis.cluster.server.notices import Notices
+from pyredis.cluster.server.shutdown_failover import ClusterSuccessor
+from pyredis.commands.data.databases import flush
+from pyredis.config.config import TABLE
+from pyredis.engine.gates import Place
+from pyredis.engine.machine_part import MachinePart
+from pyredis.engine.moments import Due, Last
+from pyredis.node.context import DataContext
+from pyredis.node.node import DataNode
+from pyredis.pace import NEVER
+from pyredis.ports.machine import Connected
+from pyredis.protocol.resp import PushReply, encode
+from pyredis.replication.outcomes import Log
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.actions import Action, Event
+    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.view import Cluster
+    from pyredis.engine.engine import Engine
+
+PAUSE: Final = "cluster failover"
+STALL_PAUSE: Final = "cluster stall"
+LONG_MS: Final = 1 << 48
+PONG_WAIT_MS: Final = 1000  # a primary whose PONG takes longer may have lost its address
+SETTINGS: Final = tuple(
+    row.name
+    for row in TABLE
+    if row.name.startswith("cluster-") or row.name in ("port", "tls-port", "tls-cluster")
+)
+
+
+class Shell(Protocol):
+    """The I/O that the cluster service needs from its process, or from the simulator."""
+
+    def save(self, text: str, is_synced: bool) -> None:
+        """Write ``nodes.conf``, and fsync it if ``is_synced``. Raises OSError."""
+
+    def unsent_bytes(self, link: int) -> int:
+        """Return the number of bytes in a bus link's send buffer."""
+
+    def give_up(self, link: int, reason: str) -> None:
+        """Close a bus link, and report it to the state machine as ``Lost``."""
+
+
+class Service(MachinePart):
+    """The cluster component of a data node. It also implements ``view.Server``."""
+
+    def __init__(self, node: ClusterNode, shell: Shell) -> None:
+        super().__init__(node.engine)
+        self.node = node
+        self.shell = shell
+        self.machine = Machine(self.engine.config, self.engine.rng, self)
+        self.cluster: Cluster = self.machine.cluster
+        self.admission = Admission(self)
+        self.trimmer = Trimmer(self.engine)
+        self.migration = Migration(self)
+        self.notices = Notices(self.engine, self.cluster)
+        self.save_error = ""  # why the last attempt to write nodes.conf has failed
+        self._is_complete = False  # on a replica: it has synchronized with its shard at some time
+        self._shard_id = ""  # the shard that the dataset belongs to
+        self._primary: Node | None = None  # the node that this replica followed last
+        self._followed_ms = -1  # when this node became a replica in that shard
+        self._is_started = False
+        engine = self.engine
+        engine.set_gate(Place.REDIRECT, self.admission.judge, True)
+        engine.first.append(self.catch_up)
+        engine.last.set(Last.CONFIG, self.persist, True)
+        engine.cron_jobs.append(self._limit_links)
+        engine.endings.append(self._end)
+        engine.replaced.append(self._data_replaced)
+        engine.config.subscribe(SETTINGS, self._settings_changed)
+
+    # Lifecycle
+
+    def start(self) -> None:
+        """Join the cluster. Called once the dataset is loaded and links can be opened."""
+        engine = self.engine
+        self._is_started = True
+        self.cluster.secret = engine.random_bytes(internal.SECRET_BYTES)
+        self._is_complete = self.node.replication.has_history
+        self._shard_id, self._primary = self.cluster.myself.shard_id, self.cluster.myself.primary
+        self.schedule()
+        actions = self.machine.start(engine.steady_ms)
+        if not self.cluster.myself.is_replica:
+            self.trimmer.recall(self._wanted_slots())
+        else:
+            self._leave_trimming()
+        configuration.check_data(self.cluster)
+        self.migration.resume()
+        self._carry_out([*actions, *self.machine.finish()])
+
+    def deliver(self, event: Event) -> None:
+        """Pass a link event or a tick to the state machine, and perform its actions."""
+        if isinstance(event, Connected) and event.link < 0:
+            assert event.address is not None
+            event = Accepted(event.link, event.address)
+        self._carry_out(self.machine.step(self.engine.steady_ms, event))
+
+    def deadline(self) -> int | None:
+        """Return when the next ``Tick`` is due, as cached after the state machine's last step."""
+        return self._due_ms
+
+    def _settings_changed(self) -> None:
+        """Rerun the rules after CONFIG SET, which may have changed our header or a timeout."""
+        if self._is_started:
+            myself = self.cluster.myself
+            myself.host = self.engine.config.cluster_announce_ip or myself.host
+            self.machine.at(self.engine.steady_ms).changed()
+            self.finish()
+
+    def _end(self) -> None:
+        """Write any pending change of ``nodes.conf`` at shutdown."""
+        if self._is_started and min(self.cluster.save_at_ms, self.cluster.sync_at_ms) != NEVER:
+            self._save(Persist(configuration.write(self.cluster)))
+
+    def finish(self) -> None:
+        """Perform the actions that a command has caused. Before ``start`` they stay queued."""
+        if self._is_started:
+            self._carry_out(self.machine.finish())
+
+    def persist(self) -> None:
+        """Write ``nodes.conf`` if a write is due."""
+        if self._is_started and (action := self.machine.take_persist()) is not None:
+            self._save(action)
+            self._due_ms = self.machine.deadline()
+
+    def _limit_links(self) -> None:
+        """Close the links whose send buffer exceeds ``cluster-link-sendbuf-limit``."""
+        limit = self.engine.config.cluster_link_sendbuf_limit
+        if limit:
+            for number in list(self.cluster.bus.links):
+                if self.shell.unsent_bytes(number) > limit:
+                    self.shell.give_up(number, OVERFLOW)
+
+    # Actions
+
+    def _carry_out(self, actions: list[Action]) -> None:
+        if DropKeys in map(type, actions) and self.engine.role == "master":
+            actions = self._foresee(actions)
+        for action in actions:
+            job = _JOBS.get(type(action))
+            if job is not None:
+                job(self, action)
+            else:
+                self.link_actions.append(action)  # type: ignore[arg-type]
+        self._due_ms = self.machine.deadline()
+
+    def _foresee(self, actions: list[Action]) -> list[Action]:
+        """Perform the ``DropKeys`` actions first, and return the other actions.
+
+        The slots to trim must be on disk before ``nodes.conf`` assigns them to others. Otherwise a
+        node that crashes in between could not tell that these keys are stale.
+        """
+        for action in actions:
+            if type(action) is DropKeys:
+                self._drop_keys(action)
+        self.node.flush()
+        return [action for action in actions if type(action) is not DropKeys]
+
+    def _log(self, action: Log) -> None:
+        self.engine.log(action.level, action.text)
+
+    def _save(self, action: Persist) -> None:
+        try:
+            self.shell.save(action.text, action.is_synced)
+        except OSError as error:
+            self.save_error = error.strerror or str(error)
+            self.engine.log(
+                "warning",
+                f"The cluster configuration file cannot be written: {self.save_error}. "
+                "This node gives no votes, and a restart would forget what has changed.",
+            )
+            self.machine.not_saved(action)
+            return
+        self.save_error = ""
+        self.link_actions += action.then
+
+    def _follow(self, action: Follow) -> None:
+        replication = self.node.replication
+        address = action.host, action.port
+        if replication.address == address and not replication.replica.resting:
+            return
+        shard_id, primary = self.cluster.myself.shard_id, self.cluster.myself.primary
+        # The ID also changes when the same primary first reports it, as after a Redis 7.0 file.
+        is_other_shard = shard_id != self._shard_id and primary is not self._primary
+        if replication.address is None or is_other_shard:
+            self._is_complete = False  # these are not our primary's data, or no longer
+            self._followed_ms = self.engine.steady_ms
+        self._shard_id, self._primary = shard_id, primary
+        self._leave_trimming()
+        if action.host or replication.address is None:
+            replication.follow(*address)
+        else:
+            replication.rest("the address of the primary is not known")
+
+    def _data_replaced(self) -> None:
+        """Cancel migrations and reset the slots to trim: a full sync or DEBUG replaced the data."""
+        self.migration.cancel(None)
+        self._leave_trimming()
+        if not self.cluster.myself.is_replica:
+            self.trimmer.recall(self._wanted_slots())
+
+    def _wanted_slots(self) -> int:
+        """Return the owned and the importing slots, whose keys may be the only copy.
+
+        A trim mark does not apply to them: a client can write a key that looks like one.
+        """
+        return self.cluster.myself.slots | of(self.cluster.importing)
+
+    def _leave_trimming(self) -> None:
+        self.trimmer.follow(self.cluster.myself.shard.slots)
+
+    def _lead(self, action: Lead) -> None:
+        self.node.replication.unfollow()
+        self.trimmer.recall(self._wanted_slots())
+
+    def _pause(self, action: PauseWrites) -> None:
+        engine = self.engine
+        engine.serving.set_pause(PAUSE, engine.steady_ms + action.duration_ms, all_commands=False)
+        self.node.replication.moving.expect(action.duration_ms // 1000)
+
+    def _resume(self, action: ResumeWrites) -> None:
+        self.engine.serving.lift_pause(PAUSE)
+        self.node.replication.moving.stay()
+
+    def _defer_writes(self, action: DeferWrites) -> None:
+        serving = self.engine.serving
+        if action.is_on:
+            serving.set_pause(STALL_PAUSE, self.engine.steady_ms + LONG_MS, all_commands=False)
+        else:
+            serving.lift_pause(STALL_PAUSE)
+
+    def _tell_switch(self, action: Switched) -> None:
+        self.notices.tell_switch(action)
+
+    def _deliver(self, action: Deliver) -> None:
+        pubsub = self.engine.pubsub
+        publish = pubsub.spublish if action.is_sharded else pubsub.publish
+        publish(action.channel, action.message)
+
+    def hold(self, slots: int) -> None:
+        """Pause writes to exactly these slots, for a handoff; 0 ends the pause."""
+        is_over = bool(self.cluster.held & ~slots)
+        self.cluster.held = slots
+        self.admission.update()
+        if is_over:
+            self.engine.serving.pause_lifted = True
+            self.cluster.changed()  # re-evaluate postponed claims and epoch collisions
+            manual_failover.resume(self.cluster)
+            self.finish()
+
+    def _drop_keys(self, action: DropKeys) -> None:
+        self.trimmer.drop(action.slots)
+
+    def _drop_data(self, action: DropData) -> None:
+        engine = self.engine
+        self.node.flush()  # a replica must not restart with an empty file and its old offset
+        flush(engine.ctx, engine.ks.dbs, lazy=True)
+        self.node.saver.flushed()
+        engine.ks.propagate(0, (b"FLUSHALL",), implied=True)
+        if not engine.ks.unit.depth:
+            engine.close_unit()
+
+    def _reroute(self, action: RoutesChanged) -> None:
+        """Apply a change of the slot owners or of the cluster state."""
+        self.trimmer.keep(self._wanted_slots())
+        self.admission.update()
+        self.notices.look()
+        if self.engine.ks.unit.depth:
+            # The transaction may undo the change: ``--cluster fix`` sends DELSLOTS and ADDSLOTS.
+            self.engine.due.set(Due.LINKS, self._redirect_waiters, True)
+        else:
+            self._redirect_waiters()
+
+    def _redirect_waiters(self) -> None:
+        """Unblock clients and end shard subscriptions whose slots are no longer served here."""
+        engine = self.engine
+        engine.due.set(Due.LINKS, self._redirect_waiters, False)
+        for session in list(engine.waiters.for_key):
+            error = self.admission.judge_waiting(session)
+            if error is not None:
+                engine.serving.unblock(session, error.text.decode("utf-8", "surrogateescape"))
+        shard = self.cluster.myself.shard
+        for channel, sessions in list(engine.pubsub.shard_channels.items()):
+            if self.cluster.table.owners[slot_of(channel)] is shard:
+                continue
+            for session in list(sessions):
+                engine.pubsub.sunsubscribe(session, channel)
+                left = len(session.shard_channels)
+                message = PushReply([b"sunsubscribe", channel, left])
+                engine.push(session, encode(message, session.resp3))
+                engine.refresh(session)
+
+    # Queries of the state machine (``view.Server``)
+
+    def calendar_ms(self) -> int:
+        """Return the wall clock as Unix time in milliseconds."""
+        return self.engine.now_ms
+
+    def offset(self) -> int:
+        """Return the replication offset; 0 on a replica that is loading or has never synchronized.
+
+        Nodes leave a replica with offset 0 out of CLUSTER SLOTS, so clients do not read from it.
+        """
+        replication = self.node.replication
+        is_loading = self.engine.loading and replication.address is not None
+        return replication.history.offset if self._has_copy() and not is_loading else 0
+
+    def _has_copy(self) -> bool:
+        """Return whether the dataset is a complete, possibly outdated, copy of our shard's data.
+
+        The replication link may have come up and gone down again since the last call.
+        """
+        replication = self.node.replication
+        lost_ms = replication.replica.down_since_ms
+        was_up = lost_ms is not None and lost_ms > self._followed_ms
+        self._is_complete = self._is_complete or replication.link_up or was_up
+        return self._is_complete or replication.address is None
+
+    def silence_ms(self) -> int:
+        """Return the time since the last contact with our primary; ``LONG_MS`` if none."""
+        replica = self.node.replication.replica
+        if not self._has_copy():
+            return LONG_MS
+        since_ms = replica.last_io_ms if replica.link_up else replica.down_since_ms
+        return LONG_MS if since_ms is None else self.engine.steady_ms - since_ms
+
+    def is_loading(self) -> bool:
+        """Return whether the dataset is still being loaded."""
+        return self.engine.loading
+
+    def slots_with_keys(self) -> int:
+        """Return the bitmap of the slots that have visible keys on this node."""
+        return keys.slots_of(self.engine.ks.dbs[0]) & ~self.trimmer.void
+
+    def count_keys(self, slot: int) -> int:
+        """Return the number of keys in ``slot``; 0 if its keys are hidden."""
+        db = self.engine.ks.dbs[0]
+        if not db.data or self.trimmer.void >> slot & 1:  # an empty node builds no index
+            return 0
+        return keys.count(db, slot)
+
+    def slots_in_migration(self) -> int:
+        """Return the bitmap of the slots that CLUSTER MIGRATION is moving from or to this node."""
+        return self.migration.tasks.slots
+
+    def keys_in_slot(self, slot: int, count: int) -> list[bytes]:
+        """Return up to ``count`` keys of ``slot``; none if its keys are hidden."""
+        is_gone = self.trimmer.void >> slot & 1
+        return [] if is_gone else keys.some(self.engine.ks.dbs[0], slot, count)
+
+    def send_buffer(self, link: int) -> tuple[int, int]:
+        """Return the allocated and used bytes of a link's send buffer, which are equal here."""
+        unsent = self.shell.unsent_bytes(link)
+        return unsent, unsent
+
+
+_JOBS: Final[dict[type, Callable[..., None]]] = {
+    Log: Service._log,
+    Follow: Service._follow,
+    Lead: Service._lead,
+    PauseWrites: Service._pause,
+    ResumeWrites: Service._resume,
+    DeferWrites: Service._defer_writes,
+    Deliver: Service._deliver,
+    DropKeys: Service._drop_keys,
+    DropData: Service._drop_data,
+    RoutesChanged: Service._reroute,
+    Switched: Service._tell_switch,
+}
+
+
+class ClusterNode(DataNode):
+    """A data node in cluster mode."""
+
+    def __init__(self, engine: Engine, shell: Shell) -> None:
+        super().__init__(engine)
+        self.service = Service(self, shell)
+        self.link_users += [self.service, self.service.migration]
+        self.successor = ClusterSuccessor(self, self.service)
+        engine.ctx = ClusterContext(engine, self)
+        self.replication.primary.may_full_sync = self._may_full_sync
+        self.replication.replica.may_full_sync = self._may_copy_primary
+
+    def _may_copy_primary(self) -> str | None:
+        """Return None if this replica may accept a full sync, else the reason to postpone it."""
+        primary = self.service.cluster.myself.primary
+        if primary is None or primary.owes_since_ms is None:
+            return None
+        if primary.is_connected and self.engine.steady_ms - primary.owes_since_ms < PONG_WAIT_MS:
+            return None
+        # Differs from Redis: a node of another shard may have the primary's address now, and its
+        # data would replace the last copy of ours. Only the bus shows the ID of that node.
+        return "the primary has not answered on the cluster bus"
+
+    def _may_full_sync(self, has_history: bool) -> str | None:
+        """Return None if a replica may start a full synchronization, otherwise the error text."""
+        cluster = self.service.cluster
+        if len(cluster.nodes) == 1 and not cluster.myself.slots:
+            # Differs from Redis, where a primary that returns with an erased disk empties the
+            # replicas of its former ID before they can take over.
+            return "NOMASTERLINK this node has no slots and is not part of a cluster yet"
+        return self.replication.guard.may_full_sync(has_history)
+
+    def bus_buffers(self) -> list[int]:
+        """Return the size of each bus link's send buffer, in bytes."""
+        return [self.service.shell.unsent_bytes(link) for link in self.service.cluster.bus.links]
+
+    def flush(self) -> None:
+        """Write the append-only file, then ``nodes.conf``."""
+        super().flush()
+        self.service.persist()
+
+    def drop_bus_packets(self, packet_type: int) -> None:
+        """Ignore incoming packets of one type; -1 for none, -2 for all."""
+        self.service.cluster.bus.dropped_type = packet_type
+
+    def kill_bus_links(self, direction: bytes, node_id: bytes) -> None:
+        """Close links of the bus. Raises Error for an unknown direction or node."""
+        admin.kill_links(self.service.machine.at(self.engine.steady_ms), direction, node_id)
+        self.service.finish()
+
+
+class ClusterContext(DataContext):
+    """The context of command handlers in cluster mode, whose ``node`` is a ``ClusterNode``."""
+
+    __slots__ = ()
+
+    node: ClusterNode

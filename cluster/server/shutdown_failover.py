@@ -1,0 +1,93 @@
+"""``auto-failover-on-shutdown`` in a cluster; ``pyredis/node/successor.py`` chooses the replica.
+
+The primary sends MFSTART to that replica, which then acts as if it had got CLUSTER FAILOVER. The
+rest is an ordinary manual failover (``manual_failover.py``), so no write is lost, and no password
+or ACL rule is involved. Redis ignores MFSTART from a primary: a Redis replica is passed over.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from pyredis.cluster.model import messages
+from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.rules.health import has_majority
+from pyredis.cluster.rules.redirects import data_address
+from pyredis.node.shutdown import PAUSE
+from pyredis.node.successor import Successor
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.server.service import ClusterNode, Service
+    from pyredis.replication.downstream import AttachedReplica
+
+ANSWER_MS: Final = 1000  # for the replica to start the failover
+
+
+class ClusterSuccessor(Successor):
+    """The shutdown step that fails over to a replica before this primary exits."""
+
+    def __init__(self, node: ClusterNode, service: Service) -> None:
+        super().__init__(node)
+        self._service = service
+        self._cluster = service.cluster
+        self._asked_ms: int | None = None
+        self._are_redirected = False  # whether the paused clients have been sent MOVED
+
+    def is_pending(self) -> bool:
+        """Return whether the shutdown must wait: for the failover, then one batch for MOVED."""
+        if self._has_taken_over():
+            return not self._are_redirected
+        return super().is_pending()
+
+    def advance(self) -> None:
+        """Ask a replica; once it is the primary, redirect the paused clients to it."""
+        if not self._has_taken_over():
+            super().advance()
+        elif not self._are_redirected:
+            self._are_redirected = True
+            self._service.notices.tell_end(self._cluster.myself.shard)
+            self._engine.serving.lift_pause(PAUSE)
+
+    def stop(self) -> None:
+        """Reset the state, because the shutdown was aborted."""
+        super().stop()
+        self._asked_ms, self._are_redirected = None, False
+
+    def _has_taken_over(self) -> bool:
+        return self._asked_ms is not None and self._cluster.myself.is_replica
+
+    def _member(self, replica: AttachedReplica) -> Node | None:
+        """Return the cluster node behind a replication link; None if unknown or ambiguous."""
+        cluster = self._cluster
+        found = [
+            node
+            for node in cluster.replicas(cluster.myself)
+            if data_address(cluster, node)[1] == replica.port
+        ]
+        if len(found) > 1:
+            found = [node for node in found if node.host in (replica.host, replica.announced_host)]
+        return found[0] if len(found) == 1 else None
+
+    def _may_ask(self) -> bool:
+        return self._cluster.myself.is_voter and has_majority(self._cluster)
+
+    def _may_lead(self, replica: AttachedReplica) -> bool:
+        node = self._member(replica)
+        if node is None or node.never_leads:
+            return False
+        return node.health is Health.OK and node.is_connected
+
+    def _is_asking(self) -> bool:
+        if self._asked_ms is None:
+            return False
+        handover = self._cluster.handover
+        is_under_way = handover.is_pausing or handover.next is not None
+        return is_under_way or self._engine.steady_ms < self._asked_ms + ANSWER_MS
+
+    def _ask(self, replica: AttachedReplica) -> None:
+        node = self._member(replica)
+        assert node is not None
+        self._asked_ms = self._engine.steady_ms
+        self._service.machine.at(self._asked_ms).tell([node], messages.MFSTART)
+        self._service.finish()

@@ -1,0 +1,307 @@
+"""The read-only CLUSTER subcommands. Each handler returns the reply."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.cluster.configuration import describe
+from pyredis.cluster.model import slots
+from pyredis.cluster.model.messages import TYPE_NAMES
+from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.rules import redirects
+from pyredis.cluster.rules.health import count_reports
+from pyredis.cluster.server.admin import find, slot_number
+from pyredis.commands.args import integer, syntax_error
+from pyredis.protocol.resp import Error, Replies, Reply, Verbatim, Wire, encode
+
+if TYPE_CHECKING:
+    from collections import Counter
+
+    from pyredis.cluster.model.bus import Link
+    from pyredis.cluster.model.view import Cluster
+
+Map = dict[bytes, Any]
+
+
+def myid(cluster: Cluster) -> Reply:
+    """Return this node's ID: CLUSTER MYID."""
+    return cluster.myself.id.encode()
+
+
+def myshardid(cluster: Cluster) -> Reply:
+    """Return the ID of this node's shard: CLUSTER MYSHARDID."""
+    return cluster.myself.shard_id.encode()
+
+
+def nodes(cluster: Cluster, *, is_tls: bool = False) -> Reply:
+    """Return one line for each known node and each handshake: CLUSTER NODES."""
+    contacts = [*cluster.nodes.values(), *cluster.handshakes.values()]
+    return Verbatim(b"".join(describe(cluster, each, is_tls).encode() + b"\n" for each in contacts))
+
+
+def replicas(cluster: Cluster, node_id: bytes, *, is_tls: bool = False) -> Reply:
+    """Return the CLUSTER NODES lines of a primary's replicas: CLUSTER REPLICAS node-id."""
+    node = find(cluster, node_id)
+    if node.is_replica:
+        raise Error("ERR The specified node is not a master")
+    return [describe(cluster, replica, is_tls).encode() for replica in cluster.replicas(node)]
+
+
+def count_failure_reports(cluster: Cluster, node_id: bytes) -> Reply:
+    """Return how many voters report a node as failing: CLUSTER COUNT-FAILURE-REPORTS node-id."""
+    return count_reports(cluster, find(cluster, node_id))
+
+
+# Where slots and nodes are
+
+
+def slot_ranges(cluster: Cluster, *, is_tls: bool = False, resp3: bool | None = None) -> Reply:
+    """Return each slot range with the nodes that serve it: CLUSTER SLOTS.
+
+    If ``resp3`` is True or False, the reply is encoded here, each shard only once, because there
+    can be 16,384 ranges. None returns plain values, which scripts need.
+    """
+    found: dict[Node, list[Reply]] = {
+        owner: [
+            _where(cluster, node, is_tls)
+            for node in (owner, *cluster.replicas(owner))
+            if node is owner or (node.health is not Health.FAIL and offset(cluster, node))
+        ]
+        for owner in cluster.voters()
+    }
+    if resp3 is None:
+        return sorted([*run, *found[owner]] for owner in found for run in slots.ranges(owner.slots))
+    by_first, count = [b""] * slots.SLOTS, 0
+    for owner, members in found.items():
+        head, tail = b"*%d\r\n" % (2 + len(members)), encode(Replies(members), resp3)
+        runs = owner.render_slots(_encoded_runs)
+        count += len(runs)
+        for first, edges in runs:
+            by_first[first] = head + edges + tail
+    return Wire([b"*%d\r\n" % count, b"".join(filter(None, by_first))])
+
+
+def _encoded_runs(owned: int) -> list[tuple[int, bytes]]:
+    """Return for each slot range its first slot, and its bounds encoded as RESP integers."""
+    return [(run[0], b":%d\r\n:%d\r\n" % run) for run in slots.ranges(owned)]
+
+
+def _edges(owned: int) -> list[int]:
+    return [edge for run in slots.ranges(owned) for edge in run]
+
+
+def _encoded_edges(owned: int) -> Wire:
+    return Wire([encode(_edges(owned))])
+
+
+def _where(cluster: Cluster, node: Node, is_tls: bool) -> Reply:
+    """Return a node's entry in CLUSTER SLOTS: endpoint, port, ID, and a map of other addresses."""
+    kind, more = cluster.settings.cluster_preferred_endpoint_type, {}
+    name = hostname(cluster, node)
+    if kind != "ip":
+        more[b"ip"] = node.host.encode()
+    if kind != "hostname" and name:
+        more[b"hostname"] = name.encode()
+    endpoint = redirects.endpoint(cluster, node)
+    port = redirects.client_port(cluster, node, is_tls)
+    return [None if endpoint is None else endpoint.encode(), port, node.id.encode(), more]
+
+
+def hostname(cluster: Cluster, node: Node) -> str:
+    """Return the host name that a node announces; empty if it has none."""
+    is_self = node is cluster.myself
+    return cluster.settings.cluster_announce_hostname if is_self else node.hostname
+
+
+def offset(cluster: Cluster, node: Node) -> int:
+    """Return a node's replication offset, as last reported if it is another node."""
+    return cluster.server.offset() if node is cluster.myself else node.offset
+
+
+def shards(cluster: Cluster, *, is_encoded: bool = False) -> Reply:
+    """Return each shard with its slots and nodes: CLUSTER SHARDS.
+
+    With ``is_encoded`` the slots are already encoded as RESP, which scripts cannot use.
+    """
+    # A primary without slots is listed with the node that has replaced it: same shard id.
+    serving = {node.shard_id: node for node in cluster.voters() if node.shard_id}
+    found: dict[Node, list[Node]] = {}
+    for node in sorted(cluster.nodes.values(), key=lambda node: (not node.slots, node.is_replica)):
+        primary = node.shard
+        if not primary.slots and primary.shard_id:
+            primary = serving.setdefault(primary.shard_id, primary)
+        found.setdefault(primary, []).append(node)
+    return [
+        {
+            b"slots": primary.render_slots(_encoded_edges) if is_encoded else _edges(primary.slots),
+            b"nodes": [_shard_member(cluster, node) for node in members],
+        }
+        for primary, members in found.items()
+    ]
+
+
+def _shard_member(cluster: Cluster, node: Node) -> Map:
+    is_tls = cluster.settings.tls_cluster
+    port, other_port, _ = cluster.ports() if node is cluster.myself else (*_ports(node), 0)
+    port, tls_port = (other_port, port) if is_tls else (port, other_port)
+    data_offset, health = offset(cluster, node), b"online"
+    if node.health is Health.FAIL:
+        health = b"fail"
+    elif node.is_replica and not data_offset:
+        health = b"loading"
+    found: Map = {b"id": node.id.encode()}
+    if port:
+        found[b"port"] = port
+    if tls_port:
+        found[b"tls-port"] = tls_port
+    found[b"ip"] = node.host.encode()
+    found[b"endpoint"] = (redirects.endpoint(cluster, node) or "").encode()
+    if name := hostname(cluster, node):
+        found[b"hostname"] = name.encode()
+    found[b"role"] = b"replica" if node.is_replica else b"master"
+    found[b"replication-offset"] = data_offset
+    found[b"health"] = health
+    return found
+
+
+def _ports(node: Node) -> tuple[int, int]:
+    return node.port, node.other_port
+
+
+# The state
+
+
+def info(cluster: Cluster) -> Reply:
+    """Return the cluster state, slot counts, epochs and message counters: CLUSTER INFO."""
+    by_health = dict.fromkeys(Health, 0)
+    for node in cluster.voters():
+        by_health[node.health] += node.slots.bit_count()
+    sent, received = cluster.bus.sent, cluster.bus.received
+    lines = [
+        f"cluster_state:{'ok' if cluster.is_ok else 'fail'}",
+        f"cluster_slots_assigned:{cluster.table.owned.bit_count()}",
+        f"cluster_slots_ok:{by_health[Health.OK]}",
+        f"cluster_slots_pfail:{by_health[Health.PFAIL]}",
+        f"cluster_slots_fail:{by_health[Health.FAIL]}",
+        f"cluster_known_nodes:{len(cluster.nodes) + len(cluster.handshakes)}",
+        f"cluster_size:{len(cluster.voters())}",
+        f"cluster_current_epoch:{cluster.epoch}",
+        f"cluster_my_epoch:{cluster.myself.shard.config_epoch}",
+        *_counts(sent, "sent"),
+        *_counts(received, "received"),
+        f"total_cluster_links_buffer_limit_exceeded:{cluster.bus.overflows}",
+    ]
+    return Verbatim("".join(line + "\r\n" for line in lines).encode())
+
+
+def _counts(counter: Counter[int], word: str) -> list[str]:
+    lines = [
+        f"cluster_stats_messages_{name}_{word}:{counter[kind]}"
+        for kind, name in enumerate(TYPE_NAMES)
+        if counter[kind]
+    ]
+    return [*lines, f"cluster_stats_messages_{word}:{sum(counter.values())}"]
+
+
+def links(cluster: Cluster) -> Reply:
+    """Return the inbound and outbound bus links to known nodes: CLUSTER LINKS."""
+    found = []
+    for node in cluster.nodes.values():
+        if node.link is not None:
+            found.append(_link(cluster, b"to", node, node.link))
+        if node.inbound is not None:
+            found.append(_link(cluster, b"from", node, node.inbound))
+    return found
+
+
+def _link(cluster: Cluster, direction: bytes, node: Node, link: Link) -> Map:
+    allocated, used = cluster.server.send_buffer(link.number)
+    return {
+        b"direction": direction,
+        b"node": node.id.encode(),
+        b"create-time": link.since_ms + cluster.calendar_shift_ms(),
+        b"events": b"rw" if used else b"r",
+        b"send-buffer-allocated": allocated,
+        b"send-buffer-used": used,
+    }
+
+
+# Keys by slot
+
+
+def keyslot(key: bytes) -> Reply:
+    """Return the hash slot of a key: CLUSTER KEYSLOT key."""
+    return slots.slot_of(key)
+
+
+def countkeysinslot(cluster: Cluster, text: bytes) -> Reply:
+    """Return the number of local keys in a slot: CLUSTER COUNTKEYSINSLOT slot."""
+    slot = integer(text)
+    if not 0 <= slot < slots.SLOTS:
+        raise Error("ERR Invalid slot")
+    return cluster.server.count_keys(slot)
+
+
+def getkeysinslot(cluster: Cluster, slot_text: bytes, count_text: bytes) -> Reply:
+    """Return local keys of a slot: CLUSTER GETKEYSINSLOT slot count."""
+    slot, count = integer(slot_text), integer(count_text)
+    if not 0 <= slot < slots.SLOTS or count < 0:
+        raise Error("ERR Invalid slot or number of keys")
+    return cluster.server.keys_in_slot(slot, count)
+
+
+METRICS: Final = (b"KEY-COUNT",)
+
+
+def slot_stats(cluster: Cluster, *arguments: bytes) -> Reply:
+    """Return statistics for the slots of this shard: CLUSTER SLOT-STATS.
+
+    The arguments are SLOTSRANGE start-slot end-slot, or ORDERBY metric [LIMIT n] [ASC|DESC]. The
+    only metric is KEY-COUNT, as in Redis 8.2 without ``cluster-slot-stats-enabled``.
+    """
+    word = arguments[0].upper()
+    if word == b"SLOTSRANGE" and len(arguments) == 3:
+        first, last = slot_number(arguments[1]), slot_number(arguments[2])
+        if first > last:
+            raise Error(f"ERR Start slot number {first} is greater than end slot number {last}")
+        return _stats(cluster, list(slots.members(slots.span(first, last) & _ours(cluster))))
+    if word == b"ORDERBY" and len(arguments) >= 2:
+        limit, is_ascending = _order(arguments)
+        sign = 1 if is_ascending else -1
+        found = slots.members(_ours(cluster))
+        chosen = sorted(found, key=lambda slot: (sign * cluster.server.count_keys(slot), slot))
+        return _stats(cluster, chosen[:limit])
+    raise Error(
+        "ERR unknown subcommand or wrong number of arguments for 'SLOT-STATS'. Try CLUSTER HELP."
+    )
+
+
+def _ours(cluster: Cluster) -> int:
+    return cluster.myself.shard.slots
+
+
+def _stats(cluster: Cluster, chosen: list[int]) -> Reply:
+    return [[slot, {b"key-count": cluster.server.count_keys(slot)}] for slot in chosen]
+
+
+def _order(arguments: tuple[bytes, ...]) -> tuple[int, bool]:
+    """Parse the arguments of ORDERBY into ``(limit, is_ascending)``."""
+    if arguments[1].upper() not in METRICS:
+        raise Error("ERR Unrecognized sort metric for ORDERBY.")
+    limit, is_ascending, rest = None, None, list(arguments[2:])
+    while rest:
+        word = rest.pop(0).upper()
+        if word == b"LIMIT" and rest:
+            if limit is not None:
+                raise Error("ERR Multiple filters of the same type are disallowed.")
+            error = "ERR Limit has to lie in between 1 and 16384 (maximum number of slots)."
+            limit = integer(rest.pop(0), error)
+            if not 1 <= limit <= slots.SLOTS:
+                raise Error(error)
+        elif word in (b"ASC", b"DESC"):
+            if is_ascending is not None:
+                raise Error("ERR Multiple filters of the same type are disallowed.")
+            is_ascending = word == b"ASC"
+        else:
+            syntax_error()
+    return limit or slots.SLOTS, bool(is_ascending)

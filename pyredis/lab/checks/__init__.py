@@ -1,0 +1,1 @@
+"""The invariants that are checked in every run, and the classification of lost writes."""

@@ -1,0 +1,284 @@
+"""Why a primary does not have an acknowledged write: the rules for each ``Cause``.
+
+The rules find the event at which the write dropped out of the primary's data, and judge that event
+by the facts that ``copies.py`` recorded when it happened:
+
+    deletion    A running primary removed the write. Only an operator's command excuses that, or an
+                interrupted move. (A key that was moved is followed to its new node.)
+    restart     The primary came back without the write.
+    promotion   A server without the write took over. That is a violation if the old primary handed
+                over or was healthy, or if a replica that could take over had the write.
+    overwrite   The write belonged to another primary, whose data a full sync has replaced.
+
+A later full sync from such a primary only spreads the loss, and has the same verdict.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.lab.checks.copies import Copies, Start, Term, Writes
+from pyredis.lab.checks.losses import Cause, Verdict, seconds
+
+if TYPE_CHECKING:
+    from pyredis.lab.checks.succession import Succession
+    from pyredis.lab.clients.client import Client
+
+_NEVER_US: Final = 1 << 62
+_ELECTED: Final = (Start.PROMOTION, Start.REELECTION)
+
+
+class _End(NamedTuple):
+    """The last event in the chain of primaries that inherited a write from one primary."""
+
+    time_us: int  # _NEVER_US if the last term still has the write
+    term: Term
+    verdict: Verdict | None
+
+
+class Inquiry:
+    """The search for the cause of the loss of one write."""
+
+    def __init__(self, copies: Copies, succession: Succession, client: Client, number: int) -> None:
+        self._copies = copies
+        self._succession = succession
+        self._client = client
+        self._number = number
+        self._write = client.name, number
+        self._trail = copies.trails.get(self._write, [])
+
+    def missing_on(self, primary: Term) -> Verdict | None:
+        """Return the verdict on why a primary that serves the client lacks the write.
+
+        Return None if that is no loss, because the primary has not replaced one that had the write.
+        """
+        if not self._trail:
+            return self._never_on_a_primary()
+        since: list[Term] = []  # the terms after the last one that had it, oldest first
+        for term in primary.lineage():
+            if self._is_in(term.held):
+                return self._after(term, since) or self._by_rival(since)
+            since.insert(0, term)
+        return self._by_rival(since)
+
+    def deleted(self) -> Verdict | None:
+        """Return the verdict if the last primary with the write deleted it, and None otherwise."""
+        if not self._trail:
+            return None
+        end = self._last_end()
+        return end.verdict if self._write in end.term.deleted else None
+
+    def missing_everywhere(self) -> Verdict:
+        """Return the verdict on a write that no server has, if no serving primary explains it."""
+        if not self._trail:
+            return self._never_on_a_primary()
+        end = self._last_end()
+        if end.verdict is not None:
+            return end.verdict
+        for copy in self._copies.of.values():
+            if copy.term is not None and (verdict := self.missing_on(copy.term)):
+                return verdict
+        node = self._copies.of[end.term.node].node
+        if node.ended_us < end.term.start_us or not node.ended_us:
+            return Verdict(None, f"{node.name} has not ended, and no server has the data")
+        return Verdict(
+            Cause.NOT_PERSISTED,
+            f"{node.name} went down at {seconds(node.ended_us)} ({node.end}), and no file has them",
+        )
+
+    def _never_on_a_primary(self) -> Verdict:
+        node = self._copies.of[self._client.acknowledged[self._number].node].node
+        if not node.engine.config.replica_read_only:
+            return Verdict(Cause.ORDERED, f"the operator made the replica {node.name} writable")
+        return Verdict(None, f"{node.name} acknowledged them, and no primary executed them")
+
+    def _is_in(self, writes: Writes) -> bool:
+        return bool(writes.get(self._client.name, 0) >> self._number & 1)
+
+    # The write was in the lineage of the primary
+
+    def _after(self, holder: Term, since: list[Term]) -> Verdict | None:
+        """Judge the event that followed the term of the last primary with the write."""
+        deletion = holder.deleted.get(self._write)
+        if deletion is not None and (not since or deletion.time_us <= since[0].start_us):
+            return self._by_move() if self._succession.moves_keys else self._deletion(holder)
+        if not since:
+            return None
+        if since[0].start is Start.RESTART:
+            # A failover may have replaced the restarted server, and a second one chosen it again.
+            again = (self._promotion(each) for each in since if each.start is Start.REELECTION)
+            return next((each for each in again if not each.cause), None) or self._restart(since[0])
+        elected = next((each for each in since if each.start in _ELECTED), None)
+        return None if elected is None else self._promotion(elected)
+
+    def _deletion(self, term: Term) -> Verdict:
+        time_us, excuse = term.deleted[self._write]
+        return excuse or Verdict(
+            None, f"{term.node} deleted them at {seconds(time_us)} while it ran as a primary"
+        )
+
+    def _restart(self, term: Term) -> Verdict:
+        holders = [name for name, each in term.witnesses.items() if self._is_in(each.held)]
+        if not holders:
+            return Verdict(Cause.NOT_PERSISTED, term.restart)
+        why = f"{term.restart}, and came back as the primary of {' and '.join(holders)}"
+        promoted = _before_restarts(term)
+        election, old = promoted.election, promoted.parent
+        is_unasked = election is not None and election.is_handover and election.order is None
+        if is_unasked and old is not None and old.node in holders:
+            return Verdict(None, f"{why}; {old.node} had handed over without an operator's order")
+        return Verdict(Cause.RESTARTED_PRIMARY, why)
+
+    def _promotion(self, term: Term) -> Verdict:
+        election = term.election
+        assert election is not None
+        promoted = f"{term.node} took over at {seconds(term.start_us)}"
+        owner = self._owner_before(term)
+        old = term.witnesses.get(owner.node)
+        order = election.order
+
+        passed = [name for name, each in term.witnesses.items() if self._is_in(each.offered)]
+        if passed:
+            why = f"{promoted}, though {' and '.join(passed)} had them and could take over"
+            if election.is_named:
+                return Verdict(Cause.ORDERED, f"{order}, though {' and '.join(passed)} had them")
+            if election.outranked.issuperset(passed) and term.was_synced and term.parent is owner:
+                return Verdict(Cause.PRIORITY, f"{why}: its replica-priority is better")
+            return Verdict(None, why)
+        if old is None:  # the same server: it lost the write while it was a replica
+            return Verdict(Cause.NOT_REPLICATED, f"{promoted} again; no other replica had them")
+        if election.is_handover and term.parent is owner and self._is_in(old.held):
+            return Verdict(None, f"{owner.node} handed over, and {promoted} without them")
+        if not old.trouble:
+            if order is None and old.demotion is None:
+                return Verdict(None, f"{promoted} without them, though {owner.node} was healthy")
+            return Verdict(Cause.ORDERED, f"{order or old.demotion}, and {promoted} without them")
+        if self._client.acknowledged[self._number].time_us > term.start_us:
+            why = f"{promoted}, and {owner.node} still accepted writes"
+            if order is not None and not election.is_handover:
+                return Verdict(Cause.ORDERED, f"{order}; {why}")
+            return Verdict(Cause.TWO_PRIMARIES, f"{old.trouble}; {why}")
+        return Verdict(
+            Cause.NOT_REPLICATED, f"{old.trouble}; {promoted}; no eligible replica had them"
+        )
+
+    def _owner_before(self, term: Term) -> Term:
+        """Return the term of the primary that had the write and that ``term`` replaced."""
+        inherited = next((each for each in term.lineage() if self._is_in(each.held)), None)
+        if inherited is not None:
+            return inherited
+        owner = next((t for t in reversed(self._trail) if t.start_us < term.start_us), None)
+        owner = owner or self._trail[0]
+        while heirs := [
+            each
+            for each in owner.children
+            if each.start_us < term.start_us and self._is_in(each.held)
+        ]:
+            owner = heirs[-1]
+        return owner
+
+    # The write was never in the lineage of the primary
+
+    def _by_rival(self, since: list[Term]) -> Verdict | None:
+        """Judge how these primaries, which never had the write, displaced a primary that had it."""
+        writer = self._trail[-1]
+        victor = next((each for each in since if self._write in each.overwrote), None)
+        if victor is None or victor.shard != writer.shard:
+            return self._by_move() if self._succession.moves_keys else None
+        # If the primary itself was overwritten, that decides. The overwritten data of a replica
+        # matter only if no later failover passed over the write.
+        node, time_us, order, is_configured = victor.overwrote[self._write]
+        later = [each for each in since if each.start_us > writer.start_us and self._concerns(each)]
+        if later and (order is None or later[0].start_us > time_us):
+            return self._promotion(later[0])
+        why = f"{node} made a full sync from {victor.node} at {seconds(time_us)}"
+        if order is not None:
+            return Verdict(Cause.ORDERED, f"{order}; {why}")
+        if not self._succession.is_automatic:
+            if is_configured:
+                return Verdict(Cause.ORDERED, f"{why}, as the operator had configured it")
+            return Verdict(None, f"{why}, which no operator had ordered")
+        end = self._last_end()
+        copy = self._copies.of[end.term.node]
+        if end.verdict is None and copy.term is end.term and self._is_in(copy.available):
+            return None  # only a replica gave it up, and its primary was not replaced
+        was_primary = any(each.node == victor.node for each in writer.lineage())
+        chosen = _before_restarts(victor)
+        is_older = chosen.start_us < self._client.acknowledged[self._number].time_us
+        # A server restarted as a second primary, and a later failover replaced the first one.
+        # An elected primary is the second one only if it was deposed, or was never followed
+        # because the leader of its failover died.
+        own = _before_restarts(writer)
+        is_deposed = any(
+            each.start in _ELECTED and own.start_us < each.start_us < chosen.start_us
+            for each in since
+        )
+        is_followed = any(
+            each.term is not None and own in each.term.lineage()
+            for each in writer.witnesses.values()
+        )
+        is_second = own.start is Start.BOOT or is_deposed or not is_followed
+        is_successor = is_second and writer.start not in _ELECTED and chosen.start in _ELECTED
+        if was_primary or is_older or is_successor:
+            return Verdict(Cause.TWO_PRIMARIES, f"{writer.node} was a second primary; {why}")
+        return Verdict(None, f"{why}, which no failover had chosen")
+
+    def _concerns(self, term: Term) -> bool:
+        """Return whether a term began with a failover away from a primary that had the write."""
+        if term.start not in _ELECTED or term.election is None:
+            return False
+        holders = list(self._trail)
+        for holder in holders:  # the list grows by the heirs of each
+            holders += (each for each in holder.children if self._is_in(each.held))
+        return term.election.replaced in ("", *(each.node for each in holders))
+
+    # Keys that move
+
+    def _by_move(self) -> Verdict | None:
+        """Follow the write to all primaries that its key has been on."""
+        end = self._last_end()
+        if end.verdict is not None:
+            return end.verdict
+        copy = self._copies.of[end.term.node]
+        joined = end.term.joined
+        if joined is not None and joined.shard != end.term.shard:
+            return end.term.excuses.get(self._client.name) or Verdict(
+                None, f"{end.term.node} gave them up to follow {joined.node} of another shard"
+            )
+        if copy.term is not end.term:
+            return Verdict(Cause.TWO_PRIMARIES, f"{end.term.node} was a second primary")
+        if not copy.is_primary:
+            return None  # a replica that still has the write
+        if self._succession.serves(copy.node, self._client):
+            return None
+        return self._succession.move_excuse(self._client, None) or Verdict(
+            None, f"{end.term.node} has them, and another node serves their slot without them"
+        )
+
+    def _last_end(self) -> _End:
+        return max(map(self._end, reversed(self._trail)), key=lambda end: end.time_us)
+
+    def _end(self, term: Term) -> _End:
+        """Follow the write from one primary through its successors, and return the last event."""
+        while True:
+            deletion = term.deleted.get(self._write)
+            heirs = [each for each in term.children if each.start is not Start.BOOT]
+            heir = max(heirs, key=_rank, default=None)
+            if heir is not None and self._is_in(heir.held):
+                term = heir
+            elif heir is not None and (deletion is None or heir.start_us < deletion.time_us):
+                return _End(heir.start_us, heir, self._after(term, [heir]))
+            elif deletion is not None:
+                return _End(deletion.time_us, term, self._deletion(term))
+            else:
+                return _End(_NEVER_US, term, None)
+
+
+def _before_restarts(term: Term) -> Term:
+    """Return the term in which the server became a primary, skipping its later restarts."""
+    return next(each for each in term.lineage() if each.start is not Start.RESTART)
+
+
+def _rank(heir: Term) -> tuple[bool, int]:
+    """Return the sort key among a primary's successors: a promoted replica beats a restart."""
+    return heir.start in _ELECTED, heir.start_us

@@ -1,0 +1,428 @@
+"""The invariants that every run must keep, whatever the scenario says.
+
+Most are checked during the run, some at its end. The checkers do not use the code that they check:
+they compare the data, streams and replies of servers with what Redis guarantees. (That is less than
+linearizability.)
+
+    equal-data    Two servers with the same (replid, offset) have the same data and TTLs, even if
+                  they were there at different times.
+    same-stream   All servers have the same byte at each offset of a replication stream.
+    wait          WAIT never counts more replicas than have the client's last write at that moment.
+    lost-write    Each acknowledged write that is gone has a cause from a closed list. See
+                  ``judge.py``.
+    takeover      A new primary has the writes of a primary that hands over, and those of every
+                  replica that could have taken over. A violation is reported as lost-write.
+    full-sync     No replica gets a full sync if the backlog has all that it needs.
+    restart       After a restart, a server has the first n writes that it had before. With an
+                  append-only file n is as large as the fsync policy guarantees; after a shutdown
+                  that saved, all writes are there.
+    defect        No server reports a bug, and no replica refuses the stream of its primary.
+    down          At the end, no server has exited unexpectedly.
+    client        Every client was served.
+
+``checks_made`` counts how often each check had something to compare.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from pyredis.lab.checks.fingerprint import fingerprint
+from pyredis.lab.checks.judge import VIOLATION, Findings, Judge
+from pyredis.lab.checks.losses import bitmap, ledgers, seconds
+from pyredis.lab.checks.outcome import Violation
+from pyredis.lab.clients.client import Client, Mark, missing_writes, writer_of
+from pyredis.lab.scenario.model import CHECKS
+from pyredis.lab.world.network import Side
+from pyredis.lab.world.node import State
+from pyredis.lab.world.server import DataNode
+from pyredis.lab.world.world import US_PER_S
+from pyredis.persistence.aof.keeper import ON
+from pyredis.replication.downstream import Phase
+
+if TYPE_CHECKING:
+    from pyredis.lab.checks.succession import Succession
+    from pyredis.node.node import DataNode as Parts
+
+EVERYSEC_US: Final = 2 * US_PER_S
+"""Writes of this period may be lost with ``appendfsync everysec``: in a power cut, or, if the
+server delays writes to the file because a sync is slow, when the process ends."""
+
+
+class Checkers:
+    """All checks of one run."""
+
+    def __init__(self, succession: Succession, report: Callable[[Violation], None]) -> None:
+        run = succession.run
+        nodes = run.nodes
+        self.judge = Judge(succession, partial(self.fail, "lost-write"))
+        self.findings: dict[str, Findings] = {}  # at the end, by client
+        self.checks_made = dict.fromkeys(CHECKS, 0)
+        self._now_us: Callable[[], int] = lambda: run.world.now_us
+        self._nodes = nodes
+        self._clients = run.clients
+        self._report = report
+        self._digests: dict[tuple[str, int], tuple[str, str]] = {}
+        self._last_digest: dict[str, tuple[str, int]] = {}
+        self._streams: dict[str, tuple[int, bytearray]] = {}
+        self._streamed: dict[str, tuple[str, int]] = {}
+        self._has_lost = False  # a violation of lost-write has been reported
+        self._before: dict[str, dict[str, bytes]] = {}  # ledgers at the end of a life
+        self._disks: dict[str, object] = {}  # the disk that it had then
+        self._failing: dict[str, bool] = {}  # its append-only file could not be written at its end
+        self._delayed: dict[str, bool] = {}  # some writes were not in the append-only file then
+        self._copied: dict[str, int] = {}  # the life in which a server got a full copy
+        self._on_disk: dict[str, bool] = {}  # whether the files belonged to the data then
+        self._full_syncs: dict[str, int] = {}
+        self._full_syncs_checked: dict[tuple[str, int, int], None] = {}  # node, life, session
+        for node in nodes.values():
+            node.on_history = self.on_history
+            node.on_end = self.on_end
+            node.on_ready = self.on_ready
+            node.on_copy = self.on_copy
+            node.on_batch = self.judge.copies.observe
+            node.on_request = self.judge.copies.on_command
+            node.on_defect = lambda text: self.fail("defect", text)
+
+    def fail(self, kind: str, text: str) -> None:
+        """Report a violation."""
+        self._has_lost |= kind == "lost-write"
+        self._report(Violation(kind, text, self._now_us()))
+
+    # During the run
+
+    def on_history(self, node: DataNode) -> None:
+        """Check new full syncs. Called when a server grants one or changes replication ID."""
+        if node.parts.replication.primary.full_syncs != self._full_syncs.get(node.name, 0):
+            self._check_need(node)
+
+    def on_copy(self, node: DataNode) -> None:
+        """Record that a replica has completed a full synchronization."""
+        self._copied[node.name] = node.life
+
+    def _check_need(self, node: DataNode) -> None:
+        """Check that a partial resynchronization was impossible for each full sync just granted."""
+        primary = node.parts.replication.primary
+        self._full_syncs[node.name] = primary.full_syncs
+        history, backlog = primary.history, primary.backlog
+        for session, downstream in primary.replicas.items():
+            if type(session.wire) is not Side or not session.wire.peer.open:
+                continue  # the replica has closed this connection since then
+            asker = self._nodes.get(session.wire.peer.host.name)
+            if downstream.phase not in (Phase.WAIT_START, Phase.WAIT_END) or asker is None:
+                continue
+            case = node.name, node.life, session.id
+            if case in self._full_syncs_checked or asker.state is State.DOWN:
+                continue
+            self._full_syncs_checked[case] = None
+            self.checks_made["full-sync"] += 1
+            had = asker.parts.replication
+            offset = had.history.offset
+            if not had.has_history or backlog is None or not backlog.holds(offset + 1):
+                continue
+            if had.history.replid == history.replid or (
+                had.history.replid == history.replid2 and offset < history.second_offset
+            ):
+                self.fail(
+                    "full-sync",
+                    f"{node.name} gives {asker.name} a full copy, though it has "
+                    f"{had.history.replid[:8]}:{offset} and the rest is in the backlog",
+                )
+
+    def on_end(self, node: DataNode) -> None:
+        """Save the ledgers of a server that is exiting, to compare them after its restart."""
+        self.judge.copies.on_end(node)
+        self._before[node.name] = ledgers(node.engine)
+        self._disks[node.name] = node.disk
+        aof = node.parts.aof
+        self._delayed[node.name] = aof.feed.buffered_bytes > 0
+        self._failing[node.name] = bool(aof.feed.error)
+        # After a full sync the files are still those of the old data, until the next base file is
+        # written. A restart before that brings the old data back, perhaps of another history.
+        self._on_disk[node.name] = (
+            self._copied.get(node.name) != node.life
+            or (aof.state == ON and not aof.rewriting)
+            or node.saved_all
+        )
+        self._last_digest.pop(node.name, None)
+        self._streamed.pop(node.name, None)
+        self._full_syncs.pop(node.name, None)
+
+    def on_ready(self, node: DataNode) -> None:
+        """Check that a server that has loaded its files has the writes that it had to keep."""
+        self.checks_made["defect"] += 1
+        before = self._before.get(node.name)
+        self.judge.copies.on_ready(node, "" if before is None else self._what_a_restart_lost(node))
+        if before is None or not self._on_disk[node.name] or self._is_erased(node):
+            return
+        self.checks_made["restart"] += 1
+        after = ledgers(node.engine)
+        power = node.lost_power
+        for client, held in before.items():
+            now = after.get(client, b"")
+            missing = missing_writes(now, _numbers(held))
+            if missing and _numbers(now)[-1:] > missing[:1]:
+                self.fail(
+                    "restart",
+                    f"{node.name} has lost write {missing[0]} of {client} in its restart, and "
+                    f"kept write {_numbers(now)[-1]}",
+                )
+            if missing and node.saved_all:
+                self.fail(
+                    "restart",
+                    f"{node.name} has lost write {missing[0]} of {client} though it ended in order "
+                    "and its data were saved",
+                )
+            self._check_promised(node, client, missing, power)
+
+    def _is_erased(self, node: DataNode) -> bool:
+        return self._disks[node.name] is not node.disk
+
+    def _what_a_restart_lost(self, node: DataNode) -> str:
+        """Describe how a server went down, and why its files may lack writes."""
+        config = node.engine.config
+        if self._is_erased(node):
+            policy = "and its disk was erased"
+        elif config.appendonly:
+            left = "not synced" if node.lost_power else "not written yet"
+            policy = f"with appendfsync {config.appendfsync}: {left}"
+        elif node.disk.exists(config.dbfilename):
+            policy = "without an append-only file, after its last snapshot"
+        else:
+            policy = "without an append-only file or a snapshot"
+        return f"{node.name} went down at {seconds(node.ended_us)} ({node.end}) {policy}"
+
+    def _check_promised(self, node: DataNode, client: str, missing: list[int], power: bool) -> None:
+        """Check that a restart with an append-only file lost no more than appendfsync allows."""
+        config = node.engine.config
+        if not config.appendonly or (config.appendfsync == "no" and power):
+            return
+        if self._failing[node.name] and config.appendfsync != "always":
+            return  # as in Redis, the write that finds the disk full is acknowledged
+        limit_us = node.ended_us
+        if config.appendfsync == "everysec" and (power or self._delayed[node.name]):
+            limit_us -= EVERYSEC_US + node.sync_us
+            if node.resumed_us > limit_us:  # a process that stands still cannot sync
+                limit_us -= node.resumed_us - node.paused_us
+        acknowledged = self._clients[client].acknowledged if client in self._clients else {}
+        arrived_us = self.judge.copies.of[node.name].arrived_us.get(client, {})
+        for number in missing:
+            mark = acknowledged.get(number)
+            if mark is None:
+                continue
+            # The policy also covers writes that came by replication or by a move, once the batch
+            # that brought them is over.
+            is_own = mark.node == node.name
+            is_last = not is_own and arrived_us[number] == max(arrived_us.values())
+            if is_last and node.ended_by_itself:
+                continue  # the batch that found the disk full ended the process
+            if (mark.time_us if is_own else arrived_us[number] + node.sync_us + 1) <= limit_us:
+                self.fail(
+                    "restart",
+                    f"{node.name} has lost write {number} of {client}, acknowledged "
+                    f"{(node.ended_us - mark.time_us) / US_PER_S:.3f} s before its end "
+                    f"with appendfsync {config.appendfsync}",
+                )
+                return
+
+    def mark(self, side: Side) -> Mark:
+        """Return the replication state of a server that is replying; implements ``Observer``."""
+        node = side.owner
+        assert isinstance(node, DataNode)
+        history = node.parts.replication.history
+        return Mark(node.name, self._now_us(), history.replid, history.offset)
+
+    def on_wait(self, client: Client, node: str, number: int, count: int) -> None:
+        """Check a WAIT reply, which claims that ``count`` replicas have the client's last write.
+
+        A replica that has lost the write in a power cut still counts, as long as the primary cannot
+        know that.
+        """
+        key = client.ledger
+        self.checks_made["wait"] += count > 0  # 0 is never too many
+        lost = self._lost_replicas(self._nodes[node])
+        holding = [
+            name
+            for name, each in self._nodes.items()
+            if name != node
+            and (
+                self._holds(each, key, number)
+                or (name in lost and self._held_before(each, key, number))
+            )
+        ]
+        if count > len(holding):
+            self.fail(
+                "wait",
+                f"{node} replied to {client.name} that {count} replicas have write {number}; "
+                f"only these have it: {', '.join(holding) or 'none'}",
+            )
+
+    def _holds(self, node: DataNode, key: bytes, number: int) -> bool:
+        if node.life == 0:
+            return False
+        if node.state is State.DOWN:
+            return self._held_before(node, key, number)
+        return not missing_writes(bitmap(node.engine.ks.dbs[0].data.get(key, b"")), [number])
+
+    def _held_before(self, node: DataNode, key: bytes, number: int) -> bool:
+        """Return whether a server had the write when its process last ended."""
+        held = self._before.get(node.name, {}).get(writer_of(key), b"")
+        return not missing_writes(held, [number])
+
+    def _lost_replicas(self, node: DataNode) -> set[str]:
+        """Return the replicas whose connection is broken without the primary knowing yet."""
+        return {
+            session.wire.peer.host.name
+            for session in node.parts.replication.primary.replicas
+            if isinstance(session.wire, Side) and not session.wire.peer.open
+        }
+
+    def compare(self) -> int:
+        """Compare the data of servers that now have the same replication ID and offset.
+
+        Return the number of keys compared, as a measure of the cost.
+        """
+        alike: dict[tuple[str, int], list[DataNode]] = {}
+        for node in self._nodes.values():
+            if node.state is State.UP and comparable(node.parts):
+                history = node.parts.replication.history
+                alike.setdefault((history.replid, history.offset), []).append(node)
+        several = [node for nodes in alike.values() if len(nodes) > 1 for node in nodes]
+        return sum(map(self._check_data, several))
+
+    def sample(self) -> None:
+        """Compare each server's data and replication stream with all that were recorded so far."""
+        for node in self._nodes.values():
+            if node.state is State.UP and comparable(node.parts):
+                self._check_stream(node)
+                self._check_data(node)
+
+    def _check_data(self, node: DataNode) -> int:
+        """Compare a server's data with any seen at the same offset. Return the key count."""
+        history = node.parts.replication.history
+        position = history.replid, history.offset
+        if self._last_digest.get(node.name) == position:
+            return 0
+        self._last_digest[node.name] = position
+        digest = fingerprint(node.engine.ks.dbs)
+        known = self._digests.setdefault(position, (digest, node.name))
+        if known[1] != node.name:
+            self.checks_made["equal-data"] += 1
+        if known[0] != digest:
+            self.fail(
+                "equal-data",
+                f"{node.name} and {known[1]} were both at {position[0][:8]}:{position[1]} and held "
+                f"different data ({digest[:12]} and {known[0][:12]})",
+            )
+        return sum(len(db.data) for db in node.engine.ks.dbs)
+
+    def _check_stream(self, node: DataNode) -> None:
+        replication = node.parts.replication
+        history, backlog = replication.history, replication.primary.backlog
+        if backlog is None:
+            return
+        done = self._streamed.get(node.name)
+        first = backlog.first
+        if done is not None and done[0] == history.replid:
+            first = max(first, done[1])
+        self._streamed[node.name] = history.replid, history.offset + 1
+        data = backlog.since(first)
+        shared = max(0, min(len(data), history.second_offset - first))
+        if shared:
+            self._compare_stream(node, history.replid2, first, data[:shared])
+        self._compare_stream(node, history.replid, first + shared, data[shared:])
+
+    def _compare_stream(self, node: DataNode, replid: str, first: int, data: bytes) -> None:
+        """Compare a piece of a replication stream with the recorded bytes, and record new bytes."""
+        if not data:
+            return
+        if replid not in self._streams:
+            self._streams[replid] = first, bytearray(data)
+            return
+        start, known = self._streams[replid]
+        if first < start:
+            data, first = data[start - first :], start
+        at = first - start
+        if at > len(known):
+            self._streams[replid] = first, bytearray(data)  # a gap: forget what was before it
+            return
+        common = min(len(known) - at, len(data))
+        self.checks_made["same-stream"] += common > 0
+        if known[at : at + common] != data[:common]:
+            self.fail(
+                "same-stream",
+                f"{node.name} keeps other bytes of history {replid[:8]} from offset {first} than "
+                "another server",
+            )
+        known += data[common:]
+
+    # At the end
+
+    def finish(self, complete: bool, exempt: Collection[str] = ()) -> None:
+        """Make the last checks. ``complete`` is False for a run that a violation has stopped.
+
+        Such a run may have faults that were still to be repaired, so servers and clients are not
+        checked. Neither are those in ``exempt``: the scenario has expectations about them.
+        """
+        self._last_digest.clear()  # a defect may have changed data without the offset
+        self.sample()
+        self.findings = {name: self.judge.findings(each) for name, each in self._clients.items()}
+        self.checks_made["lost-write"] += sum(
+            len(each.acknowledged) for each in self._clients.values()
+        )
+        self.checks_made["takeover"] = self.judge.copies.takeovers
+        for found in self.findings.values():
+            for lost in found.lost:
+                if lost.cause == VIOLATION and not self._has_lost:
+                    self.fail("lost-write", str(lost))
+        if complete:
+            self._check_reads()
+            self._check_servers(exempt)
+            self._check_clients(exempt)
+
+    def _check_reads(self) -> None:
+        """Check that GET returns the ledger that the judge has seen in a server's memory."""
+        for node in self._nodes.values():
+            for client in self._clients.values() if node.state is State.UP else ():
+                value = node.engine.ks.dbs[0].data.get(client.ledger)
+                if value is None:
+                    continue
+                before, reply = bitmap(value), node.ask_now("GET", client.ledger)
+                if reply is None or (isinstance(reply, bytes) and reply != before):
+                    self.fail("lost-write", f"{node.name} serves a stale ledger of {client.name}")
+
+    def _check_servers(self, exempt: Collection[str]) -> None:
+        """Check that no server has exited without a fault or command that caused it."""
+        self.checks_made["down"] += len(self._nodes)
+        for node in self._nodes.values():
+            if node.state is State.DOWN and node.ended_by_itself and node.name not in exempt:
+                self.fail(
+                    "down",
+                    f"{node.name} has ended by itself at {seconds(node.ended_us)}: {node.end}",
+                )
+
+    def _check_clients(self, exempt: Collection[str]) -> None:
+        """Check that every client was served."""
+        for client in self._clients.values():
+            problem = client.problem()
+            self.checks_made["client"] += 1
+            if problem and client.name not in exempt:
+                self.fail("client", problem)
+
+
+def comparable(parts: Parts) -> bool:
+    """Return whether a server's replication ID and offset currently determine its data."""
+    replication = parts.replication
+    if parts.saver.loading is not None or replication.intake is not None:
+        return False
+    if parts.engine.role == "master":
+        return replication.primary.backlog is not None
+    return replication.has_history and parts.engine.config.replica_read_only
+
+
+def _numbers(bitmap: bytes) -> list[int]:
+    return [
+        8 * at + bit for at, byte in enumerate(bitmap) for bit in range(8) if byte & 0x80 >> bit
+    ]

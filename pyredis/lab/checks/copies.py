@@ -1,0 +1,465 @@
+"""Which server has which write, and the events that created and destroyed these copies.
+
+After each batch of a data server, ``Copies`` compares its ledgers with those before. A set of
+writes is an int, in which bit n stands for write n of one client.
+
+A *term* is the time in which one process is a primary. It begins with a start or a promotion. Its
+*parent* is the term whose data the server had at that moment, so terms form trees. A term records
+what it has held, what it deleted, whose data it overwrote, and the state of all other servers at
+its beginning. This module only records; ``causes.py`` draws the conclusions.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from pyredis.lab.checks.losses import Cause, Verdict, bitmap, seconds
+from pyredis.lab.checks.succession import Command, Election, Succession
+from pyredis.lab.world.network import SLOW_US
+from pyredis.lab.world.node import Node, State
+
+if TYPE_CHECKING:
+    from pyredis.lab.clients.client import Client
+    from pyredis.lab.scenario.model import Step
+    from pyredis.lab.world.server import DataNode
+
+Writes = dict[str, int]
+"""A set of writes for each client."""
+
+_Position = tuple[Any, ...]  # role, replication ID, address of the primary, whether the link is up
+
+_STALLING: Final = frozenset(
+    "ACL CLIENT CLUSTER CONFIG DEBUG EVAL FAILOVER FCALL REPLICAOF SAVE SHUTDOWN".split()
+)
+"""Commands after which a server may stop answering other servers."""
+_REVERSED_BITS: Final = bytes(int(f"{byte:08b}"[::-1], 2) for byte in range(256))
+_EMPTYING: Final = (("FLUSHALL",), ("FLUSHDB",), ("SWAPDB",), ("CLUSTER", "RESET"))
+DISCARDING: Final = frozenset(
+    "DEL UNLINK GETDEL SET GETSET SETBIT SETRANGE RENAME MOVE RESTORE EVAL".split()
+)
+
+
+class Start(enum.Enum):
+    """The event with which a server's term as primary began."""
+
+    BOOT = "boot"  # the first start, or a restart of a server that was a replica at its end
+    RESTART = "restart"  # of the primary of the parent term
+    PROMOTION = "promotion"
+    REELECTION = "reelection"  # a failover chose a server that was a primary already
+
+
+class Witness(NamedTuple):
+    """The state of another server at the time when a primary's term began."""
+
+    held: Writes  # in its memory or, if it is down, possibly in its files
+    offered: Writes  # what the election had to consider; empty if it could not take over
+    term: Term | None  # whose data it had
+    is_primary: bool  # it ran, as a primary
+    trouble: str  # how it was lost or cut off; "" if it was not
+    demotion: Command | None  # that made it a replica
+
+
+class Deletion(NamedTuple):
+    """The record of a running primary removing a write from its data."""
+
+    time_us: int
+    excuse: Verdict | None
+
+
+class Overwrite(NamedTuple):
+    """The record of a full sync replacing data that contained a write."""
+
+    node: str
+    time_us: int
+    order: Command | None  # that made the node a replica of this primary
+    is_configured: bool  # its configuration file or a FAILOVER did that
+
+
+@dataclass(eq=False, slots=True)
+class Term:
+    """The period in which one process is a primary, and what happened to writes during it.
+
+    Dicts of single writes have (client, number) as the key.
+    """
+
+    node: str
+    start: Start
+    start_us: int
+    parent: Term | None
+    held: Writes  # at any time
+    witnesses: dict[str, Witness]
+    shard: str = ""
+    election: Election | None = None
+    was_synced: bool = False  # the process had been in sync with its parent's primary
+    restart: str = ""  # how the process before it ended, and which files it left
+    joined: Term | None = None  # whose data its server took when it had become a replica
+    excuses: dict[str, Verdict | None] = field(default_factory=dict)  # of moves then, by client
+    children: list[Term] = field(default_factory=list)
+    dropped: Writes = field(default_factory=dict)  # at any time
+    deleted: dict[tuple[str, int], Deletion] = field(default_factory=dict)  # and not regained
+    overwrote: dict[tuple[str, int], Overwrite] = field(default_factory=dict)
+
+    def lineage(self) -> Iterator[Term]:
+        """Yield this term, then the term whose data it inherited, and so on."""
+        term: Term | None = self
+        while term is not None:
+            yield term
+            term = term.parent
+
+
+class Copy:
+    """The client writes that one server holds, with its role and replication state."""
+
+    def __init__(self, node: DataNode) -> None:
+        self.node = node
+        self.held: Writes = {}  # in memory; while it is down or loading, at its last end
+        self.arrived_us: dict[str, dict[int, int]] = {}  # by client and number
+        self.term: Term | None = None  # whose data it has
+        self.is_ready = False  # it runs, and has loaded its files
+        self.ready_us = 0  # since when
+        self.is_primary = False
+        self.role_us = 0  # since when
+        self.position_us = 0  # when its role, its history or its link last changed
+        self.was_synced = False  # in this life, with the primary of ``term``
+        self.order: Command | None = None  # that told it which primary to follow
+        self.is_configured = False  # its configuration file or a FAILOVER did that
+        self.flushed: Writes = {}  # given up for a full sync that is not complete
+        self.ending = ""  # how its last process ended, and which files it left
+        self.disk: object = None  # the disk with these files; None if there were none
+        self.values: dict[bytes, Any] = {}  # the ledgers that ``held`` was made from
+        self.position: _Position = ()
+        self.commands: list[Command] = []  # of the present batch
+
+    @property
+    def available(self) -> Writes:
+        """The writes that the server has in memory or, if it is down, may have in its files."""
+        return self.held if self.is_ready or self.disk is self.node.disk else {}
+
+
+class Copies:
+    """The tracker of which servers hold which writes throughout a run."""
+
+    def __init__(
+        self,
+        succession: Succession,
+        on_write: Callable[[Copy, Client], None],
+        on_violation: Callable[[str], None],
+    ) -> None:
+        """``on_write`` is called when a primary has executed a write of a client."""
+        run = succession.run
+        self.of = {name: Copy(node) for name, node in run.nodes.items()}
+        self.trails: dict[tuple[str, int], list[Term]] = {}
+        """For each write, the term that executed it, and those to which its key was moved."""
+        self.takeovers = 0  # promotions with a choice of replicas, or with a handover
+        self._succession = succession
+        self._world = run.world
+        self._clients = run.clients
+        self._on_write = on_write
+        self._on_violation = on_violation
+        self._terms: dict[str, Term] = {}  # by replication ID
+
+    # Events
+
+    def on_command(self, node: Node, argv: list[bytes]) -> None:
+        """Record a command from an operator or from MIGRATE that a server is about to execute."""
+        words = [word.decode("utf-8", "replace").upper() for word in argv]
+        if words[0].startswith("RESTORE"):
+            del words[2:]  # the payload
+        words[0] = words[0].replace("SLAVEOF", "REPLICAOF")
+        command = Command(node.name, self._world.now_us, tuple(words))
+        self._succession.commands.append(command)
+        if node.name in self.of:
+            self.of[node.name].commands.append(command)
+
+    def on_ready(self, node: DataNode, ending: str) -> None:
+        """Record that a server has loaded its files. ``ending`` says how its last process ended."""
+        copy = self.of[node.name]
+        was_primary, before = copy.is_primary, copy.term
+        copy.is_ready, copy.was_synced, copy.order = True, False, None
+        copy.flushed, copy.position, copy.ending, copy.is_configured = {}, (), ending, True
+        for client in self._clients.values():
+            self._read(copy, client)
+        copy.is_primary = node.engine.role == "master"
+        copy.ready_us = copy.role_us = self._world.now_us
+        if not any(copy.held.values()) and not (was_primary and copy.is_primary):
+            copy.term = None
+        if copy.is_primary:
+            self._begin_term(copy, Start.RESTART if was_primary else Start.BOOT, None)
+            if before is not None:
+                self._succession.on_term(node, self.of[before.node].node)
+        self.observe(node)
+
+    def on_end(self, node: DataNode) -> None:
+        """Record the final state of a server whose process is ending."""
+        self.observe(node)
+        copy, config = self.of[node.name], node.engine.config
+        if copy.is_ready:
+            self._succession.on_end(node)
+            has_files = config.appendonly or node.disk.exists(config.dbfilename)
+            copy.is_ready, copy.disk = False, node.disk if has_files else None
+
+    def observe(self, node: DataNode) -> None:
+        """Record what a batch of a server has changed. O(clients) if no ledger has changed."""
+        copy = self.of[node.name]
+        if not copy.is_ready:
+            return
+        server = node.server
+        engine, replication = server.engine, server.parts.replication
+        position = engine.role, replication.history.replid, replication.address, replication.link_up
+        # A batch may change both the data and the role. The data changed in the old role, except
+        # for clients' writes, which waited for the promotion, and for the keys of moved slots,
+        # which a cluster node deletes as the new primary.
+        was_primary = copy.is_primary
+        may_trim = engine.role == "master" and not was_primary and self._succession.moves_keys
+        data, values, trimmed = engine.ks.dbs[0].data, copy.values, []
+        for client in self._clients.values():
+            if data.get(client.ledger) == values.get(client.ledger):
+                continue
+            if may_trim and client.ledger not in data:
+                trimmed.append(client)
+            else:
+                self._note_change(copy, client, position)
+        if position != copy.position:
+            self._note_position(copy, position)
+        if copy.is_primary and not was_primary:
+            self._note_promotion(copy)
+            for client in trimmed:
+                self._note_change(copy, client, position)
+        elif copy.flushed and replication.link_up:
+            self._note_full_sync(copy)
+        if copy.commands:
+            for command in copy.commands:
+                self._succession.on_command(command)
+            copy.commands.clear()
+
+    # Roles
+
+    def _note_position(self, copy: Copy, position: _Position) -> None:
+        role, replid, address, link_up = position
+        if copy.position and address != copy.position[2]:
+            orders = (each for each in copy.commands if each.words[0] == "REPLICAOF")
+            copy.order = next(orders, None) if address else None
+            copy.is_configured = copy.node.parts.replication.failover.active
+        copy.position, copy.position_us = position, self._world.now_us
+        if role != "master":
+            if copy.is_primary:
+                copy.role_us = self._world.now_us
+                assert copy.term is not None
+                for name, client in self._clients.items():
+                    copy.term.excuses[name] = self._succession.move_excuse(client, None)
+            own, copy.term = copy.term, self._terms.get(replid, copy.term)
+            if own is not None and own is not copy.term and own.node == copy.node.name:
+                own.joined = own.joined or copy.term
+            copy.was_synced |= link_up or copy.is_primary
+        elif copy.is_primary:
+            assert copy.term is not None
+            self._terms[replid] = copy.term
+        copy.is_primary = role == "master"
+
+    def _note_promotion(self, copy: Copy) -> None:
+        node = copy.node
+        old = None if copy.term is None else self.of[copy.term.node].node
+        election = self._succession.election(node, old, copy.role_us)
+        copy.flushed, copy.role_us = {}, self._world.now_us
+        self._begin_term(copy, Start.PROMOTION, election)
+        self._succession.on_term(node, old)
+        for client in self._clients.values():
+            held = numbers(copy.held[client.name])
+            new = sum(1 << number for number in held if (client.name, number) not in self.trails)
+            self._note_own_change(copy, client, new, 0)
+
+    def _begin_term(self, copy: Copy, start: Start, election: Election | None) -> None:
+        node, parent, shard = copy.node, copy.term, self._succession.shard(copy.node)
+        if election is not None and election.is_detached:
+            start, parent = Start.BOOT, None
+        elif parent is not None and election is not None and parent.shard != shard:
+            parent = None  # it has changed its shard, and has not synced since then
+        elif parent is not None and start is Start.RESTART:
+            shard = parent.shard  # even if it has a new ID after the loss of its disk
+        candidates = {} if election is None else election.candidates
+        self.takeovers += bool(candidates or (election is not None and election.is_handover))
+        since = {} if election is None or election.order else dict([election.suspect])
+        witnesses = {
+            name: self._witness(other, candidates.get(name), since.get(name, 0))
+            for name, other in self.of.items()
+            if other is not copy and other.node.life
+        }
+        term = Term(node.name, start, self._world.now_us, parent, dict(copy.held), witnesses)
+        term.election, term.was_synced, term.restart = election, copy.was_synced, copy.ending
+        term.shard = shard
+        if parent is not None:
+            parent.children.append(term)
+        copy.term = self._terms[node.parts.replication.history.replid] = term
+
+    def _witness(self, copy: Copy, offered_us: int | None, since_us: int) -> Witness:
+        held = dict(copy.available)
+        offered: Writes = {}
+        if offered_us is not None:
+            for client, writes in held.items():
+                arrived_us = copy.arrived_us[client]
+                late = (1 << n for n in numbers(writes) if arrived_us[n] > offered_us)
+                offered[client] = writes & ~sum(late)
+        is_primary = copy.is_ready and copy.is_primary
+        trouble = self._trouble(copy, max(since_us, copy.role_us))
+        return Witness(held, offered, copy.term, is_primary, trouble, copy.order)
+
+    def _trouble(self, copy: Copy, since_us: int) -> str:
+        """Describe how a server has failed or been cut off since ``since_us``; "" if it has not."""
+        node, calm, run = copy.node, self._succession.calm, self._succession.run
+        if node.state is State.DOWN:
+            return f"{node.name} went down at {seconds(node.ended_us)} ({node.end})"
+        if node.state is State.PAUSED:
+            return f"{node.name} was paused at {seconds(node.paused_us)}"
+        if not copy.is_ready or (node.life > 1 and since_us == copy.ready_us):
+            return f"{node.name} was restarted at {seconds(node.booted_us)}"
+        is_moved = any(step.words == ("new-address", node.name) for step in self._steps(copy))
+        if is_moved or node.disk.room_bytes == 0 or node.sync_us > SLOW_US:
+            return f"{node.name} had a new address, or a full or slow disk"
+        if calm.since_us(node, run.machines.values()) >= max(since_us, copy.role_us + 1):
+            return f"{node.name} was cut off or stalled"
+        if calm.prompt_since_us(node, run.machines.values()) > since_us:
+            return f"the network of {node.name} was unreliable"
+        if any(calm.resolves_since_us(run.machines[n]) > since_us for n in run.scenario.sentinels):
+            return f"a Sentinel could not resolve the name of {node.name}"
+        if not copy.is_primary and copy.order is None:
+            return f"{node.name} had become a replica"
+        if self._succession.is_automatic and self.is_stalled(node, since_us):
+            return f"{node.name} was disturbed by a command at {seconds(node.commanded_us)}"
+        return ""
+
+    def _steps(self, copy: Copy) -> Iterator[Step]:
+        """Yield the scenario's steps since a server took its current role."""
+        steps = self._succession.run.scenario.steps
+        return (step for step in steps if copy.role_us <= step.time_us <= self._world.now_us)
+
+    def is_stalled(self, node: DataNode, since_us: int) -> bool:
+        """Return whether a server has received a command that can stall it since ``since_us``."""
+        return node.commanded_us > since_us and any(
+            self._succession.last_command(node.name, since_us, verb) for verb in _STALLING
+        )
+
+    # Data
+
+    def _read(self, copy: Copy, client: Client) -> tuple[int, int]:
+        """Update ``copy.held`` from the client's ledger; return the writes gained and dropped."""
+        value = copy.node.engine.ks.dbs[0].data.get(client.ledger)
+        is_string = isinstance(value, (bytes, bytearray, int))
+        raw = bitmap(value) if is_string else b""
+        copy.values[client.ledger] = raw if isinstance(value, bytearray) else value
+        writes = int.from_bytes(raw.translate(_REVERSED_BITS), "little")
+        writes &= (1 << client.attempted) - 1
+        before, copy.held[client.name] = copy.held.get(client.name, 0), writes
+        arrived_us = copy.arrived_us.setdefault(client.name, {})
+        gained = writes & ~before
+        for number in numbers(gained):
+            arrived_us[number] = self._world.now_us
+        return gained, before & ~writes
+
+    def _note_change(self, copy: Copy, client: Client, position: _Position) -> None:
+        gained, dropped = self._read(copy, client)
+        if copy.is_primary:
+            self._note_own_change(copy, client, gained, dropped)
+        elif not dropped or self._discarding(copy, client):
+            return
+        elif _is_in_full_sync(copy, position):
+            copy.flushed[client.name] = copy.flushed.get(client.name, 0) | dropped
+            if not any(copy.held.values()) and not copy.node.parts.replication.link_up:
+                copy.was_synced = False
+        elif copy.term is not None:
+            self._check_replica_deletion(copy, copy.term, client, dropped)
+
+    def _note_own_change(self, copy: Copy, client: Client, gained: int, dropped: int) -> None:
+        term, name = copy.term, client.name
+        assert term is not None
+        if dropped:
+            command = self._discarding(copy, client)
+            trails = (self.trails.get((name, number), ()) for number in numbers(dropped))
+            is_sent = all(any(each.shard != term.shard for each in trail) for trail in trails)
+            excuse = self._succession.move_excuse(client, copy.node, is_sent)
+            if command is not None:
+                excuse = Verdict(Cause.ORDERED, str(command))
+            deletion = Deletion(self._world.now_us, excuse)
+            term.dropped[name] = term.dropped.get(name, 0) | dropped
+            term.deleted.update(((name, number), deletion) for number in numbers(dropped))
+        term.shard = self._succession.shard(copy.node)  # a new node joins its shard later
+        term.held[name] = term.held.get(name, 0) | gained
+        is_new = False
+        for number in numbers(gained):
+            trail = self.trails.setdefault((name, number), [])
+            is_new |= not trail
+            trail.append(term)
+            term.deleted.pop((name, number), None)
+        if is_new:
+            self._on_write(copy, client)
+
+    def _discarding(self, copy: Copy, client: Client) -> Command | None:
+        """Return the command of this batch that deletes or replaces the client's ledger, if any.
+
+        MIGRATE and RESTORE-ASKING do not count, because they are meant to keep the data.
+        """
+        key = client.ledger.decode().upper()
+        commands = copy.commands
+        if any(each.words == ("EXEC",) for each in commands):
+            multi = self._succession.last_command(copy.node.name, 0, "MULTI")
+            history = self._succession.commands
+            queued = history[history.index(multi) :] if multi else []
+            commands = [each for each in queued if each.node == copy.node.name]
+        for command in commands:
+            words = command.words
+            if any(words[: len(each)] == each for each in _EMPTYING):
+                return command
+            if key in words[1:] and words[0] in DISCARDING:
+                return command
+        return None
+
+    def _check_replica_deletion(self, copy: Copy, term: Term, client: Client, writes: int) -> None:
+        """Check that, outside a full sync, a replica drops only what its primary has deleted."""
+        for each in term.lineage():
+            writes &= ~each.dropped.get(client.name, 0)
+        if writes:
+            self._on_violation(
+                f"{copy.node.name} has deleted write {next(numbers(writes))} of {client.name} "
+                f"while it ran; its primary {term.node} has not"
+            )
+
+    def _note_full_sync(self, copy: Copy) -> None:
+        """Record the writes that a completed full sync has not brought back."""
+        gone = {name: writes & ~copy.held[name] for name, writes in copy.flushed.items()}
+        flushed, copy.flushed = copy.flushed, {}
+        if copy.term is None or not any(gone.values()):
+            return
+        source = self.of[copy.term.node]
+        if source.term is copy.term and source.is_primary:
+            election = self._succession.reelection(source.node, copy.term.start_us)
+            if election is not None:
+                # The election saw this server with the data that it had before the sync.
+                held, copy.held = copy.held, {**copy.held, **flushed}
+                self._begin_term(source, Start.REELECTION, election)
+                copy.held, copy.term = held, source.term
+        assert copy.term is not None
+        overwrite = Overwrite(copy.node.name, self._world.now_us, copy.order, copy.is_configured)
+        for name, writes in gone.items():
+            for number in numbers(writes):
+                copy.term.overwrote.setdefault((name, number), overwrite)
+
+
+def _is_in_full_sync(copy: Copy, position: _Position) -> bool:
+    """Return whether a full sync can explain why a replica has dropped data in this batch."""
+    node, (role, replid, _, link_up) = copy.node, position
+    if role == "master":
+        return False
+    if link_up:
+        return position != copy.position
+    is_empty = not any(db.data for db in node.engine.ks.dbs)
+    return is_empty or node.parts.replication.intake is not None or replid != copy.position[1]
+
+
+def numbers(writes: int) -> Iterator[int]:
+    """Yield the positions of the set bits in a bit set of writes, in ascending order."""
+    while writes:
+        lowest = writes & -writes
+        yield lowest.bit_length() - 1
+        writes ^= lowest

@@ -1,0 +1,97 @@
+"""The fault history of a run: which nodes and routes were affected by faults, and until when.
+
+Liveness checks need this global view, which no server has. An algorithm guarantees progress only to
+nodes that can reach each other, and only some time after the last fault.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping
+from itertools import combinations
+
+from pyredis.lab.world.network import SLOW_US, Network, Route
+from pyredis.lab.world.node import Node, State
+
+
+class Calm:
+    """Queries about the current and past faults of a run's hosts and network."""
+
+    def __init__(self, machines: Mapping[str, Node], network: Network) -> None:
+        self._machines = machines
+        self._network = network
+
+    @property
+    def is_lossy(self) -> bool:
+        """Whether packet loss, a rate limit or long delays can make healthy servers look dead."""
+        settings = self._network.settings
+        return bool(settings.loss_ppm or settings.rate_bytes_s or settings.delay_max_us > SLOW_US)
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether all nodes are running and no route is blocked or slow."""
+        return all(each.state is State.UP for each in self._machines.values()) and not any(
+            route.is_faulty for route in self._network.routes.values()
+        )
+
+    def changed_us(self) -> int:
+        """Return the latest time at which a fault or an operator's command affected the run."""
+        return max(
+            *(max(each.calm_us, each.commanded_us) for each in self._machines.values()),
+            *(each.host.resolver.changed_us for each in self._machines.values()),
+            *(route.calm_us for route in self._network.routes.values()),
+        )
+
+    def since_us(self, node: Node, others: Iterable[Node]) -> int:
+        """Return since when a node and its routes to and from ``others`` have been fault-free."""
+        now_us = node.world.now_us
+        if node.state is not State.UP:
+            return now_us
+        felt = self._routes(node, others)
+        return max([node.calm_us, *(now_us if each.is_faulty else each.calm_us for each in felt)])
+
+    def prompt_since_us(self, node: Node, others: Collection[Node]) -> int:
+        """Return the time of ``since_us``, but also count lost or slow packets as faults."""
+        late = (each.late_us for each in self._routes(node, others))
+        return max([self.since_us(node, others), *late])
+
+    def reached(self, node: Node, others: Iterable[Node]) -> list[Node]:
+        """Return those of ``others`` that are running and have open routes to and from ``node``."""
+        return [
+            each
+            for each in others
+            if each.state is State.UP and not any(way.blocked for way in self._routes(node, [each]))
+        ]
+
+    def _routes(self, node: Node, others: Iterable[Node]) -> list[Route]:
+        routes, names = self._network.routes, [each.name for each in others]
+        ways = [way for name in names for way in ((node.name, name), (name, node.name))]
+        return [routes[way] for way in ways if way in routes]
+
+    def resolves_since_us(self, node: Node) -> int:
+        """Return since when a node's resolver has been healthy; the current time if it is not."""
+        resolver = node.host.resolver
+        return resolver.changed_us if resolver.is_healthy else node.world.now_us
+
+    def stable(self, since_us: int) -> set[str]:
+        """Return nodes that have run and reached each other without faults since ``since_us``.
+
+        The set is found greedily, by removing the node with the most faulty routes until none is
+        left.
+        """
+        left = {
+            each.name
+            for each in self._machines.values()
+            if each.state is State.UP
+            and max(each.calm_us, each.commanded_us, self.resolves_since_us(each)) <= since_us
+        }
+        while True:
+            apart = [
+                pair
+                for pair in combinations(sorted(left), 2)
+                if not self._network.is_calm(*pair, since_us)
+            ]
+            if not apart:
+                return left
+            count = Counter(name for pair in apart for name in pair)
+            left.remove(max(sorted(count), key=count.__getitem__))

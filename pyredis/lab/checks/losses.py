@@ -1,0 +1,112 @@
+"""The causes for which an acknowledged write may be lost, and lost writes in a result.
+
+``Cause`` is a closed list. ``causes.py`` has the conditions under which each cause applies; a loss
+that meets none of them is a violation.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable, Iterator
+from itertools import groupby
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from pyredis.lab.clients.client import LEDGER, Client, writer_of
+from pyredis.lab.world.world import US_PER_S
+
+if TYPE_CHECKING:
+    from pyredis.engine.engine import Engine
+
+
+class Cause(enum.Enum):
+    """Why an acknowledged write may be gone without a defect."""
+
+    NOT_REPLICATED = "not-replicated"
+    """Its primary was lost or cut off, and no replica that could take over had the write."""
+    NOT_PERSISTED = "not-persisted"
+    """Every process that had the write ended, and no fsync policy guaranteed it."""
+    ORDERED = "ordered"
+    """An operator's command discarded the write, or chose a primary that did not have it."""
+
+    # Properties of Redis' protocol. The scenario "loss-<value>" shows each on redis-server.
+    RESTARTED_PRIMARY = "restarted-primary"
+    """A primary restarted without the write before any failover; its replicas copy its data."""
+    TWO_PRIMARIES = "two-primaries"
+    """Two primaries accepted writes, and the failover kept the data of the other one."""
+    PRIORITY = "priority"
+    """Sentinel preferred a replica with a better ``replica-priority`` to one with more data."""
+    INTERRUPTED_MOVE = "interrupted-move"
+    """A failover or a restart during the move of a slot separated the slot from its keys."""
+
+
+class Verdict(NamedTuple):
+    """The cause of a loss, None for a violation, and the events that prove it."""
+
+    cause: Cause | None
+    why: str
+
+
+class LostWrites(NamedTuple):
+    """The lost writes of one client that share a verdict."""
+
+    client: str
+    key: str  # of its ledger
+    cause: str  # the value of a ``Cause``, "violation", or "unknown" on real processes
+    why: str
+    numbers: tuple[int, ...]  # ascending
+    nodes: tuple[str, ...]  # that acknowledged them
+    first_us: int  # the times of the first and the last acknowledgement
+    last_us: int
+    confirmed: int | None  # for how many WAIT counted all replicas asked for; None without WAIT
+
+    @classmethod
+    def of(cls, client: Client, numbers: Iterable[int], cause: str, why: str) -> LostWrites:
+        """Collect the facts about these acknowledged writes; there must be at least one."""
+        ordered = tuple(sorted(numbers))
+        marks = [client.acknowledged[number] for number in ordered]
+        nodes = tuple(dict.fromkeys(mark.node for mark in marks))
+        wait, confirmed = client.load.wait, None
+        if wait is not None:
+            confirmed = sum(client.waits.get(number, -1) >= wait[0] for number in ordered)
+        times = marks[0].time_us, marks[-1].time_us
+        return cls(
+            client.name, client.ledger.decode(), cause, why, ordered, nodes, *times, confirmed
+        )
+
+    def __str__(self) -> str:
+        count = len(self.numbers)
+        when = f"at {seconds(self.first_us)}"
+        if count > 1:
+            when = f"from {seconds(self.first_us)} to {seconds(self.last_us)}"
+        waited = "" if self.confirmed is None else f", {self.confirmed} confirmed by WAIT"
+        spans = ", ".join(f"{a}-{b}" if a < b else str(a) for a, b in ranges(self.numbers))
+        return (
+            f"{count} {'write' if count == 1 else 'writes'} of {self.client} ({spans}), "
+            f"acknowledged by {' and '.join(self.nodes)} {when}{waited}: {self.cause}: {self.why}"
+        )
+
+
+def ranges(numbers: Iterable[int]) -> Iterator[tuple[int, int]]:
+    """Yield (first, last) for each run of consecutive integers in an ascending sequence."""
+    for _, run in groupby(enumerate(numbers), key=lambda pair: pair[1] - pair[0]):
+        found = [number for _, number in run]
+        yield found[0], found[-1]
+
+
+def ledgers(engine: Engine) -> dict[str, bytes]:
+    """Return the ledger bitmaps (one bit per write) that a server holds, by client name."""
+    return {
+        writer_of(key): bitmap(value)
+        for key, value in engine.ks.dbs[0].data.items()
+        if key.startswith(LEDGER)
+    }
+
+
+def bitmap(value: Any) -> bytes:
+    """Return a string value as bytes; one that looks like a number may be stored as an int."""
+    return b"%d" % value if isinstance(value, int) else bytes(value)
+
+
+def seconds(time_us: int) -> str:
+    """Format a time in microseconds as seconds, such as "1.500 s"."""
+    return f"{time_us / US_PER_S:.3f} s"

@@ -1,0 +1,113 @@
+"""The result of a run: as text, and as JSON for other programs.
+
+A successful run reports as much as a failed one: which acknowledged writes are lost and why, and
+how often each check was made. A check that was never made proves nothing.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from pyredis.lab.checks.losses import LostWrites, ranges
+from pyredis.lab.scenario.model import Scenario
+from pyredis.lab.world.world import US_PER_S
+
+
+@dataclass(frozen=True, slots=True)
+class Violation:
+    """A failed check or expectation. The shrinker preserves its ``kind``."""
+
+    kind: str
+    text: str
+    time_us: int
+    line: int = 0  # of the scenario, for a failed expectation
+
+    def __str__(self) -> str:
+        at = f" (line {self.line})" if self.line else ""
+        return f"{self.time_us / US_PER_S:.6f} {self.kind}{at}: {self.text}"
+
+
+@dataclass(slots=True)
+class Outcome:
+    """The result of a run."""
+
+    seed: int
+    scenario: Scenario  # its random faults are steps now
+    violations: list[Violation] = field(default_factory=list)
+    trace_hash: str = ""
+    counters: dict[str, int] = field(default_factory=dict)
+    checks_made: dict[str, int] = field(default_factory=dict)  # how often, by the kind of the check
+    lost: list[LostWrites] = field(default_factory=list)
+    remarks: list[str] = field(default_factory=list)  # other facts that a user should know
+
+    @property
+    def succeeded(self) -> bool:
+        """Whether the run had no violation."""
+        return not self.violations
+
+    def refused(self, time_us: int, node: str, argv: Iterable[str], why: str) -> None:
+        """Add a remark that a server has refused one of the scenario's commands."""
+        self.remarks.append(f"refused at {time_us / US_PER_S:g}s {node}: {' '.join(argv)}: {why}")
+
+    def lines(self, name: str) -> Iterator[str]:
+        """Yield the result as lines of text; ``name`` is shown if the scenario has no title."""
+        scenario = self.scenario
+        yield f"{scenario.title or name}: seed {self.seed}, {scenario.end_us / US_PER_S:g} s"
+        for violation in self.violations:
+            yield f"  FAILED at {violation}"
+        for remark in self.remarks:
+            yield f"  {remark}"
+        yield f"  {'all as expected' if self.succeeded else 'see above'}; {_listed(self.counters)}"
+        yield f"  trace {self.trace_hash}"
+        if self.checks_made:
+            yield f"  checks made: {_listed(self.checks_made)}"
+        yield from self.lost_lines()
+
+    def lost_lines(self) -> Iterator[str]:
+        """Yield one line for each group of lost writes that share a client and a verdict."""
+        return (f"  lost: {each}" for each in self.lost)
+
+    def as_json(self) -> str:
+        """Return the result as one line of JSON. Times are in seconds."""
+        found: dict[str, Any] = {
+            "scenario": self.scenario.source,
+            "title": self.scenario.title,
+            "seed": self.seed,
+            "succeeded": self.succeeded,
+            "violations": [
+                {
+                    "time": each.time_us / US_PER_S,
+                    "kind": each.kind,
+                    "line": each.line,
+                    "text": each.text,
+                }
+                for each in self.violations
+            ],
+            "remarks": self.remarks,
+            "counters": self.counters,
+            "checks": self.checks_made,
+            "lost": [
+                {
+                    "client": each.client,
+                    "key": each.key,
+                    "cause": each.cause,
+                    "why": each.why,
+                    "count": len(each.numbers),
+                    "ranges": list(ranges(each.numbers)),
+                    "nodes": each.nodes,
+                    "from": each.first_us / US_PER_S,
+                    "until": each.last_us / US_PER_S,
+                    "confirmed": each.confirmed,
+                }
+                for each in self.lost
+            ],
+            "trace": self.trace_hash,
+        }
+        return json.dumps(found)
+
+
+def _listed(numbers: dict[str, int]) -> str:
+    return ", ".join(f"{name} {value}" for name, value in numbers.items())

@@ -1,0 +1,488 @@
+"""``pyredis lab``: run scenarios, show traces, shrink failing scenarios.
+
+    pyredis lab list                              the scenarios that come with pyredis
+    pyredis lab run FILE --seed 7 --verbose       one run, every event on the screen
+    pyredis lab run FILE --seeds 1..1000          many runs; the seeds that fail are printed
+    pyredis lab run FILE --seed 7 --trace t.lab   one run, with its trace saved
+    pyredis lab run FILE --real --server b=redis-server   real processes, b a Redis
+    pyredis lab run FILE --real --server sentinels=redis-sentinel --patience 30
+    pyredis lab show t.lab --node b --kind log    the trace as text
+    pyredis lab replay t.lab                      run it again, and compare all events
+    pyredis lab shrink FILE --seed 7 -o small.txt the smallest scenario that still fails
+    pyredis lab campaign --seeds 1..1000          random scenarios
+    pyredis lab campaign --sentinels --without majority   with one safeguard disabled
+    pyredis lab campaign --sentinels --without-each       a table for all safeguards
+    pyredis lab campaign --cluster --seeds 1..100 random clusters
+
+Exit status: 0 for success, 1 if a run has failed, 2 for mistakes in arguments and files.
+"""
+
+from __future__ import annotations
+
+import argparse
+import re
+import shlex
+import sys
+from collections.abc import Iterator, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from pyredis.commands.table import command_table
+from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.run.kinds import Kind
+from pyredis.lab.run.report import Report
+from pyredis.lab.run.runner import Runner, few_collections
+from pyredis.lab.run.settings import check_config
+from pyredis.lab.run.shrink import Shrinker
+from pyredis.lab.scenario.model import Scenario, ScenarioError
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import render, show_time
+from pyredis.lab.world.program import Tables
+from pyredis.lab.world.trace import Record, Trace, read_trace, show_record
+from pyredis.lab.world.world import US_PER_S
+
+SHIPPED = Path(__file__).parent / "scenarios"
+_PATIENCE_S = 2.0
+_SEED_MAX = (1 << 64) - 1
+_SEEDS_MAX = 10_000_000
+
+
+class LabError(Exception):
+    """An error in the user's arguments or files."""
+
+
+def main(
+    arguments: Sequence[str] | None = None,
+    program: str = "pyredis lab",
+    kinds: Sequence[Kind] = (),
+) -> int:
+    """Run ``pyredis lab`` and return the exit status. ``kinds`` are the available plug-ins."""
+    options = _parser(program).parse_args(arguments)
+    options.kinds = kinds
+    try:
+        with few_collections():
+            status: int = options.run(options)
+    except (LabError, ScenarioError) as error:
+        print(f"{program}: {error}", file=sys.stderr)
+        return 2
+    return status
+
+
+def _runner(options: argparse.Namespace, name: str, without: str | None) -> Runner:
+    """Return a runner for the kind ``name`` ("" for plain replication), without some safeguards."""
+    kind = next((each for each in options.kinds if each.name == name), None)
+    if name and kind is None:
+        raise LabError(f"there are no {name} here")
+    runner = Runner(kind, tuple(without.split(",")) if without else ())
+    known = [each.name for each in runner.safeguards]
+    for each in runner.left_out:
+        if each not in known:
+            raise LabError(f"--without {each}: there are only {', '.join(known) or 'none'}")
+    return runner
+
+
+def _parser(program: str) -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(program, description="Study replication under faults.")
+    commands = parser.add_subparsers(required=True, metavar="command")
+
+    _add_run(commands.add_parser("run", help="run a scenario"))
+
+    show = commands.add_parser("show", help="print a trace")
+    show.set_defaults(run=_show)
+    show.add_argument("file", type=Path)
+    show.add_argument("--node", help="only events of this node")
+    show.add_argument("--kind", help="only these kinds of events, like log,fault")
+    show.add_argument("--from", dest="start", type=float, default=0.0, metavar="SECONDS")
+    show.add_argument("--until", type=float, default=1e12, metavar="SECONDS")
+
+    replay = commands.add_parser("replay", help="run the scenario of a trace again, and compare")
+    replay.set_defaults(run=_replay)
+    replay.add_argument("file", type=Path)
+
+    shrink = commands.add_parser("shrink", help="make a failing scenario smaller")
+    shrink.set_defaults(run=_shrink)
+    shrink.add_argument("file")
+    shrink.add_argument("--seed", type=_seed, default=1)
+    shrink.add_argument("--runs", type=_count, default=600, help="the largest number of runs (600)")
+    _add_without(shrink)
+    shrink.add_argument("-o", "--output", type=Path, help="where to write the scenario")
+
+    campaign = commands.add_parser("campaign", help="run random scenarios")
+    campaign.set_defaults(run=_campaign)
+    campaign.add_argument("--seeds", type=_range, default=range(1, 101), metavar="A..B")
+    campaign.add_argument("--jobs", type=_count, default=1, help="processes to share the seeds (1)")
+    campaign.set_defaults(kind="")
+    for name, what in (("sentinels", "groups that Sentinels watch"), ("cluster", "clusters")):
+        campaign.add_argument(
+            f"--{name}", dest="kind", action="store_const", const=name, help=f"random {what}"
+        )
+    _add_without(campaign)
+    campaign.add_argument(
+        "--without-each",
+        action="store_true",
+        help="leave out one safeguard after the other; print the first seed that fails",
+    )
+    campaign.add_argument("--show", action="store_true", help="only print the scenarios")
+
+    listed = commands.add_parser("list", help="the scenarios that come with pyredis")
+    listed.set_defaults(run=_list)
+    return parser
+
+
+def _add_run(run: argparse.ArgumentParser) -> None:
+    run.set_defaults(run=_run)
+    run.add_argument("file", help="a scenario file, or the name of one from 'list'")
+    run.add_argument("--seed", type=_seed, default=1, help="decides all random numbers (1)")
+    run.add_argument("--seeds", type=_range, metavar="A..B", help="one run for each of these")
+    run.add_argument("--jobs", type=_count, default=1, help="processes to share the seeds (1)")
+    run.add_argument("--trace", type=Path, metavar="OUT", help="write the trace to that file")
+    run.add_argument("--real", action="store_true", help="use real processes, in real time")
+    run.add_argument(
+        "--server",
+        action="append",
+        default=[],
+        metavar="[NODE,NODE=]PROGRAM",
+        help="with --real: the program for these nodes, for 'sentinels', or for all data nodes",
+    )
+    run.add_argument(
+        "--patience",
+        type=_seconds,
+        metavar="SECONDS",
+        help=f"with --real: how late a condition may come true ({_PATIENCE_S:g})",
+    )
+    run.add_argument(
+        "--keep",
+        type=Path,
+        metavar="FOLDER",
+        help="with --real: keep the files there",
+    )
+    _add_without(run)
+    run.add_argument("--quiet", action="store_true", help="print only failures")
+    run.add_argument("--json", action="store_true", help="print each result as a line of JSON")
+    run.add_argument("--verbose", action="store_true", help="print every event")
+
+
+def _add_without(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--without", metavar="NAME,NAME", help="leave out these safeguards ('list' shows all)"
+    )
+
+
+def _seed(text: str) -> int:
+    if not re.fullmatch(r"\d{1,20}", text) or int(text) > _SEED_MAX:
+        raise argparse.ArgumentTypeError(f"expected a number up to {_SEED_MAX}")
+    return int(text)
+
+
+def _count(text: str) -> int:
+    if not re.fullmatch(r"\d{1,9}", text) or not int(text):
+        raise argparse.ArgumentTypeError("expected a number from 1 on")
+    return int(text)
+
+
+def _seconds(text: str) -> float:
+    if not re.fullmatch(r"\d{1,6}(\.\d+)?s?", text):
+        raise argparse.ArgumentTypeError("expected seconds, as 0 or 2.5")
+    return float(text.removesuffix("s"))
+
+
+def _range(text: str) -> range:
+    first, dots, last = text.partition("..")
+    if not dots or not first or not last:
+        raise argparse.ArgumentTypeError("expected two numbers, as 1..100")
+    seeds = range(_seed(first), _seed(last) + 1)
+    if not seeds:
+        raise argparse.ArgumentTypeError("expected the smaller number first")
+    if len(seeds) > _SEEDS_MAX:
+        raise argparse.ArgumentTypeError(f"expected at most {_SEEDS_MAX} seeds")
+    return seeds
+
+
+def _read(name: str) -> tuple[str, Scenario]:
+    """Return the text and the parsed form of a scenario, given a path or a built-in name."""
+    path = Path(name)
+    if not path.exists() and (SHIPPED / f"{name}.txt").exists():
+        path = SHIPPED / f"{name}.txt"
+    try:
+        data = path.read_bytes()
+    except OSError as error:
+        unknown = isinstance(error, FileNotFoundError) and "/" not in name
+        hint = " ('list' names the scenarios that come with pyredis)" if unknown else ""
+        raise LabError(f"cannot read {name or repr('')}: {error.strerror}{hint}") from error
+    try:
+        text = data.decode("utf-8-sig")
+    except UnicodeDecodeError as error:
+        line = data.count(b"\n", 0, error.start) + 1
+        raise LabError(f"{name}, line {line}: not UTF-8, as a scenario must be") from error
+    scenario = parse_scenario(text, name)
+    for warning in _warnings(scenario):
+        print(warning, file=sys.stderr)
+    return text, scenario
+
+
+def _warnings(scenario: Scenario) -> Iterator[str]:
+    """Yield warnings about probable mistakes: unknown commands, and steps after the end."""
+    known = {entry.spec.name.split()[0] for entry in command_table().all()}
+    known |= {"SENTINEL"} if scenario.sentinels else set()
+    printed = set()
+    for step in scenario.steps:
+        if step.words[0] == "command" and step.words[3].upper() not in known:
+            said = f"unknown command {step.words[3]}"
+        elif step.time_us > scenario.end_us:
+            said = f"the run ends at {show_time(scenario.end_us)}, before this"
+        else:
+            continue
+        if step.line not in printed:
+            printed.add(step.line)
+            yield f"{scenario.source}, line {step.line}: {said}"
+
+
+# Running
+
+
+def _run(options: argparse.Namespace) -> int:
+    if (options.server or options.keep or options.patience is not None) and not options.real:
+        raise LabError("--patience, --server and --keep go with --real")
+    if options.real and options.without:
+        raise LabError("--without goes without --real: a real server has all its safeguards")
+    if options.seeds is not None and (options.real or options.trace or options.verbose):
+        raise LabError("--seeds goes without --real, --trace and --verbose: these are for one run")
+    text, scenario = _read(options.file)
+    runner = _runner(options, scenario.kind, options.without)
+    servers = _servers(options.server, scenario)
+    own = [name for name in scenario.machines if name not in servers]
+    check_config(scenario, own, runner.kind)
+    if options.seeds is not None:
+        return _run_many(options, runner, scenario)
+    trace = Trace(
+        keep=options.trace is not None, on_record=_print_record if options.verbose else None
+    )
+    if options.real:
+        outcome = _run_real(options, scenario, runner.kind, trace, servers)
+    else:
+        outcome = runner.run(scenario, options.seed, trace)
+    if options.trace is not None:
+        data = trace.encode(
+            source=options.file,
+            seed=options.seed,
+            scenario=text,
+            real=options.real,
+            without=options.without or "",
+        )
+        try:
+            options.trace.write_bytes(data)
+        except OSError as error:
+            raise LabError(f"cannot write {options.trace}: {error.strerror}") from error
+    if options.json:
+        print(outcome.as_json())
+    elif not (options.quiet and outcome.succeeded):
+        print("\n".join(outcome.lines(options.file)))
+    return 0 if outcome.succeeded else 1
+
+
+def _servers(options: list[str], scenario: Scenario) -> dict[str, list[str]]:
+    """Parse the ``--server`` options into the command line to run instead of pyredis, by node."""
+    servers: dict[str, list[str]] = {}
+    for option in options:
+        names, equals, program = option.rpartition("=")
+        try:
+            command = shlex.split(program)
+        except ValueError as error:
+            raise LabError(f"--server {option}: {error}") from error
+        if not command:
+            raise LabError(f"--server {option}: there is no program")
+        if names == "sentinels" and scenario.sentinels:
+            names = ",".join(scenario.sentinels)
+        for name in names.split(",") if equals else scenario.nodes:
+            if name not in scenario.machines:
+                raise LabError(f"--server {option}: there is no node {name!r}")
+            servers[name] = command
+    return servers
+
+
+def _run_real(
+    options: argparse.Namespace,
+    scenario: Scenario,
+    kind: Kind | None,
+    trace: Trace,
+    servers: dict[str, list[str]],
+) -> Outcome:
+    from pyredis.lab.real.lab import CannotBeReal, Setup, run_real
+    from pyredis.lab.real.processes import StartError
+
+    for name in scenario.machines if options.keep else ():
+        if (options.keep / name).exists():
+            raise LabError(f"--keep {options.keep}: {name} is there already")
+    patience_s = _PATIENCE_S if options.patience is None else options.patience
+    on_progress = None if options.quiet or options.verbose else partial(print, file=sys.stderr)
+    setup = Setup(kind, servers, options.keep, patience_s, on_progress)
+    try:
+        return run_real(scenario, options.seed, setup, trace)
+    except (CannotBeReal, StartError) as error:
+        raise LabError(f"{options.file}: {error}") from error
+    except OSError as error:
+        raise LabError(f"{error.filename or 'real processes'}: {error.strerror}") from error
+
+
+def _print_record(record: Record) -> None:
+    print(show_record(record))
+
+
+def _run_many(options: argparse.Namespace, runner: Runner, scenario: Scenario) -> int:
+    failed = 0
+    for outcome in runner.run_seeds(scenario, options.seeds, options.jobs):
+        failed += not outcome.succeeded
+        if options.json:
+            print(outcome.as_json())
+        elif not outcome.succeeded:
+            print(f"seed {outcome.seed} FAILED at {outcome.violations[0]}")
+    if not (options.quiet or options.json):
+        print(f"{len(options.seeds)} seeds, {failed} failed")
+    return 1 if failed else 0
+
+
+# Traces
+
+
+def _load_trace(path: Path) -> tuple[dict[str, Any], list[Record]]:
+    try:
+        header, records = read_trace(path.read_bytes())
+    except OSError as error:
+        raise LabError(f"cannot read {path}: {error.strerror}") from error
+    except ValueError as error:
+        raise LabError(f"{path}: {error}") from error
+    for name, kind in (("source", str), ("seed", int), ("scenario", str)):
+        if type(header.get(name)) is not kind:
+            raise LabError(f"{path}: the header has no {name}")
+    return header, records
+
+
+def _show(options: argparse.Namespace) -> int:
+    header, records = _load_trace(options.file)
+    print(f"# {header['source']}, seed {header['seed']}, trace {header['hash']}")
+    kinds = options.kind.split(",") if options.kind else None
+    there = {kind for _, kind, *_ in records}
+    strange = sorted(set(kinds or ()) - there)
+    if strange:
+        known = ", ".join(sorted(there))
+        print(f"no such events: {', '.join(strange)}; there are: {known}", file=sys.stderr)
+    for record in records:
+        time_us, kind, *rest = record
+        if not options.start * US_PER_S <= time_us <= options.until * US_PER_S:
+            continue
+        if kinds is not None and kind not in kinds:
+            continue
+        if options.node and not any(_mentions(value, options.node) for value in rest):
+            continue
+        _print_record(record)
+    return 0
+
+
+def _mentions(value: object, name: str) -> bool:
+    return isinstance(value, str) and name in value.replace("-", " ").replace("#", " ").split()
+
+
+def _replay(options: argparse.Namespace) -> int:
+    header, records = _load_trace(options.file)
+    if header.get("real"):
+        raise LabError(f"{options.file}: a run on real processes cannot be repeated")
+    scenario = parse_scenario(header["scenario"], header["source"])
+    runner = _runner(options, scenario.kind, str(header.get("without", "")))
+    check_config(scenario, scenario.machines, runner.kind)
+    trace = Trace(keep=True)
+    outcome = runner.run(scenario, header["seed"], trace)
+    if outcome.trace_hash == header["hash"]:
+        print(f"the same, {len(records)} events: {outcome.trace_hash}")
+        return 0
+    again = read_trace(trace.encode())[1]
+    at = next(
+        (n for n, pair in enumerate(zip(records, again, strict=False)) if pair[0] != pair[1]),
+        min(len(records), len(again)),
+    )
+    print(f"different from event {at} on:")
+    for title, found in (("then", records), ("now ", again)):
+        print(f"  {title} {show_record(found[at]) if at < len(found) else '(the end)'}")
+    return 1
+
+
+# Shrinking
+
+
+def _shrink(options: argparse.Namespace) -> int:
+    scenario = _read(options.file)[1]
+    runner = _runner(options, scenario.kind, options.without)
+    check_config(scenario, scenario.machines, runner.kind)
+    tables = Tables(command_table)
+
+    def run(smaller: Scenario) -> Outcome:
+        return runner.run(smaller, options.seed, tables=tables)
+
+    try:
+        shrinker = Shrinker(scenario, options.seed, run, options.runs)
+    except ValueError as error:
+        raise LabError(f"{options.file}, seed {options.seed}: {error}") from error
+    found = shrinker.shrink()
+    head = (
+        f"# Shrunk from {options.file}. Run it with --seed {options.seed}.\n"
+        f"# {shrinker.violation}\n"
+    )
+    if options.output is None:
+        print(head + render(found), end="")
+    else:
+        try:
+            options.output.write_text(head + render(found), "utf-8")
+        except OSError as error:
+            raise LabError(f"cannot write {options.output}: {error.strerror}") from error
+        print(
+            f"{shrinker.runs} runs: {len(found.nodes)} nodes, {len(found.loads)} clients and "
+            f"{len(found.steps)} steps are left in {options.output}"
+        )
+    return 0
+
+
+def _campaign(options: argparse.Namespace) -> int:
+    if options.without_each:
+        return _miss_each(options)
+    runner = _runner(options, options.kind, options.without)
+    if options.show:
+        for seed in options.seeds:
+            print(render(runner.draw(seed)))
+        return 0
+    report = Report()
+    for outcome in runner.run_campaign(options.seeds, options.jobs):
+        report.add(outcome)
+        if not outcome.succeeded:
+            print(f"seed {outcome.seed} FAILED at {outcome.violations[0]}", flush=True)
+    print("\n".join(report.lines()))
+    return 0 if report.succeeded else 1
+
+
+def _miss_each(options: argparse.Namespace) -> int:
+    """Print, for each safeguard, the first seed that fails without it and passes with it."""
+    if options.without or options.show:
+        raise LabError("--without-each goes without --without and --show")
+    protected, status = _runner(options, options.kind, None), 0
+    if not protected.safeguards:
+        raise LabError("--without-each goes with --sentinels or --cluster")
+    for each in protected.safeguards:
+        runner = protected._replace(left_out=(each.name,))
+        for outcome in runner.run_campaign(options.seeds, options.jobs):
+            if not outcome.succeeded and protected.run(outcome.scenario, outcome.seed).succeeded:
+                print(f"{each.name:16} {outcome.seed:6}  {outcome.violations[0]}", flush=True)
+                break
+        else:
+            status = 1
+            print(f"{each.name:16}   none  of {len(options.seeds)} seeds fails", flush=True)
+    return status
+
+
+def _list(options: argparse.Namespace) -> int:
+    for path in sorted(SHIPPED.glob("*.txt")):
+        scenario = parse_scenario(path.read_text("utf-8"), path.name)
+        print(f"{path.stem:20} {scenario.title}")
+    for kind in options.kinds:
+        print(f"\nSafeguards that --without NAME leaves out ({kind.name}):\n")
+        for each in kind.safeguards:
+            print(f"{each.name:20} {each.purpose}")
+    return 0

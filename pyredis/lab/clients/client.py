@@ -1,0 +1,294 @@
+"""Simulated clients, which send real requests and keep track of their acknowledged writes.
+
+A client starts operations at a fixed rate, one at a time: if a reply is late, the next operation
+waits for it. Every second operation writes to the client's *ledger*: ``SETBIT ledger:<client> n 1``
+with n = 0, 1, 2 ... So each write is one bit of a bitmap on the server, and a lost write is a zero
+bit. A write is *acknowledged* when its reply arrives. The client records which server replied, and
+at which replication offset. If the connection is lost first, the result is unknown.
+
+A client of several servers (``to primary``) sends ROLE to each in turn until it finds a primary. It
+searches again after a timeout, or after an error such as READONLY.
+
+The client also records the replies to WAIT. At the end of a run, ``problem`` says whether the
+client was served at all, because a run in which no client could write proves nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+
+from pyredis.lab.clients.workload import Operation, Workload
+from pyredis.lab.world.network import Network, Side
+from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+from pyredis.protocol.replies import Failure, Push, Reply, ReplyReader
+from pyredis.protocol.resp import encode_command
+
+if TYPE_CHECKING:
+    from pyredis.lab.world.trace import Trace
+
+TIMEOUT_US: Final = 1 * US_PER_S
+"""How long a client waits for a connection or a reply."""
+NEVER_US: Final = 1 << 62
+LEDGER: Final = b"ledger:"
+"""The keys of ledgers begin with this."""
+_TRY_ANOTHER: Final = ("READONLY", "MASTERDOWN", "LOADING", "NOREPLICAS", "UNBLOCKED", "MISCONF")
+"""After these errors a client searches for the primary again."""
+_CUT_WAITS_MAX: Final = 3
+"""Up to this many unanswered WAITs are tolerated, since faults may have interrupted them all."""
+
+
+class Mark(NamedTuple):
+    """A server's name, replication ID and offset at the time when it sent a reply."""
+
+    node: str
+    time_us: int
+    replid: str
+    offset: int
+
+
+class Observer(Protocol):
+    """The checker that inspects a server at the instant when it replies to a client."""
+
+    def mark(self, side: Side) -> Mark:
+        """Return the replication state of the server that owns the endpoint ``side``."""
+
+    def on_wait(self, client: Client, node: str, number: int, count: int) -> None:
+        """Check a WAIT reply, which claims that ``count`` replicas have ledger write ``number``."""
+
+
+class Load(NamedTuple):
+    """The parameters of a simulated client, from a ``load`` statement of a scenario."""
+
+    name: str
+    targets: tuple[str, ...]
+    finds_primary: bool = False  # searches the targets for the primary; else it uses the first
+    group: str = ""  # the targets are Sentinels, which are asked for the primary of this group
+    interval_us: int = 50 * US_PER_MS
+    start_us: int = US_PER_S
+    end_us: int = NEVER_US
+    mix: tuple[str, ...] = ()
+    wait: tuple[int, int] | None = None  # the arguments of WAIT: replicas, milliseconds
+    busy_us: tuple[int, int] | None = None  # duty cycle: active time, period
+    slot: int | None = None  # in a cluster: the hash slot of its keys
+
+    @property
+    def finds_by_kind(self) -> bool:
+        """Whether the client finds its server through Sentinels or cluster nodes."""
+        return bool(self.group) or self.slot is not None
+
+
+class Client:
+    """One simulated client."""
+
+    def __init__(
+        self,
+        world: World,
+        network: Network,
+        trace: Trace,
+        load: Load,
+        port: int,
+        observer: Observer,
+    ) -> None:
+        self.load = load
+        self.name = load.name
+        self.acknowledged: dict[int, Mark] = {}
+        self.acknowledged_set = 0  # the same writes: bit n is set for write n
+        self.attempted = 0  # ledger writes sent, with the numbers 0 to attempted - 1
+        self.operations = 0
+        self.errors: dict[str, int] = {}
+        self.connected = 0  # connections established
+        self.waits_asked = 0
+        self.waits: dict[int, int] = {}  # the replies to WAIT, by the number of the write
+        self._world = world
+        self._network = network
+        self._trace = trace
+        self._port = port
+        self._observer = observer
+        self._rng = world.stream(f"client {load.name}")
+        tag = self.hash_tag()
+        self.ledger = LEDGER + tag.encode() + load.name.encode()  # its key
+        self._workload = Workload(self._rng, load.mix, tag) if load.mix else None
+        self._host = network.host(load.name)
+        self._side: Side | None = None
+        self._ready = False  # connected, to a primary if it needs one
+        self._at = 0  # index into the targets
+        self._reader = ReplyReader()
+        self._awaited: list[Callable[[Reply], None]] = []
+        self._deadline_us = 0
+        self._mark: Mark | None = None
+        self._number = -1  # of the last ledger write
+        world.at(load.start_us, self._on_time)
+
+    def hash_tag(self) -> str:
+        """Return the hash tag, with braces, that all keys contain; "" outside a cluster."""
+        return ""
+
+    # Operations, at a fixed rate
+
+    def _on_time(self) -> None:
+        now_us = self._world.now_us
+        load = self.load
+        if now_us > load.end_us:
+            return
+        self._world.after(load.interval_us, self._on_time)
+        if load.busy_us is not None:
+            busy_us, period_us = load.busy_us
+            if (now_us - load.start_us) % period_us >= busy_us:
+                return
+        if self._awaited:
+            if now_us > self._deadline_us:
+                self._leave()
+        elif self._side is None:
+            self._connect()
+        elif self._ready:
+            self._operate()
+
+    def _operate(self) -> None:
+        self.operations += 1
+        if self._workload is None or not self.operations & 1:
+            self._number = self.attempted
+            self.attempted += 1
+            ledger = [b"SETBIT", self.ledger, b"%d" % self._number, b"1"]
+            self._ask([ledger], self._on_ledger_reply)
+        else:
+            self._ask(self._workload.next(), self._note_error)
+
+    # Connection
+
+    def _connect(self) -> None:
+        self._open(self.load.targets[self._at % len(self.load.targets)], self._port)
+
+    def _open(self, target: str, port: int) -> None:
+        """Start connecting to a data server or a Sentinel."""
+        self._ready = False
+        self._reader = ReplyReader()
+        self._deadline_us = self._world.now_us + TIMEOUT_US
+        self._awaited = [lambda reply: None]  # the connection itself
+        self._side = self._network.connect(self, self._host, target, port)
+
+    def _leave(self) -> None:
+        """Close the connection; the next operation tries the next server."""
+        side, self._side = self._side, None
+        self._awaited = []
+        self._at += 1
+        if side is not None:
+            side.close()
+
+    def opened(self, side: Side) -> None:
+        """Start using a new connection, after checking the server's ROLE if a primary is needed."""
+        self._greet(side)
+        if self.load.finds_primary:
+            self._ask([[b"ROLE"]], self._learn_role)
+        else:
+            self._ready = True
+
+    def _greet(self, side: Side) -> None:
+        """Count a new connection to a data server, and start observing the server's replies."""
+        self.connected += 1
+        side.peer.on_send = self._on_reply_sent
+        self._awaited = []
+
+    def _learn_role(self, reply: Reply) -> None:
+        if isinstance(reply, list) and reply and reply[0] == b"master":
+            self._ready = True
+        else:
+            self._leave()
+
+    def lost(self, side: Side, reason: str) -> None:
+        """Try the next server after a lost connection. A pending write stays unacknowledged."""
+        if side is self._side:
+            self._side = None
+            self._awaited = []
+            self._at += 1
+
+    def drained(self, side: Side) -> None:
+        """Do nothing: the client does not track its send queue."""
+
+    # Requests and replies
+
+    def _ask(self, requests: Operation, on_last: Callable[[Reply], None]) -> None:
+        assert self._side is not None
+        self._awaited = [self._note_error] * (len(requests) - 1) + [on_last]
+        self._deadline_us = self._world.now_us + TIMEOUT_US
+        self._side.send(b"".join(map(encode_command, requests)))
+
+    def received(self, side: Side, data: bytes) -> None:
+        """Parse incoming replies and pass each to the callback that awaits it."""
+        side.acknowledge(len(data))
+        if side is not self._side:
+            return
+        self._reader.receive(data)
+        for reply in self._reader.replies():
+            if type(reply) is Push:
+                continue
+            if self._awaited:
+                self._awaited.pop(0)(reply)
+            if side is not self._side:
+                return  # it has left this server
+
+    def _on_reply_sent(self, side: Side, data: bytes) -> None:
+        """Record the server's state as it sends a reply, and check a WAIT count right then."""
+        if side.peer is not self._side:
+            return  # too late: the client has left this server
+        self._mark = self._observer.mark(side)
+        if self._awaited and self._awaited[0] == self._on_wait_reply and data.startswith(b":"):
+            count = int(data[1:].split(b"\r\n")[0])
+            self._observer.on_wait(self, self._mark.node, self._number, count)
+
+    def _note_error(self, reply: Reply) -> None:
+        if isinstance(reply, Failure):
+            kind = reply.split(" ", 1)[0]
+            self.errors[kind] = self.errors.get(kind, 0) + 1
+            if kind in _TRY_ANOTHER and self.load.finds_primary:
+                self._leave()
+
+    def _on_ledger_reply(self, reply: Reply) -> None:
+        """Record a successful ledger write as acknowledged, and send WAIT if configured."""
+        self._note_error(reply)
+        if isinstance(reply, int):
+            assert self._mark is not None
+            self.acknowledged[self._number] = self._mark
+            self.acknowledged_set |= 1 << self._number
+            self._trace.add(self._world.now_us, "ack", self.name, self._number)
+            if self.load.wait is not None and self._side is not None:
+                count, timeout_ms = self.load.wait
+                self.waits_asked += 1
+                self._ask([[b"WAIT", b"%d" % count, b"%d" % timeout_ms]], self._on_wait_reply)
+                self._deadline_us += timeout_ms * US_PER_MS
+
+    def _on_wait_reply(self, reply: Reply) -> None:
+        self._note_error(reply)
+        if isinstance(reply, int):
+            self.waits[self._number] = reply
+
+    # Results
+
+    def problem(self) -> str:
+        """Return the reason why the client was never served, or "" if it was."""
+        if self._world.now_us < self.load.start_us:
+            return f"{self.name} did nothing: the run ended before its start"
+        if not self.connected:
+            return f"{self.name} never got a connection to {' or '.join(self.load.targets)}"
+        errors = ", ".join(f"{kind} {count}" for kind, count in self.errors.items())
+        said = f", the servers replied: {errors}" if errors else ""
+        if not self.attempted:
+            return f"{self.name} could not write anything{said}"
+        if not self.acknowledged:
+            return (
+                f"none of the {self.attempted} ledger writes of {self.name} was acknowledged{said}"
+            )
+        if self.waits_asked > _CUT_WAITS_MAX and not self.waits:
+            return f"none of the {self.waits_asked} WAITs of {self.name} got a reply{said}"
+        return ""
+
+
+def writer_of(ledger: bytes) -> str:
+    """Return the name of the client whose ledger has this key."""
+    return ledger[len(LEDGER) :].rpartition(b"}")[2].decode()
+
+
+def missing_writes(ledger: bytes, numbers: Sequence[int]) -> list[int]:
+    """Return the write numbers whose bits are not set in the ledger bitmap. O(len(numbers))."""
+    size = len(ledger)
+    return [n for n in numbers if n >> 3 >= size or not ledger[n >> 3] & 0x80 >> (n & 7)]

@@ -1,0 +1,42 @@
+"""A simulated client that finds its primary through Sentinel, as redis-py does.
+
+The client asks each Sentinel in turn for the primary's address, connects there, and works until the
+connection is lost or the server refuses a write. Then it asks again. It does not check the server's
+role, so a Sentinel with an outdated view can send it to a former primary.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pyredis.lab.clients.client import Client
+from pyredis.lab.scenario.groups import SENTINEL_PORT
+from pyredis.protocol.replies import Reply, text
+
+if TYPE_CHECKING:
+    from pyredis.lab.world.network import Side
+
+
+class SentinelClient(Client):
+    """A client that asks Sentinels for the address of a monitored primary."""
+
+    _has_address = False  # the present connection is one to the server that a Sentinel has named
+
+    def _connect(self) -> None:
+        self._has_address = False
+        self._open(self.load.targets[self._at % len(self.load.targets)], SENTINEL_PORT)
+
+    def opened(self, side: Side) -> None:
+        """Ask a newly connected Sentinel for the primary, or start work if this is the primary."""
+        if self._has_address:
+            self._greet(side)
+            self._ready = True
+        else:
+            group = self.load.group.encode()
+            self._ask([[b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", group]], self._learn_address)
+
+    def _learn_address(self, reply: Reply) -> None:
+        self._leave()
+        if isinstance(reply, list) and len(reply) == 2:
+            self._has_address = True
+            self._open(text(reply[0]), int(reply[1]))

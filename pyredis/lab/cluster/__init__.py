@@ -1,0 +1,1 @@
+"""Clusters in the simulator: see ``pyredis/lab/README.md``."""

@@ -1,0 +1,193 @@
+"""Random cluster scenarios: each seed gives a different cluster, workload, operator and faults.
+
+A run is a sequence of episodes: crises, which are combinations of faults (``faults.py``), and
+operator routines (``routines.py``). Most checks apply only when little else has gone wrong, so the
+last digit of the seed selects what the episodes are drawn from:
+
+    0, 5        one primary is lost in a healthy cluster: the failover is checked
+    1, 4, 7     slots move; links may be slow, but every node keeps running
+    2, 8        maintenance: membership changes, rolling restarts, manual failovers
+    3, 6, 9     crises, mixed with all of the above
+
+Then all faults end. The cluster has to recover by itself (``liveness.py``), and only after that
+does the operator repair what is left: open slots, stale IDs, shards without a primary.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable, Iterator
+from random import Random
+from typing import Final
+
+from pyredis.lab.clients.client import Load
+from pyredis.lab.clients.workload import CLUSTER_MIX
+from pyredis.lab.cluster.forming import shares
+from pyredis.lab.cluster.routines import Routines
+from pyredis.lab.scenario.model import Directive, Expectation, Scenario, Step
+from pyredis.lab.scenario.render import with_steps
+from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+
+Episode = Callable[[int], Iterator[Step]]
+
+_START_US: Final = 3 * US_PER_S  # clients are served by then
+_REPAIR_US: Final = 180 * US_PER_S  # never reached: the bounds of the liveness checks are shorter
+_SHUTDOWN_US: Final = 11 * US_PER_S  # a SHUTDOWN may wait for replicas for 10 s
+_NO_FILES: Final = ('save ""',)
+_SNAPSHOTS: Final = ()  # the default: SHUTDOWN saves
+_AOF: Final = ("appendonly yes", "aof-load-corrupt-tail-max-size 65536")
+_PERSISTENCE: Final = (_NO_FILES, _SNAPSHOTS, _AOF, (*_AOF, "appendfsync always"))
+
+
+class Theme(enum.Enum):
+    """The kind of episodes in a run. Each value lists the last digits of the seeds that get it."""
+
+    ONE_LOSS = (0, 5)
+    MOVES = (1, 4, 7)
+    MAINTENANCE = (2, 8)
+    CRISES = (3, 6, 9)
+
+
+def random_scenario(seed: int) -> Scenario:
+    """Return the random scenario for a seed. It must be run with that seed."""
+    theme = next(theme for theme in Theme if seed % 10 in theme.value)
+    return _Draw(World(seed).stream("cluster"), theme).scenario(seed)
+
+
+class _Draw(Routines):
+    """The random generator of one cluster scenario."""
+
+    def __init__(self, rng: Random, theme: Theme) -> None:
+        super().__init__(rng)
+        self.theme = theme
+        # The cost of a run grows with the square of the nodes, and with the rate of their pings.
+        count, size = self.one_of(*[(3, 2)] * 7, (3, 3), (3, 3), (5, 2))
+        if theme is Theme.ONE_LOSS:
+            count, size = self.one_of((3, 2), (3, 3), (3, 3))
+        self.timeout_ms = self.one_of(500 if count * size == 6 else 1000, 1000, 1000, 2000)
+        if theme is Theme.MOVES:
+            self.timeout_ms = self.one_of(1000, 2000, 5000)
+        self.shards = tuple(
+            tuple(f"{letter}{number}" for number in range(1, size + 1))
+            for letter in "abcde"[:count]
+        )
+        self.spares = ["n"] if theme in (Theme.MAINTENANCE, Theme.CRISES) and self.chance(2) else []
+        self.nodes = self.machines = (*(n for shard in self.shards for n in shard), *self.spares)
+        self.owners = {
+            first: shard[0] for (first, _), shard in zip(shares(count), self.shards, strict=True)
+        }
+        self.start_us = _START_US
+        self.end_us = self.start_us + rng.randrange(4, 11) * US_PER_S
+        if theme is Theme.ONE_LOSS:  # the checks need a cluster that has been healthy for a while
+            self.start_us += 2 * self.timeout_ms * US_PER_MS
+            self.end_us = self.start_us + (2 * self.timeout_ms + 2000) * US_PER_MS
+
+    def scenario(self, seed: int) -> Scenario:
+        """Generate the scenario: configuration, network, clients, episodes and final repairs."""
+        config, self.network = tuple(self._config()), tuple(self._network())
+        scenario = Scenario(
+            source=f"cluster, seed {seed}",
+            title=f"cluster {seed}",
+            nodes=self.nodes,
+            config=config,
+            network=self.network,
+            loads=tuple(self._loads()),
+            expectations=(
+                Expectation(("checks", "of", "repair", ">", "0"), within_us=_REPAIR_US, line=1),
+                Expectation(("served",), line=2),
+            ),
+            end_us=self.end_us + US_PER_S // 2,
+            is_cluster=True,
+            shards=self.shards,
+        )
+        episodes = [step for step in self._episodes() if step.time_us < self.end_us]
+        return with_steps(scenario, [*episodes, *self._repairs()])
+
+    def _config(self) -> Iterator[Directive]:
+        lines = [
+            f"cluster-node-timeout {self.timeout_ms}",
+            f"cluster-replica-validity-factor {self.one_of(10, 10, 1)}",
+            "repl-timeout 5",
+            "repl-ping-replica-period 1",
+        ]
+        if self.chance(3):
+            lines.append("cluster-require-full-coverage no")
+        # Persistence is the same everywhere, or by role, or drawn for each node.
+        usual = self.one_of(*_PERSISTENCE[1:]), self.one_of(*_PERSISTENCE)
+        primary, replica = self.one_of(usual[:1] * 2, usual, (None, None))
+        for node in self.nodes:
+            files = primary if node in self.owners.values() else replica
+            own = [*lines, *(self.one_of(*_PERSISTENCE) if files is None else files)]
+            if self.chance(10):
+                own.append("cluster-replica-no-failover yes")
+            yield from (Directive(node, line) for line in own)
+
+    def _network(self) -> Iterator[tuple[str, ...]]:
+        low_us = self.one_of(50, 200, 2000)
+        yield "delay", str(low_us), str(low_us * self.rng.randrange(2, 10))
+        if self.theme is Theme.MOVES and self.chance(3):
+            yield "loss", str(self.rng.randrange(5000, 30_000))
+        elif self.theme is not Theme.ONE_LOSS and self.chance(8):
+            yield "loss", str(self.rng.randrange(1, 5000))
+
+    def _loads(self) -> Iterator[Load]:
+        """Yield a client for the first slot of each shard. Some know only its initial primary."""
+        for letter, (slot, primary) in zip("xyzvw", self.owners.items(), strict=False):
+            yield Load(
+                letter,
+                (primary,) if self.chance(3) else self.nodes,
+                finds_primary=True,
+                slot=slot,
+                mix=CLUSTER_MIX if self.chance(3) else (),
+                wait=(1, self.rng.randrange(20, 200)) if self.chance(3) else None,
+                interval_us=self.rng.randrange(30, 150) * US_PER_MS,
+                start_us=2 * US_PER_S,
+                end_us=self.end_us,
+            )
+
+    def _episodes(self) -> Iterator[Step]:
+        time_us = self.soon(self.start_us, 1000)
+        if self.theme is Theme.ONE_LOSS:
+            yield from self.one_of(self.lag, self.lag, self.lose_for_good, *[self.lose_source] * 2)(
+                time_us
+            )
+            return
+        moves: list[Episode] = [self.trade, *[self.rebalance] * 3, self.give_up]
+        maintenance: list[Episode] = [
+            *(self.switch, self.restart_in_turn) * 2,
+            *(self.grow, self.shrink, self.rejoin, self.replace_disk, self.relocate),
+            *(self.drain, self.move_and_lose, self.bump_epoch),
+        ]
+        if self.theme is Theme.MAINTENANCE and self.spares:
+            yield from self.grow(time_us)
+            time_us = self.soon(time_us, 1000)
+        while time_us < self.end_us:
+            if self.theme is Theme.MOVES:
+                yield from self.one_of(*moves)(time_us)
+                time_us = self.soon(time_us + 200 * US_PER_MS, 2000)
+            elif self.theme is Theme.MAINTENANCE or self.chance(4):
+                yield from self.one_of(*maintenance, *moves[3:])(time_us)
+                time_us = self.soon(time_us + 200 * US_PER_MS, 1000, 4000)
+            else:
+                yield from self._crisis(time_us)
+                time_us = self.soon(time_us + (self.timeout_ms + 200) * US_PER_MS, 4000)
+
+    def _crisis(self, time_us: int) -> Iterator[Step]:
+        """Yield a real or apparent loss of a primary, and further faults during the election."""
+        yield from self.one_of(
+            *(self.lose_one, self.cut_off_one, self.isolate, self.move_and_lose) * 2,
+            *(self.lose_several, self.freeze, self.hang, self.rivals, self.lag),
+            *(self.switch, self.lose_source),
+        )(time_us)
+        election_us = time_us + self.timeout_ms * US_PER_MS
+        if self.chance(4):
+            yield from self.split(election_us - self.rng.randrange(500) * US_PER_MS)
+        for _ in range(self.one_of(0, 0, 1, 2)):
+            yield from self.hurt_voter(self.soon(election_us - 20 * US_PER_MS, 80))
+
+    def _repairs(self) -> Iterator[Step]:
+        """End all faults. ``repair`` then waits for the liveness checks."""
+        yield from (Step(self.end_us, ("free-disk", node)) for node in self.nodes)
+        yield from self.repairs()
+        yield from (Step(self.end_us + _SHUTDOWN_US, ("start", node)) for node in self.nodes)
+        yield Step(self.end_us, ("repair",))

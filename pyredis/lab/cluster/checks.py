@@ -1,0 +1,425 @@
+"""The safety invariants of a cluster, checked in every simulated run that has one.
+
+    vote           A voter votes once per epoch, and remembers its vote after a restart.
+    winner         An epoch has at most one winner, unless two primaries of one shard voted in it.
+    epoch          A node's current epoch never decreases, and is at least any config epoch that it
+                   knows. A restart forgets none of its own votes and claims.
+    minority       A primary that is cut off from the majority soon stops acknowledging writes.
+    replaced       A primary that has been replaced soon stops accepting writes.
+    false-alarm    No node that a majority of the voters reaches is flagged FAIL, and no replica of
+                   a healthy primary requests votes.
+    choice         No replica with ``cluster-replica-no-failover`` is elected, and none requests
+                   votes with data older than ``cluster-replica-validity-factor`` allows.
+    failover-time  A primary that dies in a healthy cluster is replaced right after
+                   cluster-node-timeout.
+    agreement      Two primaries that reach each other soon have different config epochs.
+    whole-move     The source of an atomic migration that its target has completed loses the slots.
+    moved-write    A replica that takes over during a migration redirects clients to the keys that
+                   have left.
+
+The first three make an election safe. ``liveness.py`` checks that the cluster recovers after the
+last fault. As for Sentinel, most checks apply only when one fault has happened at a time
+(``pyredis/lab/checks/fault_history.py``).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, cast
+
+from pyredis.cluster.model.nodes import LONG_AGO
+from pyredis.cluster.model.slots import parse, slot_of
+from pyredis.lab.checks.fault_history import Calm
+from pyredis.lab.checks.losses import ledgers, seconds
+from pyredis.lab.clients.client import Mark
+from pyredis.lab.cluster.client import ClusterClient
+from pyredis.lab.cluster.liveness import Liveness
+from pyredis.lab.cluster.operator import Operator
+from pyredis.lab.cluster.process import ClusterNode
+from pyredis.lab.scenario.model import CLUSTER_CHECKS, OPERATIONS, Step
+from pyredis.lab.world.node import State
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.quorum import majority
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.nodes import Node as Member
+    from pyredis.lab.run.simulation import Simulation
+
+_PERIOD_US: Final = 200 * US_PER_MS
+_SLACK_US: Final = 600 * US_PER_MS
+_NEWS_US: Final = 50 * US_PER_MS  # enough for a primary's announcement to reach its replicas
+
+
+class ClusterChecks:
+    """The invariant checker of one simulated run. It watches the nodes' logs and views."""
+
+    def __init__(self, run: Simulation) -> None:
+        self._run = run
+        self._world = run.world
+        self._calm = Calm(run.machines, run.network)
+        self._fail = run.checkers.fail
+        self._looked = run.checkers.checks_made
+        self._looked.update(dict.fromkeys(CLUSTER_CHECKS, 0))
+        self._nodes = cast(dict[str, ClusterNode], run.nodes)
+        self._read: dict[str, int] = {}  # lines of the log, by node
+        self._votes: dict[tuple[str, int], str] = {}  # by voter and epoch
+        self._voted: dict[str, int] = {}  # the epoch of the last one, by voter
+        self._voters: dict[tuple[int, str], dict[str, str]] = {}  # by epoch and candidate, by shard
+        self._winners: dict[int, str] = {}  # by epoch
+        self._epochs: dict[str, tuple[int, int]] = {}  # life and current epoch, by node
+        self._told: dict[str, int] = {}  # node ID -> largest epoch of its votes and claims
+        self._followed: dict[str, str] = {}  # the node that each one had as its primary
+        self._handed: dict[str, bool] = {}  # replica in a manual failover -> whether it caught up
+        self._alone_us: dict[str, int] = {}  # since when a node reaches no majority
+        self._replaced_us: dict[str, int] = {}  # when a successor took over its slots
+        self._claims: dict[str, tuple[int, int]] = {}  # that successor's config epoch and slots
+        self._failed_us: dict[str, int] = {}  # when any node last flagged it FAIL
+        self._unelected: set[str] = set()  # nodes promoted by TAKEOVER
+        self._collided_us: dict[tuple[str, str], int] = {}  # since when two have one config epoch
+        self._liveness = Liveness(run, self._calm)
+        self.operator = Operator(run, self._liveness)
+        self._imported: dict[str, tuple[ClusterNode, int]] = {}  # target and time, by task
+        self._events: dict[str, Callable[[ClusterNode, str], None]] = {
+            r"Starting a failover election": self._on_attempt,
+            r"Marking node (\w+) as failing": self._on_failure,
+            r"FAIL message received from \w+ about (\w+)": self._on_fail_message,
+            r"Manual failover timed out": self._on_given_up,
+            r"Forced failover user request accepted": self._on_forced,
+            r"Taking over the master": self._on_takeover,
+            r"All master replication stream processed": self._on_complete,
+            r"configEpoch set to (\d+) after successful failover": self._on_win,
+            r"Importing slots .* \(task (\w+)\) completed": self._on_imported,
+            r"Migrating slots (.* \(task \w+\)) (?!has begun)": self._on_exported,
+        }
+        for node in self._nodes.values():
+            node.on_news = self._on_news
+        for client in run.clients.values():
+            cast(ClusterClient, client).on_served = self._on_served
+        for time_us in sorted({step.time_us for step in run.scenario.steps}):
+            self._world.at(time_us + 1, self._find_minorities)  # before the next periodic check
+        self._world.after(_PERIOD_US, self._look)
+
+    # Log lines and view changes
+
+    def _on_news(self, node: ClusterNode) -> None:
+        """Run the checks for a node that has logged a line or changed its view in this batch."""
+        known = self._read.get(node.name, 0)
+        self._read[node.name] = len(node.lines)
+        for _, _, line in node.lines[known:]:
+            for pattern, react in self._events.items():
+                if found := re.match(pattern, line):
+                    react(node, found[found.lastindex or 0])
+        self._check_vote(node)
+        self._check_epoch(node)
+        self._check_replaced(node)
+        primary = node.cluster.myself.primary
+        if primary is not None:
+            self._followed[node.name] = self._name_of(primary)
+
+    def _check_vote(self, node: ClusterNode) -> None:
+        epoch, candidate = node.vote
+        own_id = node.cluster.myself.id
+        if node.cluster.vote_epoch < (last := self._voted.get(own_id, 0)):
+            self._fail("vote", f"{node.name} has forgotten its vote in epoch {last}")
+        if not candidate or epoch > node.cluster.vote_epoch:
+            return
+        self._voted[own_id] = epoch
+        key = own_id, epoch
+        if key not in self._votes:
+            self._looked["vote"] += 1
+            if candidate != own_id:
+                voters = self._voters.setdefault((epoch, candidate), {})
+                voters[node.cluster.myself.shard_id] = own_id
+        given = self._votes.setdefault(key, candidate)
+        if given != candidate:
+            self._fail(
+                "vote", f"{node.name} votes twice in epoch {epoch}: {given}, then {candidate}"
+            )
+
+    def _check_epoch(self, node: ClusterNode) -> None:
+        cluster = node.cluster
+        myself, epoch = cluster.myself, cluster.epoch
+        life, before = self._epochs.get(myself.id, (0, 0))
+        self._epochs[myself.id] = node.life, epoch
+        self._looked["epoch"] += 1
+        if life == node.life and epoch < before:
+            self._fail("epoch", f"{node.name} goes back from epoch {before} to {epoch}")
+        largest = max(each.config_epoch for each in cluster.nodes.values())
+        if largest > epoch:
+            self._fail("epoch", f"{node.name} knows config epoch {largest} in epoch {epoch}")
+        told = self._told.get(myself.id, 0)
+        if epoch < told:
+            self._fail("epoch", f"{node.name} is in epoch {epoch}, and has told of {told}")
+        if node.files.disk.room_bytes is None:
+            own = 0 if myself.is_replica else myself.config_epoch
+            self._told[myself.id] = max(told, own, node.vote[0])
+
+    # Failovers
+
+    def _on_forced(self, node: ClusterNode, _: str) -> None:
+        self._handed[node.name] = False
+
+    def _on_takeover(self, node: ClusterNode, _: str) -> None:
+        """Note a TAKEOVER: an unelected voter can create a second majority in a partition."""
+        self._unelected.add(node.name)
+        self._replaced_us.pop(node.name, None)
+        for name in list(self._replaced_us):
+            route = self._run.network.route(node.host, self._nodes[name].host)
+            if name in self._alone_us and not route.blocked:
+                del self._replaced_us[name]
+
+    def _on_complete(self, node: ClusterNode, _: str) -> None:
+        self._handed[node.name] = True
+
+    def _on_given_up(self, node: ClusterNode, _: str) -> None:
+        self._handed.pop(node.name, None)
+
+    def _on_failure(self, node: ClusterNode, failed_id: str) -> None:
+        member = node.cluster.nodes.get(failed_id)
+        failed = None if member is None else self._nodes.get(self._name_of(member))
+        if failed is not None:
+            if self._is_well(failed, node):
+                self._fail("false-alarm", f"{node.name} gives up {failed.name}, which is well")
+            self._on_fail_message(node, failed_id)
+
+    def _on_fail_message(self, node: ClusterNode, failed_id: str) -> None:
+        """Note that a node was flagged FAIL. Receivers accept a FAIL message of any age."""
+        if member := node.cluster.nodes.get(failed_id):
+            self._failed_us[self._name_of(member)] = self._world.now_us
+
+    def _on_attempt(self, node: ClusterNode, _: str) -> None:
+        if (member := node.cluster.election.primary) is not None:  # it may be new in this batch
+            self._followed[node.name] = self._name_of(member)
+        primary = self._nodes.get(self._followed.get(node.name, ""))
+        if node.name in self._handed or primary is None:
+            return
+        # The owner of slots stays failed for twice the node timeout, though it answers.
+        failed_us = self._failed_us.get(primary.name, LONG_AGO) + 2 * _timeout_us(node) + _SLACK_US
+        if failed_us < self._world.now_us and self._is_well(primary, node):
+            self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
+        if member is None:
+            return  # it has ended in the same batch: the age of the data is not known any more
+        config, age_ms = node.engine.config, node.cluster.server.silence_ms()
+        factor, ping_ms = (
+            config.cluster_replica_validity_factor,
+            config.repl_ping_replica_period * 1000,
+        )
+        if factor and age_ms > (1 + factor) * config.cluster_node_timeout + ping_ms:
+            self._fail("choice", f"{node.name} asks for votes, and its data are too old")
+
+    def _is_well(self, node: ClusterNode, judge: ClusterNode) -> bool:
+        """Return whether ``node`` has been up and reachable by a majority of ``judge``'s voters.
+
+        If it was ever flagged FAIL, ``judge`` must reach it too: only its answer clears the flag.
+        """
+        if self._calm.is_lossy:
+            return False
+        self._looked["false-alarm"] += 1
+        since_us = self._world.now_us - 3 * _timeout_us(judge) - _SLACK_US
+        calm_us = self._calm.since_us(node, [judge] if node.name in self._failed_us else [])
+        voters = [self._nodes.get(self._name_of(voter)) for voter in judge.cluster.voters()]
+        reached = sum(
+            voter is not None and self._calm.since_us(voter, [node]) <= since_us for voter in voters
+        )
+        return max(calm_us, node.commanded_us) <= since_us and reached >= majority(len(voters))
+
+    def _check_replaced(self, node: ClusterNode) -> None:
+        """Fail if a primary would accept a write long after it was replaced."""
+        since_us, cluster = self._replaced_us.get(node.name), node.cluster
+        node.is_watched = since_us is not None and cluster.myself.is_voter
+        if since_us is None or not node.is_watched:
+            return
+        epoch, slots = self._claims[node.name]
+        if cluster.myself.config_epoch >= epoch or not cluster.myself.slots & slots:
+            del self._replaced_us[node.name]  # an operator has given it a new claim
+            return
+        self._looked["replaced"] += 1
+        spent_us = self._world.now_us - since_us - _held_us(node)
+        is_ready = cluster.is_ok and not node.engine.pause.pauses_writes
+        if is_ready and spent_us > _timeout_us(node) * 3 // 2 + _SLACK_US:
+            said = f"{seconds(spent_us)} after another node was elected in its place"
+            self._fail("replaced", f"{node.name} takes writes {said}")
+
+    def _on_win(self, node: ClusterNode, text: str) -> None:
+        epoch, own_id = int(text), node.cluster.myself.id
+        self._looked["winner"] += 1
+        self._unelected.discard(node.name)
+        first = self._winners.setdefault(epoch, own_id)
+        if first != own_id and not self._has_shard_voted_for_both(epoch, first, own_id):
+            self._fail("winner", f"epoch {epoch} has two winners, {first} and {own_id}")
+        is_complete = self._handed.pop(node.name, None)
+        old = self._nodes.get(self._followed.get(node.name, ""))
+        self._replaced_us.pop(node.name, None)
+        self._alone_us.pop(node.name, None)
+        if old is None or not old.life:
+            return
+        if not self._has_second_majority(node, epoch):
+            self._replaced_us[old.name], old.is_watched = self._world.now_us, True
+            self._claims[old.name] = epoch, node.cluster.myself.slots
+        if is_complete is None:
+            self._looked["choice"] += 1
+            if node.engine.config.cluster_replica_no_failover:
+                self._fail("choice", f"{node.name} is elected and was never to be")
+            if old.state is State.DOWN:
+                self._check_moved_keys(old, node)
+                self._check_time(old, node)
+
+    def _has_second_majority(self, winner: ClusterNode, epoch: int) -> bool:
+        """Return whether a voter of ``winner`` used TAKEOVER while its old primary still votes."""
+        voters = self._voters.get((epoch, winner.cluster.myself.id), {}).values()
+        return any(
+            self._nodes[name].cluster.myself.id in voters
+            and (old := self._nodes.get(self._followed.get(name, ""))) is not None
+            and old.cluster.myself.is_voter
+            for name in self._unelected
+        )
+
+    def _has_shard_voted_for_both(self, epoch: int, one: str, other: str) -> bool:
+        """Return whether a primary voted for one candidate, and its successor for the other."""
+        ones, others = (self._voters.get((epoch, each), {}) for each in (one, other))
+        return any(others.get(shard, voter) != voter for shard, voter in ones.items())
+
+    def _check_time(self, old: ClusterNode, new: ClusterNode) -> None:
+        """Fail if the failover was too slow and the loss of ``old`` was the only fault."""
+        timeout_us = _timeout_us(new)
+        since_us = old.ended_us - 2 * timeout_us - _SLACK_US
+        others = [each for each in self._nodes.values() if each is not old]
+        if self._calm.is_lossy or not 0 <= self._liveness.last_well_us <= since_us:
+            return
+        if any(
+            self._calm.since_us(each, others) > since_us or each.commanded_us > since_us
+            for each in others
+        ):
+            return
+        self._looked["failover-time"] += 1
+        spent_us = self._world.now_us - old.ended_us
+        # A host without power is noticed only at the next PING, up to half a node timeout later.
+        limit_us = timeout_us * (3 if old.end == "power off" else 2) // 2 + _SLACK_US
+        if spent_us > limit_us:
+            said = f"{seconds(spent_us)} after the end of {old.name}, not {seconds(limit_us)}"
+            self._fail("failover-time", f"{new.name} is the new primary {said}")
+
+    # Slots that move
+
+    def _on_imported(self, node: ClusterNode, task_id: str) -> None:
+        self._imported[task_id] = node, self._world.now_us - _held_us(node)
+
+    def _on_exported(self, node: ClusterNode, text: str) -> None:
+        """Check that a migration's source has lost the slots if its target has claimed them."""
+        ranges, _, task_id = text.removesuffix(")").partition(" (task ")
+        if task_id not in self._imported:
+            return
+        target, since_us = self._imported.pop(task_id)
+        trouble_us = max(target.calm_us, self._failed_us.get(target.name, LONG_AGO))
+        if trouble_us >= since_us or target.cluster.myself.is_replica:
+            return  # the claim of the target may never have left it
+        self._looked["whole-move"] += 1
+        if node.cluster.myself.slots & parse(ranges):
+            said = f"has completed the import of {ranges}, and {node.name} has kept them"
+            self._fail("whole-move", f"{target.name} {said}")
+
+    def _check_moved_keys(self, old: ClusterNode, new: ClusterNode) -> None:
+        """Fail if the new primary would recreate a key that the old one had migrated away."""
+        calm_us, cluster = self._calm.since_us(new, self._nodes.values()), new.cluster
+        copies = self._run.checkers.judge.copies
+        for client in self._run.clients.values():
+            slot, trail = slot_of(client.ledger), copies.trails.get((client.name, 0), [])
+            if self._calm.is_lossy or slot not in old.cluster.migrating or len(trail) < 2:
+                continue
+            target = copies.of[trail[-1].node]
+            if calm_us + _SLACK_US < target.arrived_us[client.name][0] < old.ended_us - _NEWS_US:
+                self._looked["moved-write"] += 1
+                is_served = cluster.myself.slots >> slot & 1 and slot not in cluster.migrating
+                if is_served and client.name not in ledgers(new.engine):
+                    said = f"does not know that keys of {client.name} are on {target.node.name}"
+                    self._fail("moved-write", f"{new.name} takes over and {said}")
+
+    # Periodic checks
+
+    def _look(self) -> None:
+        self._world.after(_PERIOD_US, self._look)
+        self._find_minorities()
+        self._check_collisions()
+        self._liveness.check()
+
+    def _find_minorities(self) -> None:
+        if self._alone_us or not self._calm.is_whole:
+            for node in self._nodes.values():
+                if node.state is State.DOWN or self._reaches_majority(node):
+                    self._alone_us.pop(node.name, None)
+                else:
+                    self._alone_us.setdefault(node.name, self._world.now_us)
+
+    def _check_collisions(self) -> None:
+        now_us, before, self._collided_us = self._world.now_us, self._collided_us, {}
+        first: dict[int, ClusterNode] = {}
+        for node in self._nodes.values():
+            if node.state is not State.UP or (myself := node.cluster.myself).is_replica:
+                continue
+            other = first.setdefault(myself.config_epoch, node)
+            if other is node or myself.id not in other.cluster.nodes or self._calm.is_lossy:
+                continue
+            pair = other.name, node.name
+            calm_us = max(self._calm.since_us(node, [other]), other.calm_us)
+            self._collided_us[pair] = max(calm_us, before.get(pair, now_us))
+            if now_us - self._collided_us[pair] > 2 * _timeout_us(node) + 2 * US_PER_S:
+                self._fail("agreement", f"{other.name} and {node.name} keep the same config epoch")
+
+    def _on_served(self, client: ClusterClient, mark: Mark) -> None:
+        """Fail if a write was acknowledged by a primary that has long been cut off or replaced."""
+        node = self._nodes[mark.node]
+        if mark.node not in self._alone_us and mark.node not in self._replaced_us:
+            return
+        timeout_us = _timeout_us(node)
+        for kind, since, factor, what in (
+            ("minority", self._alone_us, 5, "it was cut off from the majority"),
+            ("replaced", self._replaced_us, 3, "another node was elected in its place"),
+        ):
+            since_us = since.get(mark.node, mark.time_us)
+            if mark.time_us > since_us:
+                self._looked[kind] += 1
+                if mark.time_us - since_us > timeout_us * factor // 2 + _SLACK_US:
+                    after = seconds(mark.time_us - since_us)
+                    said = f"{mark.node} acknowledges a write to {client.name} {after} after {what}"
+                    self._fail(kind, said)
+
+    def _reaches_majority(self, node: ClusterNode) -> bool:
+        voters = node.cluster.voters()
+        network = self._run.network
+        reached = 0
+        for voter in voters:
+            other = self._nodes.get(self._name_of(voter))
+            if other is node:
+                reached += 1
+            elif other is not None and other.state is State.UP:
+                ways = network.route(node.host, other.host), network.route(other.host, node.host)
+                reached += not any(way.blocked for way in ways)
+        return reached >= majority(len(voters)) or not voters
+
+    def unsettled(self) -> str:
+        """Return what the liveness checks still wait for; empty if nothing."""
+        return "" if self._liveness.is_settled() else "the cluster has not recovered yet"
+
+    def finish(self, complete: bool) -> None:
+        """Run the liveness checks a last time, if the run has reached its end."""
+        if not complete:
+            return
+        self._liveness.check()
+
+    def _name_of(self, member: Member) -> str:
+        return self._run.node_at(member.host, str(member.port))
+
+
+def moves_slots(step: Step) -> bool:
+    """Return whether a scenario step is an operator procedure or a CLUSTER MIGRATION command."""
+    return step.words[0] in OPERATIONS or step.words[3:5] == ("CLUSTER", "MIGRATION")
+
+
+def _held_us(node: ClusterNode) -> int:
+    """Return the time since a node's last batch ran; a pause may have delayed its output."""
+    return node.clock.steady_us() - node.engine.steady_ms * US_PER_MS
+
+
+def _timeout_us(node: ClusterNode) -> int:
+    return node.engine.config.cluster_node_timeout * US_PER_MS

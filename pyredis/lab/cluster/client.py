@@ -1,0 +1,128 @@
+"""A simulated cluster client that, like redis-py, learns slot owners and follows redirections.
+
+It uses the keys of one slot, and asks any node for CLUSTER SLOTS to find their owner. MOVED sends
+it to another node for good, and ASK for one operation; the redirected operation is sent again
+there. If the connection is lost or the node cannot serve, it asks the next node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.cluster.model.slots import tag_of
+from pyredis.lab.clients.client import Client, Mark
+from pyredis.protocol.replies import Failure, Reply, text
+
+if TYPE_CHECKING:
+    from pyredis.lab.clients.workload import Operation
+    from pyredis.lab.world.network import Side
+
+_REDIRECTIONS_MAX: Final = 16  # as in redis-py
+_ASKING: Final = [b"ASKING"]
+
+
+class _Address(NamedTuple):
+    host: str
+    port: int
+
+
+class ClusterClient(Client):
+    """A client whose keys are in one slot."""
+
+    _owner: _Address | None = None  # of the slot, as far as it knows
+    _is_guest = False  # connected here because of an ASK
+    _redirections = 0  # since the last operation that was served
+    _sent: tuple[Operation, Callable[[Reply], None]]  # the last operation, and its callback
+    _again: Operation | None = None  # to resend once connected
+    on_served: Callable[[ClusterClient, Mark], None] | None = None  # a write was acknowledged
+
+    def hash_tag(self) -> str:
+        """Return the hash tag, with braces, that puts a key into this client's slot."""
+        assert self.load.slot is not None
+        return f"{{{tag_of(self.load.slot).decode()}}}"
+
+    # Finding the owner
+
+    def _connect(self) -> None:
+        self._is_guest = False
+        if self._owner is None:
+            super()._connect()
+        else:
+            self._open(*self._owner)
+
+    def opened(self, side: Side) -> None:
+        """Handle a new connection: ask for the slot's owner, or resend a redirected operation."""
+        if self._owner is None:
+            self._ask([[b"CLUSTER", b"SLOTS"]], self._learn_owner)
+            return
+        self._greet(side)
+        self._ready = True
+        if self._again is not None:
+            again, self._again = self._again, None
+            self._ask(again, self._sent[1])
+
+    def _learn_owner(self, reply: Reply) -> None:
+        self._leave()
+        for first, last, primary, *_ in reply if isinstance(reply, list) else ():
+            if first <= self.load.slot <= last:
+                self._owner = _Address(text(primary[0]), primary[1])
+                self._connect()
+
+    def _leave(self) -> None:
+        """Close the connection; the next operation asks the next node for the owner."""
+        super()._leave()
+        self._forget()
+
+    def lost(self, side: Side, reason: str) -> None:
+        """Handle a lost connection, and forget the slot's owner, which may have failed."""
+        if side is self._side:
+            self._forget()
+        super().lost(side, reason)
+
+    def _forget(self) -> None:
+        self._owner = self._again = None
+        self._redirections = 0
+
+    # Following redirections
+
+    def _operate(self) -> None:
+        self._redirections = 0
+        if self._is_guest:
+            owner = self._owner
+            self._leave()
+            self._owner = owner
+            self._connect()
+        else:
+            super()._operate()
+
+    def _ask(self, requests: Operation, on_last: Callable[[Reply], None]) -> None:
+        self._sent = [each for each in requests if each is not _ASKING], on_last
+        super()._ask(requests, on_last)
+
+    def _on_ledger_reply(self, reply: Reply) -> None:
+        super()._on_ledger_reply(reply)
+        if isinstance(reply, int) and self.on_served is not None:
+            self.on_served(self, self.acknowledged[self._number])
+
+    def _note_error(self, reply: Reply) -> None:
+        if not isinstance(reply, Failure):
+            return
+        kind, *words = reply.split(" ")
+        if kind not in ("MOVED", "ASK"):
+            super()._note_error(reply)
+            if kind == "CLUSTERDOWN":
+                self._leave()
+            return
+        self.errors[kind] = self.errors.get(kind, 0) + 1
+        side, owner, redirections = self._side, self._owner, self._redirections + 1
+        if side is None or redirections > _REDIRECTIONS_MAX:
+            self._leave()
+            return
+        host, _, port = words[1].rpartition(":")
+        address = _Address(host or side.peer.host.address, int(port))
+        self._leave()
+        self._redirections, self._is_guest = redirections, kind == "ASK"
+        self._owner = owner if self._is_guest else address
+        self._again = [_ASKING, *self._sent[0]] if self._is_guest else self._sent[0]
+        self._open(*address)

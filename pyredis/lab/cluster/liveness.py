@@ -1,0 +1,308 @@
+"""Liveness: after the last fault, a cluster recovers by itself within a bound.
+
+    one-owner   Each slot is claimed by exactly one primary, and all nodes name that primary. So no
+                MOVED reply leads in a circle. Nor does an ASK reply.
+    served      Every node is in the state ok, and no primary pauses writes.
+    agreement   All nodes agree on each other's roles, none is suspected, config epochs are
+                distinct, and every replica is connected to its primary.
+    repair      ``repair`` leaves no stale ID, no uncovered slot and no open slot.
+
+A property fails if it is false without interruption for longer than its bound, while all nodes run,
+all routes work, and the operator sends nothing. ``repair`` waits until the first three hold.
+
+**The bounds**, with T = ``cluster-node-timeout``:
+
+    link       1.5 T + max(1 s, T/4)   a silent link is closed after T, a connection attempt is
+                                       abandoned after T/2, and the next follows after the backoff
+    one-owner  link + T                the next ping comes after T/2; a node that reports the loss
+                                       of all its slots is believed after T/2 more
+    served     link + 2 T + rejoin     a FAIL message may arrive as late as the link; the flag stays
+                                       for 2 T; then the rejoin delay (T, from 2 s to 5 s)
+    agreement  served + repl-timeout   a replica closes a silent link after repl-timeout, and
+               + 1 s + sync delay      reconnects within 1 s; then ``repl-diskless-sync-delay``
+
+At T = 5 s that is 13.75 s for the owners and 23.75 s for service. Two cases add to a bound:
+
+- A primary is gone for good, so an election is needed: 1.5 T to detect it, 2 T for which voters
+  refuse a second replica, and the longest backoff between attempts, 4 max(2 s, 2 T).
+- Writes are paused for a planned failover or a slot migration: the limit of that pause.
+
+**What only an operator can fix** is exempt, as in Redis: slots that an operator's command has
+unassigned, slots of an erased primary without an electable replica, and an ASK to a node that has
+lost its IMPORTING mark by a command, a crash or a failover.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, cast
+
+from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.model.slots import ALL, describe
+from pyredis.cluster.rules.availability import REJOIN_MAX_MS, START_MS
+from pyredis.cluster.rules.manual_failover import PAUSE_MS
+from pyredis.lab.checks.losses import seconds
+from pyredis.lab.world.node import State
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.quorum import majority
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.nodes import Node as Member
+    from pyredis.config.config import Config
+    from pyredis.lab.checks.fault_history import Calm
+    from pyredis.lab.cluster.process import ClusterNode
+    from pyredis.lab.run.simulation import Simulation
+
+_SLACK_MS: Final = 600  # for the delays of the network, and the period of these checks
+_AGAIN_US: Final = 2 * US_PER_S  # how often a cluster that is in order is checked
+_HARMLESS: Final = ("start", "resume", "repair")  # steps that count by their effect only
+
+
+def bounds_ms(config: Config, needs_election: bool = False) -> dict[str, int]:
+    """Return how long each liveness property may be false, by name; the module derives this."""
+    timeout_ms = config.cluster_node_timeout
+    link_ms = 3 * timeout_ms // 2 + max(1000, timeout_ms // 4)
+    if needs_election:
+        link_ms += 7 * timeout_ms // 2 + 4 * max(2000, 2 * timeout_ms)
+    served_ms = link_ms + 2 * timeout_ms + max(START_MS, min(REJOIN_MAX_MS, timeout_ms))
+    sync_ms = 1000 * (config.repl_timeout + 1 + config.repl_diskless_sync_delay)
+    return {
+        "one-owner": link_ms + timeout_ms,
+        "served": served_ms,
+        "agreement": served_ms + sync_ms,
+    }
+
+
+class Liveness:
+    """The liveness checks of one run."""
+
+    def __init__(self, run: Simulation, calm: Calm) -> None:
+        self._run = run
+        self._world = run.world
+        self._calm = calm
+        self._nodes = cast("dict[str, ClusterNode]", run.nodes)
+        self.well_us = -1  # since when all properties hold; -1 if they do not
+        self.last_well_us = -1  # like well_us, but not reset by the next fault
+        self._disturbed_us = 0  # the last fault or command
+        self._looked_us = -1
+        self._held_us: dict[str, int] = {}  # when each property was last true
+        self._unassigned = 0 if run.scenario.shards else ALL  # slots that need no owner
+        self._expelled: set[str] = set()  # IDs that some node was told to forget
+        self._invited: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
+        self._imports: dict[tuple[str, int], int] = {}  # by node and slot: the life of the mark
+        for node in self._nodes.values():
+            node.on_command = self._on_command
+        for time_us in {s.time_us for s in run.scenario.steps if s.words[0] not in _HARMLESS}:
+            self._world.at(time_us, self._disturb)
+
+    def is_settled(self) -> bool:
+        """Return whether all properties have been found true since the last fault or command."""
+        return self.well_us >= 0 and self._calm.is_whole
+
+    def on_repaired(self, error: str) -> None:
+        """Record the end of the operator's ``repair``; a nonempty ``error`` fails the run."""
+        self._run.checkers.checks_made["repair"] += 1
+        if error:
+            self._run.checkers.fail("repair", error)
+
+    def _disturb(self) -> None:
+        self._disturbed_us, self.well_us = self._world.now_us, -1
+
+    def _on_command(self, node: ClusterNode, argv: list[bytes]) -> None:
+        """Record which slots and nodes an operator's command, about to run, exempts from checks."""
+        verb, *args = [word.upper() for word in argv[1:]] or [b""]
+        if argv[0].upper() != b"CLUSTER" or verb in (b"INFO", b"NODES", b"MYID"):
+            return
+        self._disturb()
+        cluster = node.cluster
+        if verb == b"MEET":
+            self._invited.add(cluster.myself.id)
+        elif verb == b"SETSLOT" and args[1:] and args[0].isdigit():
+            if args[1] == b"IMPORTING" and not cluster.myself.is_replica:
+                self._imports[node.name, int(args[0])] = node.life
+            elif args[1] == b"STABLE":
+                self._imports.pop((node.name, int(args[0])), None)
+        elif verb == b"FORGET" and args:
+            self._expelled.add(node_id := argv[2].decode("latin-1"))
+            self._unassigned |= cluster.nodes[node_id].slots if node_id in cluster.nodes else 0
+        elif verb in (b"FLUSHSLOTS", b"RESET"):
+            self._unassigned |= cluster.myself.slots
+        elif verb.startswith(b"DELSLOTS"):
+            numbers = [int(arg) for arg in args if arg.isdigit() and len(arg) < 6]
+            step = 2 if verb.endswith(b"RANGE") else 1
+            for first, last in zip(numbers[::step], numbers[step - 1 :: step], strict=False):
+                self._unassigned |= max(0, (2 << last) - (1 << first))
+
+    def check(self) -> None:
+        """Evaluate the properties; to be called several times a second."""
+        now_us, nodes = self._world.now_us, self._nodes.values()
+        for name, slot in list(self._imports):
+            if self._nodes[name].cluster.myself.is_replica:
+                del self._imports[name, slot]
+        if not self._calm.is_whole or any(node.booted_us > self._looked_us for node in nodes):
+            self._disturb()
+        elif self.well_us >= 0 and now_us < self._looked_us + _AGAIN_US:
+            return
+        self._looked_us = now_us
+        if self._disturbed_us == now_us or not (members := self._members()):
+            return
+        survey = _Survey(members, self._exempt_slots(members), self._has_mark)
+        problems = {
+            "one-owner": survey.ownership(),
+            "served": survey.service(),
+            "agreement": survey.agreement(),
+        }
+        for kind, problem in problems.items():
+            self._judge(kind, problem, survey)
+        if any(problems.values()):
+            self.well_us = self.last_well_us = -1
+        elif self.well_us < 0:
+            self.well_us = self.last_well_us = now_us
+            self._unassigned &= survey.unclaimed
+
+    def _judge(self, kind: str, problem: str, survey: _Survey) -> None:
+        now_us, held_us = self._world.now_us, self._held_us.get(kind, -1)
+        if not problem:
+            self._run.checkers.checks_made[kind] += held_us < self._disturbed_us
+            self._held_us[kind] = now_us + (_AGAIN_US if self.well_us >= 0 else 0)
+            return
+        spent_us = now_us - max(held_us, self._disturbed_us)
+        bound_us = (survey.bound_ms(kind) + _SLACK_MS) * US_PER_MS
+        if spent_us > bound_us:
+            said = f"for {seconds(spent_us)} without a fault (the bound is {seconds(bound_us)})"
+            self._run.checkers.fail(kind, f"{said}: {problem}")
+
+    def _members(self) -> dict[str, ClusterNode]:
+        """Return the running nodes that belong to the cluster, by ID."""
+        nodes = {node.cluster.myself.id: node for node in self._nodes.values() if node.knows_others}
+
+        def has_joined(node_id: str) -> bool:
+            # A MEET whose handshake is cut by a fault has to be repeated by the operator.
+            others = (node for other_id, node in nodes.items() if other_id != node_id)
+            return node_id not in self._invited or any(node_id in n.cluster.nodes for n in others)
+
+        return {
+            node_id: node
+            for node_id, node in nodes.items()
+            if node.state is State.UP and node_id not in self._expelled and has_joined(node_id)
+        }
+
+    def _exempt_slots(self, members: dict[str, ClusterNode]) -> int:
+        """Return the slots that may stay unclaimed, because only an operator can assign them."""
+        exempt, electable = self._unassigned, 0
+        for node in self._nodes.values():
+            if node.cluster.myself.id in self._expelled:
+                exempt |= node.cluster.myself.slots
+        for node in members.values():
+            voters = node.cluster.voters()
+            lost = [voter for voter in voters if voter.id not in members]
+            for voter in lost:
+                exempt |= voter.slots
+            has_majority = len(voters) - len(lost) >= majority(len(voters))
+            primary = node.cluster.myself.primary
+            if primary is not None and primary in lost and has_majority and _is_electable(node):
+                is_alive = any(n.cluster.myself.id == primary.id for n in self._nodes.values())
+                electable |= 0 if is_alive else primary.slots
+        return exempt & ~electable
+
+    def _has_mark(self, node: ClusterNode, slot: int) -> bool:
+        """Return whether a node was told to import a slot, and has no reason to have forgotten."""
+        return self._imports.get((node.name, slot)) == node.life
+
+
+class _Survey:
+    """The members' views at one instant. Each check returns a violation, or an empty string."""
+
+    def __init__(
+        self,
+        members: dict[str, ClusterNode],
+        exempt: int,
+        has_mark: Callable[[ClusterNode, int], bool],
+    ) -> None:
+        self._members = members
+        self._exempt = exempt
+        self._has_mark = has_mark
+        self._primaries = [n for n in members.values() if not n.cluster.myself.is_replica]
+        self.unclaimed = ALL
+        for node in self._primaries:
+            self.unclaimed &= ~node.cluster.myself.slots
+
+    def bound_ms(self, kind: str) -> int:
+        """Return how long the property ``kind`` may be false in the current situation."""
+        members = self._members
+        needs_election = any(
+            voter.id not in members for node in members.values() for voter in node.cluster.voters()
+        )
+        return max(
+            bounds_ms(node.engine.config, needs_election)[kind]
+            + (0 if kind == "one-owner" else _pause_ms(node))
+            for node in members.values()
+        )
+
+    def ownership(self) -> str:
+        """Check ``one-owner``: each slot has one owner, on which all nodes agree."""
+        if missing := self.unclaimed & ~self._exempt:
+            return f"no node claims the slots {describe(missing)}"
+        for owner in self._primaries:
+            myself = owner.cluster.myself
+            for node in self._members.values():
+                known = node.cluster.nodes.get(myself.id)
+                believed = 0 if known is None else known.slots & ~self.unclaimed
+                if differing := believed ^ myself.slots:
+                    return f"{owner.name} and {node.name} differ about {describe(differing)}"
+            for slot, member in owner.cluster.migrating.items():
+                target = self._members.get(member.id)
+                if target and self._has_mark(target, slot) and slot not in target.cluster.importing:
+                    return f"for slot {slot}, {owner.name} says ASK and {target.name} says MOVED"
+        return ""
+
+    def service(self) -> str:
+        """Check ``served``: every node is in the state ok, and no primary pauses writes."""
+        for node in self._members.values():
+            cluster, voters = node.cluster, node.cluster.voters()
+            present = sum(voter.id in self._members for voter in voters)
+            is_blocked = self.unclaimed & self._exempt and (
+                node.engine.config.cluster_require_full_coverage or present < majority(len(voters))
+            )
+            if not cluster.is_ok and not is_blocked:
+                return f"{node.name} serves no clients"
+            if cluster.myself.is_voter and not is_blocked and _pause_ms(node):
+                return f"{node.name} pauses writes"
+        return ""
+
+    def agreement(self) -> str:
+        """Check ``agreement``: roles, health, config epochs and replication links are in order."""
+        if len({n.cluster.myself.config_epoch for n in self._primaries}) < len(self._primaries):
+            return "two primaries have the same config epoch"
+        for node in self._members.values():
+            myself = node.cluster.myself
+            if _role(myself) in self._members and not node.parts.replication.link_up:
+                return f"{node.name} is not connected to its primary"
+            for node_id, other in self._members.items():
+                known, role = node.cluster.nodes.get(node_id), _role(other.cluster.myself)
+                if known is None or known.health is not Health.OK:
+                    return f"{node.name} does not know or does not reach {other.name}"
+                if _role(known) != role and (not role or role in self._members):
+                    return f"{node.name} is wrong about the role of {other.name}"
+        return ""
+
+
+def _role(node: Member) -> str:
+    """Return the ID of a replica's primary, "?" if that is unknown, and "" for a primary."""
+    return node.primary.id if node.primary is not None else "?" * node.is_replica
+
+
+def _is_electable(node: ClusterNode) -> bool:
+    """Return whether a replica's settings and data age allow it to replace its primary now."""
+    config = node.engine.config
+    factor, period_ms = config.cluster_replica_validity_factor, config.repl_ping_replica_period
+    oldest_ms = (1 + factor) * config.cluster_node_timeout + 1000 * period_ms
+    is_fresh = not factor or node.cluster.server.silence_ms() <= oldest_ms
+    return is_fresh and not config.cluster_replica_no_failover
+
+
+def _pause_ms(node: ClusterNode) -> int:
+    """Return the longest possible duration of a node's current write pause; 0 if none."""
+    if node.cluster.held:
+        return node.engine.config.cluster_slot_migration_write_pause_timeout
+    return PAUSE_MS if node.engine.pause.pauses_writes else 0

@@ -1,0 +1,293 @@
+"""The operator of a cluster: the actions of a scenario that consist of many commands.
+
+    reshard 0-99 to b1    moves slots key by key to the shard of b1
+    abort 0-99            gives up such moves, if no key has moved yet
+    fix                   redis-cli --cluster fix
+    add-node x            introduces x as a primary without slots
+    add-replica x to b1   introduces x as a replica in the shard of b1
+    del-node x            has all nodes forget x, and resets x
+    repair                waits for the liveness checks, then puts everything in order
+    ... steps 3           sends only the first three commands, as if the tool had been killed
+
+Each command is sent when the one before has been answered. If a node refuses or does not answer,
+the procedure stops there, as redis-cli does. Procedures run concurrently unless they concern the
+same slot. Those for slots are in ``resharding.py``.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Final, cast
+
+from pyredis.cluster.model.slots import ALL, members, parse, ranges
+from pyredis.lab.cluster import resharding
+from pyredis.lab.cluster.site import WAIT, WAIT_MS, Site, Stop, View, arguments, tell_all
+from pyredis.lab.world.server import PORT
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.protocol.replies import Failure, Reply, show
+
+if TYPE_CHECKING:
+    from pyredis.lab.cluster.liveness import Liveness
+    from pyredis.lab.cluster.process import ClusterNode
+    from pyredis.lab.cluster.site import Request, Work
+    from pyredis.lab.run.simulation import Simulation
+
+_PATIENCE_US: Final = 5 * US_PER_S  # for a reply
+_JOIN_WAITS: Final = 20
+_REPAIR_ROUNDS: Final = 8
+
+
+def plan(site: Site, words: tuple[str, ...]) -> Work:
+    """Return the procedure for a scenario action. It raises Stop if it cannot finish."""
+    verb, *args = words
+    procedures: dict[str, Callable[[], Work]] = {
+        "reshard": lambda: resharding.reshard(site, members(parse(args[0])), args[2]),
+        "abort": lambda: resharding.abort(site, members(parse(args[0]))),
+        "fix": lambda: resharding.fix(site),
+        "add-node": lambda: _add_node(site, args[0]),
+        "add-replica": lambda: _add_replica(site, args[0], args[2]),
+        "del-node": lambda: _delete_node(site, args[0]),
+        "repair": lambda: _repair(site),
+    }
+    return procedures[verb]()
+
+
+class Progress:
+    """An operator procedure in progress, which is advanced one request at a time."""
+
+    def __init__(self, site: Site, words: tuple[str, ...]) -> None:
+        self.words = words
+        self.error = ""  # why it has stopped early
+        self._site = site
+        self._work = plan(site, words)
+        self._left = int(words[-1]) if words[-2:-1] == ("steps",) else -1
+        self._request = WAIT
+
+    def advance(self, reply: Reply) -> Request | None:
+        """Pass in the reply to the last request; return the next request, or None at the end."""
+        try:
+            if isinstance(reply, Failure):
+                node, *_, command = self._request
+                self._request = self._work.throw(Stop(f"at {node}: {command}: {show(reply)}"))
+            else:
+                self._request = self._work.send(reply)
+        except StopIteration:
+            return None
+        except Stop as error:
+            self.error = str(error)
+            self._site.run.remark(f"{' '.join(self.words)}: stopped: {error}")
+            return None
+        if not self._left:
+            return None
+        self._left -= bool(self._request)
+        return self._request
+
+
+# Members
+
+
+def _add_node(site: Site, name: str) -> Work:
+    """Introduce a node with CLUSTER MEET, then forget the IDs that no node has any more."""
+    others = [other for other in site.primaries() if other != name]
+    if not others:
+        raise Stop("there is no other primary")
+    view = site.view(name)
+    if len(view.known) > 1:
+        raise Stop(f"{name} is not empty")
+    yield name, f"CLUSTER MEET {site.address(others[0])}"
+    for _ in range(_JOIN_WAITS):
+        yield WAIT
+        views = site.members()
+        if name in views and all(each.id in views[name].known for each in views.values()):
+            yield from _forget_stale_ids(site)
+            return
+    raise Stop(f"{name} has not joined")
+
+
+def _add_replica(site: Site, name: str, node: str) -> Work:
+    yield from _add_node(site, name)
+    yield name, f"CLUSTER REPLICATE {site.view(site.primary_of(node)).id}"
+
+
+def _delete_node(site: Site, name: str) -> Work:
+    """Remove a node without slots, as ``redis-cli --cluster del-node`` does."""
+    leaving, others = site.view(name), site.members()
+    others.pop(name, None)
+    if leaving.slots:
+        raise Stop(f"{name} is not empty")
+    for other, view in others.items():
+        if view.primary_id == leaving.id:
+            yield from _attach(site, other)
+        yield other, f"CLUSTER FORGET {leaving.id}"
+    yield name, "CLUSTER RESET SOFT"
+
+
+def _attach(site: Site, name: str) -> Work:
+    """Make a node a replica of the owner of slots that has the fewest replicas."""
+    views = site.members().values()
+    followed = [view.primary_id for view in views]
+    if owners := [view.id for view in views if view.slots]:
+        yield name, f"CLUSTER REPLICATE {min(owners, key=followed.count)}"
+
+
+def _stale_ids(site: Site) -> dict[str, int]:
+    """Return the known IDs that no member has, with their slots. Empty while a node is down."""
+    views, stale = site.members(), dict[str, int]()
+    if all(map(site.run.is_up, site.run.scenario.nodes)):
+        present = {view.id for view in views.values()}
+        for view in views.values():
+            for node_id in sorted(view.known.keys() - present):
+                stale[node_id] = stale.get(node_id, 0) | view.known[node_id]
+    return stale
+
+
+def _forget_stale_ids(site: Site) -> Work:
+    """Forget the former IDs of erased and reset nodes, unless they still have slots."""
+    for node_id, slots in _stale_ids(site).items():
+        if not slots:
+            yield from _forget(site, node_id)
+
+
+def _forget(site: Site, node_id: str) -> Work:
+    for name, view in site.members().items():
+        if view.primary_id == node_id:
+            yield from _attach(site, name)
+    yield from tell_all(site.members(), f"CLUSTER FORGET {node_id}")
+
+
+# Repair
+
+
+def _repair(site: Site) -> Work:
+    """Fix what the cluster cannot fix by itself, one kind of problem in each round.
+
+    Each round waits for the liveness checks, so no repair can hide a fault from them.
+    """
+    for _ in range(_REPAIR_ROUNDS):
+        while not site.is_settled():
+            yield WAIT
+        views = site.primaries()
+        uncovered = ALL
+        for view in views.values():
+            uncovered &= ~view.slots
+        if stale := _stale_ids(site):
+            work = _replace_lost_nodes(site, stale)
+        elif uncovered and views:
+            work = _cover(views, uncovered)
+        elif resharding.open_slots(views):
+            work = resharding.close_open_slots(site)
+        else:
+            return
+        try:
+            yield from work
+        except Stop as error:
+            site.run.remark(f"repair: {error}")
+        yield WAIT
+    raise Stop(f"the cluster is not in order after {_REPAIR_ROUNDS} rounds")
+
+
+def _replace_lost_nodes(site: Site, stale: dict[str, int]) -> Work:
+    """Promote the best replica of each lost primary. Forget a node that has no successor."""
+    for node_id, slots in stale.items():
+        views = site.members()
+        offsets = {name: v.offset() for name, v in views.items() if v.primary_id == node_id}
+        if slots and offsets and all(views[name].known.get(node_id) for name in offsets):
+            yield max(offsets, key=offsets.__getitem__), "CLUSTER FAILOVER TAKEOVER"
+            return  # its claim has to spread before another node picks an epoch
+        yield from _forget(site, node_id)
+
+
+def _cover(views: dict[str, View], uncovered: int) -> Work:
+    """Assign slots that no node claims: each range to the node with most keys in its first slot."""
+    for first, last in ranges(uncovered):
+        name = max(views, key=lambda name: views[name].count_keys(first))
+        assigned = 0
+        for slots in views[name].known.values():
+            assigned |= slots
+        stale = [f"{low} {high}" for low, high in ranges(assigned & parse(f"{first}-{last}"))]
+        deletions = [f"CLUSTER DELSLOTSRANGE {each}" for each in stale]
+        addition = f"CLUSTER ADDSLOTSRANGE {first} {last}"
+        yield name, "MULTI", *deletions, addition, "CLUSTER BUMPEPOCH", "EXEC"
+
+
+# In the simulator
+
+
+class Operator:
+    """The simulated administrator, which runs the procedures of one simulation."""
+
+    def __init__(self, run: Simulation, liveness: Liveness) -> None:
+        self._run = run
+        self._liveness = liveness
+        self._site = Site(run, PORT, partial(_views, run), liveness.is_settled)
+        self._rng = run.world.stream("operator")
+        self._numbers = itertools.count()
+        self._jobs: list[Progress] = []  # running or queued, in the order of the scenario
+        self._awaited: dict[Progress, int] = {}  # the number of the unanswered request
+
+    def perform(self, words: tuple[str, ...]) -> None:
+        """Start the procedure for an action, once the earlier ones for its slots have ended."""
+        self._jobs.append(job := Progress(self._site, words))
+        self._start(job)
+
+    def _start(self, job: Progress) -> None:
+        earlier = self._jobs[: self._jobs.index(job)]
+        if any(_slots_of(each.words) & _slots_of(job.words) for each in earlier):
+            self._run.world.after(US_PER_MS * WAIT_MS // 10, self._start, job)
+        else:
+            self._advance(job, None)
+
+    def _advance(self, job: Progress, reply: Reply) -> None:
+        request, world = job.advance(reply), self._run.world
+        if request is None:
+            self._jobs.remove(job)
+            if job.words == ("repair",):
+                self._liveness.on_repaired(job.error)
+        elif not request:
+            world.after(WAIT_MS * US_PER_MS, self._advance, job, None)
+        else:
+            number = self._awaited[job] = next(self._numbers)
+            name, *commands = request
+            node, on_reply = self._run.nodes[name], partial(self._on_reply, job, number)
+            self._run.trace.add(world.now_us, "fault", f"{name}: {'; '.join(commands)}")
+            # A new connection for each pipeline, so that a MULTI without EXEC affects no other.
+            connection = f"operator {number}" if commands[1:] else ""
+            for left, command in enumerate(commands, 1 - len(commands)):
+                argv = [word.encode() for word in arguments(command)]
+                if not node.ask(argv, (lambda _: None) if left else on_reply, connection):
+                    on_reply(Failure("ERR the node is down"))
+            world.after(_PATIENCE_US, on_reply, Failure("ERR no reply"))
+
+    def _on_reply(self, job: Progress, number: int, reply: Reply) -> None:
+        if self._awaited.get(job) == number:
+            del self._awaited[job]
+            delay_us = self._rng.randrange(US_PER_MS // 4, 2 * US_PER_MS)
+            self._run.world.after(delay_us, self._advance, job, reply)
+
+
+def _slots_of(words: tuple[str, ...]) -> int:
+    """Return the slots that a procedure may change. Bit 16384 stands for the membership."""
+    if words[0] in ("reshard", "abort"):
+        return parse(words[1])
+    return {"fix": ALL, "repair": -1}.get(words[0], ALL + 1)
+
+
+def _views(run: Simulation) -> dict[str, View]:
+    nodes = cast("dict[str, ClusterNode]", run.nodes)
+    clusters = {name: node.cluster for name, node in nodes.items() if run.is_up(name)}
+    return {
+        name: View(
+            each.myself.id,
+            each.myself.is_replica,
+            "" if each.myself.primary is None else each.myself.primary.id,
+            each.myself.slots,
+            {slot: node.id for slot, node in each.migrating.items()},
+            {slot: node.id for slot, node in each.importing.items()},
+            {node.id: node.slots for node in each.nodes.values()},
+            each.server.count_keys,
+            each.server.offset,
+        )
+        for name, each in clusters.items()
+    }

@@ -1,0 +1,132 @@
+"""A cluster node as a program on a simulated host.
+
+It is the data server of ``pyredis/lab/world/server.py`` with the cluster service added, as
+``cluster/server/process.py`` does on real sockets. ``nodes.conf`` is on a disk that loses unsynced
+writes. Packets leave at the end of a batch, after every sync, so if the power fails earlier, no
+node has received the vote.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from pyredis.cluster import configuration
+from pyredis.cluster.rules.members import BUS_PORT_OFFSET
+from pyredis.cluster.rules.redirects import data_address
+from pyredis.cluster.server.commands import command_table
+from pyredis.cluster.server.service import ClusterNode as Parts
+from pyredis.config.kinds import decode, encode
+from pyredis.lab.world.program import Tables
+from pyredis.lab.world.server import DataNode, Server
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.view import Cluster
+    from pyredis.lab.world.network import Side
+    from pyredis.lab.world.node import OnReply
+
+NODES_CONF: Final = "/etc/nodes.conf"
+TABLES: Final = Tables(command_table)
+
+
+class ClusterNode(DataNode):
+    """A simulated host that runs a cluster node."""
+
+    server: ClusterServer
+    on_news: Callable[[ClusterNode], None] | None = None  # called after a log line or view change
+    on_command: Callable[[ClusterNode, list[bytes]], None] | None = None  # of the operator
+    is_watched = False  # ``on_news`` is called after every batch
+    vote: tuple[int, str] = (0, "")  # the epoch of the last vote that is on disk, and for whom
+
+    def make_server(self, tables: Tables) -> ClusterServer:
+        """Create the server for a new start of the process."""
+        return ClusterServer(self, tables)
+
+    @property
+    def cluster(self) -> Cluster:
+        """The node's cluster view, in the running process or the last one."""
+        return self.server.parts.service.cluster
+
+    @property
+    def knows_others(self) -> bool:
+        """Whether the node knows at least one other node."""
+        return len(self.cluster.nodes) > 1
+
+
+class ClusterServer(Server):
+    """One run of a simulated cluster node's process. It also implements ``service.Shell``."""
+
+    parts: Parts
+
+    def __init__(self, node: ClusterNode, tables: Tables) -> None:
+        """Start the server. Raises FatalConfigError, or ConfigurationError (``nodes.conf``)."""
+        self._host_node = node
+        self._lines_seen = self._version_seen = -1
+        super().__init__(node, tables)
+        service = self.parts.service
+        self._bus = next(links for user, links in self._links if user is service)
+        self._bus_port = self.config.cluster_port or self.config.port + BUS_PORT_OFFSET
+        if node.files.find(NODES_CONF):
+            configuration.read(service.cluster, decode(node.files.read(NODES_CONF)))
+        primary = service.cluster.myself.primary
+        if primary is not None and primary.host:
+            self.parts.replication.begin_as_replica(*data_address(service.cluster, primary))
+
+    def make_parts(self) -> Parts:
+        """Create the data node with its cluster service."""
+        return Parts(self.engine, self)
+
+    def _ready(self) -> None:
+        """Join the cluster, now that the dataset is loaded."""
+        super()._ready()
+        self.parts.service.start()
+        self._host_node.listen(self._bus_port)
+
+    # Links
+
+    def accepted(self, side: Side) -> None:
+        """Handle a new connection from a client, or from another node on the bus port."""
+        if side.port == self._bus_port:
+            self._bus.accepted(side)
+        else:
+            super().accepted(side)
+
+    def received(self, side: Side, data: bytes) -> None:
+        """Pass received bytes to the bus or to the client's session."""
+        if self._bus.holds(side):
+            self._bus.received(side, data)
+        else:
+            super().received(side, data)
+
+    def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
+        """Run an operator's command on this host, after calling the ``on_command`` hook."""
+        if (on_command := self._host_node.on_command) is not None:
+            on_command(self._host_node, argv)
+        super().command(argv, on_reply, connection)
+
+    def report(self) -> None:
+        """Call the ``on_news`` hook if the log or the view has changed, or the node is watched."""
+        super().report()
+        node = self._host_node
+        news = len(node.lines), self.parts.service.cluster.version
+        if node.is_watched or news != (self._lines_seen, self._version_seen):
+            self._lines_seen, self._version_seen = news
+            if node.on_news is not None:
+                node.on_news(node)
+
+    # The shell of the service
+
+    def save(self, text: str, is_synced: bool) -> None:
+        """Write ``nodes.conf``, and sync it if ``is_synced``. Raises OSError."""
+        self._host_node.files.replace(NODES_CONF, encode(text), is_synced)
+        if is_synced:
+            cluster = self.parts.service.cluster
+            self._host_node.vote = cluster.vote_epoch, cluster.vote
+
+    def unsent_bytes(self, link: int) -> int:
+        """Return the number of bytes in a bus link's send buffer."""
+        return self._bus.unsent_bytes(link)
+
+    def give_up(self, link: int, reason: str) -> None:
+        """Close a bus link, and report it to the state machine as ``Lost``."""
+        self._bus.give_up(link, reason)

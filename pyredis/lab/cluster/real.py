@@ -1,0 +1,79 @@
+"""Cluster scenarios on real processes: the initial files, and the operator.
+
+The procedures are those of ``operator.py``. The nodes' views are read with commands that Redis also
+has.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from functools import partial
+from typing import TYPE_CHECKING
+
+from pyredis.lab.cluster import forming
+from pyredis.lab.cluster.operator import Progress
+from pyredis.lab.cluster.site import WAIT_MS, Site, View, arguments
+from pyredis.lab.real.addresses import PORT
+from pyredis.lab.world.world import US_PER_MS
+from pyredis.protocol.nodes import read_line
+from pyredis.protocol.replies import Failure, Reply, text
+
+if TYPE_CHECKING:
+    from pyredis.lab.real.lab import RealRun
+
+
+def first_files(run: RealRun, name: str) -> dict[str, str]:
+    """Return a node's initial files by name: a ``nodes.conf`` if it is in the initial cluster."""
+    content = forming.first_nodes_conf(run, name, PORT)
+    if name in run.setup.programs:  # Redis 7.0 would take the id of a shard for a host name
+        content = re.sub(r",,shard-id=\w+", "", content)
+    return {"nodes.conf": content} if content else {}
+
+
+def perform(run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
+    """Run the operator procedure of a scenario step, yielding after each command."""
+    job = Progress(Site(run, PORT, partial(_views, run), lambda: True), words)
+    reply: Reply = None
+    while (request := job.advance(reply)) is not None:
+        reply = None
+        if request:
+            node, *commands = request
+            *_, reply = run.ask_all(node, list(map(arguments, commands)))
+        else:
+            until_us = run.world.now_us + WAIT_MS * US_PER_MS
+            while run.world.now_us < until_us:
+                yield
+        yield
+
+
+def _views(run: RealRun) -> dict[str, View]:
+    """Return the view of each node that answers CLUSTER NODES, by name."""
+    views = {}
+    for name in run.scenario.nodes:
+        reply = run.ask(name, ["CLUSTER", "NODES"])
+        lines = [] if isinstance(reply, Failure) else list(map(read_line, text(reply).splitlines()))
+        for own in lines:
+            if "myself" in own.flags:
+                views[name] = View(
+                    own.id,
+                    not own.is_primary,
+                    own.primary_id,
+                    own.slots,
+                    own.migrating,
+                    own.importing,
+                    {line.id: line.slots for line in lines if "handshake" not in line.flags},
+                    partial(_count_keys, run, name),
+                    partial(_offset, run, name),
+                )
+    return views
+
+
+def _offset(run: RealRun, name: str) -> int:
+    found = re.search(r"master_repl_offset:(\d+)", text(run.ask(name, ["INFO", "replication"])))
+    return int(found[1]) if found else 0
+
+
+def _count_keys(run: RealRun, name: str, slot: int) -> int:
+    reply = run.ask(name, ["CLUSTER", "COUNTKEYSINSLOT", str(slot)])
+    return reply if isinstance(reply, int) else 0

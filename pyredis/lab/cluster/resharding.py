@@ -1,0 +1,210 @@
+"""The operator's procedures for slots: moving them key by key, and closing open slots.
+
+``reshard`` and ``fix`` send the commands that ``redis-cli --cluster`` 7 sends, in its order, and
+stop where it stops. ``close_open_slots`` is what a careful operator does by hand.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterable, Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.lab.cluster.site import Stop, tell_all
+
+if TYPE_CHECKING:
+    from pyredis.lab.cluster.site import Request, Site, View, Work
+
+_KEYS_AT_ONCE: Final = 10
+_ALL_KEYS: Final = 1_000_000
+
+
+def open_slots(views: Mapping[str, View]) -> list[int]:
+    """Return the slots that any of these nodes is migrating or importing, in order."""
+    return sorted({slot for view in views.values() for slot in (*view.migrating, *view.importing)})
+
+
+def _owners(views: Mapping[str, View], slot: int) -> list[str]:
+    return [name for name, view in views.items() if view.slots >> slot & 1]
+
+
+# Moving
+
+
+def reshard(site: Site, slots: Iterable[int], node: str) -> Work:
+    """Move slots with their keys to the shard of a node, one slot after the other."""
+    target = site.primary_of(node)
+    for slot in slots:
+        views = site.primaries()
+        owners = _owners(views, slot)
+        if any(slot in view.importing for name, view in views.items() if name != target):
+            site.run.remark(f"reshard: slot {slot} is on its way to another node, and is left out")
+        elif len(owners) == 1 and owners != [target]:
+            yield from _move_slot(site, slot, owners[0], target)
+
+
+def abort(site: Site, slots: Iterable[int]) -> Work:
+    """Give up interrupted moves: tell all primaries that the owner keeps the slot.
+
+    A slot of which keys have already moved is left to ``fix``.
+    """
+    for slot in slots:
+        views = site.primaries()
+        owners = _owners(views, slot)
+        others = [name for name in views if name not in owners]
+        if len(owners) != 1 or any(views[name].count_keys(slot) for name in others):
+            continue
+        for name in (*owners, *others):
+            yield name, f"CLUSTER SETSLOT {slot} NODE {views[owners[0]].id}"
+
+
+def _move_slot(site: Site, slot: int, source: str, target: str, replaces: bool = False) -> Work:
+    """Open the slot, move its keys, then assign it on all primaries, the target first."""
+    source_id, target_id = site.view(source).id, site.view(target).id
+    yield target, f"CLUSTER SETSLOT {slot} IMPORTING {source_id}"
+    yield source, f"CLUSTER SETSLOT {slot} MIGRATING {target_id}"
+    yield from _move_keys(site, slot, source, target, replaces)
+    command = f"CLUSTER SETSLOT {slot} NODE {target_id}"
+    yield target, command
+    yield from tell_all([source], command)  # it is a replica by now if that was its last slot
+    for name in site.primaries():
+        if name not in (source, target):
+            yield name, command
+
+
+def _move_keys(site: Site, slot: int, source: str, target: str, replaces: bool = False) -> Work:
+    """Move all keys of a slot. Without ``replaces``, a key with two values raises Stop."""
+    migrate = f'MIGRATE {site.address(target)} "" 0 1000'
+    while keys := (yield from _keys(source, slot, _KEYS_AT_ONCE)):
+        names = " ".join(keys)
+        if not replaces:
+            try:
+                yield source, f"{migrate} KEYS {names}"
+                continue
+            except Stop as error:
+                if "BUSYKEY" not in str(error):
+                    raise
+            yield from _compare_values(source, target, names)
+        yield source, f"{migrate} REPLACE KEYS {names}"
+
+
+def _keys(node: str, slot: int, count: int) -> Generator[Request, Any, list[str]]:
+    keys = yield node, f"CLUSTER GETKEYSINSLOT {slot} {count}"
+    return [key.decode() for key in keys]
+
+
+def _compare_values(source: str, target: str, names: str) -> Work:
+    """Raise Stop if a key exists on both nodes with different values."""
+    ours = yield source, f"DEBUG DIGEST-VALUE {names}"
+    theirs = yield target, f"DEBUG DIGEST-VALUE {names}"
+    for pair in zip(ours, theirs, strict=True):
+        if pair[0] != pair[1] and all(set(str(digest)) & set("123456789") for digest in pair):
+            raise Stop(f"{source} and {target} have different values for a key")
+
+
+# redis-cli --cluster fix
+
+
+def fix(site: Site) -> Work:
+    """Close open slots as ``redis-cli --cluster fix`` does.
+
+    The operator answers "no" when the tool offers to assign uncovered slots: that would hide a lost
+    owner from the liveness checks. ``repair`` assigns them after these checks.
+    """
+    views = site.primaries()  # the tool loads the configuration once
+    running = {view.id for view in site.members().values()}
+    for view in views.values():
+        if any(slots and node_id not in running for node_id, slots in view.known.items()):
+            raise Stop("a primary is unreachable")
+    for slot in open_slots(views):
+        yield from _fix_slot(site, views, slot)
+
+
+def _fix_slot(site: Site, views: Mapping[str, View], slot: int) -> Work:
+    counts: dict[str, int] = {}
+    for name in views:
+        counts[name] = yield name, f"CLUSTER COUNTKEYSINSLOT {slot}"
+    # The tool takes every node with keys for an owner.
+    owners = [name for name, view in views.items() if view.slots >> slot & 1 or counts[name]]
+    migrating = [name for name, view in views.items() if slot in view.migrating]
+    importing = [name for name, view in views.items() if slot in view.importing]
+    owner = owners[0] if len(owners) == 1 else max(views, key=counts.__getitem__)
+    owner_id = views[owner].id
+    if len(owners) != 1:
+        yield from _reassign(slot, owner, owner_id, owners)
+        migrating = [name for name in migrating if name not in (owner, *owners)]
+        importing = [name for name in dict.fromkeys((*importing, *owners)) if name != owner]
+    if importing and not migrating:
+        for name in importing:
+            if name != owner:
+                yield from _move_keys(site, slot, name, owner)
+                yield name, f"CLUSTER SETSLOT {slot} STABLE"
+        for name in views:
+            if name != owner:
+                yield name, f"CLUSTER SETSLOT {slot} NODE {owner_id}"
+    elif len(migrating) == 1:
+        yield from _finish_move(site, views, slot, migrating[0], importing)
+    else:
+        raise Stop(f"redis-cli cannot fix slot {slot}")
+
+
+def _reassign(slot: int, owner: str, owner_id: str, claimants: Iterable[str]) -> Work:
+    """Give a slot to one node with a new epoch, and have the other claimants import it."""
+    delete = f"CLUSTER DELSLOTS {slot}"
+    yield owner, f"CLUSTER SETSLOT {slot} STABLE"
+    yield owner, "MULTI", delete, f"CLUSTER ADDSLOTS {slot}", "CLUSTER BUMPEPOCH", "EXEC"
+    for name in claimants:
+        if name != owner:
+            yield from tell_all([name], delete)
+            yield name, f"CLUSTER SETSLOT {slot} NODE {owner_id}"
+            yield name, f"CLUSTER SETSLOT {slot} IMPORTING {owner_id}"
+
+
+def _finish_move(
+    site: Site, views: Mapping[str, View], slot: int, source: str, importing: list[str]
+) -> Work:
+    """Complete the migration of a slot from ``source``, or close it if no target is importing."""
+    targets = importing
+    if len(importing) > 1:
+        if any(views[name].count_keys(slot) for name in importing):
+            raise Stop(f"redis-cli cannot fix slot {slot}")
+        targets = [name for name in importing if views[name].id == views[source].migrating[slot]]
+    if targets:
+        yield from _move_slot(site, slot, source, targets[0])
+    for name in importing if targets else (source, *importing):
+        if name not in targets:
+            yield name, f"CLUSTER SETSLOT {slot} STABLE"
+
+
+# By hand
+
+
+def close_open_slots(site: Site) -> Work:
+    """Close all open slots. Of a key that exists twice, keep the copy that clients are using."""
+    for slot in open_slots(site.primaries()):
+        views = site.primaries()
+        owners = _owners(views, slot)
+        if len(owners) != 1:
+            continue  # the nodes have not agreed yet
+        (owner,) = owners
+        strangers = [
+            name
+            for name, view in views.items()
+            if name != owner and (slot in view.importing or view.count_keys(slot))
+        ]
+        if len(strangers) == 1 and slot in views[owner].migrating:
+            yield from _move_slot(site, slot, owner, strangers[0], replaces=True)
+            continue
+        yield owner, f"CLUSTER SETSLOT {slot} STABLE"  # a migrating node accepts no keys
+        for name in strangers:
+            yield name, f"CLUSTER SETSLOT {slot} IMPORTING {views[owner].id}"
+            yield from _drop_duplicates(slot, name, owner)
+            yield from _move_keys(site, slot, name, owner, replaces=True)
+            yield name, f"CLUSTER SETSLOT {slot} STABLE"
+
+
+def _drop_duplicates(slot: int, stranger: str, owner: str) -> Work:
+    """Delete from the non-owner ``stranger`` each key of the slot that the owner also has."""
+    theirs = yield from _keys(stranger, slot, _ALL_KEYS)
+    used = yield from _keys(owner, slot, _ALL_KEYS)
+    for key in sorted(set(theirs) & set(used)):
+        yield stranger, "ASKING", f"DEL {key}"

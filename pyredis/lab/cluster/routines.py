@@ -1,0 +1,209 @@
+"""Random operator routines for ``campaign.py``: slot migrations and maintenance.
+
+Each public method that takes a time yields the scenario steps of one routine that begins then.
+Migrations target the slots that the clients write to. A routine does not know whether the earlier
+ones have succeeded, so the cluster may refuse some of its commands.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from pyredis.lab.cluster.faults import ClusterFaults
+from pyredis.lab.cluster.forming import shares
+from pyredis.lab.scenario.model import Step
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+
+_NEW_ADDRESSES_MAX: Final = 2  # nodes that have moved find each other through the others
+
+
+def _command(time_us: int, node: str, text: str) -> Step:
+    return Step(time_us, ("command", node, "", *text.split()))
+
+
+class Routines(ClusterFaults):
+    """The generator of random operator actions for one cluster."""
+
+    owners: dict[int, str]  # the slots of the clients, each with the primary that should have it
+    spares: list[str]  # nodes that are not in the cluster yet
+    network: tuple[tuple[str, ...], ...]  # its lines; the first has the delays
+    _new_addresses = 0
+
+    def _replica(self) -> str:
+        """Pick a random node that began as a replica."""
+        return str(self.one_of(*self.one_of(*self.shards)[1:]))
+
+    def _primaries(self) -> list[str]:
+        return [shard[0] for shard in self.shards]
+
+    def _other_primary(self, slot: int) -> str:
+        return str(self.one_of(*(n for n in self._primaries() if n != self.owners[slot])))
+
+    # Slots
+
+    def _move(self, time_us: int, slot: int, target: str, is_whole: bool) -> Step:
+        """Migrate a client's slot, sometimes with its neighbors: atomically if ``is_whole``."""
+        self.owners[slot] = target
+        last = slot + self.chance(8) * self.one_of(1, 3)
+        if is_whole:
+            return _command(time_us, target, f"CLUSTER MIGRATION IMPORT {slot} {last}")
+        return Step(time_us, ("reshard", f"{slot}-{last}", "to", target))
+
+    def rebalance(self, time_us: int) -> Iterator[Step]:
+        """Migrate several slots, at once or in turn, atomically or key by key."""
+        slots = self.rng.sample(sorted(self.owners), self.one_of(2, 3, 3))
+        targets = [self.owners[slot] for slot in (slots[-1], *slots[:-1])]
+        ways = self.one_of((True,), (True,), (True,), (False,), (True, False))
+        gap_ms = self.one_of(2, 20, 200, 400)
+        if self.one_of(True, True, False):
+            yield from self.slow_links(time_us)
+        for slot, target in zip(slots, targets, strict=True):
+            is_any = target == self.owners[slot] or self.chance(4)
+            goal = self._other_primary(slot) if is_any else target
+            yield self._move(time_us, slot, goal, self.one_of(*ways))
+            time_us = self.soon(time_us, gap_ms)
+        if self.chance(2):
+            yield from self.bump_epoch(self.soon(time_us, gap_ms, 300))
+
+    def trade(self, time_us: int) -> Iterator[Step]:
+        """Start atomic migrations in parallel that swap or rotate slots between primaries."""
+        slots = self.rng.sample(sorted(self.owners), self.one_of(2, 2, 3))
+        targets = [self.owners[slot] for slot in (slots[-1], *slots[:-1])]
+        owners = dict(self.owners)
+        for slot, target in zip(slots, targets, strict=True):
+            yield self._move(time_us, slot, target, is_whole=True)
+        self.owners = owners  # nodes that are asked in both directions at once may refuse
+
+    def move_and_lose(self, time_us: int) -> Iterator[Step]:
+        """Start a migration, then take down or manually fail over its source or target."""
+        slot = self.one_of(*self.owners)
+        ends = self.owners[slot], self._other_primary(slot)
+        yield self._move(time_us, slot, ends[1], self.chance(2))
+        end, fault_us = self.one_of(*ends), self.soon(time_us, 10, 30, 100)
+        replicas = [node for shard in self.shards if shard[0] == end for node in shard[1:]]
+        if replicas and self.chance(3):
+            yield _command(fault_us, self.one_of(*replicas), "CLUSTER FAILOVER")
+        else:
+            yield from self.lose(end, fault_us)
+
+    def _interrupt(self, time_us: int, slot: int, *commands: int) -> Step:
+        """Reshard a slot, but stop the tool after a number of commands drawn from ``commands``."""
+        words = "reshard", f"{slot}-{slot}", "to", self._other_primary(slot)
+        return Step(time_us, (*words, "steps", str(self.one_of(*commands))))
+
+    def give_up(self, time_us: int) -> Iterator[Step]:
+        """Cancel a migration; or interrupt one, and then abort it, fix it, or leave it open."""
+        slot = self.one_of(*self.owners)
+        if self.chance(4):
+            source, target = self.owners[slot], self._other_primary(slot)
+            yield self._move(time_us, slot, target, is_whole=True)
+            canceler = self.one_of(source, target)
+            yield _command(self.soon(time_us, 5, 40), canceler, "CLUSTER MIGRATION CANCEL ALL")
+            return
+        yield self._interrupt(time_us, slot, 1, 2, 2, 3, 4, 4, 5, 6, 7)
+        if words := self.one_of(("abort", f"{slot}-{slot}"), ("fix",), ("fix",), ()):
+            yield Step(self.soon(time_us, 100, 1000), words)
+
+    def lose_source(self, time_us: int) -> Iterator[Step]:
+        """Kill a primary after it has migrated keys of a slot that it still owns."""
+        slot = self.one_of(*self.owners)
+        yield self._interrupt(time_us, slot, 4)
+        yield from self.hurt(self.owners[slot], "kill", time_us + 100 * US_PER_MS, 8000)
+
+    def bump_epoch(self, time_us: int) -> Iterator[Step]:
+        """Send CLUSTER BUMPEPOCH to one or two primaries."""
+        for node in self.rng.sample(self._primaries(), self.one_of(1, 1, 2)):
+            yield _command(time_us, node, "CLUSTER BUMPEPOCH")
+
+    # Roles
+
+    def switch(self, time_us: int) -> Iterator[Step]:
+        """Start one or two manual failovers, sometimes with a slow network or a fault."""
+        primary, *replicas = self.one_of(*self.shards)
+        replica = self.one_of(*replicas)
+        if self.chance(2) and time_us + US_PER_S < self.end_us:
+            yield Step(time_us, ("network", "delay", "30000", "45000"))
+            yield Step(time_us + US_PER_S // 2, ("network", *self.network[0]))
+        for node in (replica, self.one_of(*self.nodes))[: self.one_of(1, 1, 2)]:
+            mode = self.one_of("", "", "", "", "FORCE", "TAKEOVER")
+            yield _command(self.soon(time_us, 3), node, f"CLUSTER FAILOVER {mode}")
+        fault_us = self.soon(time_us, 2, 10, 150)
+        fault = self.one_of("", "", "", "node", "link")
+        if fault == "node":
+            how = self.one_of("kill", "pause", "power-off")
+            yield from self.hurt(self.one_of(primary, replica), how, fault_us, 1000, 7000)
+        elif fault == "link":
+            yield from self.cut_off(self.one_of(primary, replica), fault_us, (1000, 7000))
+
+    def restart_in_turn(self, time_us: int) -> Iterator[Step]:
+        """Shut down one shard or all nodes in turn, restarting each at once or all at the end."""
+        nodes = list(self.one_of(self.one_of(*self.shards), self.nodes))
+        if self.chance(2):
+            nodes.sort(key=lambda node: node not in self._primaries())
+        else:
+            self.rng.shuffle(nodes)
+        is_rolling = self.chance(2)
+        gap_us = self.rng.randrange(20, 1000 if is_rolling else 200) * US_PER_MS
+        start_us = self.until(time_us + gap_us * len(nodes), 500)
+        for number, node in enumerate(nodes):
+            yield Step(time_us + number * gap_us, ("restart" if is_rolling else "stop", node))
+            if not is_rolling:
+                yield Step(self.soon(start_us, 1, 300), ("start", node))
+
+    # Members
+
+    def grow(self, time_us: int) -> Iterator[Step]:
+        """Add a node: as a replica, or as a primary that gets a client's slot."""
+        if not self.spares:
+            yield from self.rejoin(time_us)
+        elif self.chance(2):
+            yield Step(time_us, ("add-replica", self.spares.pop(), "to", self.likely_primary()))
+        else:
+            yield Step(time_us, ("add-node", node := self.spares.pop()))
+            move_us = self.soon(time_us + 200 * US_PER_MS, 500)
+            yield self._move(move_us, self.one_of(*self.owners), node, self.chance(2))
+
+    def shrink(self, time_us: int) -> Iterator[Step]:
+        """Remove a replica, sometimes stopping the tool halfway."""
+        steps = ("steps", str(self.rng.randrange(1, 4))) if self.chance(4) else ()
+        yield Step(time_us, ("del-node", self._replica(), *steps))
+
+    def drain(self, time_us: int) -> Iterator[Step]:
+        """Migrate a primary's initial slots to another in one atomic migration, and remove it."""
+        (first, last), shard = self.one_of(*zip(shares(len(self.shards)), self.shards, strict=True))
+        self.owners[first] = target = self._other_primary(first)
+        yield _command(time_us, target, f"CLUSTER MIGRATION IMPORT {first} {last}")
+        yield Step(self.soon(time_us + 100 * US_PER_MS, 1000), ("del-node", shard[0]))
+
+    def rejoin(self, time_us: int) -> Iterator[Step]:
+        """Reset a replica and add it again, possibly to another shard."""
+        node = self._replica()
+        yield _command(time_us, node, f"CLUSTER RESET {self.one_of('SOFT', 'HARD')}")
+        yield Step(
+            self.soon(time_us, 100, 2000), ("add-replica", node, "to", self.likely_primary())
+        )
+
+    def replace_disk(self, time_us: int) -> Iterator[Step]:
+        """Restart a host with an empty disk, and so with a new ID, and add it as a replica."""
+        shard = self.one_of(*self.shards)
+        node, sibling = self.rng.sample(shard, 2)
+        start_us = self.until(time_us, self.timeout_ms, 4 * self.timeout_ms)
+        yield Step(time_us, (self.one_of("kill", "power-off"), node))
+        yield Step(time_us, ("erase", node))
+        if self.chance(4):
+            yield from self._readdress(time_us, node)
+        yield Step(start_us, ("start", node))
+        yield Step(self.soon(start_us, 100, 2000), ("add-replica", node, "to", sibling))
+
+    def relocate(self, time_us: int) -> Iterator[Step]:
+        """Give one or two hosts new addresses, while they run or with a restart."""
+        for node in self.rng.sample(self.nodes, self.one_of(1, 1, 2)):
+            if self.chance(2):
+                yield from self.hurt(node, "kill", time_us, 200, 3000)
+            yield from self._readdress(time_us, node)
+
+    def _readdress(self, time_us: int, node: str) -> Iterator[Step]:
+        self._new_addresses += 1
+        if self._new_addresses <= _NEW_ADDRESSES_MAX:
+            yield Step(time_us, ("new-address", node))

@@ -1,0 +1,94 @@
+"""What the operator's procedures need: a view of each node, and a way to send commands.
+
+A procedure is a generator (``Work``). It yields a ``Request`` and receives the reply, or yields
+``WAIT``. So the same procedure runs in the simulator (``operator.py``) and on real processes
+(``real.py``), and clients write and faults happen between any two of its commands.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Generator, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from pyredis.lab.real.lab import RealRun
+    from pyredis.lab.run.simulation import Simulation
+
+Request = tuple[str, ...]
+"""The name of a node, then one or more commands. They are pipelined; the last reply counts."""
+
+Work = Generator[Request, Any, None]
+"""A procedure. If a node replies with an error or not at all, its ``yield`` raises ``Stop``."""
+
+WAIT: Final[Request] = ()
+"""Sends nothing, and resumes the procedure ``WAIT_MS`` later."""
+
+WAIT_MS: Final = 100
+
+
+class Stop(Exception):
+    """A procedure cannot continue. The text gives the reason."""
+
+
+class View(NamedTuple):
+    """What a node reports about itself. Sets of slots have one bit for each slot."""
+
+    id: str
+    is_replica: bool
+    primary_id: str  # "" for a primary
+    slots: int
+    migrating: Mapping[int, str]  # the ID of the target, by slot
+    importing: Mapping[int, str]  # the ID of the source, by slot
+    known: Mapping[str, int]  # the slots of every node that it knows, by ID
+    count_keys: Callable[[int], int]  # of a slot
+    offset: Callable[[], int]  # of replication
+
+
+class Site(NamedTuple):
+    """The environment of an operator procedure: a simulated or real run, and its nodes' views."""
+
+    run: Simulation | RealRun
+    port: int  # of all nodes
+    views: Callable[[], dict[str, View]]  # of the nodes that run, by name
+    is_settled: Callable[[], bool]  # whether the liveness checks have passed since the last fault
+
+    def members(self) -> dict[str, View]:
+        """Return the running nodes that know another node and are known by one."""
+        views = self.views()
+        known = {each for view in views.values() for each in view.known if each != view.id}
+        return {name: v for name, v in views.items() if len(v.known) > 1 and v.id in known}
+
+    def primaries(self) -> dict[str, View]:
+        """Return the views of the running members that are primaries, by name."""
+        return {name: view for name, view in self.members().items() if not view.is_replica}
+
+    def view(self, name: str) -> View:
+        """Return the view of a node. Raises Stop if the node is down."""
+        if (view := self.views().get(name)) is None:
+            raise Stop(f"{name} is down")
+        return view
+
+    def primary_of(self, name: str) -> str:
+        """Return the name of the primary of a node's shard. Raises Stop if it is not running."""
+        view = self.view(name)
+        for primary, other in self.primaries().items():
+            if other.id == (view.primary_id or view.id):
+                return primary
+        raise Stop(f"the shard of {name} has no running primary")
+
+    def address(self, name: str) -> str:
+        """Return a node's ``host port``, for use as two arguments of a command."""
+        return f"{self.run.network.host(name).address} {self.port}"
+
+
+def tell_all(names: Collection[str], command: str) -> Work:
+    """Send a command to each of these nodes, and ignore errors."""
+    for name in names:
+        with suppress(Stop):
+            yield name, command
+
+
+def arguments(command: str) -> list[str]:
+    """Split a command of a ``Request`` into words; two double quotes stand for an empty word."""
+    return [word if word != '""' else "" for word in command.split()]

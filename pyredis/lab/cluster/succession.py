@@ -1,0 +1,273 @@
+"""The cluster's failover and migration rules, by which the lab classifies lost writes.
+
+A replica *could take over* if it may fail over, and if it has reached all running voters without a
+lost packet since its primary was lost. Ranks only order the first requests for votes: if a voter
+misses these, or has voted for another shard in that epoch, any replica may win.
+
+The move of a slot is not atomic with a failover or a restart. From such an event during a move
+until the slot has settled, the slot may be separated from its keys (``Cause.INTERRUPTED_MOVE``).
+The same holds after an operator has assigned the slot to a node without its keys. An atomic
+migration (CLUSTER MIGRATION) survives a restart of its source: the source must still delete only
+writes that the target has received.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, cast
+
+from pyredis.cluster.model.slots import slot_of
+from pyredis.lab.checks.losses import Cause, Verdict, seconds
+from pyredis.lab.checks.succession import Command, Election, Succession
+from pyredis.lab.cluster.process import ClusterNode
+from pyredis.lab.world.node import State
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.quorum import majority
+
+if TYPE_CHECKING:
+    from pyredis.lab.clients.client import Client
+    from pyredis.lab.run.simulation import Simulation
+    from pyredis.lab.world.server import DataNode
+
+_PERIOD_US: Final = 200 * US_PER_MS
+_ASSIGNING: Final = frozenset(("SETSLOT", "ADDSLOTS", "ADDSLOTSRANGE", "BUMPEPOCH"))
+
+
+class ClusterSuccession(Succession):
+    """The rules that explain a cluster's promotions and migrations to the lost-write check."""
+
+    is_automatic = True
+    moves_keys = True
+
+    def __init__(self, run: Simulation) -> None:
+        super().__init__(run)
+        self._nodes = cast(dict[str, ClusterNode], run.nodes)
+        self._excuses: dict[str, Verdict] = {}  # by client, until its slot has settled
+        self._separated: set[str] = set()  # clients that have ever had an excuse
+        self._exporting_at_end: set[tuple[str, str]] = set()  # node and client; atomic migrations
+        self._sources: dict[str, str] = {}  # by client, if such a restart is the only excuse
+        self._moving_at_end: set[tuple[str, str]] = set()  # node and client
+
+    def serves(self, node: DataNode, client: Client) -> bool:
+        """Return whether a node serves the client's key: as owner without ASK, or as importer."""
+        cluster, slot = self._nodes[node.name].cluster, slot_of(client.ledger)
+        if _owns(self._nodes[node.name], slot):
+            return slot not in cluster.migrating or _has_key(node, client)
+        return slot in cluster.importing and _has_key(node, client)
+
+    def shard(self, node: DataNode) -> str:
+        """Return the ID of the node's shard."""
+        return self._nodes[node.name].cluster.myself.shard_id
+
+    # Elections
+
+    def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
+        """Return how a newly promoted node was chosen: by a command, or among which replicas."""
+        now_us = self.run.world.now_us
+        reset = self.last_command(node.name, now_us, "CLUSTER", "RESET")
+        if reset is not None:
+            return Election({}, reset, is_named=True, is_detached=True)
+        order = self.last_command(node.name, since_us, "CLUSTER", "FAILOVER")
+        for time_us, _, line in reversed(node.lines):
+            if time_us < since_us or line.startswith("Manual failover timed out"):
+                break
+            if line.startswith("All master replication stream processed"):
+                return Election({}, order or self._shutdown_order(old), is_handover=True)
+            if line.startswith(("Forced failover user request", "Taking over the master")):
+                # The log says how the node went on; only the command says what was ordered.
+                order = self._order_at(node, time_us)
+                if order is not None and not {"FORCE", "TAKEOVER"}.intersection(order.words):
+                    return Election({}, order, is_handover=True)
+                replicas = {each.name: now_us for each in self.replicas() if each is not node}
+                return Election(replicas, order, is_named=order is not None)
+        if old is None:
+            return Election({})
+        # A failure report is valid for two node timeouts, and FAIL then lasts at least two more.
+        timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
+        is_member = self.shard(old) == self.shard(node)  # not after an erased disk or a RESET
+        suspect = old.name, now_us - 5 * timeout_us - US_PER_S if is_member else 0
+        return Election(self._candidates(node, old), suspect=suspect)
+
+    def _order_at(self, node: DataNode, time_us: int) -> Command | None:
+        """Return the CLUSTER FAILOVER that a node executed at ``time_us``, if any."""
+        wanted = node.name, time_us, ("CLUSTER", "FAILOVER")
+        found = (each for each in self.commands if (*each[:2], each.words[:2]) == wanted)
+        return next(found, None)
+
+    def _shutdown_order(self, old: DataNode | None) -> Command | None:
+        """Return the SHUTDOWN command of ``old``, if it was set to fail over on shutdown."""
+        shutdown = None if old is None else self.last_command(old.name, old.booted_us, "SHUTDOWN")
+        if old is None or shutdown is None:
+            return None
+        settings = [each.upper().split() for each in self.run.scenario.directives(old.name)]
+        settings += [list(each.words[2:]) for each in self.commands if each.node == old.name]
+        is_asked = "FAILOVER" in shutdown.words or ["AUTO-FAILOVER-ON-SHUTDOWN", "YES"] in settings
+        return shutdown if is_asked else None
+
+    def _candidates(self, node: DataNode, old: DataNode) -> dict[str, int]:
+        now_us, calm = self.run.world.now_us, self.calm
+        timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
+        # Replicas learn each other's offsets by gossip, which may be a node timeout old.
+        lost_us = old.calm_us if old.state is not State.UP else now_us - 2 * timeout_us
+        voters = [
+            each
+            for each in self._nodes.values()
+            if each.life and each not in (node, old) and each.cluster.myself.is_voter
+        ]
+        shard_id = self.shard(node)
+        # A voter that was down all the time has favored no replica.
+        voters = [each for each in voters if each.state is not State.DOWN or each.calm_us > lost_us]
+        if any(calm.since_us(each, []) >= lost_us for each in voters) or any(
+            time_us >= lost_us and line.startswith("Starting a failover election")
+            for each in self._nodes.values()
+            if each.life and self.shard(each) != shard_id
+            for time_us, _, line in each.lines
+        ):
+            return {}
+        offered_us = now_us if old.state is not State.UP else lost_us
+        return {
+            each.name: offered_us
+            for each in self.replicas()
+            if each is not old
+            and self._nodes[each.name].cluster.myself.shard_id == shard_id
+            and not each.engine.config.cluster_replica_no_failover
+            and calm.prompt_since_us(each, [node, *voters]) < lost_us
+        }
+
+    def obstacle(self, client: Client) -> str:
+        """Return why no replica can win an election; empty if one reaches a majority."""
+        found = []
+        for node in map(self._nodes.__getitem__, (each.name for each in self.replicas())):
+            primary = node.cluster.myself.primary
+            if primary is not None and primary.slots >> slot_of(client.ledger) & 1:
+                ids = {voter.id for voter in node.cluster.voters()}
+                voters = (n for n in self._nodes.values() if n.life and n.cluster.myself.id in ids)
+                found.append((len(self.calm.reached(node, voters)), len(ids), majority(len(ids))))
+        if not found or any(count >= needed for count, _, needed in found):
+            return ""
+        return "{} of {} primaries can vote, and a replica needs {} votes".format(*max(found))
+
+    # Slots that move
+
+    def is_in_one_place(self, client: Client) -> bool:
+        """Return whether the client's slot is stable, and was never separated from its keys."""
+        ends = [each for each in self._primaries() if _is_involved(each, client)]
+        return client.name not in self._separated and not _is_moving(ends, slot_of(client.ledger))
+
+    def move_excuse(
+        self, client: Client, deleter: DataNode | None, is_sent: bool = False
+    ) -> Verdict | None:
+        """Return why the client's slot may now be separated from its keys; None if it may not."""
+        if deleter is not None and not _has_key(deleter, client):
+            node, slot = self._nodes[deleter.name], slot_of(client.ledger)
+            if _owns(node, slot) and not (_is_open(node, slot) and is_sent):
+                return None  # an owner deletes a key only after MIGRATE has sent it
+        source = self._sources.get(client.name)
+        if source is not None and not is_sent and (deleter is None or deleter.name == source):
+            return None
+        return self._excuses.get(client.name)
+
+    def on_term(self, node: DataNode, old: DataNode | None) -> None:
+        """Note the slots whose move this promotion or restart has interrupted."""
+        new = self._nodes[node.name]
+        how = "was restarted" if old is node else "took over"
+        for client in self.run.clients.values():
+            slot = slot_of(client.ledger)
+            ends = [each for each in self._primaries(old) if _is_involved(each, client)]
+            is_moving = _is_moving(ends, slot)
+            was_end = (new.name, client.name) in self._moving_at_end
+            self._moving_at_end.discard((new.name, client.name))
+            was_source = (new.name, client.name) in self._exporting_at_end
+            self._exporting_at_end.discard((new.name, client.name))
+            if was_end or (is_moving and (new in ends or old in ends)):
+                now = seconds(self.run.world.now_us)
+                why = f"{node.name} {how} at {now}, during the move of slot {slot}"
+                is_first = client.name not in self._excuses
+                self._excuse(client, Verdict(Cause.INTERRUPTED_MOVE, why))
+                if is_first and was_source and old is node:
+                    self._sources[client.name] = node.name
+
+    def on_end(self, node: DataNode) -> None:
+        """Remember the open slots of a node, which it may have forgotten after its restart."""
+        for client in self.run.clients.values():
+            ended, slot = self._nodes[node.name], slot_of(client.ledger)
+            if _is_open(ended, slot):
+                self._moving_at_end.add((node.name, client.name))
+            if _owns(ended, slot) and ended.cluster.server.slots_in_migration() >> slot & 1:
+                self._exporting_at_end.add((node.name, client.name))
+
+    def on_command(self, command: Command) -> None:
+        """Note the slots that an operator's command has separated from their keys."""
+        words, node = command.words, self._nodes[command.node]
+        if words[0] != "CLUSTER" or not _ASSIGNING.intersection(words[1:2]):
+            return
+        for client in self.run.clients.values():
+            slot = slot_of(client.ledger)
+            if words[1] == "SETSLOT" and words[2:3] != (str(slot),):
+                continue
+            if words[1] == "SETSLOT" and words[3:4] not in (("NODE",), ("STABLE",)):
+                continue
+            shard_id = node.cluster.myself.shard_id
+            if _owns(node, slot) and any(
+                each.cluster.myself.shard_id != shard_id
+                and _has_key(each, client)
+                and (slot not in node.cluster.migrating or _owns(each, slot))
+                for each in self._primaries()
+            ):
+                why = f"{command}, while another node had keys of slot {slot}"
+                self._excuse(client, Verdict(Cause.ORDERED, why))
+
+    def _excuse(self, client: Client, verdict: Verdict) -> None:
+        self._separated.add(client.name)
+        self._sources.pop(client.name, None)
+        if client.name not in self._excuses:
+            self._excuses[client.name] = verdict
+            self.run.world.after(_PERIOD_US, self._end_excuse, client)
+
+    def _end_excuse(self, client: Client) -> None:
+        """Stop excusing a client's lost writes once its slot is closed and on one shard only."""
+        ends = [each for each in self._primaries() if _is_involved(each, client)]
+        if not ends or _is_moving(ends, slot_of(client.ledger)):
+            self.run.world.after(_PERIOD_US, self._end_excuse, client)
+        else:
+            del self._excuses[client.name]
+            self._sources.pop(client.name, None)
+
+    def _primaries(self, old: DataNode | None = None) -> list[ClusterNode]:
+        """Return the primaries. One that is down counts until replaced, or if it is ``old``."""
+        found = [
+            each for each in self._nodes.values() if each.life and each.engine.role == "master"
+        ]
+        running = {each.cluster.myself.shard_id for each in found if each.state is not State.DOWN}
+        return [
+            each
+            for each in found
+            if each.state is not State.DOWN
+            or each is old
+            or each.cluster.myself.shard_id not in running
+        ]
+
+
+def _owns(node: ClusterNode, slot: int) -> bool:
+    return bool(node.cluster.myself.slots >> slot & 1)
+
+
+def _is_open(node: ClusterNode, slot: int) -> bool:
+    """Return whether the slot is migrating from or to the node, key by key or atomically."""
+    cluster = node.cluster
+    is_whole = cluster.server.slots_in_migration() >> slot & 1
+    return bool(is_whole) or slot in cluster.migrating or slot in cluster.importing
+
+
+def _is_moving(ends: list[ClusterNode], slot: int) -> bool:
+    """Return whether the slot is open on one of ``ends``, or they are in several shards."""
+    shards = {each.cluster.myself.shard_id for each in ends}
+    return len(shards) > 1 or any(_is_open(each, slot) for each in ends)
+
+
+def _has_key(node: DataNode, client: Client) -> bool:
+    return client.ledger in node.engine.ks.dbs[0].data
+
+
+def _is_involved(node: ClusterNode, client: Client) -> bool:
+    slot = slot_of(client.ledger)
+    return _owns(node, slot) or _is_open(node, slot) or _has_key(node, client)

@@ -1,0 +1,540 @@
+"""One run of a scenario on real processes and sockets, in real time. Part of the I/O shell.
+
+Each server is a process: pyredis, or any program that takes redis-server's arguments. Clients,
+steps and conditions are those of the simulator, in the same order. Faults that cannot be injected
+into a process are refused (``check_possible``), and checks that cannot be made are named in the
+result.
+
+A scenario's times assume that servers need no CPU time. So the scenario's clock is stopped
+(``world.py``) while a server starts, and while the lab waits for a condition that is late. The
+grace period ``--patience`` limits that wait, and the result says how late each condition was.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import re
+import signal
+import sys
+import tempfile
+import threading
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, cast
+
+from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.clients.client import NEVER_US, Client, Mark
+from pyredis.lab.real.addresses import HOSTS_MAX, PORT, Addresses
+from pyredis.lab.real.ledgers import lost_writes
+from pyredis.lab.real.network import RealNetwork
+from pyredis.lab.real.processes import OWN_SERVER, Connection, StartError
+from pyredis.lab.real.servers import CONFIG_FILE, START_S, Servers
+from pyredis.lab.real.world import RealWorld
+from pyredis.lab.run.kinds import Kind
+from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
+from pyredis.lab.scenario.faults import draw_faults
+from pyredis.lab.scenario.groups import aimed
+from pyredis.lab.scenario.model import OF_CLIENTS, OPERATIONS, Expectation, Scenario, Step
+from pyredis.lab.scenario.render import render, show_action, show_expectation
+from pyredis.lab.scenario.shards import disagreement
+from pyredis.lab.world.network import Network
+from pyredis.lab.world.trace import Trace
+from pyredis.lab.world.world import US_PER_S, World
+from pyredis.protocol.replies import NO_ANSWER, Failure, Reply, show
+
+_IMPOSSIBLE: Final = {
+    "clock": "all processes have the same clock",
+    "drift": "all processes have the same clock",
+    "slow-disk": "the disk cannot be slowed down",
+    "cut-write": "the disk cannot lose power",
+    "delay": "the proxies delay all routes alike",
+    "new-address": "a process keeps the address that it listens on",
+    **dict.fromkeys(
+        ("slow-resolver", "break-resolver", "repair-resolver"), "the hosts have no names"
+    ),
+}
+_UNKNOWN: Final = ("unexplained-writes", "unavailable-writes", "split-writes", "checks", "settled")
+"""Conditions that only the simulator can evaluate."""
+_FOLLOWING: Final = ("replicaof", "slaveof")
+_SILENCING: Final = ("kill", "power-off", "stop", "restart", "pause")
+"""The actions before which a server's sync counters are read."""
+_POLL_S: Final = 0.1
+_PROGRESS_S: Final = 5.0
+_HANDSHAKE_S: Final = 10.0
+_OPERATION_S: Final = 10.0
+_NO_PRIMARY: Final = "no primary can be asked for the writes of {}"
+
+
+class CannotBeReal(Exception):
+    """The scenario needs a feature that only the simulator has."""
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """The options for running a scenario on real processes."""
+
+    kind: Kind | None = None  # of the Sentinels, or of the cluster's nodes
+    programs: Mapping[str, Sequence[str]] = field(default_factory=dict)  # other than pyredis
+    keep: Path | None = None  # the folder in which the files of the servers stay
+    patience_s: float = 0.0
+    on_progress: Callable[[str], None] | None = None  # gets a line every few seconds
+
+
+def check_possible(scenario: Scenario) -> None:
+    """Raise CannotBeReal, with the reason, if the scenario cannot run on real processes."""
+    if sys.platform != "linux":
+        raise CannotBeReal("real processes need Linux, where all of 127.0.0.0/8 can be used")
+    if len(scenario.machines) + len(scenario.loads) > HOSTS_MAX:
+        raise CannotBeReal(f"there are real addresses for {HOSTS_MAX} servers and clients")
+    if re.search(r"\{\w+\.(ip6|host\}\.)", render(scenario)):
+        raise CannotBeReal("the hosts of real processes have neither names nor IPv6 addresses")
+    for step in scenario.steps:
+        what, why = step.words[0], _IMPOSSIBLE.get(step.words[0])
+        if "announce-hostnames" in step.words:
+            what, why = "announce-hostnames", "the hosts have no names that could be resolved"
+        if why:
+            place = f"line {step.line}" if step.line else "random faults"
+            raise CannotBeReal(f"{place}: no {what!r} on real processes: {why}")
+
+
+def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = None) -> Outcome:
+    """Run a scenario on real processes, and kill them all however the run ends.
+
+    Raises CannotBeReal, or StartError or OSError if the run cannot begin.
+    """
+    scenario = draw_faults(scenario, seed)
+    check_possible(scenario)
+    trace = trace or Trace()
+    with contextlib.ExitStack() as stack:
+        folder = setup.keep or stack.enter_context(tempfile.TemporaryDirectory("", "pyredis-lab-"))
+        addresses = stack.enter_context(contextlib.closing(Addresses(scenario)))
+        loop = stack.enter_context(asyncio.Runner(loop_factory=asyncio.new_event_loop)).get_loop()
+        if threading.current_thread() is threading.main_thread():
+            for number in (signal.SIGTERM, signal.SIGHUP):
+                loop.add_signal_handler(number, sys.exit, 128 + number)
+        run = RealRun(scenario, seed, setup, trace, loop, addresses)
+        stack.callback(run.close)
+        for name in scenario.machines:
+            process = run.add(name, Path(folder, name), setup.programs.get(name, OWN_SERVER))
+            stack.callback(process.close)
+        outcome = run.run()
+    outcome.trace_hash = trace.digest()
+    return outcome
+
+
+class RealRun(Servers):
+    """A run of a scenario on real processes, with its steps and clients. It implements ``Lab``."""
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        seed: int,
+        setup: Setup,
+        trace: Trace,
+        loop: asyncio.AbstractEventLoop,
+        addresses: Addresses,
+    ) -> None:
+        super().__init__(scenario, RealNetwork(loop, addresses, seed, self._note))
+        self.world = RealWorld(loop, seed)
+        self.setup = setup
+        self._trace = trace
+        self._outcome = Outcome(seed, scenario)
+        self._clients: list[Client] = []
+        self._replies: dict[str, Reply] = {}
+        self._connections: dict[str, Connection] = {}  # those that have a name
+        self._commands: set[asyncio.Task[None]] = set()  # that wait for replies
+        self._operations: deque[Iterator[None]] = deque()
+        self._restarting: set[str] = set()  # are started as soon as they are down
+        self._undecided = [each for each in scenario.expectations if each.words[0] not in _UNKNOWN]
+        self._outcome.remarks += (
+            f"not known of real processes: {show_expectation(each)}"
+            for each in scenario.expectations
+            if each not in self._undecided
+        )
+        loop.set_exception_handler(
+            lambda _, context: self._fail_itself(context.get("exception") or context["message"])
+        )
+
+    def run(self) -> Outcome:
+        """Run the scenario to its end, or to the first violation. Raises StartError, OSError."""
+        with self.world.stopped():
+            self._show_progress()
+            self._start_servers()
+            self._start_clients()
+        try:
+            self._play()
+        except StartError as error:
+            self._report("start", str(error))
+        except Exception as error:
+            self._fail_itself(error)
+        with self.world.stopped():
+            self._sum_up()
+        return self._outcome
+
+    def close(self) -> None:
+        """Close all connections."""
+        self.world.end()
+        self.network.close()
+        for connection in self._connections.values():
+            connection.close()
+
+    # The beginning
+
+    def _start_servers(self) -> None:
+        """Start primaries first and Sentinels last, so that a slow start causes no failover."""
+        scenario = self.scenario
+        for words in scenario.network:
+            self.network.settings.set(words)
+        for name in scenario.machines:
+            self._install(name, is_first=True)
+        members = [name for shard in scenario.shards for name in shard]
+        replicas = [name for shard in scenario.shards for name in shard[1:]] + [
+            each.node for each in scenario.config if each.text.split()[0] in _FOLLOWING
+        ]
+        for names in ([name for name in scenario.nodes if name not in replicas], replicas):
+            is_whole = self._start_together(names)
+            if members and is_whole and (why := self._await(lambda: disagreement(self, members))):
+                raise StartError(f"the cluster does not come together: {why}")
+        if scenario.sentinels:  # those of Redis look for new replicas only every ten seconds
+            self._await(lambda: self._unconnected(replicas), _HANDSHAKE_S)
+            self._start_together(scenario.sentinels)
+
+    def _install(self, name: str, is_first: bool) -> None:
+        kind = self.setup.kind
+        files = kind.first_files(self, name) if kind is not None and is_first else {}
+        self.processes[name].install({CONFIG_FILE: self.configuration(name), **files})
+
+    def _start_together(self, names: Sequence[str]) -> bool:
+        """Start these servers unless killed at 0s. Return whether no server is killed at 0s."""
+        steps = (step.words for step in self.scenario.steps if not step.time_us)
+        absent = {words[1] for words in steps if words[0] in ("kill", "power-off")}
+        names = [name for name in names if name not in absent]
+        for name in names:
+            self.launch(name)
+        self.await_starts()
+        for name in itertools.filterfalse(self.is_up, names):
+            raise self.start_error(name)
+        return not absent
+
+    def _unconnected(self, replicas: Sequence[str]) -> str:
+        states = {name: self.info(name, "replication") for name in replicas}
+        return " ".join(
+            name for name, state in states.items() if state.get("master_link_status") == "down"
+        )
+
+    def _start_clients(self) -> None:
+        kind, world, network = self.setup.kind, cast(World, self.world), cast(Network, self.network)
+        for load in self.scenario.loads:
+            make = kind.client if kind is not None and load.finds_by_kind else Client
+            self._clients.append(make(world, network, self._trace, load, PORT, self))
+
+    # Time
+
+    def _play(self) -> None:
+        """Advance through the scenario; at each time, run the steps, then check conditions."""
+        end_us = self.scenario.end_us
+        spans = [_span(each) for each in self._undecided if each.time_us is not None]
+        steps: dict[int, list[Step]] = {at: [] for at in itertools.chain([end_us], *spans)}
+        for step in self.scenario.steps:
+            steps.setdefault(step.time_us, []).append(step)
+        for time_us in sorted(steps):
+            coming = (at for at in steps if at >= time_us and steps[at])
+            self.world.next_step_us = min(coming, default=NEVER_US)
+            if not self._go_to(time_us):
+                break
+            self._take_steps(steps[time_us])
+            self._check(time_us)
+        self.world.next_step_us = NEVER_US
+        last, self._undecided = self._undecided, []
+        while last and self._outcome.succeeded:
+            each = last.pop(0)
+            self._await(partial(self._why_not, each), (each.within_us or 0) / US_PER_S)
+            self._decide(each)
+        self._undecided = last
+
+    def _go_to(self, time_us: int) -> bool:
+        """Wait until ``time_us``, checking conditions meanwhile. Return False if the run ends
+        first.
+        """
+        while self._outcome.succeeded:
+            is_open = any(each.time_us is not None for each in self._undecided)
+            if time_us > self.scenario.end_us and not is_open:
+                break
+            left_s = (time_us - self.world.now_us) / US_PER_S
+            self._pass(min(left_s, _POLL_S))
+            if self.world.now_us >= time_us:
+                return True
+            self._check(min(self.world.now_us, time_us - 1))
+        return False
+
+    def _pass(self, seconds: float) -> None:
+        """Wait for ``seconds`` of real time, advancing operator actions and pending restarts."""
+        end_s = self._loop.time() + seconds
+        while self._operations:
+            with contextlib.suppress(StopIteration):
+                operation = self._operations.popleft()
+                next(operation)
+                self._operations.append(operation)
+            if self._loop.time() >= end_s:
+                break
+        self.sleep(end_s - self._loop.time())
+        for name in list(itertools.filterfalse(self.is_up, self._restarting)):
+            self._restarting.remove(name)
+            self.launch(name)
+        with self.world.stopped():
+            self.await_starts()
+
+    def _await(self, why_not: Callable[[], str], seconds: float = START_S) -> str:
+        """Poll ``why_not`` until it returns "" or ``seconds`` pass; return its last result."""
+        end_s = self._loop.time() + seconds
+        while (reason := why_not()) and self._loop.time() < end_s and self._outcome.succeeded:
+            self._pass(min(_POLL_S, end_s - self._loop.time()))
+        return reason
+
+    def _show_progress(self) -> None:
+        if self.setup.on_progress is not None:
+            self.setup.on_progress(
+                f"{self.world.now_us / US_PER_S:.0f} of {self.scenario.end_us / US_PER_S:g} s: "
+                f"{sum(map(self.is_up, self.processes))} of {len(self.processes)} servers run, "
+                f"{self.count('acked')} writes acknowledged"
+            )
+            self._loop.call_later(_PROGRESS_S, self._show_progress)
+
+    # Steps
+
+    def _take_steps(self, steps: Sequence[Step]) -> None:
+        """Run the steps of one instant, batching consecutive starts or commands to ``a/me``."""
+
+        def batch(words: tuple[str, ...]) -> tuple[str, ...]:
+            return words[: 2 if words[0] == "command" else 1]
+
+        taken = [words for step in steps if (words := aimed(self, step.words))]
+        self.count_syncs(words[1] for words in taken if words[0] in _SILENCING)
+        for (verb, *place), group in itertools.groupby(taken, batch):
+            actions = list(group)
+            for words in actions:
+                self._note("fault", show_action(words))
+            with self.world.stopped():
+                if place and "/" in place[0]:
+                    self._send(place[0], [(words[2], words[3:]) for words in actions])
+                    continue
+                if verb in OPERATIONS:  # in the simulator those before are over by now
+                    self._await(lambda: "at work" if self._operations else "", _OPERATION_S)
+                for words in actions:
+                    self._take(*words)
+                self.await_starts()
+
+    def _take(self, verb: str, *args: str) -> None:
+        network = self.network
+        if verb == "command":
+            self._send(args[0], [(args[1], args[2:])])
+        elif verb in ("partition", "block"):
+            network.block(args[0].split(","), args[1].split(","))
+            if verb == "partition":
+                network.block(args[1].split(","), args[0].split(","))
+        elif verb == "heal":
+            network.heal()
+        elif verb == "cut":
+            network.cut(*args)
+        elif verb == "network":
+            network.settings.set(args)
+        elif verb in OPERATIONS:
+            assert self.setup.kind is not None
+            self._operations.append(self.setup.kind.operate_real(self, (verb, *args)))
+        else:
+            self._do_to_server(verb, args[0])
+
+    def _do_to_server(self, verb: str, name: str) -> None:
+        process = self.processes[name]
+        if verb in ("kill", "power-off"):
+            if verb == "power-off":
+                self.network.unpowered.add(name)
+            process.kill()
+            self.network.refuse(name)
+        elif verb == "start":
+            if process.is_up and process.is_stopping:
+                self._restarting.add(name)
+            self.launch(name)
+        elif verb in ("stop", "restart"):
+            process.is_stopping = True
+            self._send(name, [("", ["SHUTDOWN"])])
+            if verb == "restart":
+                self._restarting.add(name)
+        elif verb in ("pause", "resume"):
+            process.pause(verb == "pause")
+        elif verb in ("fill-disk", "free-disk"):
+            process.fill_disk(verb == "fill-disk")
+        elif verb == "kill-child":
+            process.kill_child()
+        elif verb != "erase":
+            raise NotImplementedError(verb)
+        elif not process.is_up:
+            self._install(name, is_first=False)
+
+    def _send(self, place: str, commands: Sequence[tuple[str, Sequence[str]]]) -> None:
+        """Send commands, and store the replies under their labels.
+
+        The next step should follow the replies, but a command may block, so the wait is short.
+        """
+        name = place.partition("/")[0]
+        if not self.is_up(name):
+            for _, argv in commands:
+                self._outcome.refused(self.world.now_us, name, argv, f"{name} is down")
+            return
+        requests = [self.arguments(argv) for _, argv in commands]
+        connection = self.connect(name)
+        if place != name:
+            connection = self._connections.setdefault(place, connection)
+
+        async def ask() -> None:
+            asked = iter(commands)
+            with contextlib.closing(connection) if place == name else contextlib.nullcontext():
+                async for reply in connection.ask(requests):
+                    self._on_reply(name, *next(asked), self.network.addresses.as_simulated(reply))
+
+        task = self._loop.create_task(ask())
+        self._commands.add(task)
+        task.add_done_callback(self._on_answered)
+        self._loop.run_until_complete(asyncio.wait([task], timeout=_POLL_S))
+
+    def _on_answered(self, task: asyncio.Task[None]) -> None:
+        self._commands.remove(task)
+        if not task.cancelled() and task.exception():
+            self._fail_itself(task.exception())
+
+    def _on_reply(self, name: str, label: str, argv: Sequence[str], reply: Reply) -> None:
+        if reply is NO_ANSWER:
+            return
+        self._note("ask", name, " ".join(argv), show(reply))
+        if argv[0] == "SHUTDOWN":  # it has refused
+            self.processes[name].is_stopping = False
+            self._restarting.discard(name)
+        if label:
+            self._replies[label] = reply
+        elif isinstance(reply, Failure):
+            self._outcome.refused(self.world.now_us, name, argv, reply)
+
+    # Conditions
+
+    def _check(self, time_us: int) -> None:
+        """Evaluate the undecided expectations whose start time has been reached."""
+        for each in list(self._undecided):
+            if each.time_us is None or each.time_us > time_us or not self._outcome.succeeded:
+                continue
+            is_decided = time_us >= _span(each)[1]
+            if each.until_us is not None:
+                if reason := self._why_not(each):
+                    self._fail(each, reason)
+                    is_decided = True
+            elif is_decided:
+                self._decide(each)
+            else:
+                is_decided = not self._why_not(each)
+            if is_decided:
+                self._undecided.remove(each)
+
+    def _why_not(self, each: Expectation) -> str:
+        return check_condition(each.words, self)
+
+    def _decide(self, each: Expectation) -> None:
+        """Decide an expectation at its deadline, allowing for the grace period."""
+        due_s, reason = self._loop.time(), self._why_not(each)
+        if not reason:
+            return
+        with self.world.stopped():
+            patience_s = self.setup.patience_s
+            if not patience_s or self._await(partial(self._why_not, each), patience_s):
+                self._fail(each, reason)
+            else:
+                late_s = self._loop.time() - due_s
+                self._outcome.remarks.append(f"late by {late_s:.2f} s: {show_expectation(each)}")
+
+    def count(self, what: str, name: str = "") -> int | str:
+        """Return the counter ``what``, or a string that explains why there is nothing to count."""
+        if what not in OF_CLIENTS:
+            return self.count_syncs(self.scenario.nodes)[what]
+        clients = [each for each in self._clients if name in ("", each.name)]
+        acked = sum(len(client.acknowledged) for client in clients)
+        if what == "acked":
+            return acked
+        total = 0
+        for client in clients:
+            lost = lost_writes(self, client)
+            if lost is None:
+                return _NO_PRIMARY.format(client.name)
+            total += sum(len(each.numbers) for each in lost)
+        return total if acked else NOTHING_ACKED
+
+    def labelled(self, label: str) -> Reply:
+        """Return the reply that an earlier command stored under ``label``. Raises KeyError."""
+        return self._replies[label]
+
+    # The observer of the clients
+
+    def mark(self, side: Any) -> Mark:
+        """Return the replying server and the time; its replication state is not visible."""
+        return Mark(side.host.name, self.world.now_us, "", 0)
+
+    def on_wait(self, client: Client, node: str, number: int, count: int) -> None:
+        """Do nothing: WAIT cannot be checked, since the data of real replicas is not visible."""
+
+    # The result
+
+    def remark(self, text: str) -> None:
+        """Add a remark for the user to the run's result, prefixed with the current time."""
+        self._outcome.remarks.append(f"at {self.world.now_us / US_PER_S:.3f}s {text}")
+
+    def _note(self, *what: Any) -> None:
+        self._trace.add(self.world.now_us, *what)
+
+    def _report(self, kind: str, text: str, line: int = 0) -> None:
+        self._outcome.violations.append(Violation(kind, text, self.world.now_us, line))
+        self._note("fail", kind, text)
+
+    def _fail(self, each: Expectation, reason: str) -> None:
+        self._report("expectation", f"{show_expectation(each)}: {reason}", each.line)
+
+    def _fail_itself(self, error: object) -> None:
+        self._report("lab", f"the lab itself failed: {error!r}")
+
+    def _sum_up(self) -> None:
+        """Make the last checks and collect all results, also after a violation."""
+        outcome = self._outcome
+        outcome.remarks += (
+            f"not checked, since the run was stopped: {show_expectation(each)}"
+            for each in self._undecided
+        )
+        excused = self.scenario.judged_by_itself()
+        for client in self._clients if outcome.succeeded else ():
+            if client.problem() and client.name not in excused:
+                self._report("client", client.problem())
+        for name, process in self.processes.items():
+            if process.failure and name not in excused:
+                self._report("down", f"{name} has ended by itself: {process.failure}")
+            if defects := [line for line in process.log() if "BUG REPORT:" in line]:
+                self._report("defect", f"{name}: {defects[0]}")
+        self.world.end()
+        self.network.dismiss_clients()  # no write is acknowledged while the others are counted
+        lost = []
+        for client in self._clients:
+            found = lost_writes(self, client)
+            lost += found or []
+            if found is None:
+                outcome.remarks.append(_NO_PRIMARY.format(client.name))
+        outcome.lost = lost
+        outcome.counters = {
+            **self.count_syncs(self.scenario.nodes),
+            "acked": int(self.count("acked")),
+            "lost-writes": sum(len(each.numbers) for each in lost),
+        }
+
+
+def _span(each: Expectation) -> tuple[int, int]:
+    """Return the first and last time at which a timed expectation is evaluated."""
+    assert each.time_us is not None
+    return each.time_us, each.until_us or each.time_us + (each.within_us or 0)

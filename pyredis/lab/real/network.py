@@ -1,0 +1,169 @@
+"""Real connections behind the interface of the simulated network. Part of the I/O shell.
+
+All traffic between two hosts goes through a proxy (``proxy.py``). The simulator's ``Route``
+computes delay, loss and rate. There is no delay unless the scenario asks for one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Callable, Iterable
+from typing import Any, cast
+
+from pyredis.lab.real.addresses import PORT, Addresses, RealHost
+from pyredis.lab.real.proxy import Link, Proxy
+from pyredis.lab.real.world import RealWorld
+from pyredis.lab.world.network import Route, Settings
+from pyredis.lab.world.world import World
+
+
+class RealNetwork:
+    """All proxies and their connections; the counterpart of the simulator's ``Network``."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        addresses: Addresses,
+        seed: int,
+        note: Callable[..., None],
+    ) -> None:
+        """``note`` adds a record to the trace."""
+        self.loop = loop
+        self.addresses = addresses
+        self.note = note
+        self.settings = Settings()
+        self.settings.delay_min_us = self.settings.delay_max_us = 0
+        self.links: set[Link] = set()
+        self.sides: set[RealSide] = set()
+        self.numbers = itertools.count(1)  # of links
+        self.unpowered: set[str] = set()  # nothing reaches these hosts, or comes from them
+        self._world = cast(World, RealWorld(loop, seed))  # its time is never stopped
+        self._routes: dict[tuple[str, str], Route] = {}
+        self._proxies: dict[str, list[Proxy]] = {}
+
+    def listen(self, name: str, ports: Iterable[int]) -> None:
+        """Open the proxies of a server that has started, so peers can reach it. Raises OSError."""
+        self.refuse(name)
+        for port in ports:
+            self._proxies.setdefault(name, []).append(Proxy(self, self.host(name), port))
+
+    def refuse(self, name: str) -> None:
+        """Close a stopped server's proxies, unless its host has no power and stays silent."""
+        if name not in self.unpowered:
+            for proxy in self._proxies.pop(name, ()):
+                proxy.close()
+
+    def power_on(self, name: str) -> None:
+        """Restore a host's power if it was off, and reset its old connections."""
+        if name in self.unpowered:
+            self.unpowered.remove(name)
+            self.refuse(name)
+            self.cut(name)
+
+    def route(self, source: str, target: str) -> Route:
+        """Return the one-way route from ``source`` to ``target``, creating it if necessary."""
+        if (source, target) not in self._routes:
+            self._routes[source, target] = Route(self._world, self.settings, source, target)
+        return self._routes[source, target]
+
+    def block(self, sources: Iterable[str], targets: Iterable[str]) -> None:
+        """Block the routes from each of ``sources`` to each of ``targets``."""
+        for source, target in itertools.product(sources, targets):
+            self.route(source, target).blocked = source != target
+
+    def heal(self) -> None:
+        """Open all routes."""
+        for route in self._routes.values():
+            route.blocked = False
+
+    def cut(self, *names: str) -> None:
+        """Reset each connection whose endpoints include all of ``names``."""
+        for link in self.links:
+            if set(names) <= set(link.ends):
+                link.reset()
+
+    def close(self) -> None:
+        """Close all proxies and connections."""
+        self.unpowered.clear()
+        for name in list(self._proxies):
+            self.refuse(name)
+        self.cut()
+        self.dismiss_clients()
+
+    def dismiss_clients(self) -> None:
+        """Close the connections of the clients."""
+        for side in list(self.sides):
+            side.close()
+
+    # What clients use
+
+    def host(self, name: str) -> RealHost:
+        """Return the host with this name."""
+        return self.addresses[name]
+
+    def connect(self, client: Any, source: RealHost, target: str, port: int) -> RealSide:
+        """Connect a client to a node name from the scenario, or to an address from a server's
+        reply.
+        """
+        host = self.addresses.find(target)
+        return RealSide(self, client, source, host, PORT if host and host.name == target else port)
+
+
+class RealSide(asyncio.Protocol):
+    """A client's real connection; it stands in for the simulator's ``Side`` at both ends."""
+
+    def __init__(
+        self, network: RealNetwork, client: Any, source: RealHost, host: RealHost | None, port: int
+    ) -> None:
+        self.host = host  # of the server
+        self.peer = self
+        self.on_send: Callable[[Any, bytes], None] | None = None
+        self._network = network
+        self._client = client
+        self._transport: asyncio.Transport | None = None
+        self._task = network.loop.create_task(self._connect(source, port))
+        network.sides.add(self)
+
+    async def _connect(self, source: RealHost, port: int) -> None:
+        if self.host is None:
+            self.connection_lost(None)
+            return
+        try:
+            await self._network.loop.create_connection(
+                lambda: self, self.host.address, port, local_addr=(source.address, 0)
+            )
+        except OSError as error:
+            self.connection_lost(error)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Report the established connection to the client, unless the client has closed it."""
+        self._transport = cast(asyncio.Transport, transport)
+        if self in self._network.sides:
+            self._client.opened(self)
+
+    def data_received(self, data: bytes) -> None:
+        """Pass incoming data to the client."""
+        if self.on_send is not None:
+            self.on_send(self, data)
+        self._client.received(self, data)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Report the lost connection to the client."""
+        self._network.sides.discard(self)
+        self._client.lost(self, str(exc or "closed"))
+
+    def send(self, data: bytes) -> None:
+        """Send data to the server."""
+        assert self._transport is not None
+        self._transport.write(data)
+
+    def acknowledge(self, size: int) -> None:
+        """Do nothing: the kernel handles flow control on a real connection."""
+
+    def close(self) -> None:
+        """Close the connection, or stop opening it."""
+        self._network.sides.discard(self)
+        self._task.cancel()
+        if self._transport is not None:
+            self._transport.abort()

@@ -1,0 +1,1 @@
+"""Running scenarios: one simulation, campaigns over many seeds, and shrinking."""

@@ -1,0 +1,69 @@
+"""The statistics of a campaign: in what share of the seeds each check applied and each cause arose.
+
+A check *applies* in a run if it had something to compare. A campaign in which a check hardly ever
+applies says nothing about that check, so it fails.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from pyredis.lab.checks.losses import Cause
+from pyredis.lab.checks.outcome import Outcome
+
+MIN_SHARE: Final = 0.05
+"""Each check must apply in this share of the seeds."""
+MIN_SEEDS: Final = 100
+"""In a smaller campaign the shares are too imprecise to fail it."""
+
+
+class Report:
+    """The accumulated statistics of a campaign."""
+
+    def __init__(self) -> None:
+        self.seeds = self.failed = 0
+        self._applied: Counter[str] = Counter()  # seeds, by check
+        self._checks: Counter[str] = Counter()  # how often each was made
+        self._arose = Counter({cause.value: 0 for cause in Cause})  # seeds, by cause
+        self._writes: Counter[str] = Counter()  # by cause
+        self._totals: Counter[str] = Counter()
+
+    def add(self, outcome: Outcome) -> None:
+        """Add the outcome of one run to the statistics."""
+        self.seeds += 1
+        self.failed += not outcome.succeeded
+        self._checks.update(outcome.checks_made)
+        self._applied.update({name: min(1, made) for name, made in outcome.checks_made.items()})
+        self._arose.update({lost.cause for lost in outcome.lost})
+        for lost in outcome.lost:
+            self._writes[lost.cause] += len(lost.numbers)
+        self._totals.update(outcome.counters)
+
+    @property
+    def rare_checks(self) -> list[str]:
+        """The checks that applied in too few seeds; none in a small campaign."""
+        if self.seeds < MIN_SEEDS:
+            return []
+        return [name for name, seeds in self._applied.items() if seeds < MIN_SHARE * self.seeds]
+
+    @property
+    def succeeded(self) -> bool:
+        """Whether all seeds passed, and each check applied often enough."""
+        return not self.failed and not self.rare_checks
+
+    def lines(self) -> Iterator[str]:
+        """Yield the report as lines of text. The last line gives the total and failed seeds."""
+        for title, unit, seeds, counts in (
+            ("check", "times", self._applied, self._checks),
+            ("cause of a loss", "writes", self._arose, self._writes),
+        ):
+            yield f"{title:20}{'seeds':>8}{unit:>10}"
+            for name, count in seeds.items():
+                yield f"  {name:18}{count / self.seeds:8.1%}{counts[name]:10}"
+        yield "in all: " + ", ".join(f"{name} {count}" for name, count in self._totals.items())
+        if self.rare_checks:
+            names = ", ".join(self.rare_checks)
+            yield f"FAILED: these checks applied in less than {MIN_SHARE:.0%} of the seeds: {names}"
+        yield f"{self.seeds} seeds, {self.failed} failed"

@@ -1,0 +1,69 @@
+"""Validation of a scenario's ``config`` lines before a run, so that errors name the line.
+
+The lines of each node are loaded as a configuration file. ``rename-command`` and ``user``
+directives are checked too, although a server would notice errors in them only when it starts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cache
+
+from pyredis.acl.users import Acl, AclError, check_config_user
+from pyredis.commands.table import command_table
+from pyredis.config.config import Config, ConfigError, LineError, encode
+from pyredis.config.file import CommandLine, FatalConfigError, Hook, Loader
+from pyredis.lab.run.kinds import Kind
+from pyredis.lab.run.simulation import resolve
+from pyredis.lab.scenario.model import Directive, Scenario, ScenarioError
+from pyredis.lab.world.files import SimFiles
+from pyredis.version import REDIS_VERSION
+
+_PATH = "/node.conf"
+
+
+def check_config(scenario: Scenario, nodes: Iterable[str], kind: Kind | None = None) -> None:
+    """Validate the configuration of these nodes. Raises ScenarioError, which names the line.
+
+    ``sentinel`` directives are checked only if ``kind`` is given.
+    """
+    for node in nodes:
+        lines = [each for each in scenario.config if each.node == node]
+        files = SimFiles()
+        text = "\n".join(resolve(each.text, scenario) for each in lines)
+        files.install(_PATH, encode(text))
+        config = Config("/data")
+        is_sentinel = node in scenario.sentinels
+        loader = Loader(config, files, "pyredis", REDIS_VERSION, _hooks(config), is_sentinel)
+        try:
+            loader.load(CommandLine(path=_PATH))
+            if is_sentinel and kind is not None:
+                kind.check_config(config)
+        except FatalConfigError as error:
+            raise _mistake(scenario, lines[error.line_number - 1], error.reason) from error
+        except LineError as error:
+            raise _mistake(scenario, lines[error.line.number - 1], str(error)) from error
+
+
+def _mistake(scenario: Scenario, wrong: Directive, reason: str) -> ScenarioError:
+    return ScenarioError(f"{scenario.source}, line {wrong.line}: {wrong.text}: {reason}")
+
+
+def _hooks(config: Config) -> dict[str, Hook]:
+    """Return the loader's validators for directives that are not plain settings."""
+    table = cache(command_table)
+
+    def rename(words: tuple[str, ...]) -> None:
+        try:
+            table().rename(encode(words[0]), encode(words[1]))
+        except ValueError as error:
+            raise ConfigError(str(error)) from error
+
+    def try_user(words: tuple[str, ...]) -> None:
+        check_config_user(table(), config, words)
+        try:
+            Acl(table(), config).configured([words])
+        except AclError as error:
+            raise ConfigError(str(error)) from error
+
+    return {"rename-command": rename, "user": try_user}

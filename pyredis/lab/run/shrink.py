@@ -1,0 +1,288 @@
+"""Makes a failing scenario smaller: fewer faults, nodes and clients, but the same failure.
+
+The method is delta debugging (Zeller and Hildebrandt, 2002): remove a part, run again with the same
+seed, and keep the smaller scenario if it still fails in the same way. Two failures are the same if
+they break the same invariant, or the same expectation, for the same reason; names and numbers may
+be others.
+
+It removes, in this order and again until nothing more can be removed:
+
+    1. all expectations but the failed one, and the time after the failure
+    2. faults, each together with its repair (kill and start, partition and heal)
+    3. clients, nodes, configuration lines, settings of the network
+    4. for the remaining clients: families of commands, WAIT, operations
+    5. digits of the times
+
+Random faults have become steps before that. The result is a scenario for the same seed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from typing import Any, Final, TypeVar
+
+from pyredis.config.file import FatalConfigError
+from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.clients.client import Load
+from pyredis.lab.scenario.faults import draw_faults
+from pyredis.lab.scenario.model import Scenario, Step
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+
+T = TypeVar("T")
+Run = Callable[[Scenario], Outcome]
+
+_ENDS: Final = {
+    "kill": ("start", "restart"),
+    "power-off": ("start", "restart"),
+    "stop": ("start", "restart"),
+    "pause": ("resume",),
+    "partition": ("heal",),
+    "block": ("heal",),
+    "delay": ("heal",),
+    "slow-disk": ("slow-disk",),
+    "slow-resolver": ("slow-resolver",),
+    "break-resolver": ("repair-resolver",),
+    "clock": (),
+}
+_NUMBER: Final = re.compile(r"found '(-?\d+(?:\.\d+)?)'")
+_GRAINS_US: Final = (US_PER_S, 100 * US_PER_MS, 10 * US_PER_MS, US_PER_MS)
+
+
+def signature(violation: Violation, scenario: Scenario) -> tuple[str, ...]:
+    """Return a key that identifies a failure regardless of the names and numbers in its message."""
+    if violation.kind != "expectation":
+        names = {*scenario.machines, *(load.name for load in scenario.loads)}
+        said = [word.strip(",:;()") for word in violation.text.split()]
+        left = [word for word in said if word not in names and not re.search(r"\d", word)]
+        return (violation.kind, " ".join(left))
+    words = next((each.words for each in scenario.expectations if each.line == violation.line), ())
+    reason = violation.text.rsplit(": ", 1)[0] if "differ: " in violation.text else violation.text
+    tail = reason.split(": ")[-1]
+    found = _NUMBER.fullmatch(tail)
+    wanted = words[3] if words[:1] == ("command",) else words[-1] if words else ""
+    if found is not None and _is_number(wanted):
+        # Too many of something is another failure than too few.
+        tail = "more" if float(found[1]) > float(wanted) else "less"
+    return ("expectation", " ".join(words), re.sub(r"[0-9a-f]{6,}|\d+", "", tail))
+
+
+def _is_number(word: str) -> bool:
+    return re.fullmatch(r"-?\d+(\.\d+)?", word) is not None
+
+
+class Shrinker:
+    """A delta-debugging search for a smaller scenario with the same failure."""
+
+    def __init__(self, scenario: Scenario, seed: int, run: Run, runs_max: int = 600) -> None:
+        """Run the scenario once to find its failure. Raises ValueError if it succeeds.
+
+        ``run`` runs a scenario with the seed; the search calls it at most ``runs_max`` times.
+        """
+        self.runs = 0
+        self._run = run
+        self._runs_max = runs_max
+        self.scenario = draw_faults(scenario, seed)
+        outcome = run(self.scenario)
+        if outcome.succeeded:
+            raise ValueError("nothing fails, so there is nothing to shrink")
+        self.violation = outcome.violations[0]
+        self._wanted = signature(self.violation, self.scenario)
+
+    def shrink(self) -> Scenario:
+        """Return the smallest scenario found that fails in the same way."""
+        self._drop_what_follows()
+        while True:
+            before = self.scenario
+            self._drop_faults()
+            self._drop_clients()
+            self._drop_nodes()
+            self._drop_config()
+            self._simplify_clients()
+            self._round_times()
+            self._drop_what_follows()
+            if self.scenario == before or self.runs >= self._runs_max:
+                return self.scenario
+
+    def _fails(self, scenario: Scenario) -> bool:
+        """Run a scenario. If it fails in the same way, keep it and return True."""
+        if self.runs >= self._runs_max or scenario == self.scenario:
+            return False
+        self.runs += 1
+        try:
+            outcome = self._run(scenario)
+        except FatalConfigError:  # a line is missing that another needs
+            return False
+        if outcome.succeeded or signature(outcome.violations[0], scenario) != self._wanted:
+            return False
+        self.scenario, self.violation = scenario, outcome.violations[0]
+        return True
+
+    # What is removed
+
+    def _drop_what_follows(self) -> None:
+        kept = tuple(
+            each
+            for each in self.scenario.expectations
+            if self.violation.kind == "expectation" and each.line == self.violation.line
+        )
+        self._fails(replace(self.scenario, expectations=kept))
+        time_us = self.violation.time_us
+        early = tuple(step for step in self.scenario.steps if step.time_us <= time_us)
+        self._fails(replace(self.scenario, steps=early))
+        if not any(each.time_us is None for each in self.scenario.expectations):
+            self._fails(replace(self.scenario, end_us=-(-time_us // US_PER_S) * US_PER_S))
+
+    def _drop_faults(self) -> None:
+        def keep(units: Sequence[tuple[Step, ...]]) -> Scenario:
+            steps = sorted((s for unit in units for s in unit), key=lambda step: step.time_us)
+            return replace(self.scenario, steps=tuple(steps))
+
+        self._minimize(list(_units(self.scenario.steps)), keep)
+        self._minimize([(step,) for step in self.scenario.steps], keep)
+
+    def _drop_clients(self) -> None:
+        def keep(loads: Sequence[Load]) -> Scenario:
+            gone = [load.name for load in self.scenario.loads if load not in loads]
+            steps = _steps_without(self.scenario.steps, gone)
+            return replace(self.scenario, loads=tuple(loads), steps=steps)
+
+        self._minimize(list(self.scenario.loads), keep)
+
+    def _drop_nodes(self) -> None:
+        for name in reversed(self.scenario.machines):
+            if name in self.scenario.sentinels or len(self.scenario.nodes) > 1:
+                smaller = _without(self.scenario, name)
+                if smaller is not None:
+                    self._fails(smaller)
+
+    def _drop_config(self) -> None:
+        self._minimize(
+            list(self.scenario.config), lambda lines: replace(self.scenario, config=tuple(lines))
+        )
+        self._minimize(
+            list(self.scenario.network),
+            lambda lines: replace(self.scenario, network=tuple(lines)),
+        )
+
+    def _simplify_clients(self) -> None:
+        for at in range(len(self.scenario.loads)):
+            self._change_load(at, mix=())
+            if self.scenario.loads[at].mix:
+                self._minimize(
+                    list(self.scenario.loads[at].mix),
+                    lambda mix, at=at: self._with_load(at, mix=tuple(mix)),  # type: ignore[misc]
+                )
+            self._change_load(at, wait=None)
+            while self._change_load(at, interval_us=2 * self.scenario.loads[at].interval_us):
+                pass
+            load = self.scenario.loads[at]
+            end_us = min(load.end_us, self.scenario.end_us)
+            for share in (2, 3, 4):
+                self._change_load(at, end_us=load.start_us + (end_us - load.start_us) // share)
+
+    def _with_load(self, at: int, **changes: Any) -> Scenario:
+        loads = list(self.scenario.loads)
+        loads[at] = loads[at]._replace(**changes)
+        return replace(self.scenario, loads=tuple(loads))
+
+    def _change_load(self, at: int, **changes: Any) -> bool:
+        return self._fails(self._with_load(at, **changes))
+
+    def _round_times(self) -> None:
+        for grain_us in _GRAINS_US:
+            rounded = tuple(
+                replace(step, time_us=round(step.time_us / grain_us) * grain_us)
+                for step in self.scenario.steps
+            )
+            if self._fails(replace(self.scenario, steps=rounded)):
+                return
+
+    def _minimize(self, parts: list[T], build: Callable[[Sequence[T]], Scenario]) -> None:
+        """Delta debugging: remove pieces of the list, large ones first, as long as it fails."""
+        if not parts or self._fails(build([])):
+            return
+        pieces = 2
+        while len(parts) >= 2 and self.runs < self._runs_max:
+            size = -(-len(parts) // pieces)
+            for start in range(0, len(parts), size):
+                fewer = parts[:start] + parts[start + size :]
+                if self._fails(build(fewer)):
+                    parts, pieces = fewer, max(2, pieces - 1)
+                    break
+            else:
+                if size == 1:
+                    return
+                pieces = min(len(parts), 2 * pieces)
+
+
+def _units(steps: Iterable[Step]) -> Iterator[tuple[Step, ...]]:
+    """Yield each step as a tuple, together with the step that repairs it if there is one."""
+    left = list(steps)
+    while left:
+        first = left.pop(0)
+        ends = _ENDS.get(first.words[0], ())
+        end = next(
+            (
+                step
+                for step in left
+                if step.words[0] in ends
+                and (step.words[0] == "heal" or step.words[1] == first.words[1])
+            ),
+            None,
+        )
+        if end is None:
+            yield (first,)
+        else:
+            left.remove(end)
+            yield (first, end)
+
+
+def _without(scenario: Scenario, name: str) -> Scenario | None:
+    """Return the scenario without a node; None if an expectation or a Sentinel needs it."""
+    if any(name in each.words[1:] for each in scenario.expectations):
+        return None
+    if any(_names(each.text, name) for each in scenario.config if each.node in scenario.sentinels):
+        return None
+    loads = tuple(
+        load._replace(targets=tuple(n for n in load.targets if n != name))
+        for load in scenario.loads
+        if load.targets != (name,)
+    )
+    config = tuple(
+        each for each in scenario.config if each.node != name and not _names(each.text, name)
+    )
+    nodes = tuple(node for node in scenario.nodes if node != name)
+    sentinels = tuple(node for node in scenario.sentinels if node != name)
+    gone = [name, *(load.name for load in scenario.loads if load.targets == (name,))]
+    steps = _steps_without(scenario.steps, gone)
+    shards = (tuple(node for node in shard if node != name) for shard in scenario.shards)
+    return replace(
+        scenario,
+        nodes=nodes,
+        sentinels=sentinels,
+        steps=steps,
+        loads=loads,
+        config=config,
+        shards=tuple(filter(None, shards)),
+    )
+
+
+def _steps_without(steps: Iterable[Step], gone: Sequence[str]) -> tuple[Step, ...]:
+    """Return the steps with all references to the nodes and clients in ``gone`` removed."""
+    left = []
+    for step in steps:
+        verb, *args = step.words
+        if verb in ("partition", "block", "delay"):
+            sides = [",".join(n for n in arg.split(",") if n not in gone) for arg in args[:2]]
+            if all(sides):
+                left.append(replace(step, words=(verb, *sides, *args[2:])))
+        elif not any(_names(arg, name) for arg in args for name in gone):
+            left.append(step)
+    return tuple(left)
+
+
+def _names(text: str, name: str) -> bool:
+    """Return whether text names a node, as in ``a``, ``a/connection``, ``{a}``, ``{a.port}``."""
+    return text.split("/")[0] == name or re.search(rf"\{{{name}(\.[\w-]+)?\}}", text) is not None

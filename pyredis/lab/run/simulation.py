@@ -1,0 +1,562 @@
+"""One run of a scenario in virtual time.
+
+    outcome = Simulation(scenario, seed).run()
+    outcome.violations      empty, or the first failed check
+    outcome.trace_hash      always the same for the same seed
+
+Random faults are drawn from the seed before the run, and become ordinary steps of the scenario. A
+run stops at the first violation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Final, cast
+
+from pyredis.commands.table import command_table
+from pyredis.keyspace.digest import data_digest
+from pyredis.lab.checks.checkers import Checkers
+from pyredis.lab.checks.judge import VIOLATION
+from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.checks.recovery import unsettled
+from pyredis.lab.checks.succession import Succession
+from pyredis.lab.clients.client import TIMEOUT_US, Client
+from pyredis.lab.run.kinds import Checks, Kind
+from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
+from pyredis.lab.scenario.faults import draw_faults
+from pyredis.lab.scenario.groups import SENTINEL_PORT, aimed
+from pyredis.lab.scenario.model import (
+    OF_CLIENTS,
+    OPERATIONS,
+    Expectation,
+    Scenario,
+    ScenarioError,
+    Step,
+)
+from pyredis.lab.scenario.render import show_action, show_expectation
+from pyredis.lab.world.names import first_address, spell_addresses
+from pyredis.lab.world.network import Network, Settings
+from pyredis.lab.world.node import Node, State
+from pyredis.lab.world.program import Tables
+from pyredis.lab.world.server import PORT, DataNode
+from pyredis.lab.world.trace import Trace
+from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+from pyredis.protocol.replies import Failure, Reply, show
+
+LAB_DIRECTIVES: Final = ("enable-debug-command yes",)
+"""Lines that the lab adds to every configuration, here and on real processes."""
+CLUSTER_DEFAULTS: Final = ("repl-diskless-sync-delay 0",)
+SENTINEL_DIRECTIVES: Final = (f"port {SENTINEL_PORT}",)
+SENTINEL_DEFAULTS: Final = (
+    "hz 1",  # fewer cron events make long runs cheaper
+    "sentinel resolve-hostnames yes",
+    "sentinel announce-hostnames yes",
+)
+_POLL_US: Final = 100 * US_PER_MS
+_SAMPLES: Final = 12
+_COMPARE_US: Final = 250 * US_PER_MS
+_KEYS_COMPARED: Final = 1000  # each multiple of this adds one interval between comparisons
+_RUNNING: Final = (State.UP, State.PAUSED)
+_ACTS_ON: Final = {
+    "kill": _RUNNING,
+    "stop": _RUNNING,
+    "kill-child": _RUNNING,
+    "start": (State.DOWN,),
+    "pause": (State.UP,),
+    "resume": (State.PAUSED,),
+    "erase": (State.DOWN,),
+}
+"""The states of a process in which an action has an effect."""
+NAMING: Final = ("REPLICAOF", "SLAVEOF", "FAILOVER")
+"""In these commands the name of a node stands for its address."""
+_DEFAULT_SYNC_US: Final = 100
+_EXIT_MAX_US: Final = 50_000  # unrealistically long, so that events arrive while a process exits
+
+
+def resolve(text: str, scenario: Scenario) -> str:
+    """Replace placeholders such as ``{a}``, ``{a.host}`` and ``{a.ip}`` with node addresses."""
+    if "{" not in text:
+        return text
+    hosts = (*scenario.nodes, *(load.name for load in scenario.loads), *scenario.sentinels)
+    for name in scenario.machines:
+        text = spell_addresses(text, name, first_address(hosts.index(name) + 1))
+        port = str(PORT if name in scenario.nodes else SENTINEL_PORT)
+        text = text.replace(f"{{{name}}}", f"{name} {port}")
+        text = text.replace(f"{{{name}.host}}", name)
+        text = text.replace(f"{{{name}.port}}", port)
+    return text
+
+
+def directives(scenario: Scenario, name: str) -> list[str]:
+    """Return the lines of a node's configuration file: lab defaults, scenario lines, fixed lines.
+
+    In scenarios with Sentinels, nodes announce host names, which are easier to read than addresses.
+    """
+    lines = [resolve(each, scenario) for each in scenario.directives(name)]
+    if scenario.is_cluster:
+        return ["hz 1", *CLUSTER_DEFAULTS, *lines, *LAB_DIRECTIVES, "cluster-enabled yes"]
+    if name in scenario.sentinels:
+        return [*SENTINEL_DEFAULTS, f"sentinel announce-ip {name}", *lines, *SENTINEL_DIRECTIVES]
+    if scenario.sentinels:
+        lines = ["hz 1", f"replica-announce-ip {name}", *lines]
+    return [*lines, *LAB_DIRECTIVES]
+
+
+class Simulation:
+    """A run of a scenario with one seed. It implements ``Lab``, which conditions query."""
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        seed: int,
+        trace: Trace | None = None,
+        tables: Tables | None = None,
+        kind: Kind | None = None,
+    ) -> None:
+        """Build the network, nodes, clients and checkers.
+
+        Runs can share the command ``tables``, which halves the cost of a short run. ``kind``
+        supplies the Sentinel or cluster implementation; a scenario that needs one raises
+        ScenarioError without it.
+        """
+        self.scenario = draw_faults(scenario, seed)
+        self.trace = trace or Trace()
+        self.world = World(seed)
+        self.network = Network(self.world, self.trace, Settings())
+        self.replies: dict[str, Reply] = {}
+        self._kind = kind
+        self._outcome = Outcome(seed, self.scenario)
+        if scenario.faults and len(self.scenario.steps) == len(scenario.steps):
+            self._outcome.remarks.append("there was no random fault: their time is too short")
+        self._undecided: list[Expectation] = []  # not decided yet
+        self._without_effect: set[int] = set()  # lines whose steps had no effect
+        self._digests: dict[str, tuple[object, str]] = {}  # by node, with the version of its data
+        tables = tables or Tables(command_table)
+        for words in self.scenario.network:
+            self.network.settings.set(words)
+        if scenario.kind and (kind is None or kind.name != scenario.kind):
+            raise ScenarioError(f"{scenario.source}: there are no {scenario.kind} here")
+        self.nodes: dict[str, DataNode] = {}
+        for number, name in enumerate(self.scenario.nodes, 1):
+            lines = directives(self.scenario, name)
+            if kind is not None and scenario.is_cluster:
+                self.nodes[name] = cast(DataNode, kind.make(self, name, number, lines))
+            else:
+                self.nodes[name] = DataNode(
+                    self.world, self.network, self.trace, tables, name, number, lines
+                )
+            self.nodes[name].exit_max_us = _EXIT_MAX_US
+        self.clients: dict[str, Client] = {}
+        self.machines: dict[str, Node] = {**self.nodes}
+        self._succession = kind.succession(self) if kind and scenario.kind else Succession(self)
+        self.checkers = Checkers(self._succession, self._report)
+        for load in self.scenario.loads:
+            make = kind.client if kind is not None and load.finds_by_kind else Client
+            self.clients[load.name] = make(
+                self.world, self.network, self.trace, load, PORT, self.checkers
+            )
+        self.kind_checks: Checks | None = None
+        if kind is not None and scenario.kind:
+            for number, name in enumerate(scenario.sentinels, len(self.nodes) + 1):
+                node = kind.make(self, name, number, directives(scenario, name))
+                node.on_defect = lambda text: self.checkers.fail("defect", text)
+                node.on_request = self.checkers.judge.copies.on_command
+                self.machines[name] = node
+            self.kind_checks = kind.watch(self)
+
+    def run(self) -> Outcome:
+        """Run the scenario to its end, or to the first violation."""
+        scenario, world, outcome = self.scenario, self.world, self._outcome
+        for node in self.machines.values():
+            node.boot()
+        for step in scenario.steps:
+            world.at(step.time_us, self._take, step)
+        period_us = max(US_PER_S, scenario.end_us // _SAMPLES)
+        world.at(period_us, self._sample, period_us)
+        world.at(_COMPARE_US, self._compare)
+        self._undecided = list(scenario.expectations)
+        last = [each for each in scenario.expectations if each.time_us is None]
+        for each in scenario.expectations:
+            if each.time_us is None:
+                continue
+            if each.until_us is not None:
+                world.at(each.time_us, self._watch, each)
+            elif each.within_us is None:
+                world.at(each.time_us, self._expect, each)
+            else:
+                world.at(each.time_us, self._wait_for, each, each.time_us + each.within_us)
+        world.run(scenario.end_us)
+        while len(self._undecided) > len(last) and not outcome.violations:
+            world.run(world.now_us + _POLL_US)
+        for each in last:
+            if outcome.violations:
+                break
+            if each.within_us is None:
+                self._expect(each)
+            else:
+                self._await(each, each.within_us)
+        self._sum_up()
+        for node in self.machines.values():
+            node.release()
+        return outcome
+
+    def _sum_up(self) -> None:
+        """Make the last checks and collect all results, also after a violation."""
+        outcome, checkers = self._outcome, self.checkers
+        late = sum(step.time_us > self.world.now_us for step in self.scenario.steps)
+        if late:
+            outcome.remarks.append(f"steps that were not reached: {late}")
+        outcome.remarks += (
+            f"not checked, since the run was stopped: {show_expectation(each)}"
+            for each in self._undecided
+        )
+        complete = outcome.succeeded
+        checkers.finish(complete, self.scenario.judged_by_itself())
+        if self.kind_checks is not None:
+            self.kind_checks.finish(complete)
+        findings = checkers.findings
+        outcome.lost = [lost for found in findings.values() for lost in found.lost]
+        for lost in outcome.lost:
+            self.trace.add(self.world.now_us, "lost-write", str(lost))
+        for client, found in findings.items():
+            outcome.remarks += (
+                f"unavailable, not lost: no primary serves {count} acknowledged writes of "
+                f"{client}; they are on {where}"
+                for where, count in found.unavailable.items()
+            )
+            if found.unavailable and not self._has_primary(self.clients[client]):
+                outcome.remarks.append(self._outage(self.clients[client], bool(found.lost)))
+            if found.split:
+                outcome.remarks.append(
+                    f"there are several primaries of the same data, and {found.split} acknowledged "
+                    f"writes of {client} are not on all of them"
+                )
+        outcome.checks_made = checkers.checks_made
+        outcome.trace_hash = self.trace.digest()
+        outcome.counters = {
+            "full-syncs": self.nodes_count("full-syncs"),
+            "partial-syncs": self.nodes_count("partial-syncs"),
+            "acked": sum(len(client.acknowledged) for client in self.clients.values()),
+            "lost-writes": sum(len(lost.numbers) for lost in outcome.lost),
+            "split-writes": sum(found.split for found in findings.values()),
+            "events": self.trace.count,
+        }
+
+    def _has_primary(self, client: Client) -> bool:
+        copies = self.checkers.judge.copies.of.values()
+        primaries = (copy.node for copy in copies if copy.is_ready and copy.is_primary)
+        return any(self._succession.serves(node, client) for node in primaries)
+
+    def _outage(self, client: Client, has_lost: bool) -> str:
+        """Describe why, and for how long, a client with acknowledged writes has had no primary."""
+        last_us = next(reversed(client.acknowledged.values())).time_us
+        spent_us = min(self.world.now_us, client.load.end_us) - last_us
+        obstacle = self._succession.obstacle(client)
+        parts = [f"no failover for {client.name}" + (f": {obstacle}" if obstacle else "")]
+        if spent_us > TIMEOUT_US:
+            parts.append(f"no writes for {spent_us / US_PER_S:.1f} s")
+        return "; ".join(parts if has_lost else [*parts, "none lost"])
+
+    # Steps
+
+    def _take(self, step: Step) -> None:
+        """Carry out a step of the scenario."""
+        step = replace(step, words=aimed(self, step.words))
+        if not step.words:
+            return
+        verb, *args = step.words
+        state = self.machines[args[0]].state if verb in _ACTS_ON else None
+        if (
+            state is not None
+            and state not in _ACTS_ON[verb]
+            and step.line not in self._without_effect
+        ):
+            self._without_effect.add(step.line)  # random faults have no line
+            if step.line:
+                self._outcome.remarks.append(
+                    f"without effect at {self.world.now_us / US_PER_S:g}s: "
+                    f"{show_action(step.words)}: {args[0]} is {state.value}"
+                )
+        self.trace.add(self.world.now_us, "fault", show_action(step.words))
+        if verb == "command":
+            self._command(*args)
+        elif verb == "partition":
+            ones, others = args[0].split(","), args[1].split(",")
+            self.network.block(ones, others)
+            self.network.block(others, ones)
+        elif verb == "block":
+            self.network.block(args[0].split(","), args[1].split(","))
+        elif verb == "delay":
+            self.network.delay(args[0].split(","), args[1].split(","), int(args[2]))
+        elif verb == "heal":
+            self.network.heal()
+        elif verb == "cut":
+            for other in args[1:] or [*self.machines, *self.clients]:
+                self.network.cut(args[0], other)
+        elif verb == "network":
+            self.network.settings.set(args)
+        elif verb in OPERATIONS:
+            assert self._kind is not None
+            self._kind.operate(self, step.words)
+        else:
+            self._do_to_node(verb, self.machines[args[0]], args[1:])
+
+    def _do_to_node(self, verb: str, node: Node, args: list[str]) -> None:
+        if verb == "kill":
+            node.kill()
+        elif verb == "power-off":
+            node.power_off()
+        elif verb == "start":
+            node.boot()
+        elif verb == "stop":
+            self._stop(node)
+        elif verb == "restart":
+            self._stop(node)
+            self._boot_when_down(node)
+        elif verb == "pause":
+            node.pause()
+        elif verb == "resume":
+            node.resume()
+        elif verb == "kill-child":
+            if node.name in self.nodes:
+                self.nodes[node.name].end_child()
+        elif verb in ("fill-disk", "free-disk"):
+            node.disturb()
+            node.fill_disk(verb == "fill-disk")
+        elif verb == "cut-write":
+            node.files.disk.cut_in = int(args[0]) - 1 if args[0] != "0" else None
+        elif verb == "new-address":
+            node.disturb()
+            self.network.readdress(node.name)
+        elif verb.endswith("-resolver"):
+            resolver = node.host.resolver
+            # A lookup in progress still ends in the old way.
+            resolver.changed_us = max(resolver.changed_us, self.world.now_us + resolver.delay_us)
+            if verb == "slow-resolver":
+                resolver.delay_us = int(args[0])
+            else:
+                resolver.fails = verb == "break-resolver"
+        elif verb == "erase":
+            node.erase()
+        elif verb == "clock":
+            node.disturb()
+            node.clock.jump(int(args[0]))
+        elif verb == "drift":
+            node.clock.drift(int(args[0]))
+        else:
+            node.disturb()
+            node.sync_us = int(args[0]) or _DEFAULT_SYNC_US
+
+    def _stop(self, node: Node) -> None:
+        """Send SHUTDOWN. A reply comes only if the server refuses."""
+
+        def on_refusal(reply: Reply) -> None:
+            self._outcome.refused(self.world.now_us, node.name, ["SHUTDOWN"], show(reply))
+
+        node.ask([b"SHUTDOWN"], on_refusal)
+
+    def _boot_when_down(self, node: Node) -> None:
+        if node.state is State.DOWN:
+            node.boot()
+        else:
+            self.world.after(_POLL_US, self._boot_when_down, node)
+
+    def _command(self, place: str, label: str, *argv: str) -> None:
+        """Send a command to ``place`` (node or node/connection); store the reply as ``label``."""
+        name, _, connection = place.partition("/")
+        arguments = self._arguments(argv)
+        if argv[0].upper() in NAMING:
+            by_address = argv[0].upper() == "FAILOVER"  # FAILOVER TO matches replicas by IP address
+            arguments = self._arguments(
+                " ".join(self._address(a, by_address) for a in argv).split()
+            )
+
+        def on_reply(reply: Reply) -> None:
+            self.trace.add(self.world.now_us, "ask", name, " ".join(argv), show(reply))
+            if label:
+                self.replies[label] = reply
+            elif isinstance(reply, Failure):
+                self._outcome.refused(self.world.now_us, name, argv, reply)
+
+        self.machines[name].commanded_us = self.world.now_us
+        wire = [arg.encode("utf-8", "surrogateescape") for arg in arguments]
+        if not self.machines[name].ask(wire, on_reply, connection):
+            self._outcome.refused(self.world.now_us, name, argv, f"{name} is down")
+
+    def _arguments(self, argv: Iterable[str]) -> list[str]:
+        """Expand the placeholders in a command; ``{a}`` becomes two arguments, host and port."""
+        found: list[str] = []
+        for arg in argv:
+            words = self.resolve(arg)
+            found += words.split() if arg[1:-1] in self.machines and arg[0] == "{" else [words]
+        return found
+
+    def _address(self, word: str, by_address: bool) -> str:
+        if word not in self.nodes:
+            return word
+        if by_address and not self.scenario.sentinels:
+            return f"{self.nodes[word].host.address} {PORT}"
+        return f"{word} {PORT}"
+
+    def resolve(self, text: str) -> str:
+        """Replace placeholders with the current addresses of nodes and the IDs of cluster nodes."""
+        for name, machine in self.machines.items() if "{" in text else ():
+            text = spell_addresses(text, name, machine.host.address)
+        if self.scenario.is_cluster and "{" in text:
+            for name, node in self.nodes.items():
+                text = text.replace(f"{{{name}}}", f"{node.host.address} {PORT}")
+                text = text.replace(f"{{{name}.host}}", node.host.address)
+                if f"{{{name}.id}}" in text:
+                    text = text.replace(f"{{{name}.id}}", show(node.ask_now("CLUSTER", "MYID")))
+        return resolve(text, self.scenario)
+
+    def remark(self, text: str) -> None:
+        """Add a remark for the user to the run's result, prefixed with the current time."""
+        self._outcome.remarks.append(f"at {self.world.now_us / US_PER_S:g}s {text}")
+
+    # Checks and expectations
+
+    def _report(self, violation: Violation) -> None:
+        self._outcome.violations.append(violation)
+        self.trace.add(self.world.now_us, "fail", violation.kind, violation.text)
+        self.world.stop()
+
+    def _sample(self, period_us: int) -> None:
+        self.checkers.sample()
+        self.world.after(period_us, self._sample, period_us)
+
+    def _compare(self) -> None:
+        keys = self.checkers.compare()
+        self.world.after(_COMPARE_US * (1 + keys // _KEYS_COMPARED), self._compare)
+
+    def _expect(self, each: Expectation) -> None:
+        reason = check_condition(each.words, self)
+        if reason:
+            self._fail(each, reason)
+        else:
+            self._undecided.remove(each)
+
+    def _fail(self, each: Expectation, reason: str) -> None:
+        self._undecided.remove(each)
+        text = f"{show_expectation(each)}: {reason}"
+        self._report(Violation("expectation", text, self.world.now_us, each.line))
+
+    def _wait_for(self, each: Expectation, until_us: int) -> None:
+        reason = check_condition(each.words, self)
+        if not reason:
+            self._undecided.remove(each)
+        elif self.world.now_us >= until_us:
+            self._fail(each, reason)
+        else:
+            self.world.after(_POLL_US, self._wait_for, each, until_us)
+
+    def _watch(self, each: Expectation) -> None:
+        """Check an ``always`` expectation now, and schedule the next check until its end time."""
+        assert each.until_us is not None
+        reason = check_condition(each.words, self)
+        if reason:
+            self._fail(each, reason)
+        elif self.world.now_us + _POLL_US <= each.until_us:
+            self.world.after(_POLL_US, self._watch, each)
+        else:
+            self._undecided.remove(each)
+
+    def _await(self, each: Expectation, within_us: int) -> None:
+        """Extend the run until a final ``eventually`` expectation holds or times out."""
+        until_us = self.world.now_us + within_us
+        while reason := check_condition(each.words, self):
+            if self._outcome.violations:
+                return
+            if self.world.now_us >= until_us:
+                self._fail(each, reason)
+                return
+            self.world.run(min(until_us, self.world.now_us + _POLL_US))
+        self._undecided.remove(each)
+
+    # The ``Lab`` interface, used by conditions
+
+    def ask(self, node: str, argv: list[str]) -> Reply:
+        """Run a non-blocking command on a node and return the reply."""
+        return self.machines[node].ask_now(*self._arguments(argv))
+
+    def digest(self, node: str) -> str:
+        """Return the hex digest of a node's data set, or "" if the node is down or loading."""
+        each = self.nodes[node]
+        if each.state is State.DOWN or each.parts.saver.loading is not None:
+            return ""
+        ks, history = each.engine.ks, each.parts.replication.history
+        keys = sum(len(db.data) for db in ks.dbs)
+        version = (each.life, ks.dirty, keys, history.replid, history.offset)
+        known = self._digests.get(node)
+        if known is None or known[0] != version:
+            known = self._digests[node] = version, data_digest(ks.dbs).hex()
+        return known[1]
+
+    def position(self, node: str) -> tuple[str, int] | None:
+        """Return a node's replication ID and offset, or None if the node is down."""
+        each = self.nodes[node]
+        if each.state is State.DOWN:
+            return None
+        history = each.parts.replication.history
+        return history.replid, history.offset
+
+    def count(self, what: str, name: str = "") -> int | str:
+        """Return the counter ``what``; ``name`` selects one client or one check.
+
+        Counters of lost writes return an explanatory string if no write was acknowledged.
+        """
+        if (what, name) == ("checks", "takeover"):
+            return self.checkers.judge.copies.takeovers
+        if what == "checks":
+            return self.checkers.checks_made[name]
+        if what not in OF_CLIENTS:
+            return self.nodes_count(what)
+        clients = [each for each in self.clients.values() if name in ("", each.name)]
+        acked = sum(len(client.acknowledged) for client in clients)
+        if what == "acked":
+            return acked
+        if not acked:
+            return NOTHING_ACKED
+        findings = [self.checkers.judge.findings(client) for client in clients]
+        if what == "split-writes":
+            return sum(found.split for found in findings)
+        if what == "unavailable-writes":
+            return sum(sum(found.unavailable.values()) for found in findings)
+        return sum(
+            len(lost.numbers)
+            for found in findings
+            for lost in found.lost
+            if what == "lost-writes" or lost.cause == VIOLATION
+        )
+
+    def nodes_count(self, what: str) -> int:
+        """Return the total of "full-syncs" or "partial-syncs" over all nodes and restarts."""
+        return sum(node.count(what) for node in self.nodes.values())
+
+    def log(self, node: str) -> list[str]:
+        """Return all lines that a node has logged."""
+        return [text for _, _, text in self.machines[node].lines]
+
+    def labelled(self, label: str) -> Reply:
+        """Return the reply that an earlier command stored under ``label``."""
+        return self.replies[label]
+
+    def is_up(self, node: str) -> bool:
+        """Return whether a node's process exists, running or paused."""
+        return self.machines[node].state is not State.DOWN
+
+    def unsettled(self) -> str:
+        """Describe what the liveness checks are still waiting for; return "" if nothing."""
+        if self.kind_checks is None:
+            return unsettled(self.nodes, self.node_at)
+        return self.kind_checks.unsettled()
+
+    def watchers(self) -> list[str]:
+        """Return the names of all Sentinels or, without Sentinels, of all data nodes."""
+        return list(self.scenario.sentinels or self.scenario.nodes)
+
+    def node_at(self, host: str, port: str) -> str:
+        """Return the name of the node at an address, or "host:port" if there is none."""
+        found = self.network.find(host)
+        return f"{host}:{port}" if found is None else found.name

@@ -1,0 +1,1 @@
+"""The scenario language: its data model, parser and conditions."""

@@ -1,0 +1,160 @@
+"""Evaluation of a scenario's conditions, on a simulation or on real servers.
+
+A condition about something that is missing never holds, even if it is negative. For example, a
+server that has no log does not satisfy ``log a lacks "error"``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, Protocol
+
+from pyredis.lab.scenario import shards
+from pyredis.lab.scenario.groups import Asked, count_events, describe, disagreement
+from pyredis.protocol.replies import NO_ANSWER, Failure, Reply, show, text
+
+
+class Lab(Asked, Protocol):
+    """The full interface that conditions need from a simulated or real run."""
+
+    def digest(self, node: str) -> str:
+        """Return the digest of a node's data set, or "" if the node does not reply."""
+
+    def position(self, node: str) -> tuple[str, int] | None:
+        """Return a node's replication ID and offset, or None if the node does not reply."""
+
+    def count(self, what: str, name: str = "") -> int | str:
+        """Return the counter ``what``, or a string that explains why there is nothing to count.
+
+        ``name`` selects one client or one check.
+        """
+
+    def unsettled(self) -> str:
+        """Describe what the liveness checks are still waiting for; return "" if nothing."""
+
+    def labelled(self, label: str) -> Reply:
+        """Return the reply that an earlier command stored under ``label``. Raises KeyError."""
+
+
+NOTHING_ACKED: Final = "no write was acknowledged, so none could be lost"
+
+_COMPARE: Final[dict[str, Callable[[float, float], bool]]] = {
+    "<": lambda found, wanted: found < wanted,
+    "<=": lambda found, wanted: found <= wanted,
+    ">": lambda found, wanted: found > wanted,
+    ">=": lambda found, wanted: found >= wanted,
+}
+
+
+def check_condition(words: tuple[str, ...], lab: Lab) -> str:
+    """Evaluate a parsed condition. Return "" if it holds, and the reason otherwise."""
+    kind, *args = words
+    if kind == "equal":
+        return _alike("digests", [(name, lab.digest(name)) for name in args])
+    if kind == "offsets":
+        return _alike("positions", [(name, _shown(lab.position(name))) for name in args])
+    if kind in ("up", "down"):
+        if lab.is_up(args[0]) == (kind == "up"):
+            return ""
+        return f"{args[0]} is {'down' if kind == 'up' else 'up'}"
+    if kind == "log":
+        return _judge_log(lab.log(args[0]), *args)
+    if kind == "command":
+        node, operator, value, *argv = args
+        return _judge_reply(lab.ask(node, argv), operator, value)
+    if kind == "info":
+        node, section, field, operator, value = args
+        return _judge_field(lab.ask(node, ["INFO", section]), field, operator, value)
+    if kind == "reply":
+        label, operator, value = args
+        try:
+            return _judge_reply(lab.labelled(label), operator, value)
+        except KeyError:
+            return f"there is no reply {label} yet"
+    if kind == "agree":
+        return disagreement(lab, args[0]) if args else shards.disagreement(lab, lab.watchers())
+    if kind == "settled":
+        return lab.unsettled()
+    if kind == "served":
+        return shards.unserved(lab, lab.watchers())
+    if kind == "owner":
+        slot, operator, value = args
+        said, problem = shards.owner(lab, lab.watchers(), int(slot))
+        return problem or compare(said, operator, value)
+    if kind in ("primary", "config-epoch"):
+        group, operator, value = args
+        said, problem = describe(lab, kind, group)
+        return problem or compare(said, operator, value)
+    if kind == "events":
+        event, *of, operator, value = args
+        return compare(str(count_events(lab, event, of[1:] or lab.watchers())), operator, value)
+    *of, operator, value = args
+    found = lab.count(kind, *of[1:])
+    return found if isinstance(found, str) else compare(str(found), operator, value)
+
+
+def compare(found: str, operator: str, value: str) -> str:
+    """Evaluate ``found OPERATOR value``. Return "" if it holds, and the reason otherwise."""
+    if operator == "==":
+        holds = found == value
+    elif operator == "!=":
+        holds = found != value
+    elif operator == "contains":
+        holds = value in found
+    elif operator == "lacks":
+        holds = value not in found
+    elif operator == "in":
+        holds = found in value.split("|")
+    else:
+        try:
+            holds = _COMPARE[operator](float(found), float(value))
+        except ValueError:
+            return f"found {show(found)!r}, which cannot be compared with {value}"
+    return "" if holds else f"found {show(found)!r}"
+
+
+def _alike(what: str, found: list[tuple[str, str]]) -> str:
+    silent = [name for name, value in found if not value]
+    if silent:
+        return f"no answer from {', '.join(silent)}"
+    if len({value for _, value in found}) == 1:
+        return ""
+    return f"{what} differ: " + ", ".join(f"{name} {value[:40]}" for name, value in found)
+
+
+def _shown(position: tuple[str, int] | None) -> str:
+    return "" if position is None else f"{position[0][:8]}:{position[1]}"
+
+
+def _judge_log(lines: list[str], node: str, operator: str, value: str) -> str:
+    if not lines:
+        return f"{node} has no log"
+    found = any(value in line for line in lines)
+    if found == (operator == "contains"):
+        return ""
+    return f"{'a' if found else 'no'} line of {node}'s log has it"
+
+
+def _judge_reply(reply: Reply, operator: str, value: str) -> str:
+    """Compare a reply with a value. Return "" if the condition holds, and the reason otherwise.
+
+    A missing reply fails every condition, even ``lacks``, unless the value contains NOANSWER. An
+    error reply satisfies ``!=`` and ``lacks`` only if the value contains "(error)".
+    """
+    if reply is NO_ANSWER and "NOANSWER" not in value:
+        return "the server does not answer"
+    if isinstance(reply, Failure) and operator in ("!=", "lacks") and "(error)" not in value:
+        return f"found {show(reply)!r}"
+    return compare(
+        f"(error) {reply}" if isinstance(reply, Failure) else text(reply), operator, value
+    )
+
+
+def _judge_field(reply: Reply, field: str, operator: str, value: str) -> str:
+    if isinstance(reply, Failure):
+        return _judge_reply(reply, operator, value)
+    for line in text(reply).splitlines():
+        name, _, found = line.partition(":")
+        if name == field:
+            return compare(found, operator, value)
+    return "there is no such field"

@@ -1,0 +1,158 @@
+"""The data model of a scenario: servers, clients, timed actions and expectations.
+
+Users write scenarios as text. The README of this package describes the language, and ``parser.py``
+reads it. Campaigns build scenarios directly. ``render.py`` converts a scenario back to text.
+
+Actions and conditions are tuples of words, close to the text of the file. That makes them easy to
+compare, to print, and for the shrinker to change.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from pyredis.lab.clients.client import Load
+
+ORDER: Final = ("<", "<=", ">", ">=")
+TEXT: Final = ("contains", "lacks")
+OPERATORS: Final = ("==", "!=", *ORDER, *TEXT, "in")
+OF_CLIENTS: Final = (
+    "lost-writes",
+    "unexplained-writes",
+    "unavailable-writes",
+    "split-writes",
+    "acked",
+)
+"""Counters that exist for each client."""
+COUNTERS: Final = ("full-syncs", "partial-syncs", *OF_CLIENTS, "checks")
+FAULT_KINDS: Final = (
+    *("cut", "partition", "one-way", "kill", "power-off", "stop", "pause", "clock", "slow-disk"),
+    "promote",
+)
+OPERATIONS: Final[dict[str, tuple[str, ...]]] = {
+    "reshard": ("SLOTS", "to", "NODE"),
+    "abort": ("SLOTS",),
+    "fix": (),
+    "add-node": ("NODE",),
+    "add-replica": ("NODE", "to", "NODE"),
+    "del-node": ("NODE",),
+    "repair": (),
+}
+"""The operator's actions on a cluster, with their syntax: see ``lab/cluster/operator.py``."""
+CHECKS: Final = (
+    *("equal-data", "same-stream", "wait", "lost-write", "full-sync", "restart", "defect"),
+    *("takeover", "down", "client"),
+)
+"""The kinds of checks that are made in every run: see ``checkers.py``."""
+GROUP_CHECKS: Final = (
+    *("vote", "leader", "config-epoch", "quorum", "false-alarm", "split-vote", "choice"),
+    *("candidacy", "failover-time", "liveness", "agreement"),
+)
+"""The additional checks in runs with Sentinels: see ``pyredis/lab/sentinel/checks.py``."""
+CLUSTER_CHECKS: Final = (
+    *("vote", "winner", "epoch", "minority", "replaced", "false-alarm", "choice"),
+    *("failover-time", "moved-write", "whole-move", "one-owner", "served", "agreement", "repair"),
+)
+"""The additional checks in cluster runs: see ``pyredis/lab/cluster/checks.py``."""
+
+
+class ScenarioError(Exception):
+    """An error in a scenario file. The message names the file and the line."""
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """An action scheduled for a virtual time. ``words`` is the parsed action.
+
+    A command is ``("command", node, label, argument, ...)``. A partition is ``("block", sources,
+    targets)`` for one direction and ``("partition", ones, others)`` for both, with comma-separated
+    names. Times are in microseconds.
+    """
+
+    time_us: int
+    words: tuple[str, ...]
+    line: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Directive:
+    """A line of a node's configuration file."""
+
+    node: str
+    text: str
+    line: int = field(default=0, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Faults:
+    """A ``faults random`` statement: which kinds of fault to inject, where, and how often."""
+
+    kinds: tuple[str, ...]
+    every_us: tuple[int, int]  # the shortest and the longest time from one fault to the next
+    start_us: int
+    end_us: int
+    last_us: tuple[int, int]  # how long a fault lasts
+    nodes: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Expectation:
+    """A condition that must hold: at one time, soon (``within_us``), or always (``until_us``).
+
+    Without ``time_us`` it must hold at the end of the run.
+    """
+
+    words: tuple[str, ...]
+    time_us: int | None = None
+    within_us: int | None = None
+    until_us: int | None = None
+    line: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """A parsed scenario: nodes, configuration, clients, steps and expectations."""
+
+    source: str
+    title: str = ""
+    nodes: tuple[str, ...] = ()  # servers with data
+    sentinels: tuple[str, ...] = ()
+    config: tuple[Directive, ...] = ()
+    network: tuple[tuple[str, ...], ...] = ()
+    loads: tuple[Load, ...] = ()
+    steps: tuple[Step, ...] = ()
+    faults: tuple[Faults, ...] = ()
+    expectations: tuple[Expectation, ...] = ()
+    end_us: int = 0
+    is_cluster: bool = False  # the servers are nodes of a cluster
+    shards: tuple[tuple[str, ...], ...] = ()  # the cluster's initial shards
+
+    @property
+    def kind(self) -> str:
+        """The plug-in that it needs: "cluster", "sentinels", or "" for plain replication."""
+        if self.is_cluster:
+            return "cluster"
+        return "sentinels" if self.sentinels else ""
+
+    @property
+    def machines(self) -> tuple[str, ...]:
+        """The names of all data nodes and Sentinels."""
+        return self.nodes + self.sentinels
+
+    def directives(self, node: str) -> list[str]:
+        """Return the scenario's configuration lines for a node."""
+        return [each.text for each in self.config if each.node == node]
+
+    def judged_by_itself(self) -> set[str]:
+        """Return the nodes and clients that are exempt from the default checks at the end of a run.
+
+        These are the nodes in a ``down`` expectation and the clients in an ``acked`` expectation.
+        """
+        names: set[str] = set()
+        for first, *rest in (each.words for each in self.expectations):
+            if first == "down":
+                names.add(rest[0])
+            elif first == "acked":
+                names.update([rest[1]] if rest[0] == "of" else [load.name for load in self.loads])
+        return names

@@ -1,0 +1,139 @@
+"""Conversion of scenarios back to text, for reports and for saving shrunk scenarios."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+
+from pyredis.lab.clients.client import NEVER_US, Load
+from pyredis.lab.scenario.model import OPERATORS, Expectation, Scenario, Step
+from pyredis.lab.scenario.words import UNITS_US
+from pyredis.lab.world.world import US_PER_S
+
+
+def render(scenario: Scenario) -> str:
+    """Return the text of a scenario file that ``parse_scenario`` reads back as this scenario."""
+    lines: list[str] = []
+    if scenario.title:
+        lines.append(f"title {scenario.title}")
+    if scenario.is_cluster:
+        shards = (f"{{{','.join(shard)}}}" for shard in scenario.shards)
+        lines.append(" ".join(("cluster", *shards)))
+    first = {name for shard in scenario.shards for name in shard}
+    others = [name for name in scenario.nodes if name not in first]
+    if others:
+        lines.append("nodes " + " ".join(others))
+    if scenario.sentinels:
+        lines.append("sentinels " + " ".join(scenario.sentinels))
+    lines += (f"config {each.node}: {each.text}" for each in scenario.config)
+    lines += ("network " + _shown_settings(each) for each in scenario.network)
+    lines += map(_shown_load, scenario.loads)
+    lines += (f"at {show_time(step.time_us)} {show_action(step.words)}" for step in scenario.steps)
+    for block in scenario.faults:
+        low, high = map(show_time, block.every_us)
+        shortest, longest = map(show_time, block.last_us)
+        lines.append(
+            f"faults random every {low}..{high} from {show_time(block.start_us)} until "
+            f"{show_time(block.end_us)} for {shortest}..{longest} on {{{','.join(block.nodes)}}}: "
+            + ", ".join(block.kinds)
+        )
+    lines += map(show_expectation, scenario.expectations)
+    lines.append(f"end {show_time(scenario.end_us)}")
+    return "\n".join(lines) + "\n"
+
+
+def show_time(time_us: int) -> str:
+    """Format a time in the largest unit that gives a whole number."""
+    for unit in ("h", "m", "s", "ms"):
+        if time_us and time_us % UNITS_US[unit] == 0:
+            return f"{time_us // UNITS_US[unit]}{unit}"
+    return f"{time_us}us" if time_us else "0s"
+
+
+def show_action(words: tuple[str, ...]) -> str:
+    """Format an action in the syntax of scenario files."""
+    verb, *args = words
+    if verb == "command":
+        node, label, *argv = args
+        return f"{node}: {' '.join(map(_quoted, argv))}" + (f" -> {label}" if label else "")
+    if verb == "partition":
+        return f"partition {{{args[0]}}} from {{{args[1]}}}"
+    if verb == "block":
+        return f"partition {{{args[0]}}} -> {{{args[1]}}}"
+    if verb == "delay":
+        return f"delay {{{args[0]}}} -> {{{args[1]}}} {show_time(int(args[2]))}"
+    if verb == "clock":
+        change_us = int(args[1])
+        return f"clock {args[0]} {'+' if change_us >= 0 else '-'}{show_time(abs(change_us))}"
+    if verb in ("slow-disk", "slow-resolver"):
+        return f"{verb} {args[0]} {show_time(int(args[1]))}"
+    if verb == "network":
+        return "network " + _shown_settings(tuple(args))
+    return " ".join(words)
+
+
+def show_expectation(each: Expectation) -> str:
+    """Format an expectation in the syntax of scenario files."""
+    text = show_condition(each.words)
+    if each.until_us is not None:
+        return f"always from {show_time(each.time_us or 0)} until {show_time(each.until_us)} {text}"
+    if each.within_us is None:
+        when = "" if each.time_us is None else f"at {show_time(each.time_us)} "
+        return f"expect {when}{text}"
+    when = "" if each.time_us is None else f"from {show_time(each.time_us)} "
+    return f"eventually {when}within {show_time(each.within_us)} {text}"
+
+
+def show_condition(words: tuple[str, ...]) -> str:
+    """Format a condition in the syntax of scenario files."""
+    if words[0] == "command":
+        _, node, operator, value, *argv = words
+        return f"{node}: {' '.join(map(_quoted, argv))} {operator} {_quoted(value)}"
+    if words[0] == "info":
+        _, node, section, name, operator, value = words
+        return f"{node} INFO {section} {name} {operator} {_quoted(value)}"
+    if words[0] == "events":
+        words = ("events", _quoted(words[1]), *words[2:])
+    return " ".join((*words[:-1], _quoted(words[-1])))
+
+
+def _quoted(word: str) -> str:
+    if word and not re.search(r'[\s"#\\]|^->$', word) and word not in OPERATORS:
+        return word
+    escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+    return f'"{escaped}"'
+
+
+def _shown_settings(words: tuple[str, ...]) -> str:
+    what, *values = words
+    if what == "delay":
+        return f"delay {show_time(int(values[0]))}..{show_time(int(values[1]))}"
+    if what == "loss":
+        return f"loss {int(values[0]) / 10_000:g}%"
+    return f"{what} {show_time(int(values[0])) if what == 'timeout' else values[0]}"
+
+
+def _shown_load(load: Load) -> str:
+    targets = "{" + ",".join(load.targets) + "}"
+    if load.slot is not None:
+        targets = f"slot {load.slot} by {targets}"
+    elif load.finds_primary:
+        targets = load.group or f"primary of {targets}"
+    parts = [f"load {load.name} to {targets}"]
+    parts.append(f"rate {US_PER_S / load.interval_us:g}")
+    parts.append(f"from {show_time(load.start_us)}")
+    if load.end_us < NEVER_US:
+        parts.append(f"until {show_time(load.end_us)}")
+    parts.append("mix " + (",".join(load.mix) or "none"))
+    if load.wait is not None:
+        parts.append(f"wait {load.wait[0]} {load.wait[1]}ms")
+    if load.busy_us is not None:
+        parts.append(f"busy {show_time(load.busy_us[0])} of {show_time(load.busy_us[1])}")
+    return " ".join(parts)
+
+
+def with_steps(scenario: Scenario, steps: Iterable[Step]) -> Scenario:
+    """Return a copy of the scenario with ``steps`` merged in by time and no ``faults`` blocks."""
+    merged = sorted([*scenario.steps, *steps], key=lambda step: step.time_us)
+    return replace(scenario, steps=tuple(merged), faults=())

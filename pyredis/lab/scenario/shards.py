@@ -1,0 +1,100 @@
+"""Scenario conditions about a cluster: ``agree``, ``served`` and ``owner``.
+
+The conditions use only standard Redis commands, so they also work on real processes. A node that is
+down is skipped. A node that is up but does not reply satisfies no condition.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from pyredis.lab.scenario.groups import Asked
+from pyredis.protocol.nodes import SLOTS, read_line
+from pyredis.protocol.replies import Failure, Reply, text
+
+
+class Member(NamedTuple):
+    """A line of CLUSTER NODES."""
+
+    name: str
+    flags: tuple[str, ...]
+    primary: str  # the name of the one it follows, or ""
+    slots: int
+    ranges: tuple[str, ...]
+
+
+def members(lab: Asked, node: str) -> list[Member]:
+    """Return a node's view of the cluster from CLUSTER NODES; [] if it does not reply."""
+    reply = lab.ask(node, ["CLUSTER", "NODES"])
+    lines = [] if isinstance(reply, Failure) else list(map(read_line, text(reply).splitlines()))
+    names = {line.id: lab.node_at(line.host, str(line.port)) for line in lines}
+    return [
+        Member(
+            names[line.id],
+            tuple(sorted(line.flags)),
+            names.get(line.primary_id, ""),
+            line.slots,
+            line.ranges,
+        )
+        for line in lines
+    ]
+
+
+def unserved(lab: Asked, nodes: list[str]) -> str:
+    """Describe the hash slots that no healthy primary serves; return "" if all are served."""
+    missing = (1 << SLOTS) - 1
+    for node in filter(lab.is_up, nodes):
+        if not _is_ok(lab.ask(node, ["CLUSTER", "INFO"])):
+            continue
+        for member in members(lab, node):
+            if "myself" in member.flags and "master" in member.flags:
+                missing &= ~member.slots
+    first = (missing & -missing).bit_length() - 1
+    return f"{missing.bit_count()} slots are not served, from {first} on" if missing else ""
+
+
+def _is_ok(reply: Reply) -> bool:
+    return "cluster_state:ok" in text(reply)
+
+
+def disagreement(lab: Asked, nodes: list[str]) -> str:
+    """Return why the condition ``agree`` fails for a cluster, or "" if it holds.
+
+    It holds if all running nodes report ``cluster_state:ok`` and have the same view of each other,
+    and all running replicas are connected.
+    """
+    living = list(filter(lab.is_up, nodes))
+    known: dict[str, tuple[str, Member]] = {}
+    for node in living:
+        if not _is_ok(lab.ask(node, ["CLUSTER", "INFO"])):
+            return f"{node} serves no clients"
+        found = {member.name: member for member in members(lab, node)}
+        for name in living:
+            if name not in found:
+                return f"{node} does not know {name}"
+            flags = tuple(each for each in found[name].flags if each != "myself")
+            said = found[name]._replace(flags=flags)
+            first, before = known.setdefault(name, (node, said))
+            if said != before:
+                return f"{first} says {_shown(before)}, {node} says {_shown(said)}"
+    for name, (_, member) in known.items():
+        role = lab.ask(name, ["ROLE"])
+        if member.primary and (not isinstance(role, list) or role[3] != b"connected"):
+            return f"{name} is not connected to {member.primary}"
+    return "" if living else "no node runs"
+
+
+def _shown(member: Member) -> str:
+    slots = " ".join(member.ranges)
+    return " ".join(filter(None, (member.name, ",".join(member.flags), member.primary, slots)))
+
+
+def owner(lab: Asked, nodes: list[str], slot: int) -> tuple[str, str]:
+    """Return ``(name, "")`` if all running nodes agree on a slot's owner, else ``("", reason)``."""
+    said: dict[str, str] = {}
+    for node in filter(lab.is_up, nodes):
+        found = [member.name for member in members(lab, node) if member.slots >> slot & 1]
+        said[node] = found[0] if found else "nobody"
+    if len(set(said.values())) == 1:
+        return next(iter(said.values())), ""
+    return "", ", ".join(f"{node} says {name}" for node, name in said.items()) or "no node runs"

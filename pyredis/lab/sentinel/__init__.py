@@ -1,0 +1,1 @@
+"""Sentinel in the simulator: scenarios, checks and safeguards. See ``pyredis/lab/README.md``."""

@@ -1,0 +1,350 @@
+"""Random scenarios with Sentinels: each seed has its own deployment, operations and faults.
+
+A run has up to four phases:
+
+1. **Maintenance** of the healthy deployment (``deployment.py``): SENTINEL RESET, REMOVE and
+   MONITOR, erased disks, new names and addresses, rolling restarts, resolver faults.
+2. **Crises.** In each, a primary fails or appears to, or an operator requests a failover. Other
+   faults coincide: a Sentinel crashes during the election, the network is partitioned, a replica
+   has missed the last writes. Some faults are timed for the instant after a vote, or for a PING in
+   flight, because some safeguards matter only then. All hosts come back afterwards.
+3. **A manual failover that fails.**
+4. **The final loss**: the current primaries fail and stay down.
+
+The run lasts until the liveness checks (``liveness.py``) have a verdict. The scenario does not help
+the group recover: it never sends REPLICAOF after the start, and never restarts a primary after the
+final loss.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from random import Random
+from typing import Final
+
+from pyredis.lab.scenario.model import Expectation, Scenario, Step
+from pyredis.lab.scenario.render import with_steps
+from pyredis.lab.sentinel.deployment import NAMED, Deployment, command
+from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+
+_START_US: Final = 3 * US_PER_S  # discovery is complete by then
+_REDISCOVERY_US: Final = 2500 * US_PER_MS  # a hello period, and some slack
+_LAG_US: Final = 500 * US_PER_MS  # several writes of a client
+_SETTLE_US: Final = 300 * US_PER_S  # longer than every bound of the liveness checks
+_NO_FAILOVER: Final = ("events", "+switch-master", "==", "0")
+_ACL: Final = ("ACL", "SETUSER", "default")
+_OBSTACLES: Final = {
+    "acl": ((*_ACL, "-failover"), (*_ACL, "+@all")),
+    "promotion": ((*_ACL, "-slaveof", "-replicaof"), (*_ACL, "+@all")),
+    "masterauth": (("CONFIG", "SET", "masterauth", "wrong"), ("CONFIG", "SET", "masterauth", "")),
+}
+"""Commands for all servers that make a planned switch fail, and those that undo them."""
+
+Episode = Callable[[int], Iterator[Step]]
+"""A function that generates the steps of one operation or fault, given its start time."""
+
+
+def random_scenario(seed: int) -> Scenario:
+    """Return the random scenario for ``seed``. Run it with the same seed."""
+    return _Draw(World(seed).stream("group")).scenario(seed)
+
+
+class _Draw(Deployment):
+    """The generator of one random scenario. ``end_us`` is the end of the current phase."""
+
+    def __init__(self, rng: Random) -> None:
+        super().__init__(rng)
+        self.end_us = _START_US
+        self.name, self.nodes = next(iter(self.groups.items()))  # the group in focus
+        self.primary = self.nodes[0]  # its primary, as far as that can be predicted
+        self.expectations = [Expectation(("settled",), within_us=_SETTLE_US, line=1)]
+
+    def scenario(self, seed: int) -> Scenario:
+        """Generate all phases and return the scenario."""
+        is_single = len(self.groups) == 1
+        steps = list(self.first_steps())
+        if self.chance(1, 2):
+            steps += self._maintenance()
+        has_crises = self.chance(3 if is_single else 1, 4)
+        if has_crises:
+            steps += self._crises()
+        if not has_crises or self.chance(1, 2):
+            self.end_us += self._ms(1100, 4000)
+            if self.chance(1, 3):
+                steps += self._failed_switch(self.end_us)
+            steps += self._final_loss(self.end_us)
+        scenario = Scenario(
+            source=f"group, seed {seed}",
+            title=f"group {seed}",
+            nodes=self.servers,
+            sentinels=self.sentinels,
+            config=tuple(self.config()),
+            network=tuple(self.network()),
+            loads=tuple(self.loads(self.end_us + US_PER_S)),
+            expectations=tuple(self.expectations),
+            end_us=self.end_us + 2 * US_PER_S,
+        )
+        return with_steps(scenario, steps)
+
+    def _ms(self, low: int, high: int) -> int:
+        """Return a random duration from ``low`` to ``high`` milliseconds, in microseconds."""
+        return self.rng.randrange(low, high) * US_PER_MS
+
+    def _some(self, names: tuple[str, ...], count: int = 0) -> list[str]:
+        """Return ``count`` of the names in random order; by default a random number, at least 1."""
+        return self.rng.sample(names, count or 1 + self.rng.randrange(len(names)))
+
+    def _repairs(self) -> Iterator[Step]:
+        """Yield the steps that end a phase's faults, allowing a second for servers to stop."""
+        yield from (step for step in self.repairs() if step.time_us <= self.end_us + US_PER_S)
+        self.end_us += US_PER_S
+
+    # Maintenance
+
+    def _maintenance(self) -> Iterator[Step]:
+        """Yield one or two consecutive maintenance operations."""
+        harmless: list[Episode] = [self._forget]  # must not cause a failover
+        if self.naming != "address":
+            harmless.append(self._respell)
+        if self.naming in NAMED:
+            harmless.append(self._disturb_resolvers)
+        episodes = [*harmless, self._replace_disk, self._restart_in_turn]
+        if self.naming != "ipv6":
+            episodes.append(self._move)
+        for number in range(self.one_of(1, 1, 2)):
+            time_us, self.end_us = self.end_us, self.end_us + _SETTLE_US
+            episode = self.one_of(*episodes)
+            steps = list(episode(time_us))
+            yield from steps
+            # A Sentinel that knows no peers is a majority by itself, unless the quorum prevents it.
+            pause_us = _REDISCOVERY_US if self.quorum < self.majority else 0
+            self.end_us = max(step.time_us for step in steps) + pause_us + self._ms(100, 2500)
+            if number == 0 and episode in harmless and not self.is_lossy:
+                last_us = max(step.time_us for step in steps) + 50 * US_PER_MS
+                self.expectations.append(Expectation(_NO_FAILOVER, last_us, line=2))
+
+    def _forget(self, time_us: int) -> Iterator[Step]:
+        """Make some Sentinels forget the group, by SENTINEL RESET or by REMOVE and MONITOR."""
+        for sentinel in self._some(self.sentinels):
+            if self.chance(1, 2):
+                yield command(time_us, sentinel, "SENTINEL", "RESET", self.one_of("*", self.name))
+            else:
+                yield command(time_us, sentinel, "SENTINEL", "REMOVE", self.name)
+                time_us += self._ms(0, 500)
+                address = self.spelled(self.primary), f"{{{self.primary}.port}}"
+                words = "MONITOR", self.name, *address, str(self.quorum)
+                yield command(time_us, sentinel, "SENTINEL", *words)
+                for option, value in self.group_options().items():
+                    yield command(
+                        time_us, sentinel, "SENTINEL", "SET", self.name, option, str(value)
+                    )
+            time_us += self._ms(0, 1500)
+
+    def _replace_disk(self, time_us: int) -> Iterator[Step]:
+        """Restart a host with an empty disk and its original configuration file."""
+        machine = self.one_of(*self.nodes, *self.sentinels)
+        yield Step(time_us, (self.one_of("kill", "power-off"), machine))
+        yield Step(time_us + 1, ("erase", machine))
+        yield Step(self.until(time_us, 300, 3000), ("start", machine))
+
+    def _restart_in_turn(self, time_us: int) -> Iterator[Step]:
+        """Perform a rolling restart of the data nodes, the Sentinels, or both."""
+        machines = self.one_of(self.nodes, self.sentinels, (*self.nodes, *self.sentinels))
+        for machine in self._some(machines, len(machines)):
+            yield Step(time_us, ("restart", machine))
+            time_us += self._ms(150, 1500)
+
+    def _respell(self, time_us: int) -> Iterator[Step]:
+        """Make some hosts announce another of their names or addresses."""
+        for machine in self._some((*self.nodes, *self.sentinels)):
+            host = f"{{{machine}.host}}.lab" if self.naming == "name" else self.spelled(machine)
+            if machine in self.sentinels:
+                yield command(time_us, machine, "SENTINEL", "CONFIG", "SET", "announce-ip", host)
+            else:
+                yield command(time_us, machine, "CONFIG", "SET", "replica-announce-ip", host)
+                yield Step(time_us + 1, ("cut", machine))
+            time_us += self._ms(0, 500)
+
+    def _disturb_resolvers(self, time_us: int) -> Iterator[Step]:
+        """Make DNS lookups slow or failing on some hosts, and cut a data node's connections."""
+        until_us = max(time_us, min(self.end_us, time_us + self._ms(1000, 6000)))
+        delay_us, fails = self.one_of(0, self._ms(10, 500), self._ms(500, 5000)), self.chance(1, 2)
+        for machine in self.one_of(self.sentinels, self._some(self.machines)):
+            if delay_us:
+                yield Step(time_us, ("slow-resolver", machine, str(delay_us)))
+                yield Step(until_us, ("slow-resolver", machine, "0"))
+            if fails or not delay_us:
+                yield Step(time_us, ("break-resolver", machine))
+                yield Step(until_us, ("repair-resolver", machine))
+        yield Step(time_us + self._ms(1, 500), ("cut", self.one_of(self.primary, *self.nodes)))
+
+    def _move(self, time_us: int) -> Iterator[Step]:
+        """Give a host a new IP address, with or without a restart, as happens to containers."""
+        machine = self.one_of(*self.nodes, *self.sentinels)
+        if self.chance(1, 2):
+            yield Step(time_us, ("kill", machine))
+            yield Step(self.until(time_us, 300, 3000), ("start", machine))
+        yield Step(time_us + 1, ("new-address", machine))
+
+    # Crises
+
+    def _crises(self) -> Iterator[Step]:
+        time_us = self.end_us
+        self.end_us += self.rng.randrange(4, 12) * US_PER_S
+        causes: list[Episode] = [self._lose, self._lose, self._outage, self._outage]
+        causes += (self._cut_off, self._switch, self._freeze)
+        if len(self.sentinels) > 2:
+            causes.append(self._compete)
+        steps: list[Step] = []
+        while time_us < self.end_us:
+            steps += self.one_of(*causes)(time_us)
+            election_us = time_us + self.down_after_ms * US_PER_MS
+            steps += self._side_faults(election_us)
+            time_us = election_us + self._ms(300, 8000)
+            self.name, self.nodes = self.one_of(*self.groups.items())
+            self.primary = self.one_of(*self.nodes)
+        yield from (step for step in steps if step.time_us <= self.end_us)
+        yield from self._repairs()
+
+    def _side_faults(self, election_us: int) -> Iterator[Step]:
+        """Yield further faults around an election: partitions, delays, DNS faults and crashes."""
+        if self.chance(1, 4):
+            yield from self.split(election_us - self._ms(0, 500))
+        elif self.chance(1, 6):
+            ones, others = (",".join(self._some(self.machines)) for _ in range(2))
+            start_us = election_us - self._ms(0, 500)
+            yield Step(start_us, ("delay", ones, others, str(self._ms(20, 800))))
+            yield Step(self.until(start_us, 3000, 8000), ("heal",))
+        if self.naming in NAMED and self.chance(1, 8):
+            yield from self._disturb_resolvers(election_us - self._ms(0, 1000))
+        for _ in range(self.one_of(0, 0, 1, 2)):
+            yield from self._hurt_sentinel(election_us + self._ms(-20, 80))
+
+    def _lose(self, time_us: int) -> Iterator[Step]:
+        return self.lose(self.primary, time_us)
+
+    def _cut_off(self, time_us: int) -> Iterator[Step]:
+        return self.cut_off(self.primary, time_us)
+
+    def _outage(self, time_us: int) -> Iterator[Step]:
+        """Fail the primary together with its zone. It returns at a random time, often last."""
+        yield Step(time_us, (self.one_of("kill", "power-off"), self.primary))
+        steps = list(self._zone(time_us))
+        yield from steps
+        late_us = steps[-1].time_us + 2 * self.down_after_ms * US_PER_MS
+        back_us = self.one_of(late_us, self.rng.randrange(time_us + 1, late_us))
+        yield Step(back_us, ("start", self.primary))
+
+    def _zone(self, time_us: int) -> Iterator[Step]:
+        """Fail a replica and some Sentinels, often too many for a failover; restart them singly."""
+        replicas = [node for node in self.nodes if node != self.primary]
+        replica = self.one_of(*replicas, *(node for node in replicas if node in self.attached))
+        too_many = len(self.sentinels) - self.majority + 1
+        order = self._some(self.sentinels, self.one_of(1, too_many, too_many, self.majority))
+        how = self.one_of("kill", "power-off")
+        # A replica that fails first misses the last writes.
+        yield Step(time_us - self._ms(0, 800), (how, replica))
+        yield from (Step(time_us, (how, sentinel)) for sentinel in order)
+        if self.chance(1, 3):
+            yield Step(time_us + 1, ("erase", replica))
+        order.insert(self.one_of(0, self.rng.randrange(len(order) + 1)), replica)
+        time_us += self.one_of(0, 3, 3, 3) * self.down_after_ms * US_PER_MS // 2
+        for machine in order:
+            time_us += self._ms(20, 1500)
+            yield Step(time_us, ("start", machine))
+
+    def _ask_for_switch(self, time_us: int, sentinel: str, *mode: str) -> Step:
+        return command(time_us, sentinel, "SENTINEL", "FAILOVER", self.name, *mode)
+
+    def _switch(self, time_us: int) -> Iterator[Step]:
+        """Request one or two manual failovers at once, and possibly crash a Sentinel meanwhile."""
+        for _ in range(self.one_of(1, 2, 2)):
+            sentinel, mode = self.one_of(*self.sentinels), self.one_of((), ("COORDINATED",))
+            yield self._ask_for_switch(time_us + self.rng.randrange(3000), sentinel, *mode)
+        if self.chance(1, 2):
+            yield from self._hurt_sentinel(time_us + self.rng.randrange(8000))
+
+    def _compete(self, time_us: int) -> Iterator[Step]:
+        """Make two partitioned Sentinels request the same voter's vote, and crash that voter."""
+        one, other, voter = self._some(self.sentinels, 3)
+        rest = [each for each in self.machines if each not in (other, voter)]
+        yield Step(time_us, ("partition", other, ",".join(rest)))
+        for sentinel in (one, other):
+            yield self._ask_for_switch(time_us + self.rng.randrange(self.delay_us), sentinel)
+        yield from self._crash(voter, time_us + self.rng.randrange(2, 12) * self.delay_us, 40)
+        yield Step(self.until(time_us, 1000, 8000), ("heal",))
+
+    def _freeze(self, time_us: int) -> Iterator[Step]:
+        """Pause one or all Sentinels, or make their wall clocks jump, possibly several times."""
+        round_us = min(1000, self.down_after_ms // 2) * US_PER_MS
+        frozen = self.one_of(self.sentinels, (self.one_of(*self.sentinels),))
+        time_us += -time_us % round_us  # a round of PINGs begins
+        for _ in range(self.one_of(1, 2, 5)):
+            time_us += self.rng.randrange(1, 2 * self.delay_us)  # ... and has no replies yet
+            lasts_us = self.rng.randrange(1, 5) * self.down_after_ms * US_PER_MS
+            until_us = max(time_us, min(self.end_us, time_us + lasts_us))
+            for sentinel in frozen:
+                if self.chance(2, 3):
+                    yield Step(time_us, ("pause", sentinel))
+                    yield Step(until_us, ("resume", sentinel))
+                else:
+                    change_us = self.rng.randrange(-3600, 3600) * US_PER_S
+                    yield Step(time_us, ("clock", sentinel, str(change_us)))
+            time_us = until_us + self.rng.randrange(1, 4) * round_us  # the rounds begin anew
+
+    def _hurt_sentinel(self, time_us: int) -> Iterator[Step]:
+        yield from self._crash(self.one_of(*self.sentinels), time_us, 40, 400, 4000)
+
+    def _crash(self, sentinel: str, time_us: int, *longest_ms: int) -> Iterator[Step]:
+        """Crash a Sentinel, possibly while it saves its vote, and restart it soon."""
+        how = self.one_of("kill", "power-off", "cut-write")
+        yield from self.hurt(sentinel, how, time_us, *longest_ms)
+
+    # The last two phases
+
+    def _failed_switch(self, time_us: int) -> Iterator[Step]:
+        """Request a manual failover that cannot succeed, and remove the obstacle later."""
+        self.end_us = until_us = time_us + self.one_of(self._ms(300, 1000), self._ms(1000, 7000))
+        mode: tuple[str, ...] = ("COORDINATED",)
+        obstacle = self.one_of("acl", "renamed", "masterauth", "promotion", "target", "target")
+        if obstacle == "renamed":
+            self.renamed = "FAILOVER"
+        elif obstacle == "target":
+            mode = self.one_of((), mode)
+            how = self.one_of("kill", "power-off", "pause")
+            fails_us = time_us + self.rng.randrange(12 * self.delay_us)
+            yield from self.hurt(self.one_of(*self.nodes[1:]), how, fails_us, 1000, 7000)
+        else:
+            mode = () if obstacle == "promotion" else mode
+            begin, end = _OBSTACLES[obstacle]
+            for node in self.nodes:
+                yield command(time_us - 1, node, *begin)
+                yield command(until_us, node, *end)
+                # A failover in between has written the obstacle to the file.
+                yield command(until_us, node, "CONFIG", "REWRITE")
+        yield self._ask_for_switch(time_us, self.one_of(*self.sentinels), *mode)
+        self.end_us += self._ms(1100, 4000)
+
+    def _final_loss(self, time_us: int) -> Iterator[Step]:
+        """Fail the primary permanently; with several groups, usually all primaries."""
+        how = self.one_of("kill", "kill", "power-off", "stop")
+        if how == "power-off" and len(self.nodes) > 2:  # one replica misses the last writes
+            behind = next(node for node in reversed(self.nodes) if node != self.primary)
+            yield Step(time_us - _LAG_US, ("block", self.primary, behind))
+            yield Step(time_us + 1, ("heal",))
+        for name in self.groups if self.chance(4, 5) else (self.name,):
+            yield Step(time_us, (how, "primary", "of", name))
+        election_us = time_us + self.down_after_ms * US_PER_MS
+        self.end_us = election_us + US_PER_S
+        spare = len(self.sentinels) - max(self.majority, self.quorum)
+        if self.chance(1, 5):
+            steps = list(self._zone(time_us + 1))
+            yield from steps
+            self.end_us = steps[-1].time_us
+        elif self.chance(1, 4):
+            yield from self._side_faults(election_us)
+            for sentinel in self.sentinels:
+                yield Step(self.end_us, ("cut-write", sentinel, "0"))
+                yield Step(self.end_us + 1, ("start", sentinel))
+        elif spare and self.chance(1, 5):
+            yield Step(time_us + self._ms(0, 2 * self.down_after_ms), (how, self.sentinels[-1]))

@@ -1,0 +1,240 @@
+"""The invariants that are checked in every simulated run with Sentinels.
+
+    vote           A Sentinel votes at most once per group and epoch, even across restarts.
+    candidacy      A vote goes to a Sentinel that is a candidate for that group in that epoch.
+    leader         An epoch has at most one leader.
+    config-epoch   A Sentinel's config epoch never decreases, and an epoch has one primary.
+    quorum         No automatic failover starts before a quorum has seen the primary as SDOWN.
+    false-alarm    No automatic failover starts while the primary is healthy.
+    split-vote     Healthy Sentinels do not split their votes repeatedly.
+    choice         No replica with priority 0 is promoted.
+
+The first five make an election safe. ``liveness.py`` checks that the group recovers in time.
+
+The checks have a global view that no Sentinel has: which hosts are up, and which routes are open.
+They demand only what the algorithm guarantees, so those that depend on timing apply only if no
+other fault was recent (``pyredis/lab/checks/fault_history.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, cast
+
+from pyredis.lab.checks.fault_history import Calm
+from pyredis.lab.scenario.model import GROUP_CHECKS
+from pyredis.lab.sentinel.liveness import SLACK_US, Liveness, serves
+from pyredis.lab.sentinel.process import SentinelNode
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.sentinel.model.names import is_ip
+
+if TYPE_CHECKING:
+    from pyredis.lab.run.simulation import Simulation
+    from pyredis.sentinel.model.group import Group
+
+_BELIEF_US: Final = 6 * US_PER_S  # how long an SDOWN that has ended may still count toward ODOWN
+_SPLITS_MAX: Final = 3  # elections without a winner that are tolerated within a second
+
+
+class GroupChecks:
+    """The checker of the Sentinel invariants in one simulated run."""
+
+    def __init__(self, run: Simulation) -> None:
+        self._run = run
+        self._world = run.world
+        self._calm = Calm(run.machines, run.network)
+        self._fail = run.checkers.fail
+        self._looked = run.checkers.checks_made
+        self._looked.update(dict.fromkeys(GROUP_CHECKS, 0))
+        self._sentinels = [cast(SentinelNode, run.machines[name]) for name in run.watchers()]
+        self._liveness = Liveness(run, self._calm, self._sentinels)
+        self._read: dict[str, int] = {}  # by Sentinel: the number of log lines processed
+        self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
+        self._candidacies: dict[str, dict[int, str]] = {}  # by Sentinel ID and epoch: the group
+        self._owners: dict[str, str] = {}  # by host: its server, also after a new address
+        self._leaders: dict[tuple[str, int], str] = {}  # by group and epoch
+        self._primaries: dict[tuple[str, int], str] = {}  # by group and config epoch
+        self._epochs: dict[tuple[str, str], int] = {}  # config epochs, by Sentinel and group
+        self._attempts: dict[
+            str, dict[int, int]
+        ] = {}  # epochs without a leader, and when each began
+        self._down: dict[tuple[str, str], int | None] = {}  # end of the SDOWN; None while it lasts
+        self._events: dict[str, Callable[[SentinelNode, Group, list[str]], None]] = {
+            "+sdown": self._on_down,
+            "-sdown": self._on_up,
+            "+try-failover": self._on_attempt,
+            "+elected-leader": self._on_leader,
+            "+selected-slave": self._on_choice,
+        }
+        for node in self._sentinels:
+            node.on_news = self._on_news
+
+    # Votes, leaders and config epochs
+
+    def _on_news(self, node: SentinelNode) -> None:
+        """Check a Sentinel's new log lines and its state, which is on disk by now."""
+        sentinel = node.sentinel
+        known = self._read.get(node.name, 0)
+        self._read[node.name] = len(node.lines)
+        candidacies, tried = self._candidacies.setdefault(sentinel.settings.my_id, {}), ""
+        for _, _, line in node.lines[known:]:
+            event, *words = line.split()
+            if event == "+try-failover":
+                tried = words[1]
+            elif event == "+vote-for-leader" and words[0] == sentinel.settings.my_id:
+                # The second epoch of a forced failover is logged without the name of the group.
+                candidacies[int(words[1])], tried = tried, ""
+            group = sentinel.groups.get(_group_named(event, words))
+            if group is not None:
+                self._liveness.on_event(node, group, event)
+                if event in self._events:
+                    self._events[event](node, group, words)
+        for group in sentinel.groups.values():
+            self._check_vote(node, group)
+            self._check_config(node, group)
+        for own_id, name in [key for key in self._epochs if key[0] == sentinel.settings.my_id]:
+            if name not in sentinel.groups:
+                # after SENTINEL REMOVE, the config epoch starts again
+                del self._epochs[own_id, name]
+
+    def _check_vote(self, node: SentinelNode, group: Group) -> None:
+        leader, epoch = group.ballot
+        if not leader:
+            return  # no vote yet, or one loaded from the file, which has no candidate ID
+        key = node.sentinel.settings.my_id, group.name, epoch
+        if key not in self._votes:
+            self._looked["vote"] += 1
+            self._check_candidacy(node, group)
+        given = self._votes.setdefault(key, leader)
+        if given != leader:
+            self._fail("vote", f"{node.name} votes twice in epoch {epoch}: {given}, then {leader}")
+
+    def _check_candidacy(self, node: SentinelNode, group: Group) -> None:
+        """Check that a vote is in its candidate's epoch; in any other it would not be counted."""
+        leader, epoch = group.ballot
+        if leader in self._candidacies:  # else a client has asked for the vote
+            self._looked["candidacy"] += 1
+            if self._candidacies[leader].get(epoch) not in (group.name, ""):
+                said = f"{leader[:8]}, which is no candidate for {group.name} in epoch {epoch}"
+                self._fail("candidacy", f"{node.name} votes for {said}")
+
+    def _check_config(self, node: SentinelNode, group: Group) -> None:
+        epoch, key = group.config_epoch, (node.sentinel.settings.my_id, group.name)
+        before = self._epochs.get(key, 0)
+        self._epochs[key] = epoch
+        if epoch < before:
+            self._fail("config-epoch", f"{node.name} goes back from epoch {before} to {epoch}")
+        if epoch > before:
+            self._looked["config-epoch"] += 1
+        if epoch:
+            name = self._name_of(group)
+            first = self._primaries.setdefault((group.name, epoch), name)
+            if first != name:
+                self._fail("config-epoch", f"epoch {epoch} has two primaries, {first} and {name}")
+
+    def _on_leader(self, node: SentinelNode, group: Group, words: list[str]) -> None:
+        epoch = group.failover.epoch
+        self._looked["leader"] += 1
+        first = self._leaders.setdefault((group.name, epoch), node.name)
+        if first != node.name:
+            self._fail("leader", f"epoch {epoch} has two leaders, {first} and {node.name}")
+        self._attempts.pop(group.name, None)
+
+    # Whether a failover is justified
+
+    def _on_down(self, node: SentinelNode, group: Group, words: list[str]) -> None:
+        if words[0] == "master":
+            self._down[node.name, group.name] = None
+
+    def _on_up(self, node: SentinelNode, group: Group, words: list[str]) -> None:
+        if words[0] == "master":
+            self._down[node.name, group.name] = self._world.now_us
+
+    def _on_attempt(self, node: SentinelNode, group: Group, words: list[str]) -> None:
+        failover, now_us = group.failover, self._world.now_us
+        if not failover.is_active or failover.is_forced or failover.is_coordinated:
+            return  # a manual failover, or one that has already ended
+        self._looked["quorum"] += 1
+        agreeing = [
+            name
+            for (name, of), until_us in self._down.items()
+            if of == group.name and (until_us is None or until_us >= now_us - _BELIEF_US)
+        ]
+        if len(agreeing) < group.settings.quorum:
+            said = f"only {', '.join(agreeing)} of {group.settings.quorum} have seen it down"
+            self._fail("quorum", f"{node.name} wants to replace {self._name_of(group)}, but {said}")
+        self._check_splits(node, group)
+        primary = self._run.nodes.get(self._run.node_at(words[2], words[3]))
+        if primary is None or self._calm.is_lossy:
+            return
+        self._looked["false-alarm"] += 1
+        if not serves(primary):
+            return
+        since_us = now_us - 2 * group.settings.down_after_ms * US_PER_MS - SLACK_US
+        is_asked = max(each.commanded_us for each in self._run.machines.values()) > since_us
+        calm_us = self._calm.since_us(primary, self._sentinels)
+        for each in self._sentinels:
+            its = each.sentinel.groups.get(group.name) if each.life else None
+            needs_lookup = its is not None and not is_ip(its.primary.host)
+            # The cache has the right address unless the Sentinel or the primary had a fault.
+            if needs_lookup and (each.life > 1 or primary.calm_us):
+                calm_us = max(calm_us, self._calm.resolves_since_us(each))
+        if not is_asked and calm_us <= since_us:
+            self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
+
+    def _check_splits(self, node: SentinelNode, group: Group) -> None:
+        """Check that split votes, which can happen occasionally, do not keep repeating."""
+        now_us = self._world.now_us
+        before = self._attempts.get(group.name, {})
+        attempts = {epoch: at_us for epoch, at_us in before.items() if at_us > now_us - US_PER_S}
+        attempts.setdefault(group.failover.epoch, now_us)
+        self._attempts[group.name] = attempts
+        calm_us = max(self._calm.since_us(each, self._sentinels) for each in self._sentinels)
+        if self._calm.is_lossy or calm_us > now_us - 2 * US_PER_S:
+            return
+        self._looked["split-vote"] += 1
+        if len(attempts) > _SPLITS_MAX:
+            said = f"epoch {group.failover.epoch}, though nobody has won {sorted(attempts)[:-1]}"
+            self._fail("split-vote", f"{node.name} asks for votes in {said}")
+
+    # Replica selection
+
+    def _on_choice(self, node: SentinelNode, group: Group, words: list[str]) -> None:
+        chosen = self._run.nodes.get(self._run.node_at(words[2], words[3]))
+        known = group.replicas.get(words[1], group.primary)  # the switch may be done already
+        # The INFO of a server that takes itself for a primary does not tell its priority, and
+        # a Sentinel forgets the last one in a restart or a reset.
+        may_not_know = known.report.is_primary and (node.life > 1 or node.commanded_us >= 0)
+        if chosen is not None and chosen.life and not may_not_know:
+            self._looked["choice"] += 1
+            if chosen.engine.config.replica_priority == 0:
+                self._fail("choice", f"{node.name} promotes {chosen.name}, whose priority is 0")
+
+    # Liveness
+
+    def unsettled(self) -> str:
+        """Return what the liveness checks are still waiting for, or "" if nothing."""
+        return self._liveness.unsettled()
+
+    def finish(self, complete: bool) -> None:
+        """Run the final liveness checks, if the run was ``complete``."""
+        if complete:
+            self._liveness.finish()
+
+    def _name_of(self, group: Group) -> str:
+        """Return the name of the simulated node that a Sentinel considers the primary."""
+        host, port = group.primary.host, str(group.primary.port)
+        name = self._run.node_at(host, port)
+        if name in self._run.nodes:
+            self._owners[host] = name
+        return self._owners.get(host, name)
+
+
+def _group_named(event: str, words: list[str]) -> str:
+    """Return the name of the group that a logged event is about, or "" for other log lines."""
+    if not event.startswith(("+", "-")) or len(words) < 2:
+        return ""
+    if event == "+switch-master":
+        return words[0]
+    # "master NAME HOST PORT", or "slave ID HOST PORT @ NAME HOST PORT"
+    return words[words.index("@") + 1] if "@" in words else words[1]

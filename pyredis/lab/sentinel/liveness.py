@@ -1,0 +1,417 @@
+"""Liveness checks: a group recovers within a time that follows from its settings.
+
+    failover-time  A primary that fails in a healthy group is replaced right after down-after.
+    liveness       After the last fault, all Sentinels name one server, that server accepts writes,
+                   and no other server of the group is a primary.
+    agreement      After the last fault, all other servers replicate from that primary.
+
+The last two also hold for a majority of the Sentinels while the others are down or cut off, and
+while servers stay down, provided that a replica can be promoted. Nothing has to be repaired first.
+
+**The bounds**, with the default periods in parentheses:
+
+    failover-time  1.5 x down-after   a power failure shows only at the next PING
+                   + 1.5 s            the election, the promotion, and their disk writes
+
+    liveness       INFO period (10 s)                   a primary is seen to report the wrong role
+                   + down-after + 2 INFO periods (20 s) it is SDOWN for that reason (``health.py``)
+                   + election timeout (at most 10 s)    an election in progress ends without result
+                   + 1.5 s                              as above
+
+    agreement      liveness + failover-timeout          a replica that follows the wrong server is
+                                                        corrected after that (``corrections.py``)
+
+A second primary is demoted after an INFO period and four hello periods (18 s), concurrently.
+
+Only TILT postpones the start of a bound, and only on a Sentinel that the scenario has stalled or
+whose clock it has changed. No bound allows for the backoff of twice ``failover-timeout`` that
+Redis has, because these Sentinels wait only while a leader's failover runs (``election.py``).
+With the default timeout such a wait (360 s) exceeds the liveness bound (41.5 s + down-after) by
+far; with a timeout of a few seconds it still exceeds the bound of ``failover-time``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.lab.checks.losses import seconds
+from pyredis.lab.world.node import State
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.protocol.replies import text
+from pyredis.sentinel.rules.election import votes_needed
+
+if TYPE_CHECKING:
+    from pyredis.lab.checks.fault_history import Calm
+    from pyredis.lab.run.simulation import Simulation
+    from pyredis.lab.sentinel.process import SentinelNode
+    from pyredis.lab.world.node import Node
+    from pyredis.lab.world.server import DataNode
+    from pyredis.sentinel.model.group import Group
+
+SLACK_US: Final = 1500 * US_PER_MS
+_PERIOD_US: Final = US_PER_S  # interval of the periodic check
+_LINK_DOWN_FACTOR: Final = 8  # Sentinel allows 10 x down-after; the rest covers rounding
+_STALLING: Final = ("pause", "clock", "drift", "slow-disk")
+
+
+@dataclass
+class _Record:
+    """The history that the liveness checks keep for one group."""
+
+    name: str
+    tilt_us: int = 0  # the end of the last justified TILT
+    watched_us: dict[str, int] = field(default_factory=dict)  # by Sentinel: start of monitoring
+    seen: dict[str, dict[str, str]] = field(default_factory=dict)  # by Sentinel ID: node, address
+    primary: DataNode | None = None  # the primary when the group was last healthy
+    healthy_us: int = 0  # when the group was last healthy
+    timed_us: int = 0  # the last ``healthy_us`` after which a failure was timed
+    counted_us: dict[str, int] = field(default_factory=dict)  # by check: the fault last judged
+
+
+class _View(NamedTuple):
+    """The Sentinels and data nodes of a group to which a check applies."""
+
+    record: _Record
+    groups: dict[SentinelNode, Group]
+    nodes: list[DataNode]
+
+    @property
+    def any_group(self) -> Group:
+        return next(iter(self.groups.values()))
+
+    @property
+    def down_after_us(self) -> int:
+        return max(each.settings.down_after_ms for each in self.groups.values()) * US_PER_MS
+
+    @property
+    def has_majority(self) -> bool:
+        return len(self.groups) >= max(map(votes_needed, self.groups.values()), default=1)
+
+
+class Liveness:
+    """The checker of the recovery time limits in one simulated run."""
+
+    def __init__(self, run: Simulation, calm: Calm, sentinels: Sequence[SentinelNode]) -> None:
+        self._run = run
+        self._world = run.world
+        self._calm = calm
+        self._sentinels = sentinels
+        self._records: dict[str, _Record] = {}
+        self._stalled = {
+            words[1].partition("/")[0]
+            for words in (step.words for step in run.scenario.steps)
+            if words[0] in _STALLING or "SLEEP" in words
+        }
+        self._unsettled: str | None = None  # cached until the next periodic check
+        self._world.after(_PERIOD_US, self._look)
+
+    # Events of the Sentinels
+
+    def on_event(self, node: SentinelNode, group: Group, event: str) -> None:
+        """Record an event that a Sentinel has logged for a group."""
+        record, now_us = self._record(group.name), self._world.now_us
+        if event == "+promoted-slave":
+            self._time_failover(record, record.healthy_us, is_replaced=True)
+        elif event in ("+monitor", "+reset-master", "+switch-master"):
+            record.watched_us[node.name] = now_us
+        # SENTINEL MONITOR starts from nothing; the same event at a restart follows the file.
+        if event == "+reset-master" or (event == "+monitor" and node.commanded_us > node.booted_us):
+            record.seen.pop(node.sentinel.settings.my_id, None)
+
+    def _record(self, name: str) -> _Record:
+        if name not in self._records:
+            self._records[name] = _Record(name)
+        return self._records[name]
+
+    # The periodic check
+
+    def _look(self) -> None:
+        self._world.after(_PERIOD_US, self._look)
+        self._unsettled = None
+        for record in self._records.values():
+            self._follow(record)
+            view = self._view(record, self._running())
+            if view.groups:
+                self._note_health(view)
+                self._check_recovery(view)
+
+    def _follow(self, record: _Record) -> None:
+        """Update the record with state that no event reports: the known nodes, and TILT."""
+        groups = self._watching(record.name, self._sentinels)
+        seen = {}
+        for node, group in groups.items():
+            my_id = node.sentinel.settings.my_id
+            seen[my_id] = record.seen.get(my_id, {})
+            seen[my_id].update((each.name, each.host.address) for each in self._known(group))
+            if node.name in self._stalled and node.sentinel.shared.in_tilt:
+                record.tilt_us = self._world.now_us + _PERIOD_US
+        record.seen = seen
+
+    # failover-time
+
+    def _note_health(self, view: _View) -> None:
+        """Record a healthy group, or schedule the ``failover-time`` check after a failure."""
+        record = view.record
+        old = record.primary
+        if old is not None and old.state is not State.UP:
+            if record.timed_us < record.healthy_us:
+                record.timed_us = record.healthy_us
+                at_us = old.calm_us + _failover_limit_us(view)
+                self._world.at(at_us, self._time_failover, record, record.healthy_us, False)
+        elif self._is_healthy(view):
+            record.primary = self._run.nodes[self._name_of(view.any_group)]
+            record.healthy_us = self._world.now_us
+
+    def _is_healthy(self, view: _View) -> bool:
+        """Return whether the primary accepts writes and any Sentinel could lead a failover."""
+        groups = view.groups.values()
+        if not view.has_majority or any(each.failover.is_active for each in groups):
+            return False
+        if any(len(each.peers) + 1 < len(view.groups) for each in groups) or self._outage(view):
+            return False
+        primary = self._name_of(view.any_group)
+        ready = [
+            node
+            for node in view.nodes
+            if node.engine.config.replica_priority and self._follows(node, primary)
+        ]
+        return all(any(node in ready for node in self._known(each)) for each in groups)
+
+    def _time_failover(self, record: _Record, healthy_us: int, is_replaced: bool) -> None:
+        """Check ``failover-time``, if the loss of the primary was the only recent fault."""
+        old, now_us = record.primary, self._world.now_us
+        if old is None or record.healthy_us != healthy_us:
+            return
+        record.primary = None
+        view, failed_us = self._view(record, self._running()), old.calm_us
+        if old.state is State.UP or self._calm.is_lossy or not view.groups:
+            return
+        others = [*self._sentinels, *self._members(record, view.groups)]
+        others = [each for each in others if each is not old]
+        if (
+            not healthy_us <= failed_us <= healthy_us + _PERIOD_US
+            or self._felt_us(others, 2 * view.down_after_us) > healthy_us
+            or max(each.commanded_us for each in others) >= healthy_us
+            or record.tilt_us > failed_us
+        ):
+            return
+        self._run.checkers.checks_made["failover-time"] += 1
+        limit_us = _failover_limit_us(view)
+        if not is_replaced or now_us - failed_us > limit_us:
+            said = f"{record.name} has no new primary {seconds(limit_us)} after {old.name} failed"
+            self._run.checkers.fail("failover-time", said)
+
+    def _felt_us(self, machines: Sequence[Node], detection_us: int) -> int:
+        """Return the last time at which a fault affected these hosts.
+
+        A host that is down counts as a fault until ``detection_us`` after its failure.
+        """
+        running = [each for each in machines if each.state is State.UP]
+        return max(
+            max(self._calm.since_us(each, running), self._calm.resolves_since_us(each))
+            if each.state is State.UP
+            else each.calm_us + detection_us
+            for each in machines
+        )
+
+    # liveness and agreement
+
+    def _check_recovery(self, running: _View, is_last: bool = False) -> None:
+        """Check ``liveness`` and ``agreement`` for a group once their time limits have passed.
+
+        At the end of a run (``is_last``), a group that has recovered early also counts as checked.
+        """
+        record, now_us = running.record, self._world.now_us
+        changed_us = self._calm.changed_us()
+        for check, find_problem in (("liveness", self._outage), ("agreement", self._disorder)):
+            bound_us = max(_bound_us(check, each) for each in running.groups.values())
+            since_us = now_us - bound_us
+            is_counted = record.counted_us.get(check) == changed_us
+            if since_us < record.tilt_us:
+                if is_counted or not is_last or find_problem(running):
+                    continue
+            elif is_counted and not find_problem(running):
+                continue
+            if is_last and not find_problem(running):
+                since_us = now_us
+            view = self._view(record, self._calm.stable(since_us))
+            if not self._can_recover(view, since_us):
+                continue
+            record.counted_us[check] = changed_us
+            self._run.checkers.checks_made[check] += 1
+            if problem := find_problem(view):
+                said = f"{record.name}, {seconds(bound_us)} after the last fault: {problem}"
+                self._run.checkers.fail(check, said)
+                return
+
+    def _can_recover(self, view: _View, since_us: int) -> bool:
+        """Return whether the hosts in ``view`` can recover without the group's other hosts.
+
+        The missing data nodes must have been down since ``since_us``.
+        """
+        if not view.groups or not view.has_majority:
+            return False
+        missing = [
+            each for each in self._members(view.record, view.groups) if each not in view.nodes
+        ]
+        if any(each.state is not State.DOWN or each.calm_us > since_us for each in missing):
+            return False
+        primary = self._latest_primary(view)
+        replicas = [
+            each
+            for each in view.nodes
+            if each is not primary and each.engine.config.replica_priority
+        ]
+        if primary in view.nodes:
+            return primary.engine.role == "master" or bool(replicas)
+        # A Sentinel promotes no replica that lost its primary long before the Sentinel did.
+        lost_us = min(view.record.watched_us[node.name] for node in view.groups)
+        lost_us = max(lost_us, since_us if primary is None else primary.calm_us)
+        oldest_us = lost_us - _LINK_DOWN_FACTOR * view.down_after_us
+        current_us = [self._was_current_us(each) for each in replicas]
+        if len(current_us) == len(view.nodes) and max(current_us, default=0) < 0:
+            return self._are_proven_dead(view, missing, since_us)
+        return any(each >= max(0, oldest_us) for each in current_us)
+
+    def _are_proven_dead(self, view: _View, missing: list[DataNode], since_us: int) -> bool:
+        """Whether all other servers refuse connections. Only then is an empty one promoted."""
+        return all(
+            len(self._known(group)) == len(group.nodes())  # else an address has no machine
+            and all(
+                each.host.powered and self._run.network.is_calm(node.name, each.name, since_us)
+                for each in missing
+            )
+            for node, group in view.groups.items()
+        )
+
+    def _was_current_us(self, node: DataNode) -> int:
+        """Return when a server last replicated, by its INFO; negative if it restarted empty."""
+        lines = text(node.ask_now("INFO", "replication")).split()
+        facts = dict(line.split(":", 1) for line in lines if ":" in line)
+        down_s = int(facts.get("master_link_down_since_seconds", 0))
+        if facts.get("role") == "slave" and down_s >= 0:
+            return self._world.now_us - (down_s + 1) * US_PER_S
+        is_empty = node.life > 1 and not any(db.data for db in node.engine.ks.dbs)
+        return -1 if is_empty else self._world.now_us
+
+    def _outage(self, view: _View) -> str:
+        """Return why the group lacks a single agreed, writable primary, or "" if it has one."""
+        named = {node.name: self._name_of(group) for node, group in view.groups.items()}
+        if len(set(named.values())) != 1:
+            return ", ".join(f"{node} names {primary}" for node, primary in named.items())
+        name = self._name_of(view.any_group)
+        primary = self._run.nodes.get(name)
+        if primary not in view.nodes:
+            return f"all name {name}, which cannot be reached"
+        if not serves(primary):
+            return f"all name {name}, which accepts no writes: {text(primary.ask_now('ROLE'))}"
+        for node in view.nodes:
+            if node is not primary and node.engine.role == "master":
+                return f"all name {name}, but {node.name} is a primary too"
+        return ""
+
+    def _disorder(self, view: _View) -> str:
+        """Return why the group has an outage or a server that does not follow its primary.
+
+        Return "" if it has neither.
+        """
+        if problem := self._outage(view):
+            return problem
+        primary = self._name_of(view.any_group)
+        for node in view.nodes:
+            if node.name != primary and not self._follows(node, primary):
+                return (
+                    f"{primary} is the primary, and {node.name} says {text(node.ask_now('ROLE'))}"
+                )
+        return ""
+
+    def _follows(self, node: DataNode, primary: str) -> bool:
+        words = text(node.ask_now("ROLE")).split()
+        is_connected = words[0] == "slave" and words[3] == "connected"
+        return is_connected and self._run.node_at(words[1], words[2]) == primary
+
+    # The end of a run
+
+    def unsettled(self) -> str:
+        """Return what the checks still wait for, or "" if each group has recovered or never can."""
+        if self._unsettled is None:
+            self._unsettled = next(filter(None, map(self._pending, self._records.values())), "")
+        return self._unsettled
+
+    def _pending(self, record: _Record) -> str:
+        now_us = self._world.now_us
+        if self._calm.changed_us() + _PERIOD_US > now_us:
+            return "a fault is still felt"
+        view = self._view(record, self._calm.stable(now_us))
+        if not self._can_recover(view, now_us):
+            return ""
+        if any(group.failover.is_active for group in view.groups.values()):
+            return f"a failover of {record.name} is in progress"
+        if problem := self._disorder(view):
+            return problem
+        is_equal = len({self._run.position(node.name) for node in view.nodes}) == 1
+        return "" if is_equal else f"the offsets in {record.name} differ"
+
+    def finish(self) -> None:
+        """Check each group's recovery a last time, at the end of the run."""
+        for record in self._records.values():
+            view = self._view(record, self._running())
+            if view.groups:
+                self._check_recovery(view, is_last=True)
+
+    # Group membership
+
+    def _running(self) -> set[str]:
+        return {name for name, each in self._run.machines.items() if each.state is State.UP}
+
+    def _view(self, record: _Record, names: set[str]) -> _View:
+        groups = self._watching(record.name, (n for n in self._sentinels if n.name in names))
+        nodes = [each for each in self._members(record, groups) if each.name in names]
+        return _View(record, groups, nodes)
+
+    def _watching(self, name: str, nodes: Iterable[SentinelNode]) -> dict[SentinelNode, Group]:
+        started = (node for node in nodes if node.life)
+        return {n: n.sentinel.groups[name] for n in started if name in n.sentinel.groups}
+
+    def _members(self, record: _Record, groups: dict[SentinelNode, Group]) -> list[DataNode]:
+        """Return the data nodes that these Sentinels know, or have forgotten without a reset."""
+        found = {each.name for group in groups.values() for each in self._known(group)}
+        for node in groups:
+            seen = record.seen.get(node.sentinel.settings.my_id, {})
+            found.update(n for n, at in seen.items() if self._run.nodes[n].host.address == at)
+        return [self._run.nodes[name] for name in sorted(found)]
+
+    def _known(self, group: Group) -> list[DataNode]:
+        names = (self._run.node_at(each.host, str(each.port)) for each in group.nodes())
+        return [self._run.nodes[name] for name in names if name in self._run.nodes]
+
+    def _latest_primary(self, view: _View) -> DataNode | None:
+        """Return the primary with the greatest config epoch, or None if no node has its address."""
+        latest = max(view.groups.values(), key=lambda group: group.config_epoch)
+        return self._run.nodes.get(self._name_of(latest))
+
+    def _name_of(self, group: Group) -> str:
+        return self._run.node_at(group.primary.host, str(group.primary.port))
+
+
+def _failover_limit_us(view: _View) -> int:
+    return view.down_after_us * 3 // 2 + SLACK_US
+
+
+def _bound_us(check: str, group: Group) -> int:
+    """Return the time limit of ``liveness`` or ``agreement``; the module docstring derives it."""
+    settings, periods = group.settings, group.shared.periods
+    bound_ms = 3 * periods.info_ms + settings.down_after_ms
+    bound_ms += min(periods.election_ms, settings.failover_timeout_ms)
+    if check == "agreement":
+        bound_ms += settings.failover_timeout_ms
+    return bound_ms * US_PER_MS + SLACK_US
+
+
+def serves(node: DataNode) -> bool:
+    """Return whether a server is an unpaused primary that answers PING, bypassing the network."""
+    engine = node.engine
+    takes_writes = engine.role == "master" and not engine.pause.reasons
+    return takes_writes and node.ask_now("PING") == "PONG"

@@ -1,0 +1,135 @@
+"""A Sentinel process on a simulated host.
+
+It is an ordinary simulated server (``pyredis/lab/world/program.py``) that drives the state machine
+of ``machine.py``. Its configuration file is on a simulated disk, which loses unsynced data in a
+power failure. Messages leave at the end of a batch, after every sync, so a vote that a power
+failure erases was never sent.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Final
+
+from pyredis.config.file import rewrite_file
+from pyredis.lab.world.host import ProcessEnd
+from pyredis.lab.world.node import Node
+from pyredis.lab.world.program import EngineProgram, Tables
+from pyredis.sentinel.machine import Sentinel
+from pyredis.sentinel.model.actions import Resolved, ScriptEnded, ScriptStarted
+from pyredis.sentinel.model.settings import Settings
+from pyredis.sentinel.server.commands import command_table
+from pyredis.sentinel.server.service import SentinelNode as Parts
+
+if TYPE_CHECKING:
+    from pyredis.lab.world.network import Network
+    from pyredis.lab.world.trace import Trace
+    from pyredis.lab.world.world import World
+
+_SCRIPT_MAX_US: Final = 50_000
+_TABLES: Final = Tables(command_table)
+
+
+class SentinelNode(Node):
+    """A simulated host that runs a Sentinel."""
+
+    def __init__(
+        self,
+        world: World,
+        network: Network,
+        trace: Trace,
+        name: str,
+        number: int,
+        directives: Iterable[str] = (),
+    ) -> None:
+        """Create the host. ``directives`` are the lines of its configuration file."""
+        super().__init__(world, network, trace, name, number, self._run, directives)
+        self.on_news: Callable[[SentinelNode], None] | None = (
+            None  # it has logged or saved something
+        )
+        self.life_program: SentinelProgram
+
+    def _run(self) -> SentinelProgram:
+        self.life_program = SentinelProgram(self, _TABLES)
+        return self.life_program
+
+    @property
+    def sentinel(self) -> Sentinel:
+        """The state machine of the running Sentinel process, or of the last one if none runs."""
+        return self.life_program.machine
+
+
+class SentinelProgram(EngineProgram):
+    """One Sentinel process, from start to exit; also its ``Shell`` and ``Surroundings``."""
+
+    parts: Parts
+
+    def __init__(self, node: SentinelNode, tables: Tables) -> None:
+        """Create the process. Raise FatalConfigError if its configuration is invalid."""
+        self._node = node
+        self._has_news = False
+        super().__init__(node, tables, is_sentinel=True)
+        self.service = self.parts.service
+
+    def make_parts(self) -> Parts:
+        """Create the state machine, and return the server node that drives it."""
+        settings = Settings(port=self.config.port, requirepass=self.config.requirepass)
+        self.machine = Sentinel(settings, self._node.clock, self.rng, self)
+        return Parts(self.engine, self.machine, self)
+
+    def start(self) -> None:
+        """Load the ``sentinel`` lines, listen, and start monitoring. May raise LineError."""
+        self.machine.load(self.service.now_ms, self.config.sentinel_lines)
+        self._node.listen(self.config.port)
+        self.service.start()
+
+    def log(self, level: str, text: str) -> None:
+        """Write a line to the log."""
+        self._has_news = True
+        super().log(level, text)
+
+    def report(self) -> None:
+        """Call the host's ``on_news`` callback if lines were logged since the last call."""
+        if self._has_news:
+            self._has_news = False
+            if self._node.on_news is not None:
+                self._node.on_news(self._node)
+
+    # The shell
+
+    def save(self, lines: Sequence[tuple[str, str]]) -> None:
+        """Rewrite the configuration file on the simulated disk. Raise OSError on failure."""
+        users = self.parts.acl.config_lines
+        rewrite_file(self._node.path, self.config, self._node.files, users=users, sentinel=lines)
+
+    def resolve(self, name: str) -> None:
+        """Look up a name in the simulated DNS, and deliver ``Resolved`` in a later batch."""
+        node = self._node
+        life = node.life
+
+        def deliver(address: str | None) -> None:
+            if node.is_in_life(life):
+                node.later(self.service.deliver, Resolved(name, (address,) if address else ()))
+
+        node.network.look_up(node.host, name, deliver)
+
+    def run_script(self, job: int, argv: tuple[str, ...]) -> None:
+        """Simulate a script: log the call, and report exit status 0 within 50 ms."""
+        node, deliver = self._node, self.service.deliver
+        node.log("notice", f"script {' '.join(argv)}")
+        node.world.after(0, node.later, deliver, ScriptStarted(job, 1000 + job))
+        duration_us = self.rng.randrange(1, _SCRIPT_MAX_US)
+        node.world.after(duration_us, node.later, deliver, ScriptEnded(job, 0))
+
+    def kill_script(self, job: int) -> None:
+        """Do nothing: simulated scripts end long before their timeout."""
+
+    def exit(self, status: int) -> None:
+        """End the simulated process at once, by raising ProcessEnd."""
+        raise ProcessEnd(f"exit {status}")
+
+    # The surroundings
+
+    def can_run(self, path: str) -> bool:
+        """Return True: in the simulator every script is executable."""
+        return True

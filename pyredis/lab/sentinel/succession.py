@@ -1,0 +1,165 @@
+"""The model of Sentinel failovers that the lost-write checker uses
+(``pyredis/lab/checks/judge.py``).
+
+The checker needs to know why a server was promoted, and which other replicas could have been. A
+replica could have been promoted if the leader knew it, its priority is not 0, and it was up and
+reachable from before the failover began. The model relies on the Sentinels' logged events, not on
+their own view of the replicas.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
+
+from pyredis.lab.checks.succession import Election, Succession
+from pyredis.lab.sentinel.process import SentinelNode
+from pyredis.lab.world.node import State
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.sentinel.rules.election import votes_needed
+
+if TYPE_CHECKING:
+    from pyredis.lab.clients.client import Client
+    from pyredis.lab.world.server import DataNode
+
+_RECONNECT_US: Final = 4 * US_PER_S  # time until a replica that has returned is eligible again
+
+
+class _Choice(NamedTuple):
+    """A ``+selected-slave`` event."""
+
+    time_us: int
+    begun_us: int  # when the failover started
+    sentinel: SentinelNode
+    group: str
+    old: str  # the primary that is replaced
+    is_odown: bool  # that primary was ODOWN, so it could not hand over
+
+
+class GroupSuccession(Succession):
+    """The ``Succession`` model for groups that Sentinels monitor."""
+
+    is_automatic = True
+
+    def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
+        """Return how ``node``, which has just been promoted, was chosen."""
+        plain = super().election(node, old, since_us)
+        choice = self._choice(node, 0)
+        if plain.is_named:
+            return plain
+        if choice is None:  # an operator's FAILOVER, or a promotion that has no reason
+            return plain._replace(is_handover=plain.order is not None)
+        return self._election(node, choice)
+
+    def reelection(self, node: DataNode, since_us: int) -> Election | None:
+        """Return the election that selected ``node`` again after ``since_us``, or None.
+
+        This covers a server that was already a primary when a Sentinel selected it.
+        """
+        choice = self._choice(node, since_us + 1)
+        return None if choice is None else self._election(node, choice)
+
+    def _election(self, node: DataNode, choice: _Choice) -> Election:
+        name, group = choice.sentinel.name, choice.group.upper()
+        order = next(
+            (
+                each
+                for each in reversed(self.commands)
+                if (each.node, each.time_us) == (name, choice.begun_us)
+                and each.words[:3] == ("SENTINEL", "FAILOVER", group)
+            ),
+            None,
+        )
+        is_handover = order is not None and "COORDINATED" in order.words
+        if is_handover and choice.is_odown:  # an automatic failover now: the order excuses nothing
+            order, is_handover = None, False
+        old = self.run.nodes.get(choice.old)
+        calm_us = choice.begun_us - _RECONNECT_US
+        if old is not None and old.state is State.DOWN:
+            calm_us = max(calm_us, min(old.ended_us, choice.begun_us))
+        known = self._replicas_known_to(choice)
+        candidates = [
+            each
+            for each in self.replicas()
+            if each not in (node, old)
+            and each.name in known
+            and each.engine.config.replica_priority
+            and self.calm.since_us(each, [choice.sentinel]) <= max(0, calm_us)
+            and each.commanded_us <= calm_us
+        ]
+        priority = node.engine.config.replica_priority
+        return Election(
+            {each.name: choice.begun_us for each in candidates},
+            order,
+            is_handover=is_handover,
+            replaced=choice.old,
+            suspect=(choice.old, self._suspected_us(choice)),
+            outranked=frozenset(
+                each.name for each in candidates if each.engine.config.replica_priority > priority
+            ),
+        )
+
+    def _suspected_us(self, choice: _Choice) -> int:
+        """Return the earliest time at which a fault can have caused this failover's SDOWN."""
+        group = choice.sentinel.sentinel.groups.get(choice.group)
+        down_after_us = 0 if group is None else group.settings.down_after_ms * US_PER_MS
+        sdown = f"+sdown master {choice.group} "
+        times = (time_us for time_us, _, line in choice.sentinel.lines if line.startswith(sdown))
+        sdown_us = max((each for each in times if each <= choice.begun_us), default=choice.begun_us)
+        return sdown_us - 2 * down_after_us - US_PER_S
+
+    def obstacle(self, client: Client) -> str:
+        """Return why the Sentinels cannot elect a leader for the client's group, or ""."""
+        sentinels = self._sentinels()
+        running = [each for each in sentinels if each.state is State.UP]
+        if not running:
+            return "no Sentinel runs"
+        found = []
+        for node in running:
+            voters = self.calm.reached(node, running)
+            for name, group in node.sentinel.groups.items():
+                if client.load.group in ("", name):
+                    found.append((len(voters), len(group.peers) + 1, votes_needed(group)))
+        if not found or any(count >= needed for count, _, needed in found):
+            return ""
+        return "{} of {} Sentinels can vote, and a leader needs {} votes".format(*max(found))
+
+    def _sentinels(self) -> list[SentinelNode]:
+        return [cast(SentinelNode, self.run.machines[name]) for name in self.run.watchers()]
+
+    def _choice(self, node: DataNode, since_us: int) -> _Choice | None:
+        """Return the latest selection of ``node`` by any Sentinel since ``since_us``, or None."""
+        found = []
+        for sentinel in self._sentinels():
+            begun_us: dict[str, int] = {}  # by group
+            odown: dict[str, bool] = {}
+            for time_us, _, line in sentinel.lines:
+                if line.startswith("+try-failover "):
+                    begun_us[line.split()[2]] = time_us
+                elif line.startswith(("+odown ", "-odown ", "+monitor ", "+reset-master ")):
+                    odown[line.split()[2]] = line.startswith("+odown ")
+                elif line.startswith("+switch-master "):
+                    odown[line.split()[1]] = False
+                elif line.startswith("+selected-slave ") and time_us >= since_us:
+                    host, port, _, group, *old = line.split()[3:9]
+                    if self.run.node_at(host, port) == node.name:
+                        begun = begun_us.get(group, time_us)
+                        replaced, is_odown = self.run.node_at(*old), odown.get(group, False)
+                        found.append(_Choice(time_us, begun, sentinel, group, replaced, is_odown))
+        return max(found, key=lambda choice: choice.time_us, default=None)
+
+    def _replicas_known_to(self, choice: _Choice) -> set[str]:
+        """Return the names of the replicas that the leader knew when its failover started."""
+        lines = self.run.scenario.directives(choice.sentinel.name)
+        known = {
+            self.run.node_at(*words[3:5])
+            for words in (self.run.resolve(line).split() for line in lines)
+            if words[1:3] in (["known-replica", choice.group], ["known-slave", choice.group])
+        }
+        for time_us, _, line in choice.sentinel.lines:
+            if line.startswith(("+slave ", "+reset-master ")) and time_us < choice.begun_us:
+                words = line.split()
+                if words[0] == "+slave" and words[6] == choice.group:
+                    known.add(self.run.node_at(words[3], words[4]))
+                elif words[2] == choice.group:
+                    known.clear()
+        return known

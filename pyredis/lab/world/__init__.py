@@ -1,0 +1,1 @@
+"""The simulated world: virtual time, hosts, disks and the network."""

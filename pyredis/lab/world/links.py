@@ -1,0 +1,165 @@
+"""The simulator's driver for the links of a state machine; the counterpart of ``net/driver.py``.
+
+A state machine (``pyredis/ports/machine.py``) returns the actions ``Connect``, ``Send``, ``Hold``,
+``Resume`` and ``Close``, and receives the events ``Connected``, ``Received`` and ``Lost``. A link
+on hold is not read: data waits in the network, and at the sender once the window is full.
+
+Host names are resolved again for each link. The result of a lookup that outlives its link is used
+for the next attempt.
+
+Inbound links are numbered -1, -2, -3 and so on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from pyredis.lab.world.names import ipv6_of, is_address
+from pyredis.lab.world.network import REFUSED, UNKNOWN_HOST
+from pyredis.ports.machine import (
+    Action,
+    Address,
+    Close,
+    Connect,
+    Connected,
+    Event,
+    Hold,
+    Lost,
+    Received,
+    Resume,
+    Send,
+)
+
+if TYPE_CHECKING:
+    from pyredis.lab.world.network import Side
+    from pyredis.lab.world.node import Node
+
+_LATE_ANSWER_US = 2_000_000  # ``LATE_ANSWER_S`` of net/driver.py
+
+
+class Links:
+    """The links of one state machine. The ``state`` of a link's ``Side`` is the link number."""
+
+    def __init__(self, node: Node, deliver: Callable[[Event], None]) -> None:
+        """``deliver`` is called with each event, inside a batch."""
+        self._node = node
+        self._deliver = deliver
+        self._sides: dict[int, Side] = {}
+        self._unread: dict[Side, list[bytes]] = {}  # of links that are held
+        self._accepted = 0
+        self._life = node.life
+        self._resolving: dict[int, Connect] = {}  # links that wait for a lookup
+        self._late: dict[str, tuple[str, int]] = {}  # by name: an unused answer, and its expiry
+
+    def perform(self, action: Action) -> None:
+        """Carry out a link action that the state machine has returned."""
+        if isinstance(action, Connect):
+            node = self._node
+            address, expiry_us = self._late.pop(action.host, ("", 0))
+            if is_address(action.host):
+                self._connect(action, action.host)
+            elif node.world.now_us < expiry_us:
+                self._connect(action, address)
+            else:
+                self._resolving[action.link] = action
+                node.network.look_up(node.host, action.host, partial(self._resolved, action.host))
+            return
+        if isinstance(action, Close):
+            self._resolving.pop(action.link, None)
+        found = self._sides.get(action.link)
+        if found is None:
+            return
+        if isinstance(action, Send):
+            found.send(action.data)
+        elif isinstance(action, Hold):
+            self._unread.setdefault(found, [])
+        elif isinstance(action, Resume):
+            self._node.later(self._read_on, found)
+        else:
+            del self._sides[action.link]
+            self._unread.pop(found, None)
+            found.state = None
+            found.close()
+
+    def _resolved(self, name: str, address: str | None) -> None:
+        node = self._node
+        if not node.is_in_life(self._life):
+            return
+        waiting = [action for action in self._resolving.values() if action.host == name]
+        if address is not None and not waiting:
+            self._late[name] = (address, node.world.now_us + _LATE_ANSWER_US)
+        for action in waiting:
+            if address is None:
+                node.world.after(0, node.later, self._unresolved, action.link)
+            else:
+                del self._resolving[action.link]
+                self._connect(action, address)
+
+    def _unresolved(self, number: int) -> None:
+        if number in self._resolving and self._node.is_in_life(self._life):
+            del self._resolving[number]
+            self._deliver(Lost(number, UNKNOWN_HOST))
+
+    def _connect(self, action: Connect, address: str) -> None:
+        side = self._node.network.connect(self._node, self._node.host, address, action.port)
+        side.state = action.link
+        self._sides[action.link] = side
+
+    def holds(self, side: Side) -> bool:
+        """Return whether the connection is one of this state machine's links."""
+        return type(side.state) is int and self._sides.get(side.state) is side
+
+    def unsent_bytes(self, number: int) -> int:
+        """Return the number of bytes in a link's send queue; 0 for an unknown link."""
+        found = self._sides.get(number)
+        return 0 if found is None else found.unsent_bytes
+
+    def give_up(self, number: int, reason: str) -> None:
+        """Close a link and deliver a ``Lost`` event for it to the state machine."""
+        found = self._sides.get(number)
+        if found is not None:
+            found.close()
+            self._node.later(self.lost, found, reason)
+
+    def accepted(self, side: Side) -> None:
+        """Register an inbound connection as a link and deliver ``Connected``."""
+        if side.open:
+            self._accepted -= 1
+            side.state = self._accepted
+            self._sides[self._accepted] = side
+            self.opened(side)
+
+    def opened(self, side: Side) -> None:
+        """Deliver ``Connected`` for a link that has been established."""
+        if type(side.state) is int:
+            self._deliver(Connected(side.state, address_of(side)))
+
+    def received(self, side: Side, data: bytes) -> None:
+        """Deliver ``Received`` for incoming data, or buffer the data if the link is on hold."""
+        if side in self._unread:
+            self._unread[side].append(data)
+            return
+        side.acknowledge(len(data))
+        if type(side.state) is int:
+            self._deliver(Received(side.state, data))
+
+    def _read_on(self, side: Side) -> None:
+        """Read the bytes that came while the link was held."""
+        for data in self._unread.pop(side, ()):
+            self.received(side, data)
+
+    def lost(self, side: Side, reason: str) -> None:
+        """Forget a broken link and deliver ``Lost``."""
+        self._unread.pop(side, None)
+        if type(side.state) is int and self._sides.pop(side.state, None) is not None:
+            self._deliver(Lost(side.state, reason, reason == REFUSED))
+
+
+def address_of(side: Side) -> Address:
+    """Return the remote and local addresses of a connection, as seen from ``side``."""
+    peer, own = side.peer.host.address, side.host.address
+    if side.is_ipv6:
+        peer, own = f"[{ipv6_of(peer)}]", f"[{ipv6_of(own)}]"
+    return Address(f"{peer}:{side.peer.port}", f"{own}:{side.port}", side.port)

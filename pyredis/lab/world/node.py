@@ -1,0 +1,481 @@
+"""A simulated host with one process, which can run any ``Program``.
+
+The states of the process and their transitions:
+
+    down  --boot-->  up  --kill, power_off, exit-->  down
+                     up  --pause-->  paused  --resume-->  up
+
+A paused process (SIGSTOP) does nothing. Its host still accepts connections and data, and queues
+them. A process that waits for its disk or sleeps is *held*: events are queued in the same way, and
+the output of its last batch is sent when the wait ends.
+
+A *life* is one incarnation of the process, from boot to exit. The disk, the configuration file and
+the clock belong to the host and survive it. Each life gets a new ``Program``, so no memory
+survives. The program of a data server is in ``server.py``.
+
+Like a real event loop, a program works in *batches*: one batch for each event, or one for all
+queued events. Computation takes no virtual time; an fsync takes ``sync_us``.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+from pyredis.config.config import encode
+from pyredis.defects import story
+from pyredis.lab.world.clock import SimClock
+from pyredis.lab.world.disk import PowerCut
+from pyredis.lab.world.files import SimFiles
+from pyredis.lab.world.host import ProcessEnd
+from pyredis.lab.world.network import Network, Side, recovered_us
+from pyredis.lab.world.storage import NodeDisk
+from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+from pyredis.protocol.replies import NO_ANSWER, Reply
+
+if TYPE_CHECKING:
+    from pyredis.lab.world.trace import Trace
+
+_DEFECTS: Final = ("=== BUG REPORT", "== CRITICAL ==")
+_MOMENT_US: Final = US_PER_MS
+_SYNCING: Final = frozenset(("sync", "sync_folder"))
+
+OnReply = Callable[[Reply], None]
+
+
+class State(enum.Enum):
+    """The state of a simulated process."""
+
+    DOWN = "down"
+    UP = "up"
+    PAUSED = "paused"
+
+
+_DOWN: Final = State.DOWN  # looking up an enum member costs 0.25 microseconds in Python 3.11
+_UP: Final = State.UP
+_PAUSED: Final = State.PAUSED
+
+
+class Program(Protocol):
+    """The code that a simulated process runs from boot to exit.
+
+    Every method except ``ended`` and ``release`` is called inside a batch, and may raise
+    ``ProcessEnd``.
+    """
+
+    @property
+    def hz(self) -> int:
+        """The number of ``cron`` calls per second."""
+
+    def start(self) -> None:
+        """Start the program. This is the first batch after boot."""
+
+    def begin_batch(self) -> None:
+        """Prepare for the events of a batch."""
+
+    def end_batch(self) -> None:
+        """Finish a batch after its events have been handled."""
+
+    def emit(self) -> None:
+        """Send the output of the batch. Called after ``end_batch``, when all syncs are done."""
+
+    def cron(self) -> None:
+        """Do the periodic work."""
+
+    def accepted(self, side: Side) -> None:
+        """Handle a new connection to a port on which the node listens."""
+
+    def opened(self, side: Side) -> None:
+        """Handle the establishment of an outgoing connection."""
+
+    def received(self, side: Side, data: bytes) -> None:
+        """Handle incoming data, and acknowledge it with ``side.acknowledge``."""
+
+    def lost(self, side: Side, reason: str) -> None:
+        """Handle a connection that was lost or could not be opened."""
+
+    def drained(self, side: Side) -> None:
+        """Handle the notification that a connection's send queue has become empty."""
+
+    def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
+        """Run a local command, which bypasses the network; see ``Node.ask``."""
+
+    def reply_now(self, connection: str) -> None:
+        """Deliver the pending replies of a local connection without waiting for ``emit``."""
+
+    def ended(self) -> None:
+        """Clean up after the process has ended."""
+
+    def release(self) -> None:
+        """Return objects shared between runs. Called when the process or the run ends."""
+
+
+class Node:
+    """A simulated host with a disk, a clock and one process."""
+
+    def __init__(
+        self,
+        world: World,
+        network: Network,
+        trace: Trace,
+        name: str,
+        number: int,
+        make: Callable[[], Program],
+        directives: Iterable[str] = (),
+    ) -> None:
+        """Create a host whose process is down.
+
+        ``make`` creates the program at each boot; ``directives`` are the lines of the configuration
+        file.
+        """
+        self.world = world
+        self.network = network
+        self.trace = trace
+        self.name = name
+        self.number = number
+        self.host = network.host(name)
+        self.host.machine = self
+        self.clock = SimClock(world)
+        self.path = f"/etc/{name}.conf"
+        self._directives = tuple(directives)
+        self.disk: NodeDisk
+        self.files: SimFiles
+        self._install()
+        self.sync_us = 100
+        self.exit_max_us = 1000  # how long an event loop can run on when its engine has ended
+        self.lost_power = False  # since the program has last loaded its data
+        self.rng = world.stream(f"node {name}")
+        self.state = _DOWN
+        self.life = 0
+        self.booted_us = 0  # when the last life began
+        self.ended_us = 0  # when it ended
+        self.paused_us = self.resumed_us = 0  # when its last pause began, and ended
+        self.end = "it was never started"  # how the last life ended
+        self.commanded_us = -1  # when the scenario last gave it a command
+        self.calm_us = 0  # the time from which no fault affects it; during a fault, its start
+        self.ended_by_itself = False  # no fault, command or signal has ended it
+        self.lines: list[tuple[int, str, str]] = []  # time, level and text of the log
+        self.on_defect: Callable[[str], None] = lambda text: None
+        self.on_request: Callable[[Node, list[bytes]], None] | None = None  # before each command
+        self.on_batch: Callable[[Any], None] | None = None  # after a batch, before its output
+        self.program: Program
+        self._make = make
+        self._disk_rng = world.stream(f"disk {name}")
+        self._files_rng = world.stream(f"files {name}")
+        self._inbox: list[tuple[Any, ...]] = []
+        self._held_until_us = 0
+        self._is_held = False  # it waits for its disk, or sleeps
+        self._cron_missed = False
+        self._in_batch = False
+
+    # The process
+
+    def boot(self) -> None:
+        """Start the process with the files on the host's disk. Do nothing if it already exists."""
+        if self.state is not _DOWN:
+            return
+        self.host.powered = True
+        self.life += 1
+        self.booted_us = self.world.now_us
+        self.state = _UP
+        self.calm_us = recovered_us(self.calm_us, self.world.now_us) if self.life > 1 else 0
+        self.trace.add(self.world.now_us, "up", self.name, self.life)
+        self._cron_missed = False
+        self._held_until_us = 0
+        self._is_held = False
+        try:
+            self.program = self._make()
+        except Exception as error:
+            if self.life == 1:
+                raise  # a mistake in the configuration of the scenario
+            self._cannot_start(error)
+            return
+        self.world.after(self.rng.randrange(100_000), self._on_cron, self.life)
+        self._run_batch(self.program.start)
+
+    def is_in_life(self, life: int) -> bool:
+        """Return whether the process that was started by boot number ``life`` still exists."""
+        return life == self.life and self.state is not _DOWN
+
+    def _cannot_start(self, error: Exception) -> None:
+        """Report as a defect that the program rejects the files it wrote before a restart."""
+        self.state = _DOWN
+        self.end, self.ended_us, self.ended_by_itself = "cannot start", self.world.now_us, True
+        self.trace.add(self.world.now_us, "down", self.name, self.end)
+        self.on_defect(f"{self.name} cannot start again: {error}")
+
+    def kill(self, how: str = "killed", on_purpose: bool = True) -> None:
+        """End the process (SIGKILL). The host closes its connections and keeps its files.
+
+        ``how`` is the reason shown in the trace. ``on_purpose`` says that the scenario asked for
+        it.
+        """
+        if self.state is _DOWN:
+            return
+        self._stop(how, on_purpose)
+        for side in list(self.host.sides):
+            side.close()
+        self.disk.kill()
+
+    def power_off(self) -> None:
+        """Cut the host's power. Peers are not notified, and unsynced data may be lost."""
+        if self.state is not _DOWN:
+            self._stop("power off", on_purpose=True)
+        for side in list(self.host.sides):
+            side.vanish()
+        self.host.powered = False
+        self.lost_power = True
+        self.disk.power_cut(self._disk_rng)
+        self.files.power_cut(self._files_rng)
+
+    def erase(self) -> None:
+        """Restore an empty disk and the initial configuration file, if the process is down."""
+        if self.state is _DOWN:
+            self._install()
+
+    def _install(self) -> None:
+        self.disk = NodeDisk(self._on_disk_action)
+        self.files = SimFiles()
+        self.files.install(self.path, encode("\n".join(self._directives) + "\n"))
+        self.files.on_action = self._on_disk_action
+
+    def fill_disk(self, is_full: bool) -> None:
+        """Make writes fail with ENOSPC or, if ``is_full`` is false, succeed again."""
+        self.disk.room_bytes = self.files.disk.room_bytes = 0 if is_full else None
+
+    def _stop(self, how: str, on_purpose: bool) -> None:
+        self.end, self.ended_us, self.ended_by_itself = how, self.world.now_us, not on_purpose
+        if self.state is _PAUSED:
+            self.resumed_us = self.ended_us
+        self.disturb()
+        self.state = _DOWN
+        self.trace.add(self.world.now_us, "down", self.name, how)
+        self.program.ended()
+        self.program.release()
+        self.host.ports.clear()
+        self._inbox.clear()
+        self._is_held = False
+
+    def pause(self) -> None:
+        """Suspend the process (SIGSTOP)."""
+        if self.state is _UP:
+            self.state, self.paused_us = _PAUSED, self.world.now_us
+            self.disturb()
+            self.trace.add(self.world.now_us, "pause", self.name)
+
+    def resume(self) -> None:
+        """Continue a paused process (SIGCONT) and handle its queued events."""
+        if self.state is _PAUSED:
+            self.state, self.resumed_us = _UP, self.world.now_us
+            self.calm_us = recovered_us(self.calm_us, self.world.now_us)
+            self.trace.add(self.world.now_us, "resume", self.name)
+            self._run_inbox()
+
+    def disturb(self, duration_us: int = 0) -> None:
+        """Record that a fault, or a stall that resembles one, affects this node from now on.
+
+        ``duration_us`` is its length, if known. The checks use the record to excuse timeouts.
+        """
+        self.calm_us = self.world.now_us + duration_us
+
+    def release(self) -> None:
+        """Return the program's shared objects at the end of the run."""
+        if self.state is not _DOWN:
+            self.program.release()
+
+    def hold(self, duration_us: int) -> None:
+        """Block the process for ``duration_us``, starting at the end of the current batch."""
+        self._held_until_us = max(self._held_until_us, self.world.now_us) + duration_us
+
+    def _on_disk_action(self, action: str) -> None:
+        self.trace.add(self.world.now_us, "disk", self.name, action)
+        if action in _SYNCING and self._in_batch:
+            self.hold(self.sync_us)
+
+    def log(self, level: str, text: str) -> None:
+        """Write a line to the program's log."""
+        if self.disk.defer(lambda: self.log(level, text)):
+            return  # logged by a child process: deferred together with the child's disk writes
+        self.lines.append((self.world.now_us, level, text))
+        self.trace.add(self.world.now_us, "log", self.name, level, text)
+        if text.startswith(_DEFECTS):
+            self.on_defect(f"{self.name}: {text}")
+
+    # Events. Each runs in a batch, now or when the process continues.
+
+    def listen(self, port: int) -> None:
+        """Accept connections to a port until the process ends."""
+        self.host.ports[port] = self._accept
+
+    def _accept(self, side: Side) -> None:
+        side.owner = self
+        self.later(self.program.accepted, side)
+
+    def received(self, side: Side, data: bytes) -> None:
+        """Pass incoming data to the program, or queue it while the process cannot run."""
+        if self.state is _UP and not self._is_held:
+            self._run_batch(self.program.received, side, data)
+        else:
+            self._inbox.append((self.program.received, side, data))
+
+    def opened(self, side: Side) -> None:
+        """Tell the program that an outgoing connection is established."""
+        self.later(self.program.opened, side)
+
+    def lost(self, side: Side, reason: str) -> None:
+        """Tell the program that a connection was lost or could not be opened."""
+        self.later(self.program.lost, side, reason)
+
+    def drained(self, side: Side) -> None:
+        """Tell the program that a connection's send queue has become empty."""
+        self.later(self.program.drained, side)
+
+    # Batches
+
+    def later(self, call: Callable[..., None], *args: Any) -> None:
+        """Run ``call(*args)`` in a batch as soon as the process can run; drop it if the process
+        ends.
+        """
+        if self.state is _UP and not self._is_held:
+            if not self._in_batch:
+                self._run_batch(call, *args)
+                return
+            self.world.after(0, self._run_inbox)
+        if self.state is not _DOWN:
+            self._inbox.append((call, *args))
+
+    def _run_batch(self, call: Callable[..., None], *args: Any) -> None:
+        """Run ``call(*args)`` as one batch, and send the output unless the process is blocked."""
+        program = self.program
+        self._in_batch = True
+        try:
+            program.begin_batch()
+            call(*args)
+            program.end_batch()
+            if self.on_batch is not None:
+                self.on_batch(self)
+            if self.disk.pending:
+                self._schedule_syncs()
+            if self._held_until_us > self.world.now_us:
+                self._is_held = True
+                self.world.at(self._held_until_us, self._release_held, self.life)
+            else:
+                program.emit()
+        except ProcessEnd as end:
+            self._exit(end)
+        except PowerCut:
+            self.power_off()
+        except Exception:
+            self._defect()
+        finally:
+            self._in_batch = False
+
+    def _run_inbox(self) -> None:
+        """Handle all queued events as one batch."""
+        if self._is_held or self.state is not _UP:
+            return
+        inbox, self._inbox = self._inbox, []
+        missed, self._cron_missed = self._cron_missed, False
+        self._run_batch(self._take_all, inbox, missed)
+
+    def _take_all(self, inbox: list[tuple[Any, ...]], missed: bool) -> None:
+        for call, *args in inbox:
+            call(*args)
+        if missed:
+            self.program.cron()
+
+    def _schedule_syncs(self) -> None:
+        pending, self.disk.pending = self.disk.pending, []
+
+        def finish(life: int) -> None:
+            if life == self.life and self.state is not _DOWN:
+                for each in pending:
+                    each()
+
+        self.world.after(self.sync_us, finish, self.life)
+
+    def _release_held(self, life: int) -> None:
+        if life != self.life or self.state is _DOWN:
+            return
+        if self.state is _PAUSED or self._held_until_us > self.world.now_us:
+            self.world.after(US_PER_MS, self._release_held, life)
+            return
+        self._is_held = False
+        try:
+            self.program.emit()
+        except ProcessEnd as end:
+            self._exit(end)
+        except Exception:
+            self._defect()
+        if self._inbox or self._cron_missed:
+            self._run_inbox()
+
+    def _defect(self) -> None:
+        """Report the program's unexpected exception as a defect, and kill the process."""
+        text = "\n".join(story(hidden=False))
+        self.on_defect(f"{self.name}: {text}")
+        self.kill("defect", on_purpose=False)
+
+    def _exit(self, end: ProcessEnd) -> None:
+        self.kill(str(end), end.on_purpose)
+        if end.restart_us is not None:
+            self.world.after(end.restart_us, self.boot)
+
+    def _on_cron(self, life: int) -> None:
+        if life != self.life or self.state is _DOWN:
+            return
+        self.world.after(US_PER_S // self.program.hz, self._on_cron, life)
+        if self.state is _PAUSED or self._is_held:
+            self._cron_missed = True
+        else:
+            self._run_batch(self.program.cron)
+
+    # Commands from outside the network
+
+    def ask(self, argv: list[bytes], on_reply: OnReply, connection: str = "") -> bool:
+        """Send the program a command, bypassing the network. Return False if the process is down.
+
+        Commands with the same ``connection`` name share a connection. ``on_reply`` is called with
+        the reply, possibly at once. It is not called if the process or the connection ends first.
+        """
+        if self.state is _DOWN:
+            return False
+        self.later(self.program.command, argv, on_reply, connection)
+        return True
+
+    def answer(self, requests: list[list[bytes]], connection: str) -> list[Reply]:
+        """Run the requests of a blocking call from another node (MIGRATE) and return the replies.
+
+        Replies are missing if this process cannot run now. They are returned without delay; the
+        caller simulates the waiting time.
+        """
+        found: list[Reply] = []
+        if self.state is _UP and not self._is_held and not self._in_batch:
+            self._run_batch(self._take_requests, requests, found, connection)
+            if self.state is _UP and self._is_held:
+                self.program.reply_now(connection)
+        return found
+
+    def _take_requests(
+        self, requests: Iterable[list[bytes]], found: list[Reply], connection: str
+    ) -> None:
+        for argv in requests:
+            self.program.command(argv, found.append, connection)
+
+    def ask_now(self, *args: str | bytes) -> Reply:
+        """Run a non-blocking command and return its reply, or NO_ANSWER if the process cannot run.
+
+        A process that is blocked for at most a millisecond, as by a fast fsync, does reply.
+        """
+        found: list[Reply] = []
+        if self._can_reply():
+            argv = [encode(arg) if isinstance(arg, str) else arg for arg in args]
+            self._run_batch(self._take_requests, [argv], found, "")
+            if self._is_held and self._can_reply():
+                self.program.reply_now("")
+        return found[0] if found else NO_ANSWER
+
+    def _can_reply(self) -> bool:
+        is_free = self._held_until_us <= self.world.now_us + _MOMENT_US
+        return self.state is _UP and is_free and not self._in_batch

@@ -1,0 +1,350 @@
+"""The code shared by all simulated servers: an engine with its clients, output and timer.
+
+This is the simulator's counterpart of ``net/server.py`` and ``net/driver.py``. An ``EngineProgram``
+feeds network input to the engine, one batch for each event, and sends the output. The engine runs
+unchanged. Commands take no virtual time.
+
+A process does not exit as soon as the engine has shut down. Its event loop runs a little longer,
+and input still reaches the engine. So a run tests that the engine ignores such input.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from pyredis.acl.users import check_config_user
+from pyredis.clients.session import Session
+from pyredis.config.config import Config, ConfigError
+from pyredis.config.file import CommandLine, Loader
+from pyredis.engine import batch
+from pyredis.engine.engine import Engine
+from pyredis.engine.limits import check_output
+from pyredis.lab.world.calls import Call
+from pyredis.lab.world.host import ProcessEnd, SimHost
+from pyredis.lab.world.links import Links, address_of
+from pyredis.lab.world.network import Side
+from pyredis.ports.machine import Address
+from pyredis.protocol.replies import Push, ReplyReader
+from pyredis.protocol.resp import encode_command
+from pyredis.specs.registry import Table
+from pyredis.version import REDIS_VERSION
+
+if TYPE_CHECKING:
+    from pyredis.lab.world.node import Node, OnReply
+    from pyredis.node.node import Node as Parts
+
+_LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
+_RETRY_US: Final = 100  # the shortest time until a deadline, so that time always passes
+
+
+class Tables:
+    """A pool of reusable command tables, since building one is the slowest part of a boot."""
+
+    def __init__(self, make: Callable[[Iterable[tuple[str, str]]], Table]) -> None:
+        self._make = make
+        self._free: list[Table] = []
+
+    def take(self, renamed: list[tuple[str, str]]) -> Table:
+        """Return a new or reset table. Raises ValueError for an invalid ``rename-command``."""
+        if renamed or not self._free:
+            return self._make(renamed)
+        table = self._free.pop()
+        table.renew()
+        return table
+
+    def give_back(self, table: Table, renamed: list[tuple[str, str]]) -> None:
+        """Return a table to the pool, unless it has renamed commands."""
+        if not renamed:
+            self._free.append(table)
+
+
+class LocalConnection:
+    """A connection for a scenario's commands, which bypasses the simulated network."""
+
+    def __init__(self, keep: bool) -> None:
+        self.keep = keep  # open after the first reply
+        self.waiting: list[OnReply] = []
+        self.reader = ReplyReader()
+
+
+class EngineProgram:
+    """A ``Program`` that runs an engine. Subclasses supply the components and the startup."""
+
+    def __init__(self, node: Node, tables: Tables, is_sentinel: bool = False) -> None:
+        """Load the node's configuration file and build the engine. Raises FatalConfigError."""
+        self._machine = node
+        self._tables = tables
+        self._local: dict[str, Session] = {}
+        self._unsent: dict[Side, None] = {}  # sides with unsent bytes
+        self._timer_ms: int | None = None
+        self._exits = False
+        self._exit_reason = ""  # if the exit status does not say enough
+        self._has_ended = False
+        config = self.config = Config("/data", warn=lambda text: self.log("warning", text))
+        hooks = _hooks(tables, config)
+        loader = Loader(config, node.files, "pyredis", REDIS_VERSION, hooks, is_sentinel)
+        loader.load(CommandLine(path=node.path))
+        self.rng = node.world.stream(f"node {node.name} life {node.life}")
+        self._host = SimHost(1000 * node.number + node.life, self.sleep, partial(Call, node))
+        self._table = tables.take(config.renamed_commands)
+        engine = self.engine = Engine(
+            config, node.clock, self.rng, self._table, self.log, self._host
+        )
+        self.parts = self.make_parts()
+        engine.cron_jobs.remove(self.parts.metrics.cron)  # they measure the real machine
+        # Bound directly, to save a call in each batch.
+        self.begin_batch, self.end_batch = engine.begin_batch, engine.end_batch
+        engine.config_path = node.path
+        self.parts.guard.start(node.files)
+        # Each component numbers its links independently, so each needs its own ``Links``.
+        self._links = [(user, Links(node, user.deliver)) for user in self.parts.link_users]
+
+    @property
+    def hz(self) -> int:
+        """The number of ``cron`` calls per second."""
+        return self.config.hz
+
+    def log(self, level: str, text: str) -> None:
+        """Write a line to the log if its level is at least ``loglevel``."""
+        if _LEVELS.index(level) >= _LEVELS.index(self.config.loglevel):
+            self._machine.log(level, text)
+
+    def sleep(self, duration_us: int) -> None:
+        """Suspend the process."""
+        self._machine.hold(duration_us)
+
+    def ended(self) -> None:
+        """Record that the process has ended, so that pending timers do nothing."""
+        self._has_ended = True
+
+    def release(self) -> None:
+        """Return the command table to the pool."""
+        self._tables.give_back(self._table, self.config.renamed_commands)
+
+    # Methods for subclasses to override
+
+    def start(self) -> None:
+        """Start the server. This is the first batch after boot."""
+        raise NotImplementedError
+
+    def make_parts(self) -> Parts:
+        """Create the server's components around ``engine``."""
+        raise NotImplementedError
+
+    def ending(self) -> None:
+        """Hook for subclasses, called when the engine has shut down and the process is about to
+        exit.
+        """
+
+    def report(self) -> None:
+        """Hook for subclasses to notify the checkers after a batch's output has been sent."""
+
+    # Links
+
+    def _links_of(self, side: Side) -> Links:
+        """Return the ``Links`` that own a connection; the first ones if it has just been closed."""
+        for _, links in self._links[1:]:
+            if links.holds(side):
+                return links
+        return self._links[0][1]
+
+    # Connections
+
+    def accepted(self, side: Side) -> None:
+        """Create a session for a client that has connected."""
+        if side.open:
+            session = self.engine.connect(address_of(side))
+            session.wire = side
+            side.state = session
+
+    def opened(self, side: Side) -> None:
+        """Tell a state machine that its outgoing link is established."""
+        self._links_of(side).opened(side)
+
+    def received(self, side: Side, data: bytes) -> None:
+        """Pass incoming data to the session or state machine that owns the connection."""
+        session = side.state
+        if type(session) is Session:
+            side.acknowledge(len(data))
+            batch.serve(self.engine, ((session, data),), _raise_again)
+        else:
+            self._links_of(side).received(side, data)
+
+    def lost(self, side: Side, reason: str) -> None:
+        """Disconnect the session, or notify the state machine, whose connection was lost."""
+        self._unsent.pop(side, None)
+        session = side.state
+        if type(session) is Session:
+            session.wire = None
+            self.engine.disconnect(session)
+        else:
+            self._links_of(side).lost(side, reason)
+
+    def drained(self, side: Side) -> None:
+        """Continue sending a session's output, now that its send queue is empty."""
+        self._unsent.pop(side, None)
+        session = side.state
+        if type(session) is Session:
+            session.unsent_bytes = 0
+            self._send(session)
+
+    # Batches
+
+    def emit(self) -> None:
+        """Send all output, close the sessions that are to be closed, and set the timer."""
+        engine, node = self.engine, self._machine
+        for session in engine.take_output() if engine.with_output else ():
+            if session.closing != "now":  # its output may have been cleared in the middle
+                self._send(session)
+        if engine.doomed:
+            for session in engine.take_doomed():
+                self._close_when_sent(session)
+        for user, links in self._links:
+            for action in user.take_actions():
+                links.perform(action)
+        if engine.work.exit_status is not None and not self._exits:
+            self._exits = True
+            self.ending()
+            node.world.after(node.rng.randrange(node.exit_max_us), node.later, self._exit)
+        deadline_ms = engine.deadline_ms()
+        if deadline_ms != self._timer_ms:
+            self._timer_ms = deadline_ms
+            if deadline_ms is not None:
+                now_us = node.world.now_us
+                time_us = max(node.clock.until_us(deadline_ms), now_us + _RETRY_US)
+                node.world.at(time_us, self._on_timer, deadline_ms)
+        self.report()
+
+    def _exit(self) -> None:
+        if not self._has_ended:
+            status = self.engine.exit_status
+            raise ProcessEnd(
+                self._exit_reason or f"exit {status}", self._host.restart_us, status == 0
+            )
+
+    def _send(self, session: Session) -> None:
+        wire = session.wire
+        while session.out:
+            data = b"".join(session.out) if len(session.out) > 1 else session.out[0]
+            session.out.clear()
+            if type(wire) is Side:
+                wire.send(data)
+                if wire.unsent_bytes:
+                    session.unsent_bytes = wire.unsent_bytes
+                    self._unsent[wire] = None
+                    return
+            elif wire is not None:
+                self._deliver_replies(wire, session, data)
+                return
+            if session.refill is None:
+                break
+            self.engine.refill(session)
+        if session.refill is not None and type(wire) is Side and not wire.unsent_bytes:
+            self.engine.refill(session)
+            if session.out:
+                self._send(session)
+                return
+        if session.closing == "reply":
+            self._close_when_sent(session)
+
+    def _close_when_sent(self, session: Session) -> None:
+        """Close a connection, once its output is sent or if the output is to be dropped."""
+        wire = session.wire
+        if wire is None:
+            return
+        if type(wire) is Side:
+            if session.closing != "now" and wire.unsent_bytes:
+                return
+            self._unsent.pop(wire, None)
+            wire.close()
+        session.wire = None
+        self.engine.disconnect(session)
+
+    # Time
+
+    def cron(self) -> None:
+        """Run the engine's periodic tasks; enforce output buffer limits and the idle timeout."""
+        self.engine.cron()
+        for side in list(self._unsent):
+            session = side.state
+            if type(session) is Session and not session.closing:
+                session.unsent_bytes = side.unsent_bytes
+                check_output(self.engine, session)
+        timeout_ms = self.engine.config.timeout * 1000
+        if timeout_ms:
+            for session in self.engine.sessions.values():
+                if type(session.wire) is Side and _is_idle(
+                    session, self.engine.steady_ms, timeout_ms
+                ):
+                    self.engine.close(session, "now")
+
+    def _on_timer(self, deadline_ms: int) -> None:
+        if not self._has_ended and deadline_ms == self._timer_ms:
+            self._timer_ms = None
+            self._machine.later(_nothing)
+
+    # Local commands
+
+    def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
+        """Run a local command, which bypasses the network; see ``Node.ask``."""
+        session = self._local.get(connection)
+        if session is None or session.closing or not connection:
+            session = self.engine.connect(Address("127.0.0.1:0", f"127.0.0.1:{self.config.port}"))
+            session.wire = LocalConnection(bool(connection))
+            self._local[connection] = session
+        session.wire.waiting.append(on_reply)
+        if self._machine.on_request is not None:
+            self._machine.on_request(self._machine, argv)
+        self.engine.feed(session, encode_command(argv))
+
+    def reply_now(self, connection: str) -> None:
+        """Deliver the pending replies of a local connection without waiting for ``emit``."""
+        self._send(self._local[connection])
+
+    def _deliver_replies(self, connection: LocalConnection, session: Session, data: bytes) -> None:
+        connection.reader.receive(data)
+        for reply in connection.reader.replies():
+            if isinstance(reply, Push) or not connection.waiting:
+                continue
+            on_reply = connection.waiting.pop(0)
+            if not connection.keep:
+                session.wire = None
+                self.engine.disconnect(session)
+            on_reply(reply)
+
+
+def _raise_again(session: Session) -> None:
+    """Re-raise a command's exception to fail the run; a real server would only close the client."""
+    raise
+
+
+def _nothing() -> None:
+    """Do nothing. Scheduling this forces an empty batch, whose end runs the timers that are due."""
+
+
+def _is_idle(session: Session, steady_ms: int, timeout_ms: int) -> bool:
+    if session.blocked or session.closing or session.monitor or session.subscriptions:
+        return False
+    return session.replica is None and steady_ms - session.last_ms > timeout_ms
+
+
+def _hooks(tables: Tables, config: Config) -> dict[str, Callable[[tuple[str, ...]], None]]:
+    """Return the loader's handlers for directives that are not plain settings."""
+
+    def check_user(words: tuple[str, ...]) -> None:
+        table = tables.take([])
+        try:
+            check_config_user(table, config, words)
+        finally:
+            tables.give_back(table, [])
+
+    def refuse_module(words: tuple[str, ...]) -> None:
+        raise ConfigError("modules are native code and cannot be loaded")
+
+    return {
+        "user": check_user,
+        "rename-command": lambda words: None,  # checked when the table is made
+        "loadmodule": refuse_module,
+    }

@@ -1,0 +1,201 @@
+"""The data server as a simulated program: loading, child processes and replication.
+
+A ``Server`` is one incarnation of the process, and the simulator's counterpart of
+``net/startup.py``. ``program.py`` has the code that it shares with other kinds of server. Child
+processes take a random time.
+
+A ``DataNode`` is the host on which it runs. The host keeps what outlives the process: the checkers'
+callbacks and the synchronization counters.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Final
+
+from pyredis.config.file import rewrite_file
+from pyredis.lab.world.children import SIGKILL, SimChildren
+from pyredis.lab.world.network import Network
+from pyredis.lab.world.node import Node, State
+from pyredis.lab.world.program import EngineProgram, Tables
+from pyredis.lab.world.world import US_PER_S, World
+from pyredis.node.node import DataNode as Parts
+from pyredis.persistence.loading import LoadError
+
+if TYPE_CHECKING:
+    from pyredis.engine.engine import Engine
+    from pyredis.lab.world.trace import Trace
+
+PORT: Final = 6379
+
+
+class DataNode(Node):
+    """A simulated host that runs a data server."""
+
+    def __init__(
+        self,
+        world: World,
+        network: Network,
+        trace: Trace,
+        tables: Tables,
+        name: str,
+        number: int,
+        directives: Iterable[str] = (),
+    ) -> None:
+        """``directives`` are the lines of its configuration file."""
+        super().__init__(world, network, trace, name, number, self._run, directives)
+        self.on_history: Callable[[DataNode], None] | None = None  # new replid, full sync granted
+        self.on_copy: Callable[[DataNode], None] | None = None  # a full sync has been received
+        self.on_ready: Callable[[DataNode], None] | None = None  # the data are loaded
+        self.on_end: Callable[[DataNode], None] | None = None  # the process ends
+        self.full_syncs = self.partial_syncs = 0  # granted, in lives that have ended
+        self.saved_all = False  # the last life ended with a shutdown that saved all data
+        self.server: Server
+        self._tables = tables
+
+    def _run(self) -> Server:
+        self.server = self.make_server(self._tables)
+        return self.server
+
+    def make_server(self, tables: Tables) -> Server:
+        """Create the program for a new boot. Raises FatalConfigError."""
+        return Server(self, tables)
+
+    @property
+    def engine(self) -> Engine:
+        """The engine of the current process, or of the last one if the node is down."""
+        return self.server.engine
+
+    @property
+    def parts(self) -> Parts:
+        """The server's components: replication, persistence, ACL and others."""
+        return self.server.parts
+
+    def count(self, what: str) -> int:
+        """Return the "full-syncs" or "partial-syncs" that this node has served, across restarts."""
+        full = what == "full-syncs"
+        total = self.full_syncs if full else self.partial_syncs
+        if self.state is not State.DOWN:
+            primary = self.parts.replication.primary
+            total += primary.full_syncs if full else primary.partial_syncs
+        return total
+
+    def end_child(self) -> None:
+        """Kill the server's child process (SIGKILL), if there is one."""
+        if self.state is not State.DOWN:
+            self.server.children.end(SIGKILL)
+
+
+class Server(EngineProgram):
+    """One incarnation of a simulated data server, from boot to exit."""
+
+    parts: Parts
+
+    def __init__(self, node: DataNode, tables: Tables) -> None:
+        """Build the server from the node's configuration file. Raises FatalConfigError."""
+        super().__init__(node, tables)
+        self._node = node
+        self._history = ("", 0)  # the replid and the full syncs so far
+        engine, parts, config = self.engine, self.parts, self.config
+        engine.cron_jobs.remove(parts.memory.cron)  # it measures the real machine
+        engine.rewrite_config = lambda everything=False: rewrite_file(
+            node.path,
+            config,
+            node.files,
+            users=parts.acl.config_lines,
+            everything=everything,
+        )
+        process_id = 10 * self._host.process_id
+        self.children = SimChildren(node.world, self.rng, node.disk, process_id, node.later)
+        parts.child.connect(self.children)
+        parts.saver.connect(node.disk)
+        parts.aof.connect(node.disk)
+        engine.replaced.append(self._on_copy)
+        if config.replicaof is not None:
+            parts.replication.begin_as_replica(*config.replicaof)
+
+    def make_parts(self) -> Parts:
+        """Create the components of a data server."""
+        return Parts(self.engine)
+
+    def start(self) -> None:
+        """Listen, and load the data."""
+        node = self._node
+        node.listen(self.config.port)
+        try:
+            if self.parts.saver.begin_loading():
+                self._load_after(node.rng.randrange(1000, 20_000))
+            else:
+                self._ready()
+        except LoadError as error:
+            self._cannot_load(error)
+
+    def _load_after(self, delay_us: int) -> None:
+        self._node.world.after(delay_us, self._node.later, self._load)
+
+    def _load(self) -> None:
+        saver = self.parts.saver
+        if self._has_ended or self.engine.exit_status is not None or saver.loading is None:
+            return  # it may have been stopped meanwhile
+        try:
+            pause_s = saver.load_slice()
+        except LoadError as error:
+            self._cannot_load(error)
+            return
+        if pause_s is None:
+            self._ready()
+        else:
+            self._load_after(round(pause_s * US_PER_S) or self._node.rng.randrange(1000, 10_000))
+
+    def _cannot_load(self, error: LoadError) -> None:
+        for line in str(error).split("\n"):
+            self.log("warning", line)
+        self._exit_reason = "cannot load its data"
+        self.engine.end(1)
+
+    def _ready(self) -> None:
+        self.parts.replication.begin()
+        self.log("notice", "Ready to accept connections tcp")
+        node = self._node
+        if node.on_ready is not None:
+            node.on_ready(node)
+        node.lost_power = node.saved_all = False
+
+    def _on_copy(self) -> None:
+        if self._node.on_copy is not None:
+            self._node.on_copy(self._node)
+
+    def ended(self) -> None:
+        """Notify the observer of the exit, save the sync counters and abandon the child process."""
+        node, primary = self._node, self.parts.replication.primary
+        if node.on_end is not None:
+            node.on_end(node)
+        node.full_syncs += primary.full_syncs
+        node.partial_syncs += primary.partial_syncs
+        super().ended()
+        self.children.abandon()
+
+    def sleep(self, duration_us: int) -> None:
+        """Block the process or, if called from a child's job, lengthen that job."""
+        if self.children.working:
+            self.children.slept_us += duration_us
+        else:
+            super().sleep(duration_us)
+
+    # For the observers
+
+    def ending(self) -> None:
+        """Record on the node whether this shutdown has persisted all data."""
+        # Without save points nothing is saved, and a full sync does not count as a change.
+        snapshot = bool(self.config.save) and not self.parts.saver.changes
+        saved = self.parts.aof.on if self.config.appendonly else snapshot
+        self._node.saved_all = saved and not self.engine.exit_status
+
+    def report(self) -> None:
+        """Call ``on_history`` if the replication ID or the number of full syncs has changed."""
+        replication, node = self.parts.replication, self._node
+        history = replication.history.replid, replication.primary.full_syncs
+        if history != self._history:
+            self._history = history
+            if node.on_history is not None:
+                node.on_history(node)

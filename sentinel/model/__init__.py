@@ -1,0 +1,1 @@
+"""The state of a Sentinel and its input and output, without the protocol rules."""

@@ -1,0 +1,122 @@
+"""The parser for a data node's INFO reply, which extracts the fields that Sentinel acts on.
+
+The reply has a hundred or more ``name:value`` lines. Sentinel polls often, so only the few that it
+needs are parsed. ``read`` accepts any text and never fails: a missing field gets the default that
+Redis' Sentinel uses. Fields about following a primary are read only for a replica.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from pyredis.config.config import decode
+from pyredis.sentinel.model.settings import PORT_MAX
+
+_FACT: Final = re.compile(
+    rb"\n(run_id|role|slave\d+|slave_priority|slave_repl_offset|replica_announced|master_(?:host|port"
+    rb"|link_status|link_down_since_seconds|repl_offset|failover_state|replid2?)|second_repl_offset"
+    rb"|startup_guard|uptime_in_seconds|master_sync_last_io_seconds_ago):([^\r\n]*)"
+)
+_SLAVE: Final = re.compile(r"slave\d+\Z")
+# no whitespace: hosts are written to the configuration file
+_HOST: Final = re.compile(r"[!-~]{1,255}")
+_NO_HOST: Final = "0.0.0.0"  # stands for a primary whose address is malformed
+_IDLE_S: Final = 2  # a primary that prepares a snapshot sends a newline every second
+_NUMBER: Final = re.compile(r"\d{1,18}")
+
+
+class Report(NamedTuple):
+    """The fields of one INFO reply that Sentinel uses."""
+
+    run_id: str = ""
+    is_primary: bool = False
+    replicas: tuple[tuple[str, int], ...] = ()  # host and port of those attached to a primary
+    primary: tuple[str, int] = ("", 0)  # the address that a replica follows
+    is_synced: bool = False  # the link to that primary is up
+    link_down_ms: int = 0  # how long that link has been down
+    priority: int = 100
+    offset: int = 0  # the replication offset
+    is_announced: bool = True
+    failover: str = ""  # master_failover_state; empty if the server has no FAILOVER command
+    copied: tuple[str, int] = ("", 0)  # replication ID and offset that it reached as a replica
+    replids: tuple[str, ...] = ()  # its current replication ID, then the previous one, if any
+    has_never_synced: bool = False  # a replica that has not been connected since it became one
+    is_empty: bool = False  # it had no keys at the last INFO with a keyspace section
+    key_count: int = 0  # in all databases, at that INFO
+    is_guarded: bool = False  # it has started empty, and startup-guard protects its replicas
+    uptime_ms: int = 0  # at the last INFO with a server section
+    is_receiving: bool = False  # in a full sync, and its primary has just sent something
+
+    @property
+    def is_failing_over(self) -> bool:
+        """Whether a FAILOVER command is in progress. It pauses writes and rejects REPLICAOF."""
+        return self.failover not in ("", "no-failover")
+
+
+_NO_REPORT: Final = Report()
+_KEYS: Final = re.compile(rb":keys=(\d{1,18})")
+
+
+def read(text: bytes, last: Report = _NO_REPORT) -> Report:
+    """Parse an INFO reply. ``last`` is the same server's previous report.
+
+    Some facts are kept from ``last`` if the reply omits them: the priority, which a primary does
+    not report, and the uptime and the number of keys, which ``INFO replication`` does not show.
+    """
+    facts = {name.decode(): decode(value) for name, value in _FACT.findall(b"\n" + text)}
+    is_primary = facts.get("role") == "master"
+    replids = (facts.get("master_replid", ""), facts.get("master_replid2", ""))
+    _, has_keyspace, keyspace = text.partition(b"# Keyspace")
+    common = Report(
+        run_id=facts.get("run_id", "")[:40],
+        is_primary=is_primary,
+        link_down_ms=1000 * _number(facts, "master_link_down_since_seconds"),
+        failover=facts.get("master_failover_state", ""),
+        priority=last.priority,
+        replids=tuple(each for each in replids if each.strip("0")),
+        is_empty=b":keys=" not in keyspace if has_keyspace else last.is_empty,
+        key_count=sum(map(int, _KEYS.findall(keyspace))) if has_keyspace else last.key_count,
+        uptime_ms=1000 * _number(facts, "uptime_in_seconds", last.uptime_ms // 1000),
+    )
+    if is_primary:
+        attached = [_replica(facts[name]) for name in facts if _SLAVE.match(name)]
+        return common._replace(
+            replicas=tuple(replica for replica in attached if replica is not None),
+            offset=_number(facts, "master_repl_offset"),
+            copied=(facts.get("master_replid2", ""), _number(facts, "second_repl_offset", 1) - 1),
+            is_guarded=facts.get("startup_guard") == "holding",
+        )
+    host = facts.get("master_host", "")
+    return common._replace(
+        primary=_address(host, facts.get("master_port", "")) or (host and _NO_HOST, 0),
+        is_synced=facts.get("master_link_status", "").lower() == "up",
+        priority=_number(facts, "slave_priority", 100),
+        offset=_number(facts, "slave_repl_offset"),
+        copied=(facts.get("master_replid", ""), _number(facts, "slave_repl_offset")),
+        is_announced=facts.get("replica_announced", "1") != "0",
+        has_never_synced=facts.get("master_link_down_since_seconds") == "-1",
+        is_receiving=_number(facts, "master_sync_last_io_seconds_ago", _IDLE_S) < _IDLE_S,
+    )
+
+
+def _number(facts: dict[str, str], name: str, default: int = 0) -> int:
+    found = _NUMBER.match(facts.get(name, ""))
+    return int(found[0]) if found else default
+
+
+def _replica(value: str) -> tuple[str, int] | None:
+    """Return the address in a ``slaveN`` field of INFO, or None if it is malformed.
+
+    The value is ``ip=1.2.3.4,port=6380,state=online,...``, or ``1.2.3.4,6380,online`` in Redis 2.6.
+    """
+    parts = value.split(",")
+    fields = dict(part.split("=", 1) for part in parts if "=" in part)
+    host = fields.get("ip", parts[0])
+    port = fields.get("port", parts[1] if len(parts) > 1 else "")
+    return _address(host, port)
+
+
+def _address(host: str, port: str) -> tuple[str, int] | None:
+    is_address = _HOST.fullmatch(host) and _NUMBER.fullmatch(port) and int(port) <= PORT_MAX
+    return (host, int(port)) if is_address else None

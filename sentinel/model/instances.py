@@ -1,0 +1,149 @@
+"""The state that Sentinel keeps for each monitored instance (Redis: ``sentinelRedisInstance``).
+
+A ``Node`` is a data node: the primary of a group, or one of its replicas. The group decides which
+role it should have (``group.primary is node``); the role that the server itself reports is in
+``report``. A failover can therefore exchange roles without losing connections or state.
+
+A ``Peer`` is another Sentinel that monitors the same group.
+
+In this package *down* means SDOWN, this Sentinel's own view. ODOWN is ``group.odown_since_ms``.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import TYPE_CHECKING
+
+from pyredis.sentinel.model.info import Report
+from pyredis.sentinel.model.votes import Ballot
+
+if TYPE_CHECKING:
+    from pyredis.sentinel.model.links import Link
+
+
+class Reconf(Enum):
+    """A replica's progress in switching to the new primary. The values are Redis' flag names."""
+
+    NONE = ""
+    SENT = "reconf_sent"  # SLAVEOF was sent
+    IN_PROGRESS = "reconf_inprog"  # INFO names the new primary
+    DONE = "reconf_done"  # its replication link to the new primary is up
+
+
+class Instance:
+    """A monitored data node or Sentinel, with the link to it."""
+
+    def __init__(self, now_ms: int, name: str, link: Link) -> None:
+        self.name = name
+        self.link = link
+        self.run_id = ""  # of a data node: empty until its first INFO
+        self.aliases: set[tuple[str, int]] = set()  # other IP addresses with the same run ID
+        self.down_since_ms: int | None = None
+        self.up_since_ms = now_ms  # when it was added, or last left SDOWN
+        self.greeted_ms = 0  # when we last sent it a hello message; 0: one is due now
+
+    @property
+    def host(self) -> str:
+        """The host name or IP address under which the instance was configured or discovered."""
+        return self.link.host
+
+    @property
+    def ip(self) -> str:
+        """The instance's IP address, or its host name until that has been resolved."""
+        return self.link.ip or self.host
+
+    @property
+    def port(self) -> int:
+        """The port on which the instance listens."""
+        return self.link.port
+
+    @property
+    def is_down(self) -> bool:
+        """Whether the instance is subjectively down (SDOWN)."""
+        return self.down_since_ms is not None
+
+    def is_at(self, host: str, port: int, run_id: str = "") -> bool:
+        """Return whether this is the server at that address, or the one with that run ID.
+
+        Names are compared by their last known IP addresses; no lookup is started.
+        """
+        link = self.link
+        if (port == link.port and host == link.host) or (run_id and run_id == self.run_id):
+            return True
+        addresses = link.names.addresses
+        for own_host, own_port in ((link.host, link.port), *self.aliases):
+            if port == own_port and (
+                host.lower() == own_host.lower()
+                or any(ip in addresses(own_host) for ip in addresses(host))
+            ):
+                return True
+        return False
+
+    def is_same(self, other: Instance) -> bool:
+        """Return whether both entries refer to one server. Different run IDs rule that out."""
+        if self.run_id and other.run_id and self.run_id != other.run_id:
+            return False
+        return self.is_at(other.host, other.port, other.run_id)
+
+
+class Node(Instance):
+    """A monitored data node: a primary or a replica."""
+
+    def __init__(self, now_ms: int, name: str, link: Link) -> None:
+        super().__init__(now_ms, name, link)
+        self.report = Report()
+        self.info = b""  # the text of the last INFO with all sections
+        self.whole_info_ms = 0  # when ``info`` arrived
+        self.info_ms: int | None = None  # when ``report`` arrived
+        self.asked_ms = 0  # when INFO was last requested; 0: a request is due now
+        self.change_since_ms: int | None = None  # set by ``expect_change``: poll INFO frequently
+        self.role_since_ms = now_ms  # since when it has reported its present role
+        self.follows_since_ms = now_ms  # since when it has followed its present primary
+        self.rebooted_ms: int | None = None  # when its last restart as the primary was seen
+        self.has_risen = False  # it has become a primary while ours was down
+        self.is_member = False  # this process has had one of the group's replication IDs
+        self.is_promoted = False  # chosen to be the next primary
+        self.reconf = Reconf.NONE
+        self.reconf_ms = 0  # when SLAVEOF was sent
+        self.holds_writes = False  # we have sent CLIENT PAUSE WRITE, which also blocks PUBLISH
+        self.was_primary = False  # it is a former primary of the group
+        self.is_deposed = False  # a former primary that has not reported the replica role since
+        self.corrected_ms = 0  # when SLAVEOF was last sent outside a failover
+        self.is_killing_script = False
+        self.refusal = ""  # its error reply to our last order; empty if it accepted the order
+
+    def address_of(self, replica: Node) -> tuple[str, int]:
+        """Return the address under which this primary lists a replica; FAILOVER TO needs it."""
+        listed = (address for address in self.report.replicas if replica.is_at(*address))
+        return next(listed, (replica.ip, replica.port))
+
+    @property
+    def is_rebooting(self) -> bool:
+        """Whether the server has restarted as the primary and has not answered PONG since."""
+        return self.rebooted_ms is not None and self.link.pong_ms <= self.rebooted_ms
+
+    def expect_change(self, now_ms: int) -> None:
+        """Request INFO now and then at short intervals, because a change is expected."""
+        self.asked_ms = 0
+        self.change_since_ms = now_ms
+
+
+class Peer(Instance):
+    """Another Sentinel that monitors the group. Its ``name`` is its Sentinel ID."""
+
+    def __init__(self, now_ms: int, run_id: str, link: Link) -> None:
+        super().__init__(now_ms, run_id, link)
+        self.run_id = run_id
+        self.heard_ms = now_ms  # when its last hello came
+        self.announced_ms = now_ms  # the last hello with the address that we use
+        self.acknowledged_epoch = 0  # the config epoch of the last hello that it has confirmed
+        self.asked_ms = 0  # when we last sent IS-MASTER-DOWN-BY-ADDR; 0: a request is due now
+        self.answered_ms = now_ms
+        self.says_down = False  # its last reply reported the primary as SDOWN
+        self.ballot = Ballot()  # the last vote that we know of
+        self.answered_epoch = 0  # the latest epoch in which it has answered our vote request
+
+
+def node_name(host: str, port: int) -> str:
+    """Return the name of a data node: ``1.2.3.4:6379`` or ``[::1]:6379``."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -1,0 +1,432 @@
+"""Links to monitored instances: connecting, pending requests, and measuring silence.
+
+A link (Redis: ``instanceLink``) to a data node has two connections: one for commands, and one that
+subscribes to the hello channel. A link to a peer has one, shared by all groups that both Sentinels
+monitor.
+
+    connected --> AUTH (if there is a password), CLIENT SETNAME, then PING or SUBSCRIBE
+    every ping period --> PING
+
+**Silence.** ``silent_since_ms`` is the time of the oldest PING without a valid reply, or of the
+loss of the connection if that came first; it is None while nothing is outstanding. As in Redis, a
+valid reply is PONG, or the error LOADING or MASTERDOWN. A server that replies anything else is of
+no use to clients, so it counts as silent.
+
+**Reconnecting.** A lost connection is reopened at once, then with backoff (``pyredis/pace.py``). At
+least ten attempts fit into ``down-after-milliseconds``, so that a server that restarts within that
+time does not become SDOWN. An open connection that stays silent is replaced after a while, because
+it may be half-open.
+
+**Host names.** A link connects to IP addresses only, and tries those of a name in turn
+(``names.py``). The lookup is not part of a connection attempt, and silence counts from the end of
+the first lookup. A connection is closed when its name has moved to another address.
+
+A link to a Sentinel first sends SENTINEL MYID, and is closed if a different Sentinel answers.
+
+Differs from Redis: ``sentinelReconnectInstance`` tries once per ping period, and so notices later
+that a server is back, or that a new one is reachable.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.config.config import decode, encode
+from pyredis.pace import NEVER, SHORTEST_MS, next_try
+from pyredis.protocol.replies import Failure, Reply, ReplyReader, Status
+from pyredis.protocol.resp import encode_command
+from pyredis.sentinel.model.names import REFRESH_MS, RETRY_MS, normal_ip
+
+if TYPE_CHECKING:
+    from pyredis.ports.machine import Address
+    from pyredis.sentinel.model.actions import Outbox
+    from pyredis.sentinel.model.names import Names, Waiter
+    from pyredis.sentinel.model.settings import Periods
+
+HELLO_CHANNEL: Final = b"__sentinel__:hello"
+PENDING_MAX: Final = 100  # limit of unanswered requests, per group that uses the link
+REPLY_MAX_BYTES: Final = 16 << 20
+ERROR_MAX: Final = 200  # error replies are truncated to this many characters
+ATTEMPT_MS: Final = 3000  # connect timeout
+_GOOD_ERRORS: Final = ("LOADING", "MASTERDOWN")
+
+OnReply = Callable[[int, Reply], None]
+"""A callback for ``(now_ms, reply)``. Not called if the connection is lost first."""
+
+Credentials = Callable[[], tuple[str, str]]
+"""A callback that returns ``(user, password)``; either may be empty."""
+
+
+class Connection:
+    """One pipelined connection: replies are matched to requests in order."""
+
+    def __init__(self, outbox: Outbox, link: Link, on_reply: OnReply | None = None) -> None:
+        """Create a closed connection. ``on_reply`` receives unsolicited (Pub/Sub) messages."""
+        self.link = link
+        self.is_open = False
+        self.since_ms = 0  # when the attempt began; once open, when it was established
+        self.heard_ms = 0
+        self.pending: deque[OnReply | None] = deque()
+        self._outbox = outbox
+        self._number: int | None = None
+        self._on_reply = on_reply
+        self._reader = ReplyReader()
+        self._unread_bytes = 0
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether the connection is open or being opened."""
+        return self._number is not None
+
+    def open(self, now_ms: int, host: str, port: int) -> None:
+        """Start connecting to ``host:port``."""
+        self._number = self._outbox.connect(self, host, port)
+        self._reader = ReplyReader()
+        self._unread_bytes = 0
+        self.since_ms = now_ms
+
+    def close(self) -> None:
+        """Close the connection, and discard the callbacks of pending requests."""
+        if self._number is not None:
+            self._outbox.close(self._number)
+        self._number = None
+        self.is_open = False
+        self.pending.clear()
+
+    def request(self, command: bytes, on_reply: OnReply | None = None) -> None:
+        """Send an encoded command. Without ``on_reply``, its reply is discarded."""
+        assert self._number is not None
+        self._outbox.send(self._number, command)
+        self.pending.append(on_reply)
+
+    def receive(self, now_ms: int, data: bytes) -> None:
+        """Parse received bytes, and call the callback of each complete reply.
+
+        Raise ValueError if a reply is malformed, too large or nested too deeply.
+        """
+        self.heard_ms = now_ms
+        self._unread_bytes += len(data)
+        self._reader.receive(data)
+        try:
+            for reply in self._reader.replies():
+                self._unread_bytes = 0
+                on_reply = self.pending.popleft() if self.pending else self._on_reply
+                if on_reply is not None:
+                    on_reply(now_ms, reply)
+                if self._number is None:
+                    return  # the callback has closed the connection
+        except RecursionError as error:
+            raise ValueError("a reply nested too deeply") from error
+        if self._unread_bytes > REPLY_MAX_BYTES:
+            raise ValueError("a reply without end")
+
+
+class Link:
+    """The connections to one instance, and the PING timing used to detect its failure."""
+
+    def __init__(
+        self,
+        now_ms: int,
+        outbox: Outbox,
+        names: Names,
+        periods: Periods,
+        host: str,
+        port: int,
+        client_name: str,
+        credentials: Credentials,
+        renamed: Mapping[str, str] | None = None,
+        on_message: Callable[[int, bytes], None] | None = None,
+        sentinel_id: str = "",
+    ) -> None:
+        """Create a link; ``tend`` connects it.
+
+        ``on_message`` receives the messages of the hello channel; without it, the link does not
+        subscribe. ``sentinel_id`` is the ID that the other end must have, if it is a Sentinel.
+        ``renamed`` maps command names to the names that the server uses.
+        """
+        self.host, self.port = normal_ip(host) or host, port
+        self.names = names
+        self.ip = next(
+            iter(names.addresses(host)), ""
+        )  # the address in use; empty if none is known
+        self.reported_id = ""  # the last reply to SENTINEL MYID
+        self.on_open: Callable[[], None] | None = None  # called when commands can be sent
+        self.local_ip = ""  # the local address of the command connection
+        self.users: list[Waiter] = []
+        self.commands = Connection(outbox, self)
+        self.messages = None if on_message is None else Connection(outbox, self, self._published)
+        if self.messages is not None:
+            self.messages.since_ms = now_ms - periods.ping_ms
+        self.silent_since_ms: int | None = now_ms  # a new link is silent until it replies
+        self.ping_sent_ms = now_ms
+        self.good_ms = now_ms  # the last valid reply to PING
+        self.answer_ms = now_ms  # the last reply to PING, valid or not
+        self.pong_ms = now_ms  # the last PONG
+        self.refusals = 0  # consecutive refused connection attempts
+        self.refused_since_ms = 0
+        self.ping_error = ""  # the last reply to PING, if it was not valid
+        self.is_ours = False  # the other end is a pyredis Sentinel, according to its INFO
+        self._sentinel_id = sentinel_id
+        self._has_name = normal_ip(host) is None
+        self._awaits_lookup = self._has_name and not self.ip  # for the first lookup of the name
+        if self._awaits_lookup:
+            self.silent_since_ms = None  # the server has not been asked anything yet
+        self._attempts = 0  # failed since the last connection; selects the next address
+        self._attempt_ip = ""
+        self._periods = periods
+        self._client_name = client_name
+        self._credentials = credentials
+        self._renamed = renamed if renamed is not None else {}
+        self._on_message = on_message
+        self._login_error = ""
+        self._lost_ms = now_ms
+        self._tried_ms = now_ms - SHORTEST_MS
+        self._patience_ms = NEVER  # the shortest down-after of its users
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the command connection is open."""
+        return self.commands.is_open
+
+    @property
+    def is_disconnected(self) -> bool:
+        """Whether the command connection or the Pub/Sub connection is closed."""
+        return not self.is_open or (self.messages is not None and not self.messages.is_open)
+
+    @property
+    def is_overloaded(self) -> bool:
+        """Whether so many requests are unanswered that periodic ones should be skipped."""
+        return len(self.commands.pending) >= PENDING_MAX * (len(self.users) or 1)
+
+    def silence_ms(self, now_ms: int) -> int:
+        """Return how long a valid reply to PING has been outstanding, or 0 if none is."""
+        return 0 if self.silent_since_ms is None else now_ms - self.silent_since_ms
+
+    def forgive_silence(self, now_ms: int, lost_ms: int) -> None:
+        """Subtract ``lost_ms``, in which this Sentinel was not reading, from the silence."""
+        if self.silent_since_ms is not None:
+            self.silent_since_ms = min(now_ms, self.silent_since_ms + lost_ms)
+
+    def request(self, name: str, *args: bytes | str, on_reply: OnReply | None = None) -> None:
+        """Send a command, applying ``rename-command``. Do nothing while disconnected."""
+        if self.is_open:
+            self.commands.request(self._command(name, *args), on_reply)
+
+    def ping(self, now_ms: int) -> None:
+        """Send PING, unless the link is disconnected or overloaded."""
+        if not self.is_open or self.is_overloaded:
+            return
+        self.commands.request(self._command("PING"), self._ponged)
+        self.ping_sent_ms = now_ms
+        if self.silent_since_ms is None:
+            self.silent_since_ms = now_ms
+
+    def close(self) -> None:
+        """Close both connections. A later call of ``tend`` reopens them."""
+        self.commands.close()
+        if self.messages is not None:
+            self.messages.close()
+
+    def renew(self, now_ms: int) -> None:
+        """Close the connections and reconnect without backoff, as after a change of password."""
+        self.close()
+        self._lost_ms, self._tried_ms = now_ms, now_ms - SHORTEST_MS
+        self._miss(now_ms)
+
+    # Time
+
+    def tend(self, now_ms: int, down_after_ms: int) -> int:
+        """Reopen closed connections and replace silent ones. Return the next deadline."""
+        if down_after_ms < self._patience_ms:
+            self._patience_ms = down_after_ms
+        if self._has_name and not self._follow_name(now_ms):
+            return NEVER if self._awaits_lookup else now_ms + RETRY_MS
+        at_ms = self._tend_commands(now_ms, down_after_ms)
+        return min(at_ms, self._tend_messages(now_ms)) if self.messages is not None else at_ms
+
+    def _follow_name(self, now_ms: int) -> bool:
+        """Refresh the DNS lookup and apply its result. Return whether the link is usable."""
+        age_ms = REFRESH_MS if self.is_open else RETRY_MS
+        if not self.names.request(now_ms, self.host, self.users, age_ms):
+            self._awaits_lookup = True
+            self.silent_since_ms = None
+            return False
+        if self._awaits_lookup:
+            self._awaits_lookup = False
+            self.silent_since_ms = self._lost_ms = now_ms
+            self._wake()
+        addresses = self.names.addresses(self.host)
+        if not addresses and self.is_open and self.silence_ms(now_ms) < self._patience_ms // 2:
+            return True  # the name is gone, but this connection still leads to the same process
+        if addresses and self.ip not in addresses:
+            self.ip = addresses[0]
+        if self.commands.is_wanted and self._attempt_ip not in addresses:
+            self.renew(now_ms)
+            self._wake()
+        return bool(addresses)
+
+    def _tend_commands(self, now_ms: int, down_after_ms: int) -> int:
+        commands = self.commands
+        if commands.is_open:
+            if self.silent_since_ms is None:
+                return NEVER
+            silent_from_ms = max(self.silent_since_ms, self.answer_ms)
+            at_ms = max(
+                commands.since_ms + self._periods.link_age_ms, silent_from_ms + down_after_ms // 2
+            )
+            if now_ms < at_ms:
+                return at_ms
+            self.renew(now_ms)
+        elif commands.is_wanted:
+            at_ms = commands.since_ms + ATTEMPT_MS
+            if now_ms < at_ms:
+                return at_ms
+            commands.close()
+            self.refusals = 0
+        longest_ms = self._periods.ping_ms
+        if self.silence_ms(now_ms) < down_after_ms:  # do not miss a server that returns in time
+            longest_ms = min(longest_ms, down_after_ms // 10)
+        at_ms = next_try(self._lost_ms, self._tried_ms, longest_ms)
+        if now_ms < at_ms:
+            return at_ms
+        self._tried_ms = now_ms
+        addresses = [self.ip, *(ip for ip in self.names.addresses(self.host) if ip != self.ip)]
+        self._attempt_ip = addresses[self._attempts % len(addresses)]
+        self._attempts += 1
+        commands.open(now_ms, self._attempt_ip, self.port)
+        return now_ms + ATTEMPT_MS
+
+    def _tend_messages(self, now_ms: int) -> int:
+        messages = self.messages
+        assert messages is not None
+        if messages.is_open:
+            at_ms = max(
+                messages.since_ms + self._periods.link_age_ms,
+                messages.heard_ms + 3 * self._periods.hello_ms,
+            )
+            if now_ms < at_ms:
+                return at_ms
+            messages.close()
+        if messages.is_wanted or not self.is_open:
+            return NEVER
+        at_ms = messages.since_ms + self._periods.ping_ms  # at most one attempt per ping period
+        if now_ms < at_ms:
+            return at_ms
+        messages.open(now_ms, self.ip, self.port)
+        return NEVER
+
+    # Events from the driver
+
+    def connected(self, now_ms: int, connection: Connection, address: Address | None) -> None:
+        """Handle a newly established connection: authenticate, name it, then PING or SUBSCRIBE."""
+        connection.is_open = True
+        connection.since_ms = connection.heard_ms = now_ms
+        user, password = self._credentials()
+        if password:
+            login = self._command("AUTH", *([user] if user else []), password)
+            connection.request(login, self._logged_in)
+        if connection is self.messages:
+            connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-pubsub"))
+            connection.request(self._command("SUBSCRIBE", HELLO_CHANNEL), self._subscribed)
+        else:
+            if address is not None:
+                self.local_ip = _host_of(address.local)
+            self.ip = self._attempt_ip
+            self.refusals = self._attempts = 0
+            connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-cmd"))
+            if self._sentinel_id:  # first, so that no vote or PONG of another Sentinel is counted
+                self.request("SENTINEL", "MYID", on_reply=self._identified)
+            self.ping(now_ms)
+            if self._sentinel_id:
+                self.request("INFO", "server", on_reply=self._introduced)
+            if self.on_open is not None:
+                self.on_open()
+        self._wake()
+
+    def received(self, now_ms: int, connection: Connection, data: bytes) -> None:
+        """Handle received bytes. A protocol error closes the connection."""
+        try:
+            connection.receive(now_ms, data)
+        except ValueError:
+            self.lost(now_ms, connection)
+
+    def lost(self, now_ms: int, connection: Connection, is_refused: bool = False) -> None:
+        """Handle a closed connection or a failed attempt. ``is_refused``: the port is closed."""
+        has_lasted = connection.is_open and now_ms - connection.since_ms >= self._periods.ping_ms
+        connection.close()
+        if connection is self.commands:
+            if is_refused:
+                self.refused_since_ms = self.refused_since_ms if self.refusals else now_ms
+                self.refusals += 1
+            else:
+                self.refusals = 0
+            if has_lasted:  # a short-lived connection does not reset the backoff
+                self._lost_ms = now_ms
+            self._miss(now_ms)
+        self._wake()
+
+    def _miss(self, now_ms: int) -> None:
+        self.ping_error = self._login_error = ""
+        if self.silent_since_ms is None:
+            self.silent_since_ms = now_ms
+
+    def _wake(self) -> None:
+        for user in self.users:
+            user.wake()
+
+    def _command(self, name: str, *args: bytes | str) -> bytes:
+        return _encoded(self._renamed.get(name, name), args)
+
+    def _ponged(self, now_ms: int, reply: Reply) -> None:
+        self.answer_ms = now_ms
+        is_pong = isinstance(reply, Status) and reply == "PONG"
+        if is_pong:
+            self.pong_ms = now_ms
+        is_good = is_pong or (isinstance(reply, Failure) and reply.startswith(_GOOD_ERRORS))
+        self.ping_error = "" if is_good else str(reply)[:ERROR_MAX]
+        if self._login_error and self.ping_error.startswith("NOAUTH"):
+            self.ping_error = self._login_error  # the reply to AUTH is more specific
+        if is_good:
+            silent_ms, self.silent_since_ms = self.silence_ms(now_ms), None
+            self.good_ms = now_ms
+            if silent_ms < self._patience_ms // 2:
+                return  # too short a silence to have affected any rule
+        self._wake()
+
+    def _subscribed(self, now_ms: int, reply: Reply) -> None:
+        assert self.messages is not None
+        # After NOAUTH or NOPERM no hello can arrive. A new connection retries a ping period later.
+        if isinstance(reply, Failure):
+            self.lost(now_ms, self.messages)
+
+    def _logged_in(self, now_ms: int, reply: Reply) -> None:
+        if isinstance(reply, Failure):
+            self._login_error = str(reply)[:ERROR_MAX]
+
+    def _identified(self, now_ms: int, reply: Reply) -> None:
+        # An error proves nothing: Redis before 6.2 lacks the command, and an ACL may deny it.
+        self.reported_id = decode(reply[:ERROR_MAX]) if isinstance(reply, bytes) else ""
+        if self.reported_id not in ("", self._sentinel_id):
+            self.lost(now_ms, self.commands)
+
+    def _introduced(self, now_ms: int, reply: Reply) -> None:
+        self.is_ours = isinstance(reply, bytes) and b"\r\npyredis_version:" in reply
+
+    def _published(self, now_ms: int, reply: Any) -> None:
+        is_message = isinstance(reply, list) and len(reply) == 3 and reply[0] == b"message"
+        if is_message and isinstance(reply[2], bytes):
+            assert self._on_message is not None
+            self._on_message(now_ms, reply[2])
+
+
+@lru_cache(maxsize=256)  # PING, INFO and the hello are the same again and again
+def _encoded(name: str, args: tuple[bytes | str, ...]) -> bytes:
+    return encode_command([encode(arg) if isinstance(arg, str) else arg for arg in (name, *args)])
+
+
+def _host_of(address: str) -> str:
+    """Return the host part of ``host:port`` or ``[host]:port``."""
+    return address.rpartition(":")[0].strip("[]")

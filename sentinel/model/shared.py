@@ -1,0 +1,141 @@
+"""The state that all groups of one Sentinel share (Redis: ``sentinelState``).
+
+The *current epoch* is the largest epoch that this Sentinel has seen, in any group. Like Raft's
+``currentTerm`` it never decreases, and it is saved before a vote in it is sent.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+from pyredis.sentinel.model.actions import Log, Outbox, Publish
+from pyredis.sentinel.model.links import Link
+from pyredis.sentinel.model.names import Names, normal_ip
+from pyredis.sentinel.model.scripts import Scripts
+from pyredis.sentinel.model.settings import Periods, Settings
+from pyredis.sentinel.model.votes import epoch_limit
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from pyredis.ports.system import Rng
+    from pyredis.sentinel.model.group import Group
+
+
+class Surroundings(Protocol):
+    """The queries about the host that the driver answers, because the state machine does no I/O."""
+
+    def can_run(self, path: str) -> bool:
+        """Return whether ``path`` is an executable file."""
+
+
+class Owner(Protocol):
+    """The interface of the Sentinel state machine that ``Shared`` needs."""
+
+    groups: dict[str, Group]
+
+    def hello(self, now_ms: int, payload: bytes) -> object:
+        """Process a hello message for any group."""
+
+
+class Shared:
+    """The settings, current epoch, outbox and peer links that all groups of a Sentinel share."""
+
+    def __init__(self, sentinel: Owner, settings: Settings, rng: Rng, around: Surroundings) -> None:
+        self.settings = settings
+        self.periods = Periods()
+        self.rng = rng
+        self.around = around
+        self.epoch = 0  # the current epoch
+        self.in_tilt = False  # see tilt.py
+        self.outbox = Outbox(settings.tls)
+        self.names = Names(self.outbox)
+        self.announced: set[tuple[str, int]] = set()  # our own addresses, as sent in hello messages
+        self.twin = ""  # the address of another Sentinel that uses our ID, if one was seen
+        self.save_at: int | None = None  # index in ``outbox.actions`` before which to save the file
+        self.has_unsaved = False  # a change waits for the next save
+        self.scripts = Scripts(self.outbox, self.periods, self.publish)
+        self.awake: list[Group] = []  # groups whose rules must run in this step
+        self.peer_links: dict[tuple[str, str, int], Link] = {}  # by id, host and port
+        self._sentinel = sentinel
+        self.unsaved_votes: list[Group] = []  # groups whose last vote is not on disk yet
+        self.save_error = ""  # why the last save failed; empty if it succeeded
+        self.crash_after_election = False  # SENTINEL SIMULATE-FAILURE
+        self.crash_after_promotion = False
+
+    @property
+    def client_name(self) -> str:
+        """The prefix of our connections' names in CLIENT LIST; ``-cmd`` or ``-pubsub`` follows."""
+        return f"sentinel-{self.settings.my_id[:8]}"
+
+    @property
+    def groups(self) -> Iterable[Group]:
+        """All groups that this Sentinel monitors."""
+        return self._sentinel.groups.values()
+
+    def log(self, level: str, text: str) -> None:
+        """Write a line to the log."""
+        self.outbox.actions.append(Log(level, text))
+
+    def publish(self, level: str, event: str, payload: str) -> None:
+        """Write to the log, and publish to clients that have subscribed to this event."""
+        self.log(level, f"{event} {payload}")
+        if level != "debug":
+            self.outbox.actions.append(Publish(event, payload))
+
+    def adopt_epoch(self, epoch: int) -> bool:
+        """Raise the current epoch to ``epoch``; return whether it changed. The caller saves it."""
+        if epoch <= self.epoch:
+            return False
+        self.epoch = epoch
+        return True
+
+    def admits_epoch(self, epoch: int) -> bool:
+        """Return whether a message with this epoch may be used. If not, advance towards the epoch.
+
+        A Sentinel that only ignored such messages would never catch up with peers that are ahead.
+        """
+        limit = epoch_limit(self.epoch)
+        if epoch > limit:
+            self.epoch = limit
+        return epoch <= limit
+
+    def save(self) -> None:
+        """Write the configuration to disk before any later action is carried out.
+
+        All calls before the next ``Sentinel.take`` share one write, of the state at that time.
+        """
+        if self.save_at is None:
+            self.save_at = len(self.outbox.actions)
+
+    def save_soon(self) -> None:
+        """Write the configuration within ``SAVE_DELAY_MS``: for facts that can be learned again."""
+        self.has_unsaved = True
+
+    def hear(self, now_ms: int, payload: bytes) -> None:
+        """Pass a message from a hello channel to the state machine."""
+        self._sentinel.hello(now_ms, payload)
+
+    def peer_link(self, now_ms: int, run_id: str, host: str, port: int) -> Link:
+        """Return the link to another Sentinel, creating it if necessary. All groups share it."""
+        key = (run_id, normal_ip(host) or host, port)
+        link = self.peer_links.get(key)
+        if link is None:
+            link = self.peer_links[key] = Link(
+                now_ms,
+                self.outbox,
+                self.names,
+                self.periods,
+                host,
+                port,
+                self.client_name,
+                self._credentials,
+                sentinel_id=run_id,
+            )
+        return link
+
+    def _credentials(self) -> tuple[str, str]:
+        settings = self.settings
+        if settings.sentinel_pass:
+            return settings.sentinel_user, settings.sentinel_pass
+        return "", settings.requirepass

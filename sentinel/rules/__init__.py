@@ -1,0 +1,1 @@
+"""The rules of the Sentinel protocol: failure detection, leader election and failover."""

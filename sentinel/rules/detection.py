@@ -1,0 +1,195 @@
+"""Failure detection: SDOWN (this Sentinel's own view) and ODOWN (agreed by a quorum).
+
+An instance is **subjectively down** (SDOWN) as soon as one of these conditions holds (Redis:
+``sentinelCheckSubjectivelyDown``):
+
+1. It has given no valid reply to PING for ``down-after-milliseconds``.
+2. With ``fast-fail``: its port has refused several connections in a row, for longer than the grace
+   time. The host is up and the process is not, so waiting gains nothing. This applies only to a
+   data node that has answered before; any other may still be starting.
+3. It is the group's primary, but has reported the replica role for longer than a switch in progress
+   explains. The limit is shorter if the server that it follows reports the primary role: the switch
+   is over, and its leader should have announced it in a hello message. It is also shorter if the
+   primary follows a dead member (``is_stranded``): the switch has failed.
+4. It is the primary, has restarted, and has not answered PONG within
+   ``master-reboot-down-after-period``.
+5. It is the primary, has restarted empty with ``startup-guard``, and a replica has the data.
+
+A primary is **objectively down** (ODOWN) when at least ``quorum`` Sentinels, including this one,
+see it as SDOWN. ODOWN only allows an election to start; winning it takes a majority
+(``election.votes_needed``). Replicas and Sentinels are never ODOWN.
+
+Differs from Redis: it has neither conditions 2 and 5 nor the shorter limits in condition 3.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from pyredis.pace import NEVER
+from pyredis.sentinel.model.instances import Instance, Node, Peer
+from pyredis.sentinel.rules.lineage import has_data
+
+if TYPE_CHECKING:
+    from pyredis.sentinel.model.group import Group
+
+REFUSALS_MIN: Final = 3
+"""Refused connections that ``fast-fail`` requires. One may only mean a full listen backlog."""
+
+
+def down_at_ms(group: Group, instance: Instance) -> int:
+    """Return the time at which an instance is SDOWN unless its state changes, or ``NEVER``."""
+    settings, link = group.settings, instance.link
+    at_ms = NEVER if link.silent_since_ms is None else link.silent_since_ms + settings.down_after_ms
+    if isinstance(instance, Node):
+        # Differs from Redis: with fast-fail, a closed port shows that the process is gone.
+        if settings.fast_fail and link.refusals >= REFUSALS_MIN and instance.info_ms is not None:
+            at_ms = min(at_ms, link.refused_since_ms + settings.fast_fail_grace_ms)
+        if instance is group.primary:
+            if not instance.report.is_primary:
+                # It answers PING, but as a replica it accepts no writes.
+                at_ms = min(at_ms, _demoted_at_ms(group))
+            if instance.rebooted_ms is not None and instance.is_rebooting:
+                at_ms = min(at_ms, instance.rebooted_ms + settings.reboot_down_after_ms)
+            # Differs from Redis: fail over before the replicas copy the empty dataset.
+            if has_lost_data(group):
+                at_ms = min(at_ms, instance.info_ms or 0)
+    return at_ms
+
+
+def _demoted_at_ms(group: Group) -> int:
+    """Return when a primary that reports the replica role counts as down."""
+    periods, since_ms = group.shared.periods, group.primary.role_since_ms
+    down_after_ms = group.settings.down_after_ms
+    if is_stranded(group):
+        followed = group.find(*group.primary.report.primary)
+        return since_ms if followed and followed.is_down else since_ms + down_after_ms
+    # Redis' limit. It leaves time to learn of a failover that another Sentinel has led.
+    at_ms = since_ms + down_after_ms + 2 * periods.info_ms
+    if group.successor is not None:
+        at_ms = min(at_ms, since_ms + 4 * periods.hello_ms)
+        # The leader of this switch has stopped without announcing it.
+        if since_ms <= group.turn.free_ms + periods.ping_ms:
+            at_ms = min(at_ms, group.turn.free_ms)
+    return at_ms
+
+
+def is_stranded(group: Group) -> bool:
+    """Return whether the primary follows a member that is down, or that follows it in turn."""
+    report = group.primary.report
+    followed = None if report.is_primary or report.is_synced else group.find(*report.primary)
+    if followed is None:
+        return False
+    is_cycle = group.primary.is_at(*followed.report.primary) and not report.is_failing_over
+    return followed.is_down or is_cycle
+
+
+def has_lost_data(group: Group) -> bool:
+    """Return whether the primary has restarted empty, and its guard protects a replica's data."""
+    return group.primary.report.is_guarded and any(
+        not node.is_down and node.info_ms is not None and has_data(group, node)
+        for node in group.replicas.values()
+    )
+
+
+def responds(group: Group, now_ms: int, instance: Instance) -> bool:
+    """Return whether an instance is responsive, so that a reply can be expected.
+
+    It must be connected, and silent for no more than half of ``down-after-milliseconds``.
+    """
+    link = instance.link
+    return link.is_open and link.silence_ms(now_ms) <= group.settings.down_after_ms // 2
+
+
+def judge(group: Group, now_ms: int) -> int:
+    """Update the SDOWN state of every member, then the primary's ODOWN state.
+
+    Return the next time at which either may change without a new event.
+    """
+    next_ms = NEVER
+    for instance in group.members():
+        at_ms = down_at_ms(group, instance)
+        if at_ms > now_ms:
+            if at_ms < next_ms:
+                next_ms = at_ms
+            if instance.down_since_ms is not None:
+                _mark_up(group, now_ms, instance)
+        elif instance.down_since_ms is None:
+            _mark_down(group, now_ms, instance)
+        if isinstance(instance, Node):
+            _kill_script(instance)
+    return min(next_ms, agree(group, now_ms))
+
+
+def _mark_down(group: Group, now_ms: int, instance: Instance) -> None:
+    instance.down_since_ms = now_ms
+    group.event("warning", "+sdown", instance)
+    if error := instance.link.ping_error:
+        text = f"{group.describe(instance)} is there, but answers PING with: {error}"
+        group.shared.log("warning", text)
+    if instance is group.primary:
+        for replica in group.replicas.values():  # replica selection will need fresh offsets
+            replica.expect_change(now_ms)
+    group.wake()
+
+
+def _mark_up(group: Group, now_ms: int, instance: Instance) -> None:
+    instance.down_since_ms = None
+    instance.up_since_ms = now_ms
+    group.event("warning", "-sdown", instance)
+    if isinstance(instance, Node):
+        instance.expect_change(now_ms)
+    if instance is group.primary:
+        for replica in group.replicas.values():
+            replica.has_risen = False  # clients write to the primary again, not to this server
+    group.wake()
+
+
+def _kill_script(node: Node) -> None:
+    """Send SCRIPT KILL or FUNCTION KILL, once, to a server that is SDOWN and replies BUSY.
+
+    If the script has not written yet, this brings the server back without a failover.
+    """
+    if not node.is_down:
+        node.is_killing_script = False
+    elif node.link.ping_error.startswith("BUSY") and not node.is_killing_script:
+        node.is_killing_script = True
+        kind = "FUNCTION" if "FUNCTION KILL" in node.link.ping_error else "SCRIPT"
+        node.link.request(kind, "KILL")
+
+
+def agrees(group: Group, now_ms: int, peer: Peer) -> bool:
+    """Return whether a peer has recently replied that it sees the primary as SDOWN.
+
+    As in Redis, a reply expires after five ask periods (5 s by default).
+    """
+    return peer.says_down and now_ms < _expiry_ms(group, peer)
+
+
+def _expiry_ms(group: Group, peer: Peer) -> int:
+    return peer.answered_ms + 5 * group.shared.periods.ask_ms
+
+
+def agree(group: Group, now_ms: int) -> int:
+    """Set or clear ODOWN by counting the Sentinels that see the primary as SDOWN.
+
+    Return when the first of the counted replies expires. Redis: ``sentinelCheckObjectivelyDown``.
+    """
+    votes, next_ms = 0, NEVER
+    if group.primary.is_down:  # the peers' opinions count only if we share them
+        votes = 1
+        for peer in group.peers.values():
+            if agrees(group, now_ms, peer):
+                votes += 1
+                next_ms = min(next_ms, _expiry_ms(group, peer))
+    is_odown = votes >= group.settings.quorum
+    if is_odown and group.odown_since_ms is None:
+        group.odown_since_ms = now_ms
+        tail = f"#quorum {votes}/{group.settings.quorum}"
+        group.event("warning", "+odown", group.primary, tail)
+        group.wake()
+    elif not is_odown and group.odown_since_ms is not None:
+        group.odown_since_ms = None
+        group.event("warning", "-odown", group.primary)
+        group.wake()
+    return next_ms

@@ -1,0 +1,423 @@
+"""Leader election: the Sentinels choose at most one of them per epoch to run the failover.
+
+    the primary is ODOWN
+        --election delay--> new epoch, vote for ourselves, ask every peer (failover.py: wait_start)
+        --votes from a majority, and at least ``quorum``--> leader
+        --another candidate wins, or none can win any more--> not elected
+
+``votes.py`` lists when a vote is refused; ``votes_needed`` explains why a majority is required.
+
+**Election delay.** All Sentinels detect a crash at almost the same instant. If all became
+candidates at once, each would vote for itself and none would win. Raft avoids this with random
+timeouts. Here the responsive Sentinels are ranked by ID, and the rank sets the delay: the first
+starts at once, the second 50 ms later unless it has received a vote request by then, and so on. The
+ranking rotates with each epoch, so a stuck Sentinel does not stay first. Redis' Sentinels do not
+know this scheme and are not ranked. Views can differ, so two candidates may still start together;
+the other voters then decide. A split vote is detected as soon as the last reply arrives, and the
+next election starts after a random backoff whose range doubles with each split.
+
+**Waiting for the leader.** After granting a vote, a Sentinel starts no failover of its own while
+the leader's is in progress, for at most twice ``failover-timeout``. It polls the leader with
+SENTINEL MASTER, which Redis' Sentinels answer too. So an attempt that has failed, or whose leader
+is down, does not delay the next one.
+
+Differs from Redis: a Redis Sentinel starts at its next timer tick. After a split vote it waits for
+the election timeout (10 s). However an attempt has failed, it starts the next one only after twice
+``failover-timeout`` (6 minutes by default).
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.pace import NEVER, next_try
+from pyredis.protocol.replies import Failure, Reply
+from pyredis.quorum import is_split, majority, winner
+from pyredis.sentinel.model.instances import Peer
+from pyredis.sentinel.model.votes import Ballot, Record, may_grant
+from pyredis.sentinel.rules import orders
+from pyredis.sentinel.rules.detection import responds
+from pyredis.sentinel.rules.selection import candidates
+
+if TYPE_CHECKING:
+    from pyredis.sentinel.model.group import Group
+
+TURN_MS: Final = 50  # election delay per rank: enough to save a vote and send the request
+SPLITS_MAX: Final = 5  # doublings of the random backoff after split votes
+FAILURES_MAX: Final = 20  # doublings of the backoff after failed promotions
+PROBE_DELAY_MS: Final = 50  # most failovers end before their leader is asked about them
+SETTLE_MS: Final = 200  # lets a primary answer again after a failed switch has paused it
+FORCED_STEPS: Final = 1000  # a forced failover without a majority skips at least this many epochs
+TWIN_STEPS: Final = 1 << 20  # range of the random epoch increment; see ``epoch_step``
+DESYNC_MS: Final = 1000  # jitter on the wait for a leader (Redis: SENTINEL_MAX_DESYNC)
+
+
+def living(group: Group, now_ms: int) -> list[Peer]:
+    """Return the peers that are responsive, and so can be expected to vote."""
+    return [peer for peer in group.peers.values() if responds(group, now_ms, peer)]
+
+
+def votes_needed(group: Group) -> int:
+    """Return how many votes elect a leader: a majority of all known Sentinels, at least ``quorum``.
+
+    The quorum only decides when the primary is ODOWN. Even with a quorum of 1, the leader needs a
+    majority: any two majorities share a voter, and that voter votes once per epoch, so an epoch has
+    at most one leader. Otherwise both sides of a network partition could promote a replica.
+
+    Unreachable Sentinels count too; if they did not, each side would be a majority of itself.
+    Redis: ``sentinelGetLeader``.
+    """
+    return max(majority(len(group.peers) + 1), group.settings.quorum)
+
+
+def epoch_of(group: Group) -> int:
+    """Return the epoch of this group's latest known election; while we are a candidate, our own.
+
+    Differs from Redis: it uses the current epoch, which the elections of all other groups advance,
+    to request, grant and count votes. Simultaneous elections then invalidate each other's votes.
+    """
+    return max(group.ballot.epoch, group.config_epoch)
+
+
+def place(group: Group, now_ms: int) -> int:
+    """Return this Sentinel's rank for the next election; rank 0 starts first.
+
+    Only responsive pyredis Sentinels are ranked. The order is by ID, rotated by the epoch.
+    """
+    my_id = group.shared.settings.my_id
+    others = [peer.run_id for peer in living(group, now_ms) if peer.link.is_ours]
+    row = sorted([my_id, *others])
+    return (row.index(my_id) - epoch_of(group)) % len(row)
+
+
+# Waiting for another leader
+
+
+def wait_for(group: Group, now_ms: int, leader: str) -> None:
+    """Start no failover while the Sentinel with the ID ``leader`` is running its own.
+
+    The wait is limited to twice ``failover-timeout`` plus jitter, which is how long Redis waits.
+    """
+    turn = group.turn
+    turn.leader, turn.voted_ms, turn.probed_ms = leader, now_ms, now_ms + PROBE_DELAY_MS
+    turn.free_ms = now_ms + 2 * group.settings.failover_timeout_ms
+    turn.free_ms += group.shared.rng.randrange(DESYNC_MS)
+
+
+def watch_leader(group: Group, now_ms: int) -> int:
+    """Poll the leader that we wait for, and stop waiting if it is down. Return the next deadline.
+
+    Differs from Redis: its voters wait for the full time, whatever happens to the leader.
+    """
+    turn, periods = group.turn, group.shared.periods
+    if not turn.leader:
+        return NEVER
+    peer = group.peers.get(turn.leader)
+    if peer is None:  # a live Sentinel would introduce itself within this time
+        end_ms = min(turn.free_ms, turn.voted_ms + 2 * periods.hello_ms)
+    else:
+        end_ms = now_ms if peer.is_down else turn.free_ms
+    if end_ms <= now_ms:
+        if peer is not None and peer.is_down:  # it cannot lift its own CLIENT PAUSE any more
+            orders.resume_writes(group.primary)
+        _stop_waiting(group, now_ms, now_ms)
+        return NEVER
+    if peer is None or not peer.link.is_open:
+        return end_ms
+    longest_ms = min(periods.ask_ms, group.settings.down_after_ms // 4)
+    if next_try(turn.voted_ms, turn.probed_ms, longest_ms) <= now_ms:
+        turn.probed_ms = now_ms
+        if not peer.link.is_overloaded:
+            on_reply = partial(_probed, group, turn.voted_ms)
+            peer.link.request("SENTINEL", "MASTER", group.name, on_reply=on_reply)
+    return min(end_ms, next_try(turn.voted_ms, turn.probed_ms, longest_ms))
+
+
+def _probed(group: Group, voted_ms: int, now_ms: int, reply: Reply) -> None:
+    if group.turn.leader and group.turn.voted_ms == voted_ms and is_idle(group, reply):
+        _stop_waiting(group, now_ms, now_ms + SETTLE_MS)
+
+
+def is_idle(group: Group, reply: Any) -> bool:
+    """Return whether a peer's reply to SENTINEL MASTER shows that waiting for it is pointless.
+
+    That is so if the peer does not monitor the group, or if it has no failover in progress and no
+    config epoch newer than ours.
+    """
+    if isinstance(reply, Failure):
+        return "No such" in reply
+    if not isinstance(reply, list) or not all(isinstance(each, bytes) for each in reply):
+        return False
+    fields = dict(zip(reply[::2], reply[1::2], strict=False))
+    epoch = fields.get(b"config-epoch", b"")[:19]
+    is_known = epoch.isdigit() and int(epoch) <= group.config_epoch
+    return is_known and b"failover_in_progress" not in fields.get(b"flags", b"")
+
+
+def _stop_waiting(group: Group, now_ms: int, free_ms: int) -> None:
+    group.turn.leader, group.turn.free_ms = "", free_ms
+    for node in group.nodes():  # the leader may have changed roles before it stopped
+        node.expect_change(now_ms)
+    group.wake()
+
+
+# Starting
+
+
+def draw_turn(group: Group, now_ms: int) -> None:
+    """Set our election delay: ``TURN_MS`` per rank, plus a random backoff after split votes."""
+    splits = group.turn.splits
+    delay_ms = group.shared.rng.randrange(TURN_MS << min(splits, SPLITS_MAX)) if splits else 0
+    group.turn.start_ms = now_ms + place(group, now_ms) * TURN_MS + delay_ms
+
+
+def back_off(group: Group, now_ms: int) -> None:
+    """Delay our next attempt after a failed promotion: one ping period, doubled each time."""
+    turn = group.turn
+    delay_ms = group.shared.periods.ping_ms << min(turn.failures, FAILURES_MAX)
+    turn.retry_ms = now_ms + min(delay_ms, 2 * group.settings.failover_timeout_ms)
+    turn.failures += 1
+
+
+def start_failover(group: Group, now_ms: int) -> int:
+    """Start a failover if the primary is ODOWN and all delays have passed.
+
+    Return the next deadline. Redis: ``sentinelStartFailoverIfNeeded``.
+    """
+    turn = group.turn
+    if not group.primary.is_down:
+        turn.forget_outage()
+    if group.odown_since_ms is None or group.failover.is_active:
+        return NEVER
+    # Differs from Redis: an election that cannot be won is not started. It would only use up
+    # epochs.
+    if 1 + len(living(group, now_ms)) < votes_needed(group):
+        return NEVER  # a peer that returns wakes the group
+    # The last attempt found no replica to promote; another would end the same way.
+    if turn.waits_for_replica and not candidates(group, now_ms):
+        turn.start_ms = 0
+        return NEVER  # an INFO that changes this wakes the group
+    free_ms = max(group.odown_since_ms, turn.free_ms, turn.retry_ms)
+    if free_ms > now_ms:
+        _log_delay(group, now_ms, free_ms)
+        return free_ms
+    if turn.start_ms < free_ms:  # no election delay has been set for this attempt yet
+        draw_turn(group, now_ms)
+    if turn.start_ms > now_ms:
+        return turn.start_ms
+    group.failover.start(now_ms)
+    return NEVER
+
+
+def _log_delay(group: Group, now_ms: int, free_ms: int) -> None:
+    if group.turn.logged_ms != free_ms:
+        group.turn.logged_ms = free_ms
+        wait_s = (free_ms - now_ms) / 1000
+        text = f"Next failover delay: I will not start a failover for {wait_s:.1f} seconds"
+        group.shared.log("warning", text)
+
+
+def is_first_candidate(group: Group) -> bool:
+    """Return whether we have the smallest ID of the candidates in our failover's epoch.
+
+    Only candidates with a known vote count. A forced failover needs no majority, so this breaks the
+    tie between two simultaneous ones.
+    """
+    return all(group.shared.settings.my_id <= leader for leader in _votes(group))
+
+
+def epoch_step(group: Group) -> int:
+    """Return how far a new election advances the current epoch: normally by 1.
+
+    Differs from Redis: a vote names only an ID, so two Sentinels with one ID would both count it.
+    A Sentinel that has seen its ID elsewhere takes a random epoch, which the other will not take.
+    """
+    shared = group.shared
+    return 1 + shared.rng.randrange(TWIN_STEPS) if shared.twin else 1
+
+
+def forced_epoch(group: Group) -> int:
+    """Return an epoch for a forced failover that has not won a majority.
+
+    Without a majority, nothing reserves an epoch for one leader, so the choice must avoid
+    collisions. The epoch is far ahead, because other Sentinels may be voting in the next ones.
+    Modulo the number of Sentinels it equals the index of our ID, so two Sentinels that know the
+    same peers never choose the same epoch. A random offset makes a collision unlikely for those
+    that do not.
+    """
+    shared = group.shared
+    ids = sorted([shared.settings.my_id, *group.peers])
+    epoch = shared.epoch + FORCED_STEPS + shared.rng.randrange(FORCED_STEPS)
+    return epoch + (ids.index(shared.settings.my_id) - epoch) % len(ids)
+
+
+# Requesting opinions and votes
+
+
+def ask(group: Group, now_ms: int) -> int:
+    """Send SENTINEL IS-MASTER-DOWN-BY-ADDR to the peers that are due. Return the next deadline.
+
+    The command asks whether the peer sees the primary as SDOWN. During our own failover it also
+    requests the peer's vote. Redis: ``sentinelAskMasterStateToOtherSentinels``.
+
+    Differs from Redis: it repeats the request once a second. Here the interval starts short and
+    backs off to that period.
+    """
+    since_ms = group.primary.down_since_ms
+    if since_ms is None:
+        if not group.failover.is_active:
+            return NEVER
+        since_ms = group.failover.started_ms
+    next_ms = NEVER
+    for peer in group.peers.values():
+        if not peer.link.is_open:
+            continue
+        at_ms = 0
+        if peer.asked_ms:
+            at_ms = next_try(since_ms, peer.asked_ms, group.shared.periods.ask_ms)
+        if at_ms <= now_ms:
+            _ask(group, now_ms, peer)
+            at_ms = next_try(since_ms, now_ms, group.shared.periods.ask_ms)
+        next_ms = min(next_ms, at_ms)
+    return next_ms
+
+
+def _ask(group: Group, now_ms: int, peer: Peer) -> None:
+    peer.asked_ms = now_ms
+    if peer.link.is_overloaded:
+        return
+    shared, primary = group.shared, group.primary
+    is_request, epoch = group.failover.is_active, epoch_of(group)
+    peer.link.request(
+        "SENTINEL",
+        "is-master-down-by-addr",
+        group.host_of(primary),
+        str(primary.port),
+        str(epoch if is_request else shared.epoch),
+        # An ID requests a vote; "*" asks only whether the primary is down.
+        shared.settings.my_id if is_request else "*",
+        on_reply=partial(_answered, group, peer, primary, epoch if is_request else 0),
+    )
+
+
+def _answered(
+    group: Group, peer: Peer, primary: object, epoch: int, now_ms: int, reply: Any
+) -> None:
+    """Record a peer's reply: ``[is_down, ID that it last voted for or "*", epoch of that vote]``.
+
+    ``epoch`` is the epoch in which we requested a vote, or 0 if we requested none. Redis:
+    ``sentinelReceiveIsMasterDownReply``.
+    """
+    if primary is not group.primary or not _is_answer(reply):
+        return  # the reply is about a former primary, or is malformed
+    is_down, leader, leader_epoch = reply
+    peer.answered_ms = now_ms
+    peer.says_down = is_down == 1
+    peer.answered_epoch = max(peer.answered_epoch, epoch)
+    if group.shared.admits_epoch(leader_epoch):
+        group.shared.adopt_epoch(leader_epoch)  # our next attempt must exceed it, and saves it
+    if leader != b"*":
+        ballot = Ballot(leader.decode("latin-1"), leader_epoch)
+        if ballot != peer.ballot:
+            peer.ballot = ballot
+            group.shared.log("warning", f"{peer.run_id} voted for {ballot.leader} {ballot.epoch}")
+            group.record(Record(peer.run_id, group.shared.settings.my_id, epoch, ballot))
+    group.wake()
+
+
+def _is_answer(reply: Reply) -> bool:
+    return isinstance(reply, list) and list(map(type, reply)) == [int, bytes, int]
+
+
+# Answering requests
+
+
+def vote(group: Group, now_ms: int, epoch: int, candidate: str) -> Ballot:
+    """Handle a vote request. Return the new vote if it is granted, otherwise the previous one.
+
+    ``votes.py`` lists the reasons for a refusal. Redis: ``sentinelVoteLeader``.
+    """
+    shared = group.shared
+    # Differs from Redis: a huge epoch is refused, because it would leave none for later elections.
+    if not shared.admits_epoch(epoch):
+        return group.ballot
+    # As with a term in Raft, a greater epoch is adopted whether or not the vote is granted.
+    is_news = shared.adopt_epoch(epoch)
+    # One vote per epoch, first come, first served.
+    # Differs from Redis: an active leader grants no vote; a second leader could undo its work.
+    is_granted = may_grant(group.ballot, epoch_of(group), epoch) and not group.failover.is_leading
+    if is_granted:
+        cast_vote(group, candidate, epoch)
+        # A failover of our own would now only compete with the candidate's.
+        wait_for(group, now_ms, candidate)
+    if is_news:
+        shared.save()
+        group.tell("warning", "+new-epoch", str(epoch))
+    if is_granted:
+        group.tell("warning", "+vote-for-leader", f"{candidate} {epoch}")
+        if group.failover.is_active:
+            # We were a candidate in an earlier epoch, which this election supersedes.
+            group.failover.not_elected(now_ms)
+    group.record(Record(shared.settings.my_id, candidate, epoch, group.ballot))
+    group.wake()
+    return group.ballot
+
+
+def cast_vote(group: Group, candidate: str, epoch: int) -> None:
+    """Record our vote, and have it saved before it is sent."""
+    group.ballot = Ballot(candidate, epoch)
+    group.shared.unsaved_votes.append(group)
+    group.shared.save()
+
+
+def withdraw_vote(group: Group) -> None:
+    """Take back a vote that could not be saved. Its epoch stays used, as after a restart.
+
+    Differs from Redis: it sends such a vote, and may vote again in that epoch after a restart.
+    """
+    epoch = group.ballot.epoch
+    group.ballot = Ballot("", epoch)
+    text = f"The vote for {group.name} in epoch {epoch} is withdrawn: it could not be saved"
+    group.shared.log("warning", text)
+    group.wake()
+
+
+def ask_again(group: Group, now_ms: int) -> None:
+    """Make our requests to the peers due now, because a peer has just asked about the primary.
+
+    A peer normally asks because it sees the primary as SDOWN, so a new round may reach the quorum.
+    The minimum interval grows with the duration of the outage. Otherwise two Sentinels that agree,
+    but are fewer than the quorum, would trigger each other's requests without pause.
+    """
+    since_ms = group.primary.down_since_ms
+    if since_ms is None or group.odown_since_ms is not None:
+        return
+    for peer in group.peers.values():
+        if now_ms - peer.asked_ms > (peer.asked_ms - since_ms) // 20:
+            peer.asked_ms = 0
+    group.wake()
+
+
+# Counting
+
+
+def _votes(group: Group) -> list[str]:
+    """Return the candidate of each known vote in the epoch of our failover."""
+    ballots = (group.ballot, *(peer.ballot for peer in group.peers.values()))
+    return [each.leader for each in ballots if each.leader and each.epoch == group.failover.epoch]
+
+
+def count(group: Group, now_ms: int) -> str | None:
+    """Count the votes in the epoch of our failover (Redis: ``sentinelGetLeader``).
+
+    Return the winner's ID, None while the election is undecided, or "" for a split vote, in which
+    no candidate can win any more.
+    """
+    epoch, votes, needed = group.failover.epoch, _votes(group), votes_needed(group)
+    leader = winner(votes, needed)
+    if leader is None:
+        # Differs from Redis: a split is detected from the replies, not by the election timeout.
+        outstanding = sum(peer.answered_epoch < epoch for peer in living(group, now_ms))
+        return "" if is_split(votes, outstanding, needed) else None
+    return leader

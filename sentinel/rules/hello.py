@@ -1,0 +1,211 @@
+"""Hello messages: how Sentinels discover each other, and how the result of a failover spreads.
+
+Every two seconds, each Sentinel publishes this on the ``__sentinel__:hello`` channel of each data
+node, and directly to each peer:
+
+    its own address and ID, its current epoch,
+    the group's name, the primary's address, the config epoch
+
+A receiver can learn of a new Sentinel, a later epoch and a newer primary. The greater config epoch
+wins. An epoch has at most one leader, and so at most one new primary; all Sentinels therefore
+converge, in whatever order the messages arrive. See "Configuration propagation" in the Sentinel
+documentation.
+
+A peer that announces a known ID from a new address has moved, and its entry is updated. A new ID at
+a known address (a Sentinel that restarted without its file) replaces the old entry.
+
+Differs from Redis: a new primary is announced to Redis' Sentinels 200 ms later than to ours. They
+connect to a new address no earlier than a second after their last attempt at the old one. If that
+attempt was just now, and ``down-after-milliseconds`` is also a second, they see the new primary as
+SDOWN. They still count their peers' reports about the old one, so they would start another
+failover.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.config.config import decode, encode
+from pyredis.sentinel.model.instances import node_name
+from pyredis.sentinel.model.settings import PORT_MAX
+from pyredis.sentinel.rules import identity
+from pyredis.sentinel.rules.detection import responds
+
+if TYPE_CHECKING:
+    from pyredis.sentinel.model.group import Group
+    from pyredis.sentinel.model.instances import Peer
+    from pyredis.sentinel.model.links import Link
+    from pyredis.sentinel.model.shared import Shared
+
+_SEPARATOR = ","
+_FIELDS = 8
+DEFERRED_MAX: Final = 64  # for each group; a message that is dropped is repeated by its sender
+_WORD: Final = re.compile(r"[!-~]{1,255}")
+"""A valid ID or host. These are untrusted input, and are written to the configuration file."""
+
+
+class Hello(NamedTuple):
+    """A hello message, with its fields in wire order."""
+
+    host: str
+    port: int
+    run_id: str
+    epoch: int
+    group: str
+    primary_host: str
+    primary_port: int
+    config_epoch: int
+
+
+@lru_cache(maxsize=256)  # the same message arrives through every server of the group
+def parse(payload: bytes) -> Hello | None:
+    """Parse the comma-separated payload of a hello message. Return None if it is malformed."""
+    fields = decode(payload).split(_SEPARATOR)
+    if len(fields) != _FIELDS:
+        return None
+    host, port, run_id, epoch, group, primary_host, primary_port, config_epoch = fields
+    if not all(map(_WORD.fullmatch, (host, run_id, primary_host))):
+        return None
+    numbers = (port, epoch, primary_port, config_epoch)
+    if not all(number.isascii() and number.isdigit() and len(number) < 20 for number in numbers):
+        return None
+    if max(int(port), int(primary_port)) > PORT_MAX:
+        return None
+    return Hello(
+        host,
+        int(port),
+        run_id,
+        int(epoch),
+        group,
+        primary_host,
+        int(primary_port),
+        int(config_epoch),
+    )
+
+
+def greeting(group: Group, link: Link) -> bytes:
+    """Return the payload of our hello message for ``link`` (Redis: ``sentinelSendHello``).
+
+    Without ``announce-ip``, the announced address is the local address of that link.
+    """
+    shared, settings = group.shared, group.shared.settings
+    message = Hello(
+        settings.announce_ip or link.local_ip,
+        settings.announce_port or settings.port,
+        settings.my_id,
+        shared.epoch,
+        group.name,
+        group.host_of(group.primary),
+        group.primary.port,
+        group.config_epoch,
+    )
+    shared.announced.add((message.host, message.port))
+    return encode(_SEPARATOR.join(map(str, message)))
+
+
+def check_own(shared: Shared, hello: Hello) -> None:
+    """Warn if a message with our ID comes from an address that we have never announced."""
+    if not shared.twin and (hello.host, hello.port) not in shared.announced:
+        shared.twin = node_name(hello.host, hello.port)
+        shared.log(
+            "warning",
+            f"WARNING: the Sentinel at {shared.twin} uses the same ID as this one. They count as "
+            "one voter. Remove the line 'sentinel myid' from one of the files and restart it.",
+        )
+
+
+def receive(group: Group, now_ms: int, hello: Hello) -> None:
+    """Process another Sentinel's hello message for this group.
+
+    Add or update the sender, and adopt a later epoch and a newer configuration. A message with a
+    host name that must be resolved first is deferred. Redis: ``sentinelProcessHelloMessage``.
+    """
+    if not group.shared.admits_epoch(max(hello.epoch, hello.config_epoch)):
+        return
+    is_primary_admitted = identity.admits(group, now_ms, hello.primary_host)
+    if not identity.admits(group, now_ms, hello.host) or (
+        is_newer(group, hello) and not is_primary_admitted
+    ):
+        if len(group.deferred) < DEFERRED_MAX:
+            group.deferred[hello.run_id] = hello
+        return
+    group.deferred.pop(hello.run_id, None)
+    peer = group.peers.get(hello.run_id)
+    if peer is not None and peer.is_at(hello.host, hello.port):
+        peer.announced_ms = now_ms
+    elif peer is None or _has_moved(group, now_ms, peer):
+        peer = _meet(group, now_ms, hello, peer)
+    if group.shared.adopt_epoch(max(hello.epoch, hello.config_epoch)):
+        group.shared.save()
+        group.tell("warning", "+new-epoch", str(group.shared.epoch))
+    if is_newer(group, hello):
+        # No agreement is needed here: the election in that epoch has already provided it.
+        _adopt(group, now_ms, hello, peer)
+    elif is_primary_admitted and hello.config_epoch == group.config_epoch:
+        # Differs from Redis: one config epoch has one primary, so an unknown address may be an
+        # alias of ours, or its new address. A probe finds out.
+        address = hello.primary_host, hello.primary_port
+        if group.find(*address) is None:
+            if group.primary.is_down and not identity.is_dialed(group, *address):
+                identity.probe(group, now_ms, *address, group.config_epoch)
+            elif not group.primary.is_at(*address):
+                identity.probe(group, now_ms, *address)
+    peer.heard_ms = now_ms
+
+
+def is_newer(group: Group, hello: Hello) -> bool:
+    """Return whether the message's configuration comes from a later election than ours."""
+    return hello.config_epoch > group.config_epoch
+
+
+def _has_moved(group: Group, now_ms: int, peer: Peer) -> bool:
+    """Return whether a peer that announces another address has given up the one that we use.
+
+    Differs from Redis: it switches at once. A Sentinel with two addresses announces, on each link,
+    the one of that link; switching at every hello message would drop the requests in flight.
+    """
+    is_announced = now_ms - peer.announced_ms < 2 * group.shared.periods.hello_ms
+    return not (is_announced and responds(group, now_ms, peer))
+
+
+def _meet(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> Peer:
+    """Add and return the sender of a hello message. ``known`` is its old entry if it has moved."""
+    if known is not None:
+        group.drop(known)
+        where = f"ip {hello.host} port {hello.port} for {hello.run_id}"
+        group.event("notice", "+sentinel-address-switch", group.primary, where)
+    for peer in list(group.peers.values()):
+        if peer.is_at(hello.host, hello.port):
+            group.event("notice", "+sentinel-invalid-addr", peer)
+            group.drop(peer)
+            # The displaced Sentinel still counts toward the majority. Port 0 marks its address as
+            # unknown, so that the sender's replies are not counted for both.
+            if known is not None:
+                group.add_peer(now_ms, peer.run_id, peer.host, 0)
+    peer = group.add_peer(now_ms, hello.run_id, hello.host, hello.port)
+    group.shared.save_soon()
+    if known is None:
+        group.event("notice", "+sentinel", peer)
+    else:
+        peer.ballot, peer.heard_ms = known.ballot, known.heard_ms
+    group.wake()
+    return peer
+
+
+def _adopt(group: Group, now_ms: int, hello: Hello, peer: Peer) -> None:
+    """Adopt a hello message's newer configuration, and abandon a failover that it supersedes."""
+    if group.primary.is_at(hello.primary_host, hello.primary_port):
+        group.config_epoch = hello.config_epoch
+        group.primary.expect_change(now_ms)  # it may have been promoted again
+        group.wake()
+        group.shared.save()
+        if group.failover.epoch <= hello.config_epoch:  # our result would not be newer
+            group.failover.give_up(now_ms)
+        return
+    group.event("warning", "+config-update-from", peer)
+    group.failover.give_up(now_ms)
+    old = group.primary
+    group.switch(now_ms, hello.primary_host, hello.primary_port, hello.config_epoch)
+    group.run_reconfig_script("observer", old, group.primary)

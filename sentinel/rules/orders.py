@@ -1,0 +1,127 @@
+"""The commands with which Sentinel reconfigures data nodes, called *orders* in this package.
+
+A role change is one MULTI/EXEC transaction, as in Redis' ``sentinelSendSlaveOf``: SLAVEOF, then
+CONFIG REWRITE so that the role survives a restart, then CLIENT KILL so that clients ask Sentinel
+for the primary again. A reply can be lost, so the result is read from the INFO that is requested
+right afterwards. An error reply is kept in ``Node.refusal``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.protocol.replies import Failure
+
+if TYPE_CHECKING:
+    from pyredis.sentinel.model.instances import Node
+    from pyredis.sentinel.model.links import OnReply
+
+OnDone = Callable[[], None]
+"""Called when a server has replied to an order. Not called if the connection is lost first."""
+
+
+def follow(now_ms: int, node: Node, host: str, port: int) -> None:
+    """Make a server a replica of ``host:port``, and lift our pause of its writes, if any."""
+    _change_role(node, ("SLAVEOF", host, str(port)))
+    if node.holds_writes:
+        resume_writes(node)
+    node.expect_change(now_ms)
+
+
+def promote(now_ms: int, node: Node, on_done: OnDone) -> None:
+    """Make a server a primary with SLAVEOF NO ONE. Call ``on_done`` when it has replied."""
+    _change_role(node, ("SLAVEOF", "NO", "ONE"), on_done)
+    node.expect_change(now_ms)
+
+
+def hold_writes(primary: Node, limit_ms: int, on_info: OnReply) -> None:
+    """Pause writes on the primary, so that its replicas can catch up.
+
+    The pause lasts until ``resume_writes``, or ``limit_ms`` at most. ``on_info`` receives the reply
+    to an INFO replication that follows the pause, and so has the final offset.
+    """
+    primary.link.request("CLIENT", "PAUSE", str(limit_ms), "WRITE")
+    primary.link.request("INFO", "replication", on_reply=on_info)
+    primary.holds_writes = True
+
+
+def resume_writes(node: Node) -> None:
+    """Lift a pause of writes with CLIENT UNPAUSE."""
+    node.link.request("CLIENT", "UNPAUSE")
+    node.holds_writes = False
+
+
+def hand_over(primary: Node, target: Node, timeout_ms: int, on_done: OnDone) -> None:
+    """Tell a primary to hand its role over to ``target`` with FAILOVER TO.
+
+    Writes are paused from now until ``send_clients_away``, beyond the end of the hand-over.
+    Otherwise the waiting writes would run on what is by then a replica, and fail with READONLY.
+    """
+    host, port = primary.address_of(target)
+    _transaction(
+        primary,
+        ("CLIENT", "PAUSE", str(timeout_ms + _MARGIN_MS), "WRITE"),
+        ("FAILOVER", "TO", host, str(port), "TIMEOUT", str(timeout_ms)),
+        on_done=on_done,
+    )
+    primary.holds_writes = True
+
+
+def send_clients_away(node: Node) -> None:
+    """Finish a ``hand_over``: disconnect the old primary's clients, and lift the pause.
+
+    The clients then ask Sentinel for the new primary. CONFIG REWRITE comes afterwards, so that they
+    do not wait for the disk.
+    """
+    _transaction(node, *_DISCONNECT, on_done=lambda: rewrite_config(node))
+    resume_writes(node)
+
+
+def rewrite_config(node: Node) -> None:
+    """Send CONFIG REWRITE, so that the server's role survives a restart."""
+    node.link.request("CONFIG", "REWRITE")
+
+
+def abort_hand_over(primary: Node, on_reply: OnReply | None = None) -> None:
+    """Send FAILOVER ABORT to a primary. Writes stay paused until ``resume_writes``."""
+    primary.link.request("FAILOVER", "ABORT", on_reply=on_reply)
+
+
+_MARGIN_MS: Final = 1000
+_REFUSAL_MAX: Final = 400  # characters
+_DISCONNECT: Final = (
+    ("CLIENT", "KILL", "TYPE", "normal"),
+    ("CLIENT", "KILL", "TYPE", "pubsub"),
+)
+_TAIL: Final = (("CONFIG", "REWRITE"), *_DISCONNECT)
+
+
+def _change_role(node: Node, command: tuple[str, ...], on_done: OnDone | None = None) -> None:
+    # Differs from Redis: a server rejects SLAVEOF during a FAILOVER, which may never end. The abort
+    # is part of the transaction, so that no paused write runs before the role has changed.
+    abort = [("FAILOVER", "ABORT")] if node.report.is_failing_over else []
+    _transaction(node, *abort, command, *_TAIL, on_done=on_done)
+
+
+def _transaction(node: Node, *commands: tuple[str, ...], on_done: OnDone | None = None) -> None:
+    """Send the commands in MULTI and EXEC, and record the first error that defeats the order."""
+    errors: list[str] = []
+
+    def queued(now_ms: int, reply: Any) -> None:
+        if isinstance(reply, Failure):
+            errors.append(str(reply))
+
+    def executed(now_ms: int, reply: Any) -> None:
+        queued(now_ms, reply)  # EXECABORT; the reply to the rejected command has named the cause
+        for command, result in zip(commands, reply if type(reply) is list else (), strict=False):
+            if command[0] == "SLAVEOF" or command[:2] == ("FAILOVER", "TO"):
+                queued(now_ms, result)
+        node.refusal = " / ".join(dict.fromkeys(errors[:1] + errors[-1:]))[:_REFUSAL_MAX]
+        if on_done is not None:
+            on_done()
+
+    node.refusal = ""
+    for command in (("MULTI",), *commands):
+        node.link.request(*command, on_reply=queued)
+    node.link.request("EXEC", on_reply=executed)

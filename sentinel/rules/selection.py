@@ -1,0 +1,255 @@
+"""Replica selection: which replica the leader promotes.
+
+The basis is "Replica selection and priority" in the Sentinel documentation (Redis:
+``sentinelSelectSlave``). A replica is eligible if
+
+1. it is not SDOWN, and its command link is open;
+2. it has answered a PING within the last five ping periods;
+3. its INFO comes from the current connection, and is no older than five ping periods if the primary
+   is down, or three INFO periods otherwise;
+4. its priority is not 0, which means *never*, and no other server has taken over its address;
+5. it is not empty or foreign (``lineage.py``) while a server with the data may be alive;
+6. it has been connected to the primary, or the primary has been silent for the whole of
+   ``down-after-milliseconds``. With ``fast-fail``, a replica that starts before its primary would
+   otherwise win with older data;
+7. it lost its link to the primary at most ten times ``down-after-milliseconds`` before the primary
+   failed.
+
+If no replica is eligible, SENTINEL FAILOVER waives rules 6 and 7 for a primary that is down, and
+rule 5 if no server with the data answers. A stranded primary (``health.is_stranded``) is a
+candidate too.
+
+Rule 7 cannot judge a server that has restarted or was detached. If such a server is the best one,
+the rule is waived for the replicas that are known to have later data (``_is_ahead``).
+
+The eligible servers are sorted by these criteria, the most important first:
+
+1. a server that has already taken over, through an operator or a failover whose leader died: it
+   reports the primary role, and our primary follows it, or we saw its promotion while our primary
+   was down, or it had more data than any replica has;
+2. the best evidence that it has the group's data (``lineage.py``);
+3. a replica before any other server that reports the primary role, whose data may have diverged;
+4. a server whose replication history has not been replaced by a later one (``_is_superseded``);
+5. a server that is not known to be out of date (``_is_stale``);
+6. the lowest priority number;
+7. the largest replication offset, so that as few writes as possible are lost;
+8. the smallest run ID, so that every Sentinel would select the same replica.
+
+INFO is requested as soon as the primary is SDOWN, and the selection waits briefly for the replies
+(``is_informed``), because offsets that are ten seconds old do not show which replica is ahead.
+
+Differs from Redis: it has no eligibility rules 5 and 6, and sorts by criteria 6 to 8 only
+(``compareSlavesForPromotion``). It can therefore promote a replica without the group's data.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.rules.detection import is_stranded, responds
+from pyredis.sentinel.rules.lineage import (
+    Standing,
+    follows_outsider,
+    has_data,
+    is_current,
+    is_stranger,
+    standing,
+    useful_offset,
+)
+
+if TYPE_CHECKING:
+    from pyredis.sentinel.model.group import Group
+
+INFO_WAIT_MS: Final = 200  # longest wait for a fresh INFO; after that, the previous one is used
+
+
+def objection(group: Group, now_ms: int, replica: Node, is_forced: bool = False) -> str | None:
+    """Return why a server cannot be promoted, or None if it can."""
+    periods, primary = group.shared.periods, group.primary
+    info_ms = 5 * periods.ping_ms if primary.is_down else 3 * periods.info_ms
+    if is_lost(group, now_ms, replica):
+        return "it is down"
+    if not replica.link.is_open:
+        return "it is disconnected"
+    if now_ms - replica.link.good_ms > 5 * periods.ping_ms:
+        return "it has not answered PING lately"
+    if not _has_reported(replica, now_ms - info_ms):
+        return "its last INFO is too old"
+    if replica.report.priority == 0:
+        return "its priority is 0"
+    if is_stranger(group, replica):
+        return "an unrelated server seems to have its address"
+    if replica is not primary and primary.report.is_primary and replica.is_same(primary):
+        return "it is the primary under another name"
+    # Differs from Redis: every other server would copy this replica, and lose the group's data.
+    if not has_data(group, replica) and (keeper := _keeper(group, now_ms, replica, is_forced)):
+        what = "is empty" if standing(group, replica) is Standing.EMPTY else "has foreign data"
+        return f"it {what}, and {keeper.name} may have the group's data"
+    return None if is_forced and primary.is_down else _outdated(group, now_ms, replica)
+
+
+def is_lost(group: Group, now_ms: int, node: Node) -> bool:
+    """Return whether a candidate is down. A stranded primary is SDOWN although it answers."""
+    return not responds(group, now_ms, node) if node is group.primary else node.is_down
+
+
+def _has_reported(node: Node, since_ms: int) -> bool:
+    """Return whether an INFO has arrived since ``since_ms``, on the current connection.
+
+    An earlier connection may have led to another process.
+    """
+    return node.info_ms is not None and node.info_ms >= max(since_ms, node.link.commands.since_ms)
+
+
+def _keeper(group: Group, now_ms: int, replica: Node, is_forced: bool) -> Node | None:
+    """Return a server that would lose the group's data to an empty or foreign ``replica``."""
+    is_empty = standing(group, replica) is Standing.EMPTY
+    for node in group.nodes():
+        # A silent server may be frozen or partitioned. Only a refused connection proves it dead.
+        # That its last INFO showed no keys proves nothing: it may have accepted writes since.
+        may_live = responds(group, now_ms, node) if is_forced else not node.link.refusals
+        if may_live and has_data(group, node) and (is_empty or node.info_ms is not None):
+            return node
+    return None
+
+
+def _outdated(group: Group, now_ms: int, replica: Node) -> str | None:
+    """Return why a replica's data may be much older than the primary's, or None."""
+    primary, report, down_after_ms = group.primary, replica.report, group.settings.down_after_ms
+    is_early = primary.link.refusals > 0 and primary.link.silence_ms(now_ms) < down_after_ms
+    is_detached = report.is_primary and not has_taken_over(group, replica)
+    if is_early and (report.has_never_synced or is_detached):
+        return "it has not been connected to the primary, which may still be starting"
+    # Replicas lose a primary that restarts or is demoted long before it counts as down.
+    lost_ms = now_ms if primary.down_since_ms is None else primary.down_since_ms
+    if not primary.report.is_primary:
+        lost_ms = min(lost_ms, primary.role_since_ms - group.shared.periods.info_ms)
+    if primary.is_rebooting:
+        lost_ms = min(lost_ms, primary.link.pong_ms)
+    if primary.is_down:  # TILT postpones SDOWN by up to 30 s
+        lost_ms = min(lost_ms, primary.link.pong_ms + down_after_ms)
+    # Redis' limit. The time since the primary failed is not the replica's fault, so it is added.
+    if report.link_down_ms > now_ms - lost_ms + 10 * down_after_ms:
+        return f"it has been without its primary for {report.link_down_ms // 1000} seconds"
+    return None
+
+
+def has_taken_over(group: Group, replica: Node) -> bool:
+    """Return whether a replica has become the primary without a failover that we know of."""
+    if not replica.report.is_primary or not has_data(group, replica):
+        return False
+    return replica is group.successor or replica.has_risen or _had_most(group, replica)
+
+
+def _had_most(group: Group, promoted: Node) -> bool:
+    """Return whether a server was ahead of all replicas, in one history, at its promotion."""
+    replid, offset = promoted.report.copied
+    others = [each.report.copied for each in _rivals(group) if not each.report.is_primary]
+    return bool(others) and all(its_id == replid and end < offset for its_id, end in others)
+
+
+def _rivals(group: Group) -> list[Node]:
+    return [each for each in group.replicas.values() if not each.is_down and has_data(group, each)]
+
+
+def _is_superseded(group: Group, replica: Node) -> bool:
+    """Return whether another replica has the primary's last history, and this one does not.
+
+    A primary that restarts from an AOF starts a new history at offset 0, so a replica that missed
+    the restart has the largest offset and the oldest data. A primary that restarts empty starts a
+    new history too, and then that replica has the only copy. The number of keys tells the two cases
+    apart: a later history counts only if it has at least half as many keys as this replica.
+    """
+    keys_needed = max(1, replica.report.key_count / 2)
+    return not is_current(group, replica) and any(
+        is_current(group, each) and each.report.key_count >= keys_needed for each in _rivals(group)
+    )
+
+
+def _is_stale(group: Group, replica: Node) -> bool:
+    """Return whether a good priority must not outweigh what is known about a replica's data."""
+    report = replica.report
+    if follows_outsider(group, replica):
+        return True  # a full sync may replace its data at any moment
+    # It has restarted from an old file, or has dropped its offset for a full sync.
+    is_cut_off = report.has_never_synced or (not report.is_synced and report.offset <= 1)
+    offset = useful_offset(group, replica)
+    return is_cut_off and any(useful_offset(group, each) > offset for each in _rivals(group))
+
+
+def sort_key(group: Group, replica: Node) -> tuple[int | str, ...]:
+    """Return a candidate's sort key; the smallest is the best. A missing run ID sorts last."""
+    report = replica.report
+    return (
+        not has_taken_over(group, replica),
+        standing(group, replica),
+        report.is_primary,
+        _is_superseded(group, replica),
+        _is_stale(group, replica),
+        report.priority,
+        -useful_offset(group, replica),
+        not replica.run_id,
+        replica.run_id.lower(),
+    )
+
+
+def candidates(
+    group: Group, now_ms: int, is_coordinated: bool = False, is_forced: bool = False
+) -> list[Node]:
+    """Return the eligible servers, the best first.
+
+    A primary hands over (``is_coordinated``) only to a replica that receives its stream.
+    """
+    nodes = group.nodes() if is_stranded(group) else list(group.replicas.values())
+    if is_coordinated:
+        nodes = [node for node in nodes if node.report.is_synced]
+    eligible = [node for node in nodes if not objection(group, now_ms, node)]
+    if is_forced and not eligible:
+        eligible = [node for node in nodes if not objection(group, now_ms, node, True)]
+    key = partial(sort_key, group)
+    if eligible:
+        best = min(eligible, key=key)
+        ahead = [node for node in nodes if node not in eligible and _is_ahead(node, best)]
+        eligible += [node for node in ahead if not objection(group, now_ms, node, True)]
+    return sorted(eligible, key=key)
+
+
+def _is_ahead(replica: Node, unconnected: Node) -> bool:
+    """Return whether a disconnected replica has later data than a server that never connected."""
+    report, other = replica.report, unconnected.report
+    if not report.link_down_ms or not (other.is_primary or other.has_never_synced):
+        return False
+    replid, offset = other.copied
+    if replid in report.replids:
+        return report.offset > offset
+    return report.link_down_ms < other.uptime_ms
+
+
+def ranking(group: Group, now_ms: int, eligible: list[Node]) -> list[str]:
+    """Describe the ``eligible`` servers in order, then why each other replica is not eligible."""
+    lines = []
+    for rank, node in enumerate(eligible, 1):
+        report = node.report
+        facts = f"priority {report.priority}, offset {report.offset}, run id {node.run_id}"
+        if report.is_primary:
+            role = "has taken over" if has_taken_over(group, node) else "has data of its own"
+            facts = f"a primary that {role}, {facts}"
+        elif _is_superseded(group, node) or _is_stale(group, node):
+            facts = f"a replica that is out of date, {facts}"
+        lines.append(f"{rank}. {node.name}: {facts}")
+    for node in group.replicas.values():
+        if node not in eligible:
+            reason = objection(group, now_ms, node) or node.refusal or "its link is down"
+            lines.append(f"-. {node.name}: {reason}")
+    return lines
+
+
+def is_informed(group: Group, now_ms: int, since_ms: int) -> bool:
+    """Return whether every responsive replica has sent an INFO since ``since_ms``."""
+    return all(
+        _has_reported(replica, since_ms)
+        for replica in group.replicas.values()
+        if responds(group, now_ms, replica)
+    )

@@ -1,0 +1,75 @@
+"""TILT mode: Sentinel stops acting when its own timing is unreliable.
+
+Failure detection measures how long a server has been silent. If this process did not run for a
+while (stopped, swapped out, a paused virtual machine), every server seems to have been silent. So
+after such a gap Sentinel keeps monitoring, but for 30 seconds it marks no instance as down, starts
+no failover, and answers "no" when asked whether a primary is down. See "TILT mode" in the Sentinel
+documentation (Redis: ``sentinelCheckTiltCondition``).
+
+TILT begins when one of these exceeds ``TILT-TRIGGER`` (2 s by default):
+
+1. The time by which a deadline was missed, or that one iteration of the event loop took, for
+   example because of a slow disk.
+2. A jump of the wall clock, in either direction, relative to the monotonic clock. Timeouts use the
+   monotonic clock, so setting the wall clock is harmless in itself. But it looks the same as a
+   suspended host, whose monotonic clock stands still. Redis' Sentinel, which measures time with the
+   wall clock, also enters TILT on such a jump.
+
+Differs from Redis: a shorter gap (``lost_ms``) is subtracted from every server's silence. With a
+short ``down-after-milliseconds``, Redis marks all servers as SDOWN after such a gap.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from pyredis.sentinel.model.shared import Shared
+
+
+class Tilt:
+    """The detector of stalls and clock jumps, which starts and ends TILT mode."""
+
+    def __init__(self, shared: Shared) -> None:
+        self.since_ms = 0  # when the last stall or clock jump was detected
+        self.cause = ""  # a human-readable description of it
+        self.count = 0  # how often TILT has begun
+        self.lost_ms = 0  # how much time was lost before the present step
+        self._shared = shared
+        self._last: tuple[int, int] | None = None  # (monotonic, wall clock) time of the last step
+
+    def watch(self, now_ms: int, calendar_ms: int, due_ms: int | None) -> bool:
+        """Check both clocks at the start of a step. Return whether TILT has just begun or ended.
+
+        ``now_ms`` is monotonic time and ``calendar_ms`` wall clock time. ``due_ms`` is the deadline
+        by which this step should have run, or None if nothing is monitored.
+        """
+        shared, last = self._shared, self._last
+        self._last = (now_ms, calendar_ms)
+        trigger_ms = shared.periods.tilt_trigger_ms
+        self.lost_ms = now_ms - due_ms if due_ms is not None and due_ms < now_ms else 0
+        if due_ms is not None and last is not None:
+            leap_ms = abs((calendar_ms - last[1]) - (now_ms - last[0]))
+            if self.lost_ms > trigger_ms or leap_ms > trigger_ms:
+                self.since_ms = now_ms
+                self.cause = (
+                    f"it has not run for {self.lost_ms} ms"
+                    if self.lost_ms > leap_ms
+                    else f"its calendar has jumped by {leap_ms} ms"
+                )
+                if shared.in_tilt:
+                    return False
+                shared.in_tilt = True
+                self.count += 1
+                shared.publish("warning", "+tilt", "#tilt mode entered")
+                return True
+        if shared.in_tilt and now_ms >= self.ends_ms:
+            shared.in_tilt = False
+            shared.publish("warning", "-tilt", "#tilt mode exited")
+            return True
+        return False
+
+    @property
+    def ends_ms(self) -> int:
+        """The time at which TILT ends, unless another stall or clock jump extends it."""
+        return self.since_ms + self._shared.periods.tilt_ms

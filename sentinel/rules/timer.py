@@ -1,0 +1,50 @@
+"""The rules that drive a group, in the order in which they run.
+
+A rule is a function of the group and the current time. It does the work that is due and returns its
+next deadline, or ``NEVER``. A rule that changes state on which other rules depend calls
+``Group.wake``, and all rules run again.
+
+Differs from Redis: it runs the corresponding steps (``sentinelHandleRedisInstance``) from a timer,
+about ten times a second. Here they run after an event and at their deadlines.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.rules.detection import judge
+from pyredis.sentinel.rules.election import ask, start_failover, watch_leader
+from pyredis.sentinel.rules.failover import advance
+from pyredis.sentinel.rules.monitoring import keep_identities, keep_links, listen
+from pyredis.sentinel.rules.reconfigure import correct
+
+Rule = Callable[[Group, int], int]
+
+ALWAYS: Final[tuple[Rule, ...]] = (keep_identities, keep_links, listen)
+"""The monitoring rules. They also run in TILT mode, which suspends all others."""
+
+RULES: Final[tuple[Rule, ...]] = (
+    judge,
+    watch_leader,
+    start_failover,
+    ask,
+    advance,
+    correct,
+    *ALWAYS,
+)
+
+_ROUNDS_MAX: Final = 100
+
+
+def tend(group: Group, now_ms: int) -> None:
+    """Run the rules until none is due, and store the next deadline in ``group.tend_ms``."""
+    rules = ALWAYS if group.shared.in_tilt else RULES
+    for _ in range(_ROUNDS_MAX):
+        group.is_awake = False
+        at_ms = min([rule(group, now_ms) for rule in rules])
+        if at_ms > now_ms and not group.is_awake:
+            group.tend_ms = at_ms
+            return
+    raise AssertionError(f"the rules for {group.name} do not come to rest")

@@ -1,0 +1,1 @@
+"""The Sentinel server: commands, replies and the process around the state machine."""

@@ -1,0 +1,373 @@
+"""The administrative commands: add and remove groups, change settings, request a failover.
+
+Each function makes its change or raises the error that Redis replies with. As in Redis, SENTINEL
+SET applies its options in order, so those before an invalid one stay changed. A change is saved
+when the driver performs the resulting actions, so only the driver knows whether saving has failed.
+
+Arguments must not contain control characters. A line break would inject a line into the
+configuration file, and such a line can name a script to run.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final, NoReturn
+
+from pyredis.config.config import encode
+from pyredis.protocol.glob import compile_glob
+from pyredis.protocol.resp import Error
+from pyredis.quorum import majority
+from pyredis.sentinel.model.names import RETRY_MS, is_ip
+from pyredis.sentinel.model.settings import PERIODS, PORT_MAX
+from pyredis.sentinel.model.votes import Ballot
+from pyredis.sentinel.rules.selection import candidates
+
+if TYPE_CHECKING:
+    from pyredis.sentinel.machine import Sentinel
+    from pyredis.sentinel.model.group import Group
+
+_INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,18}")
+_LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
+_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
+
+
+def find(sentinel: Sentinel, name: str) -> Group:
+    """Return the group with that name, or raise Error."""
+    if name not in sentinel.groups:
+        raise Error("ERR No such master with that name")
+    return sentinel.groups[name]
+
+
+def refuse_control(command: str, words: Sequence[str]) -> None:
+    """Raise Error if an argument has a control character, which could add a line to the file."""
+    for number, word in enumerate(words, 2):
+        if _CONTROL.search(word):
+            raise Error(
+                f"ERR Invalid argument at index {number} for SENTINEL {command}: "
+                "control characters are not allowed"
+            )
+
+
+def _integer(text: str, low: int, high: int = 1 << 62) -> int | None:
+    if _INTEGER.fullmatch(text) and low <= int(text) <= high:
+        return int(text)
+    return None
+
+
+# Groups
+
+
+def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, quorum: str) -> bool:
+    """Handle SENTINEL MONITOR. Return False, with no change, while ``host`` is being resolved."""
+    refuse_control("MONITOR", (name, host, port, quorum))
+    votes, number = _integer(quorum, -(1 << 31)), _integer(port, -(1 << 31))
+    if votes is None:
+        raise Error("ERR Invalid quorum")
+    if number is None:
+        raise Error("ERR Invalid port")
+    if votes <= 0:
+        raise Error("ERR Quorum must be 1 or greater.")
+    if not is_ip(host):
+        names, may_resolve = sentinel.shared.names, sentinel.settings.resolve_hostnames
+        if may_resolve:
+            names.request(now_ms, host, age_ms=RETRY_MS)
+            if names.is_pending(host) and not names.addresses(host):
+                return False
+        if not may_resolve or not names.addresses(host):
+            raise Error("ERR Invalid IP address or hostname specified")
+    if not 0 <= number <= PORT_MAX:
+        raise Error("ERR Invalid port number.")
+    if name in sentinel.groups:
+        raise Error("ERR Duplicate master name.")
+    group = sentinel.add_group(now_ms, name, host, number, votes)
+    # Differs from Redis: a group that was removed a moment ago may have had our vote in this epoch.
+    group.ballot = Ballot("", sentinel.shared.epoch)
+    sentinel.shared.save()
+    group.event("warning", "+monitor", group.primary, f"quorum {votes}")
+    return True
+
+
+def remove(sentinel: Sentinel, now_ms: int, name: str) -> None:
+    """Handle SENTINEL REMOVE: stop monitoring a group."""
+    group = find(sentinel, name)
+    group.event("warning", "-monitor", group.primary)
+    del sentinel.groups[name]
+    group.forget(now_ms)
+    sentinel.shared.save()
+
+
+def reset(sentinel: Sentinel, now_ms: int, pattern: str) -> int:
+    """Handle SENTINEL RESET: reset the groups whose names match a glob. Return their number."""
+    matches = compile_glob(encode(pattern))
+    found = [group for name, group in sentinel.groups.items() if matches(encode(name))]
+    for group in found:
+        group.reset(now_ms)
+    if found:
+        sentinel.shared.save()
+    return len(found)
+
+
+def failover(sentinel: Sentinel, now_ms: int, name: str, mode: str = "") -> None:
+    """Handle SENTINEL FAILOVER: start a forced failover, or a coordinated one if ``mode`` says so.
+
+    The primary need not be down. Raise Error if a failover is in progress, no replica is eligible,
+    or the primary does not support the mode.
+    """
+    group = find(sentinel, name)
+    is_coordinated = mode.lower() == "coordinated"
+    if mode and not is_coordinated:
+        raise Error("ERR Unknown failover option specified")
+    if is_coordinated and not group.primary.report.failover:
+        raise Error("NOGOODPRIMARY Primary does not support FAILOVER command")
+    if group.failover.is_active:
+        raise Error("INPROG Failover already in progress")
+    if not candidates(group, now_ms, is_coordinated, is_forced=not is_coordinated):
+        raise Error("NOGOODSLAVE No suitable replica to promote")
+    kind = "coordinated " if is_coordinated else ""
+    sentinel.shared.log("warning", f"Executing user requested {kind}FAILOVER of '{name}'")
+    group.failover.start(now_ms, not is_coordinated, is_coordinated)
+
+
+def check_quorum(sentinel: Sentinel, name: str) -> str:
+    """Handle SENTINEL CKQUORUM. Return the status text, or raise a NOQUORUM error.
+
+    The Sentinels that are not SDOWN must reach both the quorum (for ODOWN) and a majority (to elect
+    a leader).
+    """
+    group = find(sentinel, name)
+    usable = 1 + sum(not peer.is_down for peer in group.peers.values())
+    problems = []
+    if usable < group.settings.quorum:
+        problems.append(
+            "Not enough available Sentinels to reach the specified quorum for this master"
+        )
+    if usable < majority(len(group.peers) + 1):
+        problems.append(
+            "Not enough available Sentinels to reach the majority and authorize a failover"
+        )
+    if problems:
+        raise Error(f"NOQUORUM {usable} usable Sentinels. {'. '.join(problems)}")
+    return f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached"
+
+
+# SENTINEL SET
+
+
+def _bad_value(option: str, value: str) -> NoReturn:
+    raise Error(f"ERR Invalid argument '{value}' for SENTINEL SET '{option}'")
+
+
+def _number_option(attribute: str, low: int) -> Callable[[Group, str, str], None]:
+    def change(group: Group, option: str, value: str) -> None:
+        number = _integer(value, low)
+        if number is None:
+            _bad_value(option, value)
+        setattr(group.settings, attribute, number)
+
+    return change
+
+
+def _script_option(attribute: str, title: str) -> Callable[[Group, str, str], None]:
+    def change(group: Group, option: str, path: str) -> None:
+        if group.shared.settings.deny_scripts_reconfig:
+            raise Error(
+                "ERR Reconfiguration of scripts path is denied for security reasons. Check the "
+                "deny-scripts-reconfig configuration directive in your Sentinel configuration"
+            )
+        if path and not group.shared.around.can_run(path):
+            raise Error(f"ERR {title} script seems non existing or non executable")
+        setattr(group.settings, attribute, path)
+
+    return change
+
+
+def _login_option(attribute: str) -> Callable[[Group, str, str], None]:
+    def change(group: Group, option: str, value: str) -> None:
+        setattr(group.settings, attribute, value)
+
+    return change
+
+
+def _fast_fail(group: Group, option: str, value: str) -> None:
+    if value.lower() not in ("yes", "no"):
+        _bad_value(option, value)
+    group.settings.fast_fail = value.lower() == "yes"
+
+
+OPTIONS: Final[dict[str, Callable[[Group, str, str], None]]] = {
+    "down-after-milliseconds": _number_option("down_after_ms", 1),
+    "failover-timeout": _number_option("failover_timeout_ms", 1),
+    "parallel-syncs": _number_option("parallel_syncs", 1),
+    "notification-script": _script_option("notification_script", "Notification"),
+    "client-reconfig-script": _script_option("client_reconfig_script", "Client reconfiguration"),
+    "auth-pass": _login_option("auth_pass"),
+    "auth-user": _login_option("auth_user"),
+    "quorum": _number_option("quorum", 1),
+    "master-reboot-down-after-period": _number_option("reboot_down_after_ms", 0),
+    "primary-reboot-down-after-period": _number_option("reboot_down_after_ms", 0),
+    "fast-fail": _fast_fail,
+    "fast-fail-grace": _number_option("fast_fail_grace_ms", 1),
+}
+"""Options of SENTINEL SET with one value."""
+
+
+def set_options(sentinel: Sentinel, now_ms: int, name: str, words: Sequence[str]) -> None:
+    """Handle SENTINEL SET: apply the options and values in ``words`` to a group, in order."""
+    group = find(sentinel, name)
+    refuse_control("SET", (name, *words))
+    left = list(words)
+    has_changed = False
+    try:
+        while left:
+            option = left.pop(0)
+            change = OPTIONS.get(option.lower())
+            if change is not None and left:
+                value = left.pop(0)
+                change(group, option, value)
+                shown = "******" if option.lower() == "auth-pass" else value
+            elif option.lower() == "rename-command" and len(left) > 1:
+                value, new = left.pop(0), left.pop(0)
+                _rename(group, option, value, new)
+                shown = f"{value} {new}"
+            else:
+                raise Error(
+                    f"ERR Unknown option or number of arguments for SENTINEL SET '{option}'"
+                )
+            has_changed = True
+            group.event("warning", "+set", group.primary, f"{option} {shown}")
+            if option.lower() in ("auth-pass", "auth-user"):
+                for node in group.nodes():
+                    node.link.renew(now_ms)
+    finally:
+        if has_changed:
+            group.next_ping_ms = 0  # the period may be shorter now
+            group.wake()
+            sentinel.shared.save()
+
+
+def _rename(group: Group, option: str, command: str, new: str) -> None:
+    if not command or not new:
+        _bad_value(option, new if command else command)
+    renamed = group.settings.renamed
+    renamed.pop(command.upper(), None)
+    if new.upper() != command.upper():
+        renamed[command.upper()] = new
+
+
+# SENTINEL CONFIG
+
+
+def _yes_setting(value: str) -> bool | None:
+    return {"yes": True, "no": False}.get(value.lower())
+
+
+def _port_setting(value: str) -> int | None:
+    return _integer(value, 0, PORT_MAX)
+
+
+def _level_setting(value: str) -> str | None:
+    return value.lower() if value.lower() in _LEVELS else None
+
+
+SETTINGS: Final[dict[str, tuple[str, Callable[[str], object]]]] = {
+    "resolve-hostnames": ("resolve_hostnames", _yes_setting),
+    "announce-hostnames": ("announce_hostnames", _yes_setting),
+    "announce-ip": ("announce_ip", str),
+    "announce-port": ("announce_port", _port_setting),
+    "sentinel-user": ("sentinel_user", str),
+    "sentinel-pass": ("sentinel_pass", str),
+    "loglevel": ("loglevel", _level_setting),
+}
+"""For each global setting: its ``Settings`` attribute, and a parser (None for a bad value)."""
+
+
+def get_settings(sentinel: Sentinel, patterns: Sequence[str]) -> dict[bytes, bytes]:
+    """Handle SENTINEL CONFIG GET: return the global settings that match any of the globs."""
+    matchers = [compile_glob(encode(pattern), nocase=True) for pattern in patterns]
+    found = {}
+    for name, (attribute, _) in SETTINGS.items():
+        if any(matches(name.encode()) for matches in matchers):
+            value = getattr(sentinel.settings, attribute)
+            shown = ("yes" if value else "no") if isinstance(value, bool) else str(value)
+            found[name.encode()] = encode(shown)
+    return found
+
+
+def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
+    """Handle SENTINEL CONFIG SET: apply all name-value pairs, or none if one is invalid."""
+    refuse_control("CONFIG SET", words)
+    new: dict[str, object] = {}
+    for name, text in zip(words[::2], words[1::2], strict=True):
+        if name.lower() not in SETTINGS:
+            raise Error(f"ERR Invalid argument '{name}' to SENTINEL CONFIG SET")
+        attribute, parse = SETTINGS[name.lower()]
+        value = parse(text)
+        if value is None:
+            raise Error(f"ERR Invalid value '{text}' to SENTINEL CONFIG SET '{name}'")
+        if attribute in new:
+            raise Error(f"ERR Duplicate argument '{name}' to SENTINEL CONFIG SET")
+        new[attribute] = value
+    if new.get("resolve_hostnames") is False:
+        # Differs from Redis: it accepts this, and writes a file that it cannot read again.
+        for member in (each for group in sentinel.groups.values() for each in group.members()):
+            if not member.link.ip:
+                raise Error(f"ERR Can't disable resolve-hostnames: '{member.host}' has no address")
+    for attribute, value in new.items():
+        setattr(sentinel.settings, attribute, value)
+    if not new.keys().isdisjoint(("sentinel_user", "sentinel_pass")):
+        for link in sentinel.shared.peer_links.values():
+            if link.users:
+                link.renew(now_ms)
+    for group in sentinel.groups.values():
+        group.greet()
+    sentinel.shared.save()
+
+
+# SENTINEL DEBUG
+
+
+def get_periods(sentinel: Sentinel) -> dict[bytes, bytes]:
+    """Handle SENTINEL DEBUG without arguments: return the timing parameters in milliseconds."""
+    periods = sentinel.shared.periods
+    return {name.encode(): b"%d" % getattr(periods, each) for name, each in PERIODS.items()}
+
+
+def set_periods(sentinel: Sentinel, words: Sequence[str]) -> None:
+    """Handle SENTINEL DEBUG with arguments: apply pairs of a parameter name and milliseconds."""
+    left = list(words)
+    while left:
+        name = left.pop(0)
+        if name.upper() not in PERIODS or not left:
+            raise Error(f"ERR Unknown option or number of arguments for SENTINEL DEBUG '{name}'")
+        text = left.pop(0)
+        value = _integer(text, 1)
+        if value is None:
+            raise Error(f"ERR Invalid argument '{text}' for SENTINEL DEBUG '{name}'")
+        setattr(sentinel.shared.periods, PERIODS[name.upper()], value)
+    for group in sentinel.groups.values():
+        group.next_ping_ms = 0
+        group.wake()
+
+
+def simulate_failure(sentinel: Sentinel, words: Sequence[str]) -> tuple[str, ...]:
+    """Handle SENTINEL SIMULATE-FAILURE: arrange a crash in the next failover that we lead.
+
+    Earlier requests are cancelled. Return the supported modes if ``words`` contains HELP, and
+    otherwise an empty tuple.
+    """
+    shared = sentinel.shared
+    shared.crash_after_election = shared.crash_after_promotion = False
+    for word in words:
+        if word.lower() == "crash-after-election":
+            shared.crash_after_election = True
+            when = "after being elected as the leader of a failover"
+        elif word.lower() == "crash-after-promotion":
+            shared.crash_after_promotion = True
+            when = "after promoting a replica"
+        elif word.lower() == "help":
+            return "crash-after-election", "crash-after-promotion"
+        else:
+            raise Error("ERR Unknown failure simulation specified")
+        shared.log("warning", f"Failure simulation: this Sentinel will crash {when}")
+    return ()

@@ -1,0 +1,169 @@
+"""The Sentinel process: runs a ``Service`` with real sockets, files, DNS and scripts.
+
+Sentinel keeps its state in its configuration file, so it does not start without a writable one. The
+file is durably rewritten before a vote is sent.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from pyredis.config.file import DiskFiles, rewrite_file
+from pyredis.net.resolver import Resolver
+from pyredis.ports.system import Rng, SystemClock
+from pyredis.process.programs import Programs
+from pyredis.programs.program import Program
+from pyredis.sentinel.machine import Event, Sentinel
+from pyredis.sentinel.model.actions import Resolved, ScriptEnded, ScriptStarted
+from pyredis.sentinel.model.settings import Settings
+from pyredis.sentinel.server.commands import command_table
+from pyredis.sentinel.server.service import SentinelNode
+
+if TYPE_CHECKING:
+    from pyredis.config.config import Config
+    from pyredis.process.log import Log
+    from pyredis.process.process import Supervisor
+    from pyredis.specs.registry import Table
+
+PORT = 26379
+
+
+class SentinelProcess(Program):
+    """A Sentinel process. It also implements the ``Shell`` of its service."""
+
+    mode = "sentinel"
+    product = "Sentinel"
+    starting_letter = "X"
+
+    node: SentinelNode
+
+    def __init__(self, config: Config, log: Log, supervisor: Supervisor, home: str) -> None:
+        super().__init__(config, log, supervisor, home)
+        self._programs = Programs(self.loop, self._script_ended)
+        self._resolver = Resolver(self.loop)
+
+    # What differs from other servers
+
+    @staticmethod
+    def set_defaults(config: Config) -> None:
+        """Set Sentinel's defaults. Protected mode is off, because remote clients must reach it."""
+        config.port = PORT
+        config.protected_mode = False
+        config.save = ()
+
+    @staticmethod
+    def table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
+        """Return Sentinel's command table, with the ``renamed`` commands applied."""
+        return command_table(renamed)
+
+    @staticmethod
+    def check(config: Config) -> None:
+        """Validate the ``sentinel`` lines on a throwaway state machine. Raise LineError."""
+        new_machine(config, random.Random(0))
+
+    @staticmethod
+    def objection(path: str | None) -> str:
+        """Return Redis' error message if the configuration file is missing or read-only, or ""."""
+        if path is None:
+            return "Sentinel needs config file on disk to save state. Exiting..."
+        try:
+            os.close(os.open(path, os.O_WRONLY))
+        except OSError as error:
+            return f"Sentinel config file {path} is not writable: {error.strerror}. Exiting..."
+        return ""
+
+    def make_node(self) -> SentinelNode:
+        """Create the state machine and the server node that drives it."""
+        return SentinelNode(self.engine, new_machine(self.config, self.engine.rng), self)
+
+    def use_config_file(self, path: str) -> None:
+        """Set the file in which Sentinel saves its state."""
+        self.engine.config_path = path
+
+    def begin(self) -> None:
+        """Start monitoring, and report that the process is ready."""
+        self.server.batch(self.node.service.start)
+        self.server.batch(self._note_poll)  # the links may be behind from their first event on
+        self.engine.cron_jobs.append(self._note_poll)
+        self.ready()
+
+    def _note_poll(self) -> None:
+        """Tell the state machine that the event loop is running, and whether input is unread."""
+        service = self.node.service
+        has_read_all = self.server.driver_of(service).has_caught_up()
+        service.machine.polled(service.now_ms, 1000 // self.config.hz, has_read_all)
+
+    # The shell of the service
+
+    def save(self, lines: Sequence[tuple[str, str]]) -> None:
+        """Rewrite the configuration file durably before returning. Raise OSError on failure."""
+        assert self.engine.config_path is not None
+        rewrite_file(
+            self.engine.config_path,
+            self.config,
+            DiskFiles(),
+            users=self.node.acl.config_lines,
+            sentinel=lines,
+        )
+
+    def resolve(self, name: str) -> None:
+        """Start a lookup in a background thread."""
+        self._resolver.look_up(name, lambda found, _: self._deliver(Resolved(name, found)))
+
+    def run_script(self, job: int, argv: tuple[str, ...]) -> None:
+        """Start a script. If it cannot be started, report that it has exited with status 2."""
+        try:
+            process_id = self._programs.start(job, (_script_path(self.config, argv[0]), *argv[1:]))
+        except OSError:
+            self.loop.call_soon(self._deliver, ScriptEnded(job, 2))
+            return
+        self.loop.call_soon(self._deliver, ScriptStarted(job, process_id))
+
+    def kill_script(self, job: int) -> None:
+        """Kill the script of that job."""
+        self._programs.kill(job)
+
+    def exit(self, status: int) -> None:
+        """Exit the process at once, without cleanup."""
+        os._exit(status)
+
+    def _deliver(self, event: Event) -> None:
+        """Pass an event to the service, in a batch of its own."""
+        self.server.batch(partial(self.node.service.deliver, event))
+
+    def _script_ended(self, job: int, status: int, signal: int) -> None:
+        self._deliver(ScriptEnded(job, status, signal))
+
+
+class Surroundings:
+    """The state machine's view of the real host: which scripts are executable."""
+
+    def __init__(self, config: Config) -> None:
+        self._config = config
+
+    def can_run(self, path: str) -> bool:
+        """Return whether a script exists and is executable."""
+        return os.access(_script_path(self._config, path), os.X_OK)
+
+
+def _script_path(config: Config, path: str) -> str:
+    """Return the absolute path of a script: relative to ``dir``, never searched in PATH."""
+    return os.path.join(config.dir, path)
+
+
+def new_machine(config: Config, rng: Rng) -> Sentinel:
+    """Return a state machine loaded from ``config``. Raise LineError for an invalid line."""
+    settings = Settings(
+        port=config.tls_port if config.tls_replication and config.tls_port else config.port,
+        tls=config.tls_replication,
+        requirepass=config.requirepass,
+        loglevel=config.loglevel,
+    )
+    clock = SystemClock()
+    machine = Sentinel(settings, clock, rng, Surroundings(config))
+    machine.load(clock.steady_ns() // 1_000_000, config.sentinel_lines)
+    return machine

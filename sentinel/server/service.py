@@ -1,0 +1,154 @@
+"""The driver that embeds the Sentinel state machine in a server: events in, actions out.
+
+    client commands  -->  ``commands.py`` calls the state machine, then ``finish``
+    link events      -->  ``deliver``
+    timers           -->  ``deliver(Tick())`` at the end of a batch, if the deadline has passed
+
+A batch is the work of one iteration of the event loop. Actions are performed once, at its end,
+before replies and link traffic are sent. So the file is written once for all changes of a batch,
+and no vote is revealed before it is on disk. A command that reports the result of the write calls
+``flush`` itself.
+
+The real process and the simulator each provide a ``Shell`` for files, DNS and scripts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Protocol
+
+from pyredis.config.config import encode
+from pyredis.engine.machine_part import MachinePart
+from pyredis.engine.moments import Last
+from pyredis.node.context import NodeContext
+from pyredis.node.info import Section
+from pyredis.node.node import Node
+from pyredis.ports.machine import Action as LinkAction
+from pyredis.sentinel.model.actions import KillScript, Log, Persist, Publish, Resolve, RunScript
+from pyredis.sentinel.server import status
+
+if TYPE_CHECKING:
+    from pyredis.clients.session import Session
+    from pyredis.engine.engine import Engine
+    from pyredis.sentinel.machine import Event, Sentinel
+
+
+class Shell(Protocol):
+    """The I/O operations that ``Service`` needs to perform actions."""
+
+    def save(self, lines: Sequence[tuple[str, str]]) -> None:
+        """Rewrite the configuration file durably before returning. Raise OSError on failure."""
+
+    def resolve(self, name: str) -> None:
+        """Start a lookup without waiting for it, and deliver ``Resolved`` in a later batch."""
+
+    def run_script(self, job: int, argv: tuple[str, ...]) -> None:
+        """Start a script without waiting; deliver ``ScriptStarted`` and ``ScriptEnded`` later."""
+
+    def kill_script(self, job: int) -> None:
+        """Kill the script of that job."""
+
+    def exit(self, status: int) -> None:
+        """Exit the process at once, without cleanup."""
+
+
+class Service(MachinePart):
+    """The server component that drives a Sentinel state machine."""
+
+    def __init__(self, engine: Engine, machine: Sentinel, shell: Shell) -> None:
+        super().__init__(engine)
+        self.machine = machine
+        self.shell = shell
+        self.candidates: list[Session] = []  # clients that requested a vote since the last flush
+        self.schedule()
+        engine.last.set(Last.LOG, self.flush, True)
+        engine.work.endings.append(self._end)
+
+    @property
+    def now_ms(self) -> int:
+        """The monotonic time of the current batch."""
+        return self.engine.steady_ms
+
+    def start(self) -> None:
+        """Start monitoring, and perform the first actions."""
+        self.machine.begin(self.now_ms)
+        self.flush()
+
+    def deliver(self, event: Event) -> None:
+        """Pass an event to the state machine. Its actions wait for the end of the batch."""
+        self.machine.hear(self.engine.ks.steady_ms, event)
+
+    def deadline(self) -> int | None:
+        """Return when the state machine needs its next ``Tick``, or None if no timer is pending."""
+        return self.machine.deadline()
+
+    def finish(self) -> None:
+        """Apply the rules after a command. The actions wait for the end of the batch."""
+        self.machine.tend(self.now_ms)
+
+    def _end(self) -> None:
+        """Save and flush at shutdown, because the current batch will not reach its end."""
+        if self.machine.shared.has_unsaved:
+            self.machine.shared.save()
+        self.flush()
+
+    def flush(self) -> OSError | None:
+        """Perform all pending actions. Return the error if the file could not be saved."""
+        failure: OSError | None = None
+        for action in self.machine.take():
+            if isinstance(action, LinkAction):
+                self.link_actions.append(action)
+            elif isinstance(action, Persist):
+                failure = self._save(action) or failure
+            elif isinstance(action, Log):
+                self.engine.log(action.level, action.text)
+            elif isinstance(action, Publish):
+                self.engine.pubsub.publish(encode(action.channel), encode(action.message))
+            elif isinstance(action, Resolve):
+                self.shell.resolve(action.name)
+            elif isinstance(action, RunScript):
+                self.shell.run_script(action.job, action.argv)
+            elif isinstance(action, KillScript):
+                self.shell.kill_script(action.job)
+            else:
+                self.shell.exit(action.status)
+        self.candidates.clear()
+        return failure
+
+    def _save(self, action: Persist) -> OSError | None:
+        try:
+            self.shell.save(action.lines)
+        except OSError as error:
+            text = "WARNING: Sentinel was not able to save the new configuration on disk!!!: "
+            self.engine.log("warning", f"{text}{error.strerror or error}")
+            if self.machine.saved(str(error.strerror or error)):
+                for session in self.candidates:
+                    self.engine.close(session, "now")  # its buffered reply contains the vote
+            return error
+        self.machine.saved()
+        self.engine.log("notice", "Sentinel new configuration saved on disk")
+        return None
+
+
+class SentinelNode(Node):
+    """A server in Sentinel mode: a node with a ``Service`` and Sentinel's INFO sections."""
+
+    def __init__(self, engine: Engine, machine: Sentinel, shell: Shell) -> None:
+        super().__init__(engine)
+        engine.mode = "sentinel"
+        self.service = Service(engine, machine, shell)
+        self.link_users.append(self.service)
+        common = self.sections
+        self.sections = {name: common[name] for name in ("server", "clients", "stats", "cpu")}
+        self.sections["sentinel"] = Section(
+            "Sentinel", lambda: status.info(machine, self.service.now_ms)
+        )
+        engine.ctx = SentinelContext(engine, self)
+
+
+class SentinelContext(NodeContext):
+    """The context passed to the handlers of Sentinel's commands."""
+
+    __slots__ = ()
+
+    node: SentinelNode

@@ -1,0 +1,175 @@
+"""The replies that describe Sentinel's state: SENTINEL MASTER, REPLICAS, SENTINELS and INFO.
+
+Client libraries parse these, so field names, order and format are those of Redis. All values of a
+member are strings, and its timestamps are given as the milliseconds since the event.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from pyredis.config.config import encode
+from pyredis.sentinel.model.instances import Instance, Node, Peer, Reconf
+from pyredis.sentinel.rules.detection import agrees
+
+if TYPE_CHECKING:
+    from pyredis.sentinel.machine import Sentinel
+    from pyredis.sentinel.model.group import Group
+
+Fields = dict[bytes, bytes]
+
+
+def fields(group: Group, now_ms: int, instance: Instance) -> Fields:
+    """Return the fields that SENTINEL MASTER, REPLICAS or SENTINELS shows for one member."""
+    pairs = [*_common(group, now_ms, instance)]
+    if isinstance(instance, Node):
+        pairs += _node(now_ms, instance)
+        pairs += _primary(group) if instance is group.primary else _replica(instance)
+    elif isinstance(instance, Peer):
+        pairs += _peer(now_ms, instance)
+    return {name.encode(): encode(str(value)) for name, value in pairs}
+
+
+def flags(group: Group, now_ms: int, instance: Instance) -> Iterator[str]:
+    """Yield the words of a member's ``flags`` field, such as ``s_down`` and ``master``."""
+    failover = group.failover
+    is_primary = instance is group.primary
+    if instance.is_down:
+        yield "s_down"
+    if is_primary and group.odown_since_ms is not None:
+        yield "o_down"
+    yield "master" if is_primary else "sentinel" if isinstance(instance, Peer) else "slave"
+    if instance.link.is_disconnected:
+        yield "disconnected"
+    if isinstance(instance, Peer) and agrees(group, now_ms, instance):
+        yield "master_down"
+    if is_primary and failover.is_active:
+        yield "failover_in_progress"
+    if isinstance(instance, Node):
+        if instance.is_promoted:
+            yield "promoted"
+        if instance.reconf is not Reconf.NONE and not is_primary:
+            yield instance.reconf.value
+    if is_primary and failover.is_forced:
+        yield "force_failover"
+    if is_primary and failover.is_coordinated:
+        yield "coordinated_failover"
+    if isinstance(instance, Node):
+        if instance.is_killing_script:
+            yield "script_kill_sent"
+        if instance.is_rebooting:
+            yield "master_reboot"
+
+
+Pairs = Iterator[tuple[str, object]]
+
+
+def _common(group: Group, now_ms: int, instance: Instance) -> Pairs:
+    link = instance.link
+    yield "name", group.name if instance is group.primary else instance.name
+    yield "ip", group.host_of(instance)
+    yield "port", instance.port
+    yield "runid", instance.run_id if isinstance(instance, (Node, Peer)) else ""
+    yield "flags", ",".join(flags(group, now_ms, instance))
+    yield "link-pending-commands", len(link.commands.pending)
+    yield "link-refcount", len(link.users)
+    if instance is group.primary and group.failover.is_active:
+        yield "failover-state", group.failover.state.value
+    yield "last-ping-sent", link.silence_ms(now_ms)
+    yield "last-ok-ping-reply", now_ms - link.good_ms
+    yield "last-ping-reply", now_ms - link.answer_ms
+    if instance.down_since_ms is not None:
+        yield "s-down-time", now_ms - instance.down_since_ms
+    if instance is group.primary and group.odown_since_ms is not None:
+        yield "o-down-time", now_ms - group.odown_since_ms
+    yield "down-after-milliseconds", group.settings.down_after_ms
+
+
+def _node(now_ms: int, node: Node) -> Pairs:
+    yield "info-refresh", 0 if node.info_ms is None else now_ms - node.info_ms
+    yield "role-reported", "master" if node.report.is_primary else "slave"
+    yield "role-reported-time", now_ms - node.role_since_ms
+
+
+def _primary(group: Group) -> Pairs:
+    settings = group.settings
+    yield "config-epoch", group.config_epoch
+    yield "num-slaves", len(group.replicas)
+    yield "num-other-sentinels", len(group.peers)
+    yield "quorum", settings.quorum
+    yield "failover-timeout", settings.failover_timeout_ms
+    yield "parallel-syncs", settings.parallel_syncs
+    if settings.notification_script:
+        yield "notification-script", settings.notification_script
+    if settings.client_reconfig_script:
+        yield "client-reconfig-script", settings.client_reconfig_script
+
+
+def _replica(node: Node) -> Pairs:
+    report = node.report
+    yield "master-link-down-time", report.link_down_ms
+    yield "master-link-status", "ok" if report.is_synced else "err"
+    yield "master-host", report.primary[0] or "?"
+    yield "master-port", report.primary[1]
+    yield "slave-priority", report.priority
+    yield "slave-repl-offset", report.offset
+    yield "replica-announced", int(report.is_announced)
+
+
+def _peer(now_ms: int, peer: Peer) -> Pairs:
+    yield "last-hello-message", now_ms - peer.heard_ms
+    yield "voted-leader", peer.ballot.leader or "?"
+    yield "voted-leader-epoch", peer.ballot.epoch
+
+
+def info(sentinel: Sentinel, now_ms: int) -> Iterator[tuple[str, object]]:
+    """Yield ``(name, value)`` for each field in the ``Sentinel`` section of INFO."""
+    shared, tilt = sentinel.shared, sentinel.tilt
+    yield "sentinel_masters", len(sentinel.groups)
+    yield "sentinel_tilt", int(shared.in_tilt)
+    yield (
+        "sentinel_tilt_since_seconds",
+        (now_ms - tilt.since_ms) // 1000 if shared.in_tilt else -1,
+    )
+    yield "sentinel_total_tilt", tilt.count
+    yield "sentinel_running_scripts", shared.scripts.running
+    yield "sentinel_scripts_queue_length", len(shared.scripts.jobs)
+    crashes = shared.crash_after_election + 2 * shared.crash_after_promotion
+    yield "sentinel_simulate_failure_flags", crashes
+    for number, group in enumerate(sentinel.groups.values()):
+        status = "odown" if group.odown_since_ms is not None else "ok"
+        if status == "ok" and group.primary.is_down:
+            status = "sdown"
+        yield (
+            f"master{number}",
+            f"name={group.name},status={status},"
+            f"address={group.host_of(group.primary)}:{group.primary.port},"
+            f"slaves={len(group.replicas)},sentinels={len(group.peers) + 1}",
+        )
+
+
+def info_cache(group: Group, now_ms: int) -> list[list[object]]:
+    """Return ``[age_ms, text]`` of each data node's last full INFO, the primary first."""
+    return [
+        [now_ms - node.whole_info_ms, node.info] if node.info else [0, None]
+        for node in group.nodes()
+    ]
+
+
+def pending_scripts(sentinel: Sentinel, now_ms: int) -> list[dict[bytes, object]]:
+    """Return the reply to SENTINEL PENDING-SCRIPTS: one map for each running or queued script."""
+    found: list[dict[bytes, object]] = []
+    for job in sentinel.shared.scripts.jobs:
+        time = b"run-time" if job.is_running else b"run-delay"
+        time_ms = now_ms - job.start_ms if job.is_running else max(0, job.start_ms - now_ms)
+        found.append(
+            {
+                b"argv": [encode(word) for word in job.argv],
+                b"flags": b"running" if job.is_running else b"scheduled",
+                b"pid": b"%d" % job.pid,
+                time: b"%d" % time_ms,
+                b"retry-num": b"%d" % max(0, job.attempts - job.is_running),
+            }
+        )
+    return found

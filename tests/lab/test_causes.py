@@ -1,0 +1,437 @@
+"""Each cause of a loss is found where it applies, and excuses nothing else.
+
+Each test has a run with an excused loss, and runs that differ from it in one fact of the cause and
+must be violations. The servers do not lose writes in such ways, so a defect is planted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from pyredis.lab.checks.losses import Cause
+from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.cli import SHIPPED
+from pyredis.lab.clients.client import LEDGER
+from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.sentinel.kind import SENTINELS
+from pyredis.lab.world.world import US_PER_S
+from pyredis.replication.failover import Failover
+from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.model.instances import Node
+
+Plant = Callable[[Simulation], None]
+
+SYNC = 'config *: repl-diskless-sync-delay 0\nconfig *: save ""\n'
+SINGLE = "nodes a\nload w to a until 3s mix none\n"
+PAIR = f"nodes a b\nconfig b: replicaof {{a}}\n{SYNC}load w to a until 5s mix none\n"
+GROUP = f"""\
+nodes a b c
+config {{b,c}}: replicaof {{a}}
+{SYNC}sentinels s
+monitor mymaster a quorum 1 down-after 1s failover-timeout 5s
+load w to a until 5s mix none
+"""
+B_IS_BEHIND = "at 4s partition a from b\nat 6s kill a\nend 10s\n"
+CLUSTER = """\
+cluster {a1,a2} {b1} {c1}
+config *: cluster-node-timeout 1000
+load w to slot 0 from 2500ms until 6s mix none
+"""
+
+
+def run(text: str, *plants: tuple[float, Plant]) -> Outcome:
+    scenario = parse_scenario(text)
+    kind = next((each for each in (SENTINELS, CLUSTERS) if each.name == scenario.kind), None)
+    simulation = Simulation(scenario, 1, kind=kind)
+    for time_s, plant in plants:
+        simulation.world.at(round(time_s * US_PER_S), plant, simulation)
+    return simulation.run()
+
+
+def causes(outcome: Outcome) -> set[Cause]:
+    assert outcome.succeeded, outcome.violations[0]
+    return {Cause(each.cause) for each in outcome.lost}
+
+
+def violation(outcome: Outcome, kind: str = "lost-write") -> str:
+    assert kind in [each.kind for each in outcome.violations], outcome.lost
+    return next(each.text for each in outcome.violations if each.kind == kind)
+
+
+def deletes(name: str) -> Plant:
+    """The server deletes the ledgers by itself, and tells its replicas."""
+
+    def plant(simulation: Simulation) -> None:
+        node = simulation.nodes[name]
+        ks = node.engine.ks
+
+        def delete() -> None:
+            for key in [key for key in ks.dbs[0].data if key.startswith(LEDGER)]:
+                ks.dbs[0].remove(key)
+                ks.propagate(0, (b"DEL", key), implied=True)
+            node.engine.close_unit()
+
+        node.later(delete)
+
+    return plant
+
+
+def follows(name: str, primary: str | None) -> Plant:
+    """The server changes its role by itself."""
+
+    def plant(simulation: Simulation) -> None:
+        node = simulation.nodes[name]
+        if primary is None:
+            node.later(node.parts.replication.unfollow)
+        else:
+            node.later(node.parts.replication.follow, primary, 6379)
+
+    return plant
+
+
+@pytest.fixture
+def b_is_chosen(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Sentinel promotes b whatever it knows about it."""
+
+    def only_b(group: Group, *_: object) -> list[Node]:
+        return [each for each in group.replicas.values() if each.name.startswith("b")]
+
+    monkeypatch.setattr("pyredis.sentinel.rules.failover.candidates", only_b)
+
+
+@pytest.mark.parametrize("cause", list(Cause)[3:], ids=lambda cause: cause.value)
+def test_each_property_of_the_protocol_has_a_scenario(cause: Cause) -> None:
+    assert cause in causes(run((SHIPPED / f"loss-{cause.value}.txt").read_text()))
+
+
+# not-replicated
+
+
+def test_a_write_that_reached_no_replica() -> None:
+    text = GROUP + B_IS_BEHIND.replace("from b", "from {b,c}")
+    assert causes(run(text)) == {Cause.NOT_REPLICATED}
+
+
+@pytest.mark.parametrize("hindrance", ["config c: replica-priority 0", "at 5500ms pause c"])
+def test_a_write_that_reached_only_a_replica_that_could_not_take_over(hindrance: str) -> None:
+    assert causes(run(f"{GROUP}{B_IS_BEHIND}{hindrance}")) == {Cause.NOT_REPLICATED}
+
+
+@pytest.mark.usefixtures("b_is_chosen")
+def test_a_replica_that_could_take_over_must_not_be_passed_over() -> None:
+    assert "though c had them and could take over" in violation(run(GROUP + B_IS_BEHIND))
+
+
+def test_a_healthy_primary_must_not_be_replaced() -> None:
+    text = GROUP.replace("until 5s", "until 5s rate 200") + "network delay 20ms..21ms\nend 7s"
+    outcome = run(text, (4, follows("b", None)), (4.5, follows("a", "b")))
+    assert "though a was healthy" in violation(outcome)
+
+
+def test_a_planned_switch_must_lose_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    text = PAIR + "at 3s partition a -> b\nat 4s a: FAILOVER\n"
+    text += "at 4000001us cut a b\nat 4001ms heal\nend 8s"
+    assert not causes(run(text))
+    monkeypatch.setattr(
+        Failover, "_ready", lambda self: next(iter(self._node.primary.replicas.values()))
+    )
+    assert "though a had them" in violation(run(text))
+
+
+# not-persisted
+
+
+@pytest.mark.parametrize(
+    ("lines", "why"),
+    [
+        ("config a: appendonly yes\nat 2900ms power-off a\nat 5s start a", "everysec: not synced"),
+        ('config a: save ""\nat 4s kill a\nat 5s start a', "without an append-only file or a snap"),
+        ("at 2s a: SAVE\nat 4s kill a\nat 5s start a", "after its last snapshot"),
+        ("config a: appendonly yes\nat 4s kill a\nat 4500ms erase a\nat 5s start a", "was erased"),
+        ('config a: save ""\nat 4s kill a', "no file has them"),
+    ],
+)
+def test_every_copy_died(lines: str, why: str) -> None:
+    outcome = run(f"{SINGLE}{lines}\nend 6s")
+    assert causes(outcome) == {Cause.NOT_PERSISTED}
+    assert why in outcome.lost[0].why
+
+
+@pytest.mark.parametrize("name", ["a", "b"])
+def test_a_write_that_the_fsync_policy_guaranteed_must_survive(name: str) -> None:
+    def truncate(simulation: Simulation) -> None:
+        for file_name, file in simulation.nodes[name].disk._names.items():
+            if file_name.endswith(".incr.aof"):
+                file.data.clear()
+
+    text = f"{PAIR}config *: appendonly yes\nat 6s kill {name}\nat 7s start {name}\nend 8s"
+    assert not causes(run(text))
+    assert f"{name} has lost write" in violation(run(text, (6.5, truncate)), "restart")
+
+
+def test_a_later_crash_does_not_excuse_a_deletion() -> None:
+    text = f'{SINGLE}config a: save ""\nat 5s kill a\nat 6s start a\nend 7s'
+    assert "a deleted them at 4.000 s" in violation(run(text, (4, deletes("a"))))
+
+
+# ordered
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "at 6s a: FLUSHALL",
+        "at 6s a: DEL ledger:w",
+        "at 6s a/me: MULTI\nat 6100ms a/me: FLUSHDB\nat 6200ms a/me: EXEC",
+        "at 3s b: REPLICAOF NO ONE\nat 6s a: REPLICAOF b",
+    ],
+)
+def test_an_operator_orders_the_loss(lines: str) -> None:
+    assert causes(run(f"{PAIR}{lines}\nend 9s")) == {Cause.ORDERED}
+
+
+@pytest.mark.parametrize(
+    "order",
+    ["at 500ms a: FLUSHALL", "at 6s a: DEL other", "at 6s b: FLUSHALL", "at 6s a: GET ledger:w"],
+)
+def test_an_order_about_other_data_excuses_no_deletion(order: str) -> None:
+    assert "a deleted them" in violation(run(f"{PAIR}{order}\nend 7s", (6, deletes("a"))))
+
+
+def test_only_an_order_excuses_following_a_foreign_primary() -> None:
+    text = f"{PAIR}nodes f\nconfig f: repl-diskless-sync-delay 0\nend 9s\n"
+    assert causes(run(text + "at 6s a: REPLICAOF f")) == {Cause.ORDERED}
+    assert "no operator had ordered" in violation(run(text, (6, follows("a", "f"))))
+
+
+def test_only_an_order_excuses_the_promotion_of_a_replica_that_is_behind() -> None:
+    text = f"{GROUP}{B_IS_BEHIND}at 6s kill s\n"
+    assert causes(run(text + "at 6200ms b: REPLICAOF NO ONE")) == {Cause.ORDERED}
+    outcome = run(text, (6.2, follows("b", None)))
+    assert "though c had them" in violation(outcome)
+
+
+@pytest.mark.usefixtures("b_is_chosen")
+def test_an_order_to_fail_over_does_not_excuse_the_choice() -> None:
+    text = GROUP + "at 4s partition a from b\nat 6s s: SENTINEL FAILOVER mymaster\nend 10s"
+    assert "though c had them" in violation(run(text))
+
+
+# restarted-primary
+
+
+def test_only_the_restart_of_the_primary_excuses_its_replicas_loss() -> None:
+    restart = "at 6s kill NAME\nat 6100ms start NAME\nend 9s\n"
+    assert causes(run(GROUP + restart.replace("NAME", "a"))) == {Cause.RESTARTED_PRIMARY}
+    # b is a replica by a command, so it comes back as an empty primary that no failover chose.
+    text = GROUP.replace("config {b,c}: replicaof {a}", "config c: replicaof {a}")
+    text += "at 100ms b: REPLICAOF a\nat 5900ms kill s\n" + restart.replace("NAME", "b")
+    outcome = run(text, (7, follows("a", "b")))
+    assert "which no failover had chosen" in violation(outcome)
+
+
+@pytest.mark.parametrize("asked", [True, False])
+def test_a_restart_after_a_handover_that_nobody_asked_for(asked: bool) -> None:
+    def hand_over(simulation: Simulation) -> None:
+        simulation.nodes["a2"].on_request = None  # so the command is not an operator's
+
+    text = f"""{CLUSTER}config a1: appendonly yes\nconfig a2: save ""
+at 7s a2: CLUSTER FAILOVER\nat 7500ms kill a2\nat 7600ms start a2\nend 11s"""
+    if asked:
+        assert causes(run(text)) == {Cause.RESTARTED_PRIMARY}
+    else:
+        assert "without an operator's order" in violation(run(text, (6.9, hand_over)))
+
+
+# two-primaries
+
+
+def test_two_primaries_excuse_only_the_writes_after_the_takeover() -> None:
+    outcome = run((SHIPPED / "loss-two-primaries.txt").read_text())
+    before, after = outcome.lost
+    assert (before.cause, after.cause) == ("not-replicated", "two-primaries")
+    assert f"took over at {before.last_us // US_PER_S}." in after.why
+
+
+def test_two_primaries_do_not_excuse_a_deletion() -> None:
+    text = (SHIPPED / "loss-two-primaries.txt").read_text().replace("expect lost-writes > 20", "")
+    assert "b deleted them" in violation(run(text, (12.5, deletes("b"))))
+
+
+def test_a_primary_of_another_shard_is_no_second_primary() -> None:
+    def give_slots_away(simulation: Simulation) -> None:
+        node = simulation.nodes["b1"]
+        node.on_request = None  # so the commands are not an operator's
+        own_id = simulation.resolve("{b1.id}")
+        node.ask_now("CLUSTER", "SETSLOT", "0", "NODE", own_id)
+
+    text = f"{CLUSTER}at 1s a1: CLUSTER DELSLOTSRANGE 1 5460\nend 10s\n"
+    text += "config *: cluster-require-full-coverage no\nat 6500ms b1: CLUSTER BUMPEPOCH"
+    assert "of another shard" in violation(run(text, (7, give_slots_away)))
+
+
+# priority
+
+
+@pytest.mark.usefixtures("b_is_chosen")
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "config b: replica-priority 200\n" + B_IS_BEHIND,
+        "config b: replica-priority 10\nat 6s kill a\nat 6s kill b\nat 6100ms start b\nend 10s",
+        "config b: replica-priority 10\nnodes f\nconfig f: repl-diskless-sync-delay 0\n"
+        "at 5500ms b: REPLICAOF f\nat 6s kill a\nend 10s",
+    ],
+    ids=["worse priority", "empty", "foreign"],
+)
+def test_priority_excuses_only_a_better_replica_of_the_same_primary(lines: str) -> None:
+    assert "though c had them and could take over" in violation(run(GROUP + lines))
+
+
+# interrupted-move
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "",
+        "at 4500ms kill c1\nat 4600ms start c1",
+        "at 4500ms restart b1",
+        "at 500ms restart b1\nat 4s kill a2",
+    ],
+    ids=["no fault", "another node restarts", "after the move", "before the move"],
+)
+def test_a_move_excuses_nothing_unless_it_was_interrupted(lines: str) -> None:
+    text = f"{CLUSTER}config *: appendonly yes\nat 4s reshard 0 to b1\n{lines}\nend 9s"
+    assert not causes(run(text))
+    assert "b1 deleted them" in violation(run(text, (8, deletes("b1"))))
+
+
+def test_an_interrupted_move_excuses_nothing_after_the_slot_has_settled() -> None:
+    def forget_slot(simulation: Simulation) -> None:
+        node = simulation.nodes["b1"]
+        node.on_request = None  # so the command is not an operator's
+        node.ask_now("CLUSTER", "DELSLOTS", "0")
+
+    text = (SHIPPED / "loss-interrupted-move.txt").read_text().partition("expect")[0] + "end 16s"
+    assert "b1 deleted them" in violation(run(text, (15, forget_slot), (15, deletes("b1"))))
+
+
+def test_an_interrupted_move_does_not_excuse_a_deletion_by_the_owner() -> None:
+    text = (SHIPPED / "loss-interrupted-move.txt").read_text().partition("at 13s")[0] + "end 13s"
+    text = text.replace("until 7s", "until 12s") + "\nat 10s a1: CLUSTER SETSLOT 0 STABLE"
+    assert "a1 deleted them" in violation(run(text, (12.5, deletes("a1"))))
+
+
+def test_a_deletion_is_not_excused_by_the_files_of_a_replica_that_is_down() -> None:
+    text = f"{PAIR}config b: appendonly yes\nat 6s kill b\nat 8s kill a\nend 9s"
+    assert "a deleted them" in violation(run(text, (7, deletes("a"))))
+
+
+def test_a_replica_without_a_link_must_not_delete_data() -> None:
+    text = f"{PAIR}at 1s a: SET other 1\nat 6s kill a\nend 8s"
+    assert "b has deleted write 0" in violation(run(text, (7, deletes("b"))))
+
+
+def test_a_slot_that_an_operator_assigns_without_its_keys() -> None:
+    text = (
+        f"{CLUSTER}at 7s b1: CLUSTER SETSLOT 0 NODE {{b1.id}}\nat 7s b1: CLUSTER BUMPEPOCH\nend 9s"
+    )
+    assert causes(run(text)) == {Cause.ORDERED}
+    other = text.replace("SETSLOT 0", "SETSLOT 1")
+    assert "a1 deleted them" in violation(run(other, (8, deletes("a1"))))
+
+
+# Not a loss; a loss that is repaired
+
+
+def test_a_value_that_goes_back_is_seen_though_it_returns() -> None:
+    def set_first_byte(value: int) -> Plant:
+        def plant(simulation: Simulation) -> None:
+            data = simulation.nodes["a"].engine.ks.dbs[0].data
+            data[b"ledger:w"] = bytes([value]) + bytes(data[b"ledger:w"])[1:]
+
+        return plant
+
+    outcome = run(SINGLE, (2, set_first_byte(0)), (2.5, set_first_byte(255)))
+    assert "w sees its ledger go back on a" in violation(outcome)
+
+
+@pytest.mark.parametrize("lines", ["", "config f: appendonly yes\nat 5900ms kill f"])
+def test_a_failover_loses_no_writes_of_a_foreign_primary(lines: str) -> None:
+    text = GROUP + "nodes f\nconfig f: repl-diskless-sync-delay 0\nload v to f until 5s mix none\n"
+    assert not causes(run(f"{text}at 5500ms c: REPLICAOF f\nat 6s kill a\nend 10s\n{lines}"))
+
+
+@pytest.mark.parametrize(
+    ("text", "where"),
+    [
+        (PAIR + "at 6s power-off a", "b (a replica)"),
+        (GROUP + "at 6s power-off a\nat 6s power-off s", "b (a replica), c (a replica)"),
+        (CLUSTER + "at 7s kill a1\nat 7s kill b1", "a2 (a replica)"),
+        (SINGLE + "config a: appendonly yes\nat 4s kill a", "a (down"),
+    ],
+    ids=["replication", "sentinel", "cluster", "files"],
+)
+def test_unavailable_is_not_lost(text: str, where: str) -> None:
+    outcome = run(f"{text}\nexpect unavailable-writes > 30\nexpect lost-writes == 0\nend 10s")
+    assert not causes(outcome)
+    assert outcome.remarks[0].startswith("unavailable, not lost")
+    assert f"they are on {where}" in outcome.remarks[0]
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        (
+            GROUP.replace("sentinels s", "sentinels s t") + "at 4s power-off a\nat 4s power-off s",
+            "1 of 2 Sentinels can vote, and a leader needs 2 votes",
+        ),
+        (
+            CLUSTER + "at 4s kill a1\nat 4s kill b1",
+            "1 of 3 primaries can vote, and a replica needs 2 votes",
+        ),
+    ],
+    ids=["sentinel", "cluster"],
+)
+def test_the_result_says_why_there_was_no_failover(text: str, said: str) -> None:
+    text = text.replace("until 5s", "until 9s").replace("until 6s", "until 9s")
+    remarks = run(f"{text}\nend 10s").remarks
+    assert f"no failover for w: {said}; no writes for 5.0 s; none lost" in remarks
+
+
+# Verdicts that must not be violations
+
+
+def test_a_replica_that_was_reset_is_no_successor_of_its_primary() -> None:
+    text = """cluster {a1} {b1,b2} {c1,c2}
+config *: cluster-node-timeout 1000
+load w to slot 0 from 2500ms until 9s mix none
+config c2: repl-diskless-sync-delay 2
+at 3s b2: CLUSTER RESET HARD
+at 3s c2: CLUSTER RESET HARD
+at 3s b1: CONFIG SET repl-diskless-sync-delay 100
+at 4s reshard 0 to b1
+at 4500ms add-replica c2 to b1
+at 7500ms c2: CLUSTER FAILOVER TAKEOVER
+"""
+    assert causes(run(text + "end 12s"))
+    # Until its full sync b1 has the writes, but the result must not deny the failover.
+    assert not any("no failover" in each for each in run(text + "end 8s").remarks)
+
+
+def test_a_second_primary_loses_to_one_that_was_elected_before_its_restart() -> None:
+    text = GROUP.replace("config {b,c}: replicaof {a}", "config c: replica-priority 0")
+    text = text.replace("until 5s", "until 14s")
+    text += """config *: appendonly yes
+at 100ms b: REPLICAOF a\nat 100ms c: REPLICAOF a
+at 11s kill b\nat 11100ms start b\nat 11500ms kill a
+at 11500ms partition a from s
+at 13s start a\nat 14200ms kill b\nat 14300ms start b\nat 15s heal
+eventually from 15s within 40s a INFO replication master_link_status == up
+end 16s"""
+    assert Cause.TWO_PRIMARIES in causes(run(text))

@@ -1,0 +1,63 @@
+"""Configuration files of simulated machines: safe once synced, and only then."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from pyredis.lab.world.disk import SimOutput
+from pyredis.lab.world.files import SimFiles
+
+PATH = "/etc/a.conf"
+
+
+def after_power_cuts() -> set[bytes]:
+    """What is found after a file was replaced and the power failed, at many seeds."""
+    found = set()
+    for seed in range(40):
+        files = SimFiles()
+        files.install(PATH, b"old")
+        files.replace(PATH, b"new and longer")
+        files.power_cut(Random(seed))
+        found.add(files.read(PATH))
+    return found
+
+
+def test_what_was_replaced_survives_a_power_cut() -> None:
+    assert after_power_cuts() == {b"new and longer"}
+
+
+def test_without_a_sync_of_the_file_parts_of_it_are_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(SimOutput, "sync", lambda output: None)
+    found = after_power_cuts()
+    assert b"" in found
+    assert len(found) > 3
+
+
+def test_without_a_sync_of_the_folder_the_old_file_may_be_back(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    files = SimFiles()
+    files.install(PATH, b"old")
+    monkeypatch.setattr(type(files.disk), "sync_folder", lambda disk, name="": None)
+    files.replace(PATH, b"new")
+    found = set()
+    for seed in range(20):
+        files.power_cut(Random(seed))
+        found.add(files.read(PATH))
+        files.replace(PATH, b"new")
+    assert found == {b"old", b"new"}
+
+
+def test_a_full_disk_leaves_the_old_file() -> None:
+    files = SimFiles()
+    files.install(PATH, b"old")
+    files.disk.room_bytes = 2
+    with pytest.raises(OSError, match="No space left"):
+        files.replace(PATH, b"new")
+    assert files.read(PATH) == b"old"
+    assert files.find(PATH) == [PATH]
+    assert files.disk.names("etc") == ["a.conf"]
+    with pytest.raises(FileNotFoundError):
+        files.read("/etc/none.conf")

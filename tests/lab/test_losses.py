@@ -1,0 +1,207 @@
+"""Lost writes are listed with their reasons, and a run that looked at nothing does not pass."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from pyredis.lab.checks.losses import ranges
+from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.cli import main
+from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.world.trace import read_trace
+from pyredis.lab.world.world import US_PER_S
+
+PAIR = "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"
+FAILOVER = (
+    PAIR
+    + """\
+config *: save ""
+load w to primary rate 20 until 12s wait 1 100ms
+at 5s partition b from {a}
+at 7s kill a
+at 8s heal
+at 8s b: REPLICAOF NO ONE
+"""
+)
+
+
+def run(text: str, plant: Callable[[Simulation], None] | None = None, at_s: int = 4) -> Outcome:
+    simulation = Simulation(parse_scenario(text), 1)
+    if plant is not None:
+        simulation.world.at(at_s * US_PER_S, plant, simulation)
+    return simulation.run()
+
+
+def kinds(outcome: Outcome) -> list[str]:
+    return [violation.kind for violation in outcome.violations]
+
+
+# The ledger
+
+
+def test_lost_writes_are_told_with_their_facts() -> None:
+    (lost,) = run(FAILOVER).lost
+    assert (lost.client, lost.key, lost.nodes, lost.confirmed) == ("w", "ledger:w", ("a",), 0)
+    assert 5 * US_PER_S <= lost.first_us < lost.last_us <= 7 * US_PER_S
+    assert f"of w ({lost.numbers[0]}-{lost.numbers[-1]}), acknowledged by a from 5." in str(lost)
+    assert "0 confirmed by WAIT: not-replicated: a went down at 7.000 s (killed)" in str(lost)
+
+
+def test_ranges() -> None:
+    assert list(ranges([0, 1, 2, 5, 7, 8])) == [(0, 2), (5, 5), (7, 8)]
+
+
+def test_a_run_that_fails_tells_its_lost_writes_too() -> None:
+    well, failed = run(FAILOVER + "expect down a"), run(FAILOVER + "expect down a\nexpect down b")
+    assert kinds(failed) == ["expectation"]
+    assert failed.counters == well.counters | {"events": failed.counters["events"]}
+    assert failed.lost == well.lost
+    assert failed.checks_made["lost-write"] == well.checks_made["lost-write"] > 0
+
+
+def test_losses_are_grouped_in_text_trace_and_json(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    path, trace = tmp_path / "s.txt", tmp_path / "t.lab"
+    path.write_text('nodes a\nconfig a: save ""\nload w to a until 8s\nat 9s restart a\n')
+    assert main(["run", str(path), "--trace", str(trace)]) == 0
+    lines = capsys.readouterr().out.splitlines()
+    total = int(lines[1].partition("lost-writes ")[2].partition(",")[0])
+    assert lines[-1].startswith(f"  lost: {total} writes of w (0-{total - 1}), acknowledged by a")
+    records = [record for record in read_trace(trace.read_bytes())[1] if record[1] == "lost-write"]
+    assert len(records) == 1
+    assert main(["run", str(path), "--seeds", "1..2", "--json"]) == 0
+    results = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+    assert [result["seed"] for result in results] == [1, 2]
+    assert results[0]["counters"]["lost-writes"] == total
+    (lost,) = results[0]["lost"]
+    assert (lost["client"], lost["cause"]) == ("w", "not-persisted")
+    assert (lost["count"], lost["ranges"]) == (total, [[0, total - 1]])
+
+
+# Several primaries
+
+
+def forget_the_ledger(simulation: Simulation) -> None:
+    del simulation.nodes["a"].engine.ks.dbs[0].data[b"ledger:w"]
+
+
+def test_a_write_lost_on_one_of_two_primaries() -> None:
+    text = PAIR + "load w to primary until 4s\nat 5s b: REPLICAOF NO ONE\n"
+    assert run(text).succeeded
+    outcome = run(text, forget_the_ledger, at_s=6)
+    assert kinds(outcome)[-1] == "lost-write"
+    assert "while it ran as a primary" in outcome.violations[-1].text
+
+
+def test_two_primaries_that_have_drifted_apart() -> None:
+    text = PAIR + "load w to a until 8s\nat 4s b: REPLICAOF NO ONE\n"
+    outcome = run(text)
+    assert outcome.succeeded, outcome.violations
+    assert outcome.counters["lost-writes"] == 0
+    assert outcome.counters["split-writes"] > 30
+    assert "several primaries of the same data" in outcome.remarks[0]
+    assert kinds(run(text + "expect split-writes of w == 0")) == ["expectation"]
+    assert run(text + "at 9s b: REPLICAOF a\nexpect split-writes == 0").succeeded
+
+
+def test_groups_of_their_own_do_not_answer_for_each_other() -> None:
+    text = "nodes a b\nload w to a until 4s\nload v to b until 4s\nend 6s\n"
+    outcome = run(text)
+    assert outcome.succeeded, outcome.violations
+    assert outcome.counters["lost-writes"] == 0
+    lost = run(text, forget_the_ledger, at_s=5)
+    assert {each.client for each in lost.lost} == {"w"}
+    assert kinds(lost) == ["lost-write"]
+
+
+# What was not there to be looked at
+
+
+@pytest.mark.parametrize(
+    ("text", "kind", "said"),
+    [
+        ("nodes a\nload w to a from 1s until 2s\nat 100ms kill a", "client", "w never got a conn"),
+        ("nodes a\nload w to a from 9s until 10s\nend 5s", "client", "w did nothing: the run end"),
+        (PAIR + "load w to primary of {b} until 3s", "client", "w could not write anything"),
+        ("nodes a\nexpect lost-writes == 0", "expectation", "no write was acknowledged"),
+        ("nodes a\nexpect unexplained-writes == 0", "expectation", "no write was acknowledged"),
+        (
+            "nodes a\nconfig a: requirepass x\nexpect a: GET k != 1",
+            "expectation",
+            "found '(error) NOAUTH",
+        ),
+        (
+            "nodes a\nconfig a: requirepass x\nexpect a INFO replication role lacks slave",
+            "expectation",
+            "found '(error) NOAUTH",
+        ),
+        ("nodes a b\nexpect checks of equal-data > 0", "expectation", "found '0'"),
+    ],
+)
+def test_missing_subjects_are_reported(text: str, kind: str, said: str) -> None:
+    outcome = run(text)
+    assert kinds(outcome)[:1] == [kind]
+    assert said in outcome.violations[0].text
+
+
+def test_a_server_that_cannot_start_again() -> None:
+    def damage(simulation: Simulation) -> None:
+        disk = simulation.nodes["a"].disk
+        disk._names["appendonlydir/appendonly.aof.1.base.rdb"].data[:9] = b"nonsense."
+
+    text = "nodes a b\nconfig a: appendonly yes\nat 3s kill a\nat 5s start a\n"
+    assert run(text).succeeded
+    outcome = run(text, damage)
+    assert kinds(outcome) == ["down"]
+    assert "a has ended by itself at 5.0" in outcome.violations[0].text
+    assert "cannot load its data" in outcome.violations[0].text
+    assert run(text + "expect down a", damage).succeeded
+
+
+@pytest.mark.parametrize(
+    ("lines", "said"),
+    [
+        ("at 3s a: CONFIG SET requirepass x\nat 3s cut a b", "b has no link to its primary"),
+        ("at 2s partition a -> b", "b has not caught up with a"),
+        ("at 2s pause b\nat 3s a: FAILOVER", "a still pauses writes"),
+    ],
+)
+def test_replication_that_has_not_settled(lines: str, said: str) -> None:
+    text = PAIR + "load w to a until 2500ms mix none\nexpect settled\nend 5s\n"
+    assert run(text).succeeded
+    assert said in run(text + lines).violations[0].text
+
+
+def test_a_client_whose_waits_are_never_answered(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        "pyredis.lab.clients.client.Client._on_wait_reply", lambda client, reply: None
+    )
+    outcome = run(PAIR + "load w to a until 4s wait 1 100ms")
+    assert kinds(outcome) == ["client"]
+    assert "WAITs of w got a reply" in outcome.violations[0].text
+
+
+def test_expectations_that_were_not_checked_are_listed() -> None:
+    outcome = run("nodes a\nat 3s kill a\nexpect at 1s down a\nexpect at 2s up a\nexpect up a")
+    assert kinds(outcome) == ["expectation"]
+    assert outcome.remarks == [
+        "steps that were not reached: 1",
+        "not checked, since the run was stopped: expect at 2s up a",
+        "not checked, since the run was stopped: expect up a",
+    ]
+
+
+def test_a_block_without_any_fault_is_reported() -> None:
+    outcome = run("nodes a\nfaults random every 8s..9s from 1s until 2s: kill\nend 3s")
+    assert outcome.remarks == ["there was no random fault: their time is too short"]
+
+
+def test_data_are_compared_often() -> None:
+    outcome = run(PAIR + "load w to a rate 20 until 10s\nend 12s")
+    assert outcome.checks_made["equal-data"] > 30

@@ -1,0 +1,185 @@
+"""A simulated machine runs any program: here one that asks a data server for its role.
+
+It is the skeleton of whatever watches servers: a machine's link, a file that must be safe before
+anybody relies on it, a port of its own.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from pyredis.commands.table import command_table
+from pyredis.lab.world.links import Links
+from pyredis.lab.world.network import Network, Side
+from pyredis.lab.world.node import Node, OnReply, State
+from pyredis.lab.world.program import Tables
+from pyredis.lab.world.server import PORT, DataNode
+from pyredis.lab.world.trace import Trace
+from pyredis.lab.world.world import US_PER_MS, World
+from pyredis.ports.machine import Close, Connect, Connected, Event, Lost, Received, Send
+from pyredis.protocol.replies import ReplyReader
+
+WATCHER_PORT = 26379
+
+
+class Watcher:
+    """A ``Program``: asks for the role ten times a second, and serves it to whoever connects."""
+
+    hz = 10
+
+    def __init__(self, node: Node) -> None:
+        self.node = node
+        self.links = Links(node, self.step)
+        self.link = 0
+        self.up = False
+        self.heard = 0
+        self.replies = ReplyReader()
+
+    def start(self) -> None:
+        self.node.listen(WATCHER_PORT)
+        self.cron()
+
+    def begin_batch(self) -> None:
+        """Nothing to prepare."""
+
+    def end_batch(self) -> None:
+        """Nothing is put off."""
+
+    def emit(self) -> None:
+        """Nothing is put off."""
+
+    def cron(self) -> None:
+        if self.up:
+            self.links.perform(Send(self.link, b"ROLE\r\n"))
+        else:
+            self.links.perform(Close(self.link))
+            self.link += 1
+            self.replies = ReplyReader()
+            self.links.perform(Connect(self.link, "a", PORT))
+
+    def step(self, event: Event) -> None:
+        if isinstance(event, Connected):
+            self.up = True
+        elif isinstance(event, Lost):
+            self.up = False
+        elif isinstance(event, Received):
+            self.replies.receive(event.data)
+            for role, *_ in self.replies.replies():
+                self.note(role)
+
+    def note(self, role: bytes) -> None:
+        self.heard += 1
+        if self.node.files.read(self.node.path) != role:
+            self.node.files.replace(self.node.path, role)
+            self.node.log("notice", f"a is a {role.decode()}")
+
+    def accepted(self, side: Side) -> None:
+        side.send(self.node.files.read(self.node.path))
+
+    def opened(self, side: Side) -> None:
+        self.links.opened(side)
+
+    def received(self, side: Side, data: bytes) -> None:
+        self.links.received(side, data)
+
+    def lost(self, side: Side, reason: str) -> None:
+        self.links.lost(side, reason)
+
+    def drained(self, side: Side) -> None:
+        """It sends little."""
+
+    def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
+        on_reply(self.heard)
+
+    def ended(self) -> None:
+        self.up = False
+
+    def release(self) -> None:
+        """It shares nothing."""
+
+
+class Visitor:
+    """Somebody who connects from elsewhere, and keeps what he is told."""
+
+    def __init__(self) -> None:
+        self.told = b""
+
+    def opened(self, side: Side) -> None:
+        """There."""
+
+    def received(self, side: Side, data: bytes) -> None:
+        self.told += data
+
+    def lost(self, side: Side, reason: str) -> None:
+        self.told += reason.encode()
+
+    def drained(self, side: Side) -> None:
+        """He sends nothing."""
+
+
+class Pair:
+    """A data server and its watcher."""
+
+    def __init__(self) -> None:
+        self.world, self.trace = World(1), Trace()
+        self.network = Network(self.world, self.trace)
+        tables = Tables(command_table)
+        self.server = DataNode(self.world, self.network, self.trace, tables, "a", 1)
+        self.watcher = Node(self.world, self.network, self.trace, "s", 2, self.watch, ["unknown"])
+        for node in (self.server, self.watcher):
+            node.boot()
+        self.run_ms(1000)
+
+    def watch(self) -> Watcher:
+        return Watcher(self.watcher)
+
+    def run_ms(self, duration_ms: int) -> None:
+        self.world.run(self.world.now_us + duration_ms * US_PER_MS)
+
+    @property
+    def said(self) -> list[str]:
+        return [text for _, _, text in self.watcher.lines]
+
+
+@pytest.fixture
+def pair() -> Pair:
+    return Pair()
+
+
+def test_it_talks_to_servers_and_others_talk_to_it(pair: Pair) -> None:
+    assert pair.said == ["a is a master"]
+    assert pair.watcher.ask_now("HEARD") >= 5
+    visitor = Visitor()
+    pair.network.connect(visitor, pair.network.host("v"), "s", WATCHER_PORT)
+    pair.run_ms(100)
+    assert visitor.told == b"master"
+
+
+def test_it_lives_and_dies_like_any_process(pair: Pair) -> None:
+    pair.watcher.pause()
+    pair.run_ms(1000)
+    pair.server.ask_now("REPLICAOF", "b", "6379")
+    pair.run_ms(1000)
+    assert pair.said == ["a is a master"]
+    pair.watcher.resume()
+    pair.run_ms(1000)
+    assert pair.said == ["a is a master", "a is a slave"]
+    first = pair.watcher.program
+    pair.watcher.power_off()
+    assert pair.watcher.state is State.DOWN
+    pair.watcher.boot()
+    pair.run_ms(1000)
+    assert pair.watcher.program is not first
+    assert pair.said == ["a is a master", "a is a slave"]  # it has found that in its file
+    assert pair.watcher.life == 2
+
+
+def test_its_defects_are_reported(pair: Pair) -> None:
+    defects: list[str] = []
+    pair.watcher.on_defect = defects.append
+    pair.watcher.files.disk.faults["create"] = 5
+    pair.server.ask_now("REPLICAOF", "b", "6379")
+    pair.run_ms(1000)
+    assert "Input/output error" in defects[0]
+    assert pair.watcher.state is State.DOWN
+    assert pair.watcher.ended_by_itself

@@ -1,0 +1,69 @@
+"""The examples in the README of the simulator are run, and must print what it shows.
+
+Numbers may differ: they change with every detail of the server. ``...`` stands for any text, or for
+any lines.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from pyredis.lab.cli import SHIPPED
+from pyredis.tools.cli import main
+
+README = (SHIPPED.parent / "README.md").read_text()
+FIRST_STEPS = (SHIPPED / "first-steps.txt").read_text()
+
+
+def blocks() -> Iterator[list[str]]:
+    """The indented blocks of the README, without their indentation."""
+    for found in re.findall(r"(?:^    .*\n)+", README, re.MULTILINE):
+        yield [line[4:] for line in found.splitlines()]
+
+
+def pattern(lines: list[str]) -> str:
+    """A regular expression for the output that the README shows."""
+    parts = []
+    for line in lines:
+        if line == "...":
+            parts.append(r"(?:.*\n)*?")
+            continue
+        text = re.sub(r"[0-9a-f]{8,}|\d+(?:\.\d+)?", "\0", line)
+        parts.append(re.escape(text).replace("\0", r"[0-9a-f.]+").replace(r"\.\.\.", ".*") + r"\n")
+    return "".join(parts)
+
+
+def run(command: str, folder: Path, capsys: pytest.CaptureFixture[str]) -> str:
+    """What a command of the README prints."""
+    program, *arguments = shlex.split(command)
+    if program == "cat":
+        return (folder / arguments[0]).read_text()
+    assert program == "pyredis"
+    assert main(arguments, "pyredis") in (0, 1)
+    return capsys.readouterr().out
+
+
+def test_the_examples_print_what_the_readme_shows(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    commands = 0
+    for block in blocks():
+        if block[0].startswith("config "):  # the third step: lines to be added
+            (tmp_path / "mine.txt").write_text("\n".join([FIRST_STEPS, *block, ""]))
+        elif block[0].startswith("faults "):  # the fourth step: a line in place of the faults
+            kept = [line for line in FIRST_STEPS.splitlines() if not line.startswith("at ")]
+            (tmp_path / "chance.txt").write_text("\n".join([*kept, *block, ""]))
+        text = "\n".join(block)
+        for command, shown in re.findall(r"^\$ (.*)\n?((?:(?!\$ ).*\n?)*)", text, re.MULTILINE):
+            if "--real" in command:
+                continue  # it takes its time, see test_real.py
+            commands += 1
+            printed = run(command, tmp_path, capsys)
+            assert re.fullmatch(pattern(shown.splitlines()), printed), f"{command}\n{printed}"
+    assert commands >= 8

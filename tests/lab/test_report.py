@@ -1,0 +1,35 @@
+"""The report of a campaign."""
+
+from __future__ import annotations
+
+from pyredis.lab.checks.losses import LostWrites
+from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.run.report import MIN_SEEDS, Report
+from pyredis.lab.scenario.model import Scenario
+
+
+def report_of(seeds: int, applied: int) -> Report:
+    """The check "rare" is made 1,000 times in each of the first seeds; the first one has a loss."""
+    report = Report()
+    for seed in range(seeds):
+        outcome = Outcome(seed, Scenario(""))
+        outcome.checks_made = {"common": 1, "rare": 1000 * (seed < applied)}
+        if not seed:
+            outcome.lost = [LostWrites("w", "", "ordered", "", (1, 2, 3), ("a",), 0, 0, None)] * 2
+        report.add(outcome)
+    return report
+
+
+def test_shares_count_seeds() -> None:
+    rows = [line.split() for line in report_of(MIN_SEEDS, 5).lines()]
+    assert ["rare", "5.0%", "5000"] in rows
+    assert ["ordered", "1.0%", "6"] in rows
+    assert ["priority", "0.0%", "0"] in rows
+
+
+def test_a_check_that_hardly_applies_fails_a_campaign_that_is_large_enough() -> None:
+    assert report_of(MIN_SEEDS, 5).succeeded
+    assert report_of(MIN_SEEDS - 1, 0).succeeded
+    report = report_of(MIN_SEEDS, 4)
+    assert not report.succeeded
+    assert list(report.lines())[-2].endswith("of the seeds: rare")

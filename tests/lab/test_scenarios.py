@@ -1,0 +1,28 @@
+"""The situations of replication and of Sentinel, one scenario each, and all that are shipped."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from pyredis.commands.table import command_table
+from pyredis.lab.cli import SHIPPED
+from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.sentinel.kind import SENTINELS
+from pyredis.lab.world.program import Tables
+from tests.support import ROOT
+
+FILES = [*sorted((ROOT / "tests" / "scenarios").glob("*.txt")), *sorted(SHIPPED.glob("*.txt"))]
+
+
+@pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
+def test_scenario(path: Path) -> None:
+    tables = Tables(command_table)
+    scenario = parse_scenario(path.read_text(), path.name)
+    kind = next((each for each in (SENTINELS, CLUSTERS) if each.name == scenario.kind), None)
+    for seed in (1, 2):
+        outcome = Simulation(scenario, seed, tables=tables, kind=kind).run()
+        assert outcome.succeeded, f"seed {seed}: {outcome.violations[0]}"
