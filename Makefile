@@ -12,7 +12,7 @@ IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 
 .DEFAULT_GOAL := help
 .PHONY: help run up test style check bench bench-failover bench-cluster profile compat suites \
-    programs today campaign coverage compiled test-compiled bench-compiled clean
+    programs today soak campaign coverage compiled test-compiled bench-compiled clean
 
 help:  ## show this
 	@echo "make TARGET, where TARGET is one of"
@@ -92,6 +92,9 @@ programs: $(VENV)/.dev  ## job queues, a web framework's cache and Node.js clien
 
 today: $(VENV)/.dev  ## run what examples/README.md shows: ARGS=HAProxy
 	$(BIN)/python -m compat.today $(ARGS)
+
+soak: $(VENV)/.dev  ## run a long check, or list them: ARGS="crash --runs 200"
+	$(BIN)/python -m tests.soak $(ARGS)
 
 campaign: $(VENV)/.dev  ## groups under random faults, simulated: ARGS="--seeds 20000"
 	$(BIN)/python -m tests.campaign $(ARGS)

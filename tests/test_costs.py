@@ -1,10 +1,10 @@
-"""A few of the inputs of ``tests.costs``, with limits that slow machines keep, too."""
+"""A few of the inputs of ``tests.soak.costs``, with limits that slow machines keep, too."""
 
 from __future__ import annotations
 
 import time
 
-from tests.costs import case, duel, furnish, targets
+from tests.soak.costs import case, duel, furnish, targets
 from tests.support import EngineClient, new_client
 
 SEED = 1

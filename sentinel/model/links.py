@@ -34,9 +34,9 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.client.replies import Failure, Reply, ReplyReader, Status
 from pyredis.config.config import decode, encode
 from pyredis.pace import NEVER, SHORTEST_MS, next_try
-from pyredis.protocol.replies import Failure, Reply, ReplyReader, Status
 from pyredis.protocol.resp import encode_command
 from pyredis.sentinel.model.names import REFRESH_MS, RETRY_MS, normal_ip
 

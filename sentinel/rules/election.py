@@ -31,8 +31,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.client.replies import Failure, Reply
 from pyredis.pace import NEVER, next_try
-from pyredis.protocol.replies import Failure, Reply
 from pyredis.quorum import is_split, majority, winner
 from pyredis.sentinel.model.instances import Peer
 from pyredis.sentinel.model.votes import Ballot, Record, may_grant

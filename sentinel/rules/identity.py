@@ -31,7 +31,7 @@ from pyredis.sentinel.model.info import Report, read
 from pyredis.sentinel.model.names import is_ip
 
 if TYPE_CHECKING:
-    from pyredis.protocol.replies import Reply
+    from pyredis.client.replies import Reply
     from pyredis.sentinel.model.group import Group
     from pyredis.sentinel.model.instances import Node
     from pyredis.sentinel.model.links import Link

@@ -21,8 +21,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from pyredis.client.replies import Reply
 from pyredis.pace import NEVER, next_try
-from pyredis.protocol.replies import Reply
 from pyredis.sentinel.model.info import Report, read
 from pyredis.sentinel.model.instances import Instance, Node, Peer, Reconf
 from pyredis.sentinel.model.links import HELLO_CHANNEL

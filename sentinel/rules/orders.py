@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.protocol.replies import Failure
+from pyredis.client.replies import Failure
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.instances import Node

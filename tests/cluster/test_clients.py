@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.clients import watch
 from tests.cluster.groups import REDIS_CLI
 from tests.sentinel.groups import OURS
+from tests.soak.cluster_clients import watch
 
 
 @pytest.mark.skipif(REDIS_CLI is None, reason="redis-cli is not installed")

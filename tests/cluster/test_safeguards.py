@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.cluster.kind import CLUSTERS
-from tests.safeguards import assert_complete, assert_needed
+from tests.support.safeguards import assert_complete, assert_needed
 
 pytestmark = pytest.mark.timeout(600)  # some have to try many seeds
 

@@ -6,8 +6,8 @@ import pytest
 
 from pyredis.keyspace.lazyfree import LazyFree
 from pyredis.ports.system import ManualClock
-from tests.observe import Observer
 from tests.support import EngineClient, Twin
+from tests.support.observe import Observer
 
 
 def test_flush(twin: Twin) -> None:

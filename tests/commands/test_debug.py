@@ -6,8 +6,8 @@ import pytest
 
 from pyredis.commands.server.debug import table_slots
 from pyredis.ports.host import Host
-from tests.group import Group
 from tests.support import EngineClient, Node, NullArray, Twin, new_client
+from tests.support.group import Group
 
 
 class Recorder(Host):

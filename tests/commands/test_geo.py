@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 
 from pyredis.types import geohash
 from pyredis.types.geohash import Box, Cell, Circle, Position
-from tests.observe import Observer
 from tests.support import EngineClient, Twin
+from tests.support.observe import Observer
 
 UNITS = {"m": 1.0, "km": 1000.0, "FT": 0.3048, "mi": 1609.34}
 SICILY = ("13.361389", "38.115556", "Palermo", "15.087269", "37.502669", "Catania",

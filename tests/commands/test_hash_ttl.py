@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from pyredis.commands.data.hash_ttl import TIME_MAX_MS
-from tests.observe import Observer
 from tests.support import EngineClient
+from tests.support.observe import Observer
 
 SETTERS = ("HEXPIRE", "HPEXPIRE", "HEXPIREAT", "HPEXPIREAT")
 GETTERS = ("HTTL", "HPTTL", "HEXPIRETIME", "HPEXPIRETIME")

@@ -11,8 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyredis.types import hll
-from tests.observe import Observer
 from tests.support import EngineClient, ReplyError, Twin, new_client
+from tests.support.observe import Observer
 
 SPARSE_MAX_BYTES = 3000
 CORRUPT = b"INVALIDOBJ Corrupted HLL object detected"

@@ -13,8 +13,8 @@ from pyredis.types.hashes import Hash
 from pyredis.types.lists import List
 from pyredis.types.sets import Set
 from pyredis.types.zset import ZSet
-from tests.observe import Observer
 from tests.support import EngineClient, Twin, new_client
+from tests.support.observe import Observer
 
 
 def test_existence(twin: Twin) -> None:

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 import pytest
 
 from pyredis.process.host import UnixHost
-from tests.observe import Observer
 from tests.support import EngineClient, Node, RealRedis, Twin, WireClient, free_port
+from tests.support.observe import Observer
 
 
 @pytest.fixture(scope="module")

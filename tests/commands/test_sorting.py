@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.observe import Observer
 from tests.support import EngineClient, Twin
+from tests.support.observe import Observer
 
 OPTIONS = [
     "", "DESC", "ALPHA", "ALPHA DESC", "asc desc",

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.observe import Observer
 from tests.support import EngineClient, Twin
+from tests.support.observe import Observer
 
 LATER = "9" * 12  # a time that has not passed since any delivery
 

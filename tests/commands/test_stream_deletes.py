@@ -9,8 +9,8 @@ from __future__ import annotations
 import pytest
 
 from pyredis.types.streams import Stream
-from tests.observe import Observer
 from tests.support import EngineClient
+from tests.support.observe import Observer
 
 INVALID_ID = b"ERR Invalid stream ID specified as stream command argument"
 

@@ -8,7 +8,7 @@ import pytest
 
 from pyredis.persistence.rdb import writer
 from pyredis.protocol.resp import encode_command
-from tests.group import Group
+from tests.support.group import Group
 
 
 def test_an_error_is_told_to_the_log() -> None:

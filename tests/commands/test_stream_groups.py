@@ -15,8 +15,8 @@ from pyredis.types import stream_groups as module
 from pyredis.types.stream_groups import Consumer, Group, Nack, Pending
 from pyredis.types.stream_ids import format_id
 from pyredis.types.streams import Node, Stream
-from tests.observe import Observer
 from tests.support import EngineClient, Twin
+from tests.support.observe import Observer
 
 ids = st.integers(0, 60)
 

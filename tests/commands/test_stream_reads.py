@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.observe import Observer
 from tests.support import EngineClient, NullArray, ReplyError, Twin
+from tests.support.observe import Observer
 
 
 def fill(twin: Twin | EngineClient, count: int, key: str = "s") -> None:

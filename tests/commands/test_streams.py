@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
 from pyredis.types.streams import Stream
-from tests.observe import Observer
 from tests.support import EngineClient, ReplyError, Twin, new_client
+from tests.support.observe import Observer
 
 ODD_IDS = [
     b"5", b"5-", b"-5", b"5-5-5", b"-", b"+", b"*", b"5-*", b"*-5", b"", b"(5", b"a", b"5-a",

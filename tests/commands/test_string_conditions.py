@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.observe import Observer
 from tests.support import EngineClient, Status
+from tests.support.observe import Observer
 
 HELLO = "9555e8555c62dcfd"  # the digest of "hello"
 OTHER = "0123456789abcdef"

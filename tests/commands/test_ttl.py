@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.observe import Observer
 from tests.support import EngineClient, Twin, new_client
+from tests.support.observe import Observer
 
 SETTERS = ("EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT")
 GETTERS = ("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME")

@@ -14,8 +14,8 @@ from pyredis.config.config import Config
 from pyredis.config.file import Loader, parse_command_line, rewrite_file
 from pyredis.config.kinds import encode
 from tests.config.test_file import Disk
-from tests.processes import until
 from tests.support import REDIS_SERVER, WireClient, free_port
+from tests.support.processes import until
 
 TABLE = command_table()
 USERS = "user joe on >pw ~a* +get\nuser ann off\n"

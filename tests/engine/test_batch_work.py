@@ -12,7 +12,7 @@ import pytest
 from pyredis.commands.table import command_table
 from pyredis.lab.world.disk import SimDisk
 from pyredis.specs.registry import Table
-from tests.simserver import SimServer
+from tests.support.simserver import SimServer
 
 OTHERS: Final = {
     "idle": b"PING\r\n",

@@ -31,8 +31,8 @@ from pyredis.net.server import Server
 from pyredis.node.node import DataNode
 from pyredis.ports.system import SystemClock
 from pyredis.specs.registry import Table
-from tests.simserver import SimServer
 from tests.support import EngineClient, free_port
+from tests.support.simserver import SimServer
 
 CODE = str(Path(pyredis.__file__).parent)
 NULL = b"*-1\r\n"

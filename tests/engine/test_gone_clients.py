@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from pyredis.clients.session import Session
-from tests.group import Group
 from tests.support import EngineClient, new_client
+from tests.support.group import Group
 
 
 @pytest.fixture(autouse=True)

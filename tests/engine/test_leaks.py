@@ -6,8 +6,8 @@ import gc
 
 from pyredis.commands.table import command_table
 from pyredis.lab.world.disk import SimDisk
-from tests.leaks import DATA, failing
-from tests.simserver import SimServer
+from tests.soak.leaks import DATA, failing
+from tests.support.simserver import SimServer
 
 
 def test_failing_requests_leave_no_cycles() -> None:

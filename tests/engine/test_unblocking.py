@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.group import Group
 from tests.replication.helpers import READONLY
 from tests.support import REDIS_SERVER, EngineClient, RealRedis, Twin, new_client
+from tests.support.group import Group
 
 
 def test_a_pause_holds_the_stream_but_not_acknowledgements() -> None:

@@ -18,8 +18,8 @@ from pyredis.node.shutdown import ShutdownOptions
 from pyredis.persistence.loading import LoadError
 from pyredis.ports.machine import Address, Received
 from pyredis.protocol.resp import encode_command
-from tests.group import Group, Member
-from tests.simserver import SimServer
+from tests.support.group import Group, Member
+from tests.support.simserver import SimServer
 
 
 def by_command(server: SimServer) -> None:

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from pyredis.lab.world.disk import SimDisk
-from tests.group import Group
 from tests.persistence.test_saver import Server
-from tests.simserver import SimServer
 from tests.support import EngineClient, new_client
+from tests.support.group import Group
+from tests.support.simserver import SimServer
 
 HOUR_MS = 3_600_000
 jumps = pytest.mark.parametrize("jump_ms", [-HOUR_MS, HOUR_MS], ids=("back", "ahead"))

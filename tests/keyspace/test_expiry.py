@@ -6,8 +6,8 @@ import pytest
 
 from pyredis.keyspace.expiry import ActiveExpire
 from pyredis.ports.system import ManualClock
-from tests.observe import Observer
 from tests.support import EngineClient
+from tests.support.observe import Observer
 
 
 class TickingClock(ManualClock):

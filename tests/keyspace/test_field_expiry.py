@@ -15,8 +15,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from pyredis.keyspace.digest import ZERO, value_digest
 from pyredis.keyspace.expiry import PAGE_FIELDS
 from tests.keyspace.test_expiry import TickingClock
-from tests.observe import Observer
 from tests.support import EngineClient, Listener, new_client
+from tests.support.observe import Observer
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pyredis.client.replies import NO_ANSWER, Reply
 from pyredis.commands.table import command_table
 from pyredis.lab.world.network import Network
 from pyredis.lab.world.node import State
@@ -14,7 +15,6 @@ from pyredis.lab.world.program import Tables
 from pyredis.lab.world.server import DataNode
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
-from pyredis.protocol.replies import NO_ANSWER, Reply
 
 
 class Machine:

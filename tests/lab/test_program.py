@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.client.replies import ReplyReader
 from pyredis.commands.table import command_table
 from pyredis.lab.world.links import Links
 from pyredis.lab.world.network import Network, Side
@@ -17,7 +18,6 @@ from pyredis.lab.world.server import PORT, DataNode
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, World
 from pyredis.ports.machine import Close, Connect, Connected, Event, Lost, Received, Send
-from pyredis.protocol.replies import ReplyReader
 
 WATCHER_PORT = 26379
 

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.client.replies import Failure
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cli import main
 from pyredis.lab.cluster.kind import CLUSTERS
@@ -22,7 +23,6 @@ from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.world.trace import Record, Trace
-from pyredis.protocol.replies import Failure
 from tests.support import REDIS_SERVER
 
 PATIENCE_S = 30

@@ -14,8 +14,8 @@ from pyredis.memory.eviction import SLACK_BYTES, Evictor, time_limit_ns
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode_command
 from pyredis.types.index import KeyIndex
-from tests.observe import Observer
 from tests.support import EngineClient, Twin, new_client
+from tests.support.observe import Observer
 
 OOM = b"OOM command not allowed when used memory > 'maxmemory'."
 

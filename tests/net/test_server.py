@@ -24,8 +24,8 @@ from pyredis.net.server import Server
 from pyredis.net.startup import load_data
 from pyredis.ports.machine import Address
 from pyredis.protocol.resp import encode_command
-from tests.simserver import SimServer
 from tests.support import Node, Status, WireClient, free_port, new_node, parse_reply
+from tests.support.simserver import SimServer
 
 
 @contextlib.contextmanager

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pyredis.node.shutdown import ShutdownOptions
 from pyredis.protocol.resp import encode_command
-from tests.group import Group, Member
 from tests.replication.helpers import chain, trio
 from tests.support import new_client
+from tests.support.group import Group, Member
 
 
 def lagging(group: Group, **settings: object) -> tuple[Member, Member]:

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.world.disk import SimDisk
-from tests.disks import safe_bytes
-from tests.simlog import (
+from tests.support.disks import safe_bytes
+from tests.support.simlog import (
     FOLDER,
     again,
     names,
     rewrite,
 )
-from tests.simserver import SimServer
+from tests.support.simserver import SimServer
 
 
 @pytest.mark.parametrize(("preamble", "suffix"), [("yes", "rdb"), ("no", "aof")])

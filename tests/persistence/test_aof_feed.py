@@ -9,9 +9,9 @@ import pytest
 
 from pyredis.lab.world.disk import SimDisk
 from pyredis.protocol.resp import encode_command
-from tests.disks import safe_bytes
-from tests.simlog import info, names
-from tests.simserver import SimServer
+from tests.support.disks import safe_bytes
+from tests.support.simlog import info, names
+from tests.support.simserver import SimServer
 
 INCREMENT = "appendonlydir/appendonly.aof.1.incr.aof"
 ENOSPC_TEXT = b"MISCONF Errors writing to the AOF file: No space left on device"

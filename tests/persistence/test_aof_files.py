@@ -6,7 +6,7 @@ import contextlib
 import errno
 
 from pyredis.lab.world.disk import PowerCut, SimDisk
-from tests.simlog import (
+from tests.support.simlog import (
     FOLDER,
     SET_A,
     again,
@@ -15,7 +15,7 @@ from tests.simlog import (
     put,
     rewrite,
 )
-from tests.simserver import SimServer
+from tests.support.simserver import SimServer
 
 
 def test_an_old_single_file_moves_in() -> None:

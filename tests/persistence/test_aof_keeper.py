@@ -10,10 +10,10 @@ import pytest
 from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.aof.loading import AofLoading
 from pyredis.protocol.resp import encode_command
-from tests.disks import safe_bytes
-from tests.samples import VALUES
 from tests.scripting.test_scripting import PassingClock
-from tests.simlog import (
+from tests.support.disks import safe_bytes
+from tests.support.samples import VALUES
+from tests.support.simlog import (
     FOLDER,
     STARTED,
     again,
@@ -24,7 +24,7 @@ from tests.simlog import (
     put,
     rewrite,
 )
-from tests.simserver import SimServer
+from tests.support.simserver import SimServer
 
 
 def fill(made: SimServer) -> None:

@@ -9,13 +9,13 @@ import pytest
 from pyredis.lab.world.disk import SimDisk, SimInput
 from pyredis.persistence.loading import LoadError
 from pyredis.protocol.resp import encode_command
-from tests.simlog import (
+from tests.support.simlog import (
     FOLDER,
     SET_A,
     again,
     put,
 )
-from tests.simserver import SimServer
+from tests.support.simserver import SimServer
 
 
 def test_commands_that_fail_are_told_of() -> None:

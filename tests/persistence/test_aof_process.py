@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests import crash, processes
-from tests.processes import children_of, info, until
-from tests.support import Node, RealRedis, WireClient
+from tests.soak import crash
+from tests.support import Node, RealRedis, WireClient, processes
+from tests.support.processes import children_of, info, until
 
 ON = ("--appendonly", "yes")
 

@@ -10,7 +10,7 @@ import pytest
 
 from pyredis.commands.table import command_table
 from pyredis.lab.world.disk import PowerCut, SimDisk
-from tests.simlog import (
+from tests.support.simlog import (
     SCHEDULED,
     STARTED,
     again,
@@ -18,7 +18,7 @@ from tests.simlog import (
     manifest,
     names,
 )
-from tests.simserver import SimServer
+from tests.support.simserver import SimServer
 
 
 def test_a_rewrite() -> None:

@@ -17,9 +17,9 @@ import pytest
 from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.aof.syntax import AofReader
 from pyredis.ports.system import ManualClock
-from tests.samples import VALUES
-from tests.simserver import SimServer
 from tests.support import REDIS_SERVER, RealRedis
+from tests.support.samples import VALUES
+from tests.support.simserver import SimServer
 
 COMMANDS: list[tuple[Any, ...]] = [
     *(

@@ -11,9 +11,9 @@ from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.saver import RdbFile
 from pyredis.process.disk import WorkingDirectory
 from pyredis.protocol.resp import encode_command
-from tests.group import Group, Member
 from tests.persistence.test_saver import Server, loading_server
-from tests.simserver import SimServer
+from tests.support.group import Group, Member
+from tests.support.simserver import SimServer
 
 LOADING = b"LOADING Redis is loading the dataset in memory"
 

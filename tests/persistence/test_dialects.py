@@ -11,8 +11,8 @@ from pyredis.persistence.rdb.dataset import Dataset, load
 from pyredis.persistence.rdb.encoding import encode_length
 from pyredis.persistence.rdb.format import RdbError, UnreadableError
 from pyredis.persistence.rdb.reader import Reader
-from tests.payloads import file, group, node, packed, seal, stream, string
 from tests.support import EngineClient, new_client
+from tests.support.payloads import file, group, node, packed, seal, stream, string
 
 LATE_MS = 9_000_000_000_000
 LATE = LATE_MS.to_bytes(8, "little")

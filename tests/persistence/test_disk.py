@@ -14,7 +14,7 @@ import pytest
 from pyredis.lab.world.disk import PowerCut, SimDisk
 from pyredis.ports.system import Disk
 from pyredis.process.disk import WorkingDirectory
-from tests.disks import safe_bytes
+from tests.support.disks import safe_bytes
 
 
 @pytest.fixture(params=["real", "simulated"])

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.rdb.encoding import crc64
-from tests.samples import HASHES, SETS, STREAMS, STRINGS, VALUES, ZSETS
-from tests.simserver import SimServer
 from tests.support import EngineClient, Listener, Twin, new_client
+from tests.support.samples import HASHES, SETS, STREAMS, STRINGS, VALUES, ZSETS
+from tests.support.simserver import SimServer
 
 NOT_GENUINE = b"ERR DUMP payload version or checksum are wrong"
 BAD = b"ERR Bad data format"

@@ -12,9 +12,9 @@ import pytest
 from pyredis.config.config import Config
 from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.rdb.dataset import load
-from tests.payloads import file, group, intset, node, packed, seal, stream
-from tests.simserver import SimServer
 from tests.support import EngineClient, new_client
+from tests.support.payloads import file, group, intset, node, packed, seal, stream
+from tests.support.simserver import SimServer
 
 BAD = b"ERR Bad data format"
 READ = {

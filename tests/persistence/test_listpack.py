@@ -16,7 +16,7 @@ from pyredis.persistence.rdb.legacy import (
     encode_intset,
 )
 from pyredis.types.lists import entry_bytes
-from tests.samples import EDGES, SIZES
+from tests.support.samples import EDGES, SIZES
 
 int64s = st.integers(-(1 << 63), (1 << 63) - 1)
 entries = st.one_of(st.binary(max_size=200), int64s, st.sampled_from(EDGES))

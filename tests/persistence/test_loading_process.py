@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from tests.processes import info, real, running, until
 from tests.support import Node, RealRedis, WireClient
+from tests.support.processes import info, real, running, until
 
 KEYS = 20_000
 SLOWLY = ("--key-load-delay", "500", "--loading-process-events-interval-bytes", "1024")

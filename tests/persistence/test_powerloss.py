@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.lab.world.disk import SimOutput
 from pyredis.persistence.aof import syntax as aof_load
-from tests import powerloss
+from tests.soak import powerloss
 
 CHUNK = 50
 

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from tests.processes import children_of, fill, info, real, running, until
-from tests.samples import VALUES
 from tests.support import WireClient
+from tests.support.processes import children_of, fill, info, real, running, until
+from tests.support.samples import VALUES
 
 PROTECTED = ("--enable-protected-configs", "yes")
 

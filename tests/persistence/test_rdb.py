@@ -35,9 +35,9 @@ from pyredis.persistence.rdb.format import (
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.persistence.rdb.writer import Marks, Options, write
 from tests.persistence.test_listpack import ziplist
-from tests.samples import VALUES
-from tests.simserver import SimServer
 from tests.support import EngineClient, RealRedis, new_client
+from tests.support.samples import VALUES
+from tests.support.simserver import SimServer
 
 LIMITS = Config()
 LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 1 end)"

@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
-from tests.processes import info, real, running, until
 from tests.support import ROOT, WireClient
+from tests.support.processes import info, real, running, until
 
 SAVING = ("--save", "3600 1")
 MISCONF = b"MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist"

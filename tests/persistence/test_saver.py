@@ -17,8 +17,8 @@ from pyredis.ports.system import ChildEnd, Report
 from pyredis.process.children import ForkedChildren, private_bytes
 from pyredis.process.disk import WorkingDirectory
 from pyredis.version import REDIS_VERSION
-from tests.disks import InlineChildren, MemoryDisk
 from tests.support import EngineClient, RealRedis, new_client
+from tests.support.disks import InlineChildren, MemoryDisk
 
 OK = b"OK"
 STARTED = b"Background saving started"

@@ -11,9 +11,9 @@ from pyredis.persistence.rdb import listpack
 from pyredis.persistence.rdb.legacy import decode_ziplist
 from pyredis.persistence.rdb.lzf import decompress
 from pyredis.persistence.rdb.repeated import LOOSE, Layout
-from tests.payloads import raw_id, seal, string, swollen, swollen_listpack, swollen_ziplist
+from tests.soak.swelling import costs_too_much, lines_of, mutant, read
 from tests.support import new_client
-from tests.swelling import costs_too_much, lines_of, mutant, read
+from tests.support.payloads import raw_id, seal, string, swollen, swollen_listpack, swollen_ziplist
 
 MANY = 300_000
 HEAD = b"".join(listpack.encode_entries([MANY, 0, 1, b"f", 0]))

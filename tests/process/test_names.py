@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.processes import until
 from tests.support import ROOT, WireClient, free_port
+from tests.support.processes import until
 
 ODD = b"d\xc3\xa4t\xe4 \xe6\x97\xa5"  # UTF-8 and Latin-1 in one name, and a blank
 UTF8 = {"LC_ALL": "C.UTF-8"}

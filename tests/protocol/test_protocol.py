@@ -20,7 +20,7 @@ from pyredis.protocol.resp import (
     encode,
     encode_command,
 )
-from tests import fuzz
+from tests.soak import fuzz
 from tests.support import EngineClient, RealRedis, ReplyError, new_client, new_node
 
 requests = st.lists(

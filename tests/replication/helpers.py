@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.replication.downstream import Phase
-from tests.group import Group, Member
+from tests.support.group import Group, Member
 
 LIMIT = {"client_output_buffer_limit": "replica 64kb 0 0"}
 DISK = {"repl_diskless_sync": "no"}

@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.group import Group
 from tests.replication.helpers import (
     chain,
     fill,
     syncs,
 )
+from tests.support.group import Group
 
 # Chains
 

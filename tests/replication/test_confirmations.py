@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.group import Group
 from tests.replication.helpers import trio
+from tests.support.group import Group
 
 
 def test_wait_counts_those_who_have_it() -> None:

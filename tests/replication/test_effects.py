@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from tests.group import Group
 from tests.replication.helpers import (
     chain,
     fill,
 )
+from tests.support.group import Group
 
 # Time to live
 

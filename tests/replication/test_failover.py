@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.group import Group, Member
 from tests.replication.helpers import READONLY, fill, syncs, trio
+from tests.support.group import Group, Member
 
 
 def state(member: Member) -> str:

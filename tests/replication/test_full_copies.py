@@ -9,7 +9,6 @@ import pytest
 
 from pyredis.replication.downstream import Phase
 from pyredis.replication.role import Replication
-from tests.group import Group
 from tests.replication.helpers import (
     DISK,
     KINDS,
@@ -18,6 +17,7 @@ from tests.replication.helpers import (
     held_pair,
     let_go,
 )
+from tests.support.group import Group
 
 # Full copies
 

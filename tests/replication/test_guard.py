@@ -6,7 +6,7 @@ import errno
 
 from pyredis.config.config import Config
 from pyredis.replication.guard import MARKER, REFUSAL, StartupGuard
-from tests.disks import MemoryDisk
+from tests.support.disks import MemoryDisk
 
 
 class Primary:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pyredis.protocol.resp import encode_command
-from tests.group import Group
 from tests.support import new_client
+from tests.support.group import Group
 
 
 def test_an_acknowledgement_confirms_no_later_write() -> None:

@@ -7,8 +7,8 @@ import random
 
 import pytest
 
-from tests.group import Group, Member
 from tests.replication.helpers import chain, fill, syncs
+from tests.support.group import Group, Member
 
 LOADS = ["disabled", "on-empty-db", "swapdb"]
 SENDS = ["yes", "no"]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.group import Group, Member
+from tests.support.group import Group, Member
 
 
 def writable_pair(group: Group) -> tuple[Member, Member]:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.group import Client, Group, Member
 from tests.support import Push, ReplyError, Status
+from tests.support.group import Client, Group, Member
 
 READONLY = b"READONLY You can't write against a read only replica."
 

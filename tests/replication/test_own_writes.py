@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.group import Group, Member
+from tests.support.group import Group, Member
 
 Trio = tuple[Group, Member, Member, Member]
 

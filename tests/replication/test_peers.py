@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pyredis.replication.primary import GETACK, PING
-from tests.group import Group
 from tests.replication.helpers import DISK, fill
 from tests.support import Twin
+from tests.support.group import Group
 
 ANSWERED = (
     *("PING", "GET a", "SET a 1", "REPLCONF listening-port 5", "NONSENSE", "INFO", "MULTI"),

@@ -7,7 +7,6 @@ import pytest
 from pyredis.clients.session import Session
 from pyredis.replication.downstream import Phase
 from pyredis.replication.primary import PING
-from tests.group import Group
 from tests.replication.helpers import (
     DISK,
     KINDS,
@@ -17,6 +16,7 @@ from tests.replication.helpers import (
     held_pair,
     let_go,
 )
+from tests.support.group import Group
 
 # Partial
 

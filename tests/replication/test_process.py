@@ -1,6 +1,6 @@
 """Replication between real processes: ours and redis-server, in both roles.
 
-Longer: python -m tests.replication_soak --seconds 60
+Longer: python -m tests.soak replication --seconds 60
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from pyredis.net.connection import Connection
 from pyredis.net.server import bundle_output
 from pyredis.ports.machine import Address
 from tests.support import REDIS_SERVER, free_port, new_node
-from tests.world import HOST, Load, Server, World, wait_until
+from tests.support.world import HOST, Load, Server, World, wait_until
 
 pytestmark = pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import random
 
-from tests.group import Group
 from tests.replication.helpers import (
     fill,
     syncs,
     trio,
 )
+from tests.support.group import Group
 
 # Promotion
 

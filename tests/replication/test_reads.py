@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.group import Group
 from tests.replication.helpers import READONLY
+from tests.support.group import Group
 
 
 @pytest.mark.parametrize("count", [1, 2, 16])

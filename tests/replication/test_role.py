@@ -9,11 +9,11 @@ import pytest
 from pyredis.config.file import rewrite
 from pyredis.persistence.rdb import writer
 from pyredis.protocol.resp import encode_command
-from tests.group import Client, Group, Member
 from tests.replication.helpers import (
     READONLY,
     syncs,
 )
+from tests.support.group import Client, Group, Member
 
 # Data that cannot be loaded here
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from pyredis.lab.world.disk import SimDisk
-from tests.group import Group
-from tests.simserver import SimServer
 from tests.support import EngineClient, Twin
+from tests.support.group import Group
+from tests.support.simserver import SimServer
 
 
 def test_wait_replies_at_once(twin: Twin) -> None:

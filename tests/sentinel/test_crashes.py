@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.client.replies import Reply
 from pyredis.lab.sentinel.process import SentinelNode
 from pyredis.lab.world.host import ProcessEnd
 from pyredis.lab.world.network import Network
 from pyredis.lab.world.node import State
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import World
-from pyredis.protocol.replies import Reply
 from tests.support import ROOT
 
 

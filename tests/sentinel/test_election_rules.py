@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from pyredis.client.replies import Failure
 from pyredis.pace import NEVER
-from pyredis.protocol.replies import Failure
 from pyredis.sentinel.model.links import PENDING_MAX
 from pyredis.sentinel.model.votes import Ballot
 from pyredis.sentinel.rules import detection, election, hello

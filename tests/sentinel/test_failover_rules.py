@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from pyredis.client.replies import Failure
 from pyredis.pace import NEVER
-from pyredis.protocol.replies import Failure
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.actions import Exit
 from pyredis.sentinel.model.instances import Reconf

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from pyredis.client.replies import Failure, Status
 from pyredis.pace import NEVER
 from pyredis.ports.machine import Close, Connect, Tick
-from pyredis.protocol.replies import Failure, Status
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model import names
 from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, ScriptStarted

@@ -15,7 +15,7 @@ from pyredis.lab.run.safeguards import Safeguard
 from pyredis.lab.sentinel.kind import SENTINELS, SentinelKind
 from pyredis.lab.sentinel.safeguards import SAFEGUARDS
 from pyredis.sentinel.rules import election
-from tests.safeguards import assert_complete, assert_needed
+from tests.support.safeguards import assert_complete, assert_needed
 
 SEEDS = range(1, 11)
 GROUP = """\

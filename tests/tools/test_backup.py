@@ -20,8 +20,8 @@ from pyredis.tools.check_aof import AOF_FOLDER
 from pyredis.tools.cli import main
 from pyredis.tools.client import Target
 from pyredis.tools.folder_users import user_of
-from tests.processes import info, until
 from tests.support import Node, RealRedis, WireClient, free_port
+from tests.support.processes import info, until
 
 
 @pytest.fixture

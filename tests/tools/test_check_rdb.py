@@ -12,8 +12,8 @@ from pyredis.persistence.rdb.encoding import crc64
 from pyredis.persistence.rdb.format import module_name
 from pyredis.tools.cli import main
 from pyredis.tools.console import Progress, human, shown
-from tests.samples import VALUES
 from tests.support import RealRedis
+from tests.support.samples import VALUES
 
 
 def sealed(*records: bytes, version: int = 10) -> bytes:

@@ -18,10 +18,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from pyredis.client.replies import Failure, Push, Reply, ReplyReader
 from pyredis.lab.clients.workload import Operation, Workload
 from pyredis.lab.world.network import Network, Side
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
-from pyredis.protocol.replies import Failure, Push, Reply, ReplyReader
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:

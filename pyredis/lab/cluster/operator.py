@@ -21,12 +21,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
+from pyredis.client.replies import Failure, Reply, show
 from pyredis.cluster.model.slots import ALL, members, parse, ranges
 from pyredis.lab.cluster import resharding
 from pyredis.lab.cluster.site import WAIT, WAIT_MS, Site, Stop, View, arguments, tell_all
 from pyredis.lab.world.server import PORT
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from pyredis.protocol.replies import Failure, Reply, show
 
 if TYPE_CHECKING:
     from pyredis.lab.cluster.liveness import Liveness

@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
+from pyredis.client.replies import Failure, Reply, text
 from pyredis.lab.cluster import forming
 from pyredis.lab.cluster.operator import Progress
 from pyredis.lab.cluster.site import WAIT_MS, Site, View, arguments
 from pyredis.lab.real.addresses import PORT
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.protocol.nodes import read_line
-from pyredis.protocol.replies import Failure, Reply, text
 
 if TYPE_CHECKING:
     from pyredis.lab.real.lab import RealRun

@@ -27,6 +27,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, cast
 
+from pyredis.client.replies import NO_ANSWER, Failure, Reply, show
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import NEVER_US, Client, Mark
 from pyredis.lab.real.addresses import HOSTS_MAX, PORT, Addresses
@@ -45,7 +46,6 @@ from pyredis.lab.scenario.shards import disagreement
 from pyredis.lab.world.network import Network
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_S, World
-from pyredis.protocol.replies import NO_ANSWER, Failure, Reply, show
 
 _IMPOSSIBLE: Final = {
     "clock": "all processes have the same clock",

@@ -22,9 +22,9 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from pyredis.client.replies import NO_ANSWER, Push, Reply, ReplyReader
 from pyredis.config.kinds import encode
 from pyredis.lab.real.addresses import PORT
-from pyredis.protocol.replies import NO_ANSWER, Push, Reply, ReplyReader
 from pyredis.protocol.resp import encode_command
 
 OWN_SERVER: Final = (sys.executable, "-m", "pyredis")

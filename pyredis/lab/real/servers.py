@@ -14,12 +14,12 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from pyredis.client.replies import NO_ANSWER, Reply, Status, text
 from pyredis.lab.real.addresses import BUS_PORT, PORT
 from pyredis.lab.real.network import RealNetwork
 from pyredis.lab.real.processes import Connection, ServerProcess, StartError
 from pyredis.lab.run.simulation import CLUSTER_DEFAULTS, LAB_DIRECTIVES, NAMING
 from pyredis.lab.scenario.model import Scenario
-from pyredis.protocol.replies import NO_ANSWER, Reply, Status, text
 
 CONFIG_FILE: Final = "server.conf"
 START_S: Final = 60.0

@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final, cast
 
+from pyredis.client.replies import Failure, Reply, show
 from pyredis.commands.table import command_table
 from pyredis.keyspace.digest import data_digest
 from pyredis.lab.checks.checkers import Checkers
@@ -42,7 +43,6 @@ from pyredis.lab.world.program import Tables
 from pyredis.lab.world.server import PORT, DataNode
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
-from pyredis.protocol.replies import Failure, Reply, show
 
 LAB_DIRECTIVES: Final = ("enable-debug-command yes",)
 """Lines that the lab adds to every configuration, here and on real processes."""

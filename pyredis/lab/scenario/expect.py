@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from pyredis.client.replies import NO_ANSWER, Failure, Reply, show, text
 from pyredis.lab.scenario import shards
 from pyredis.lab.scenario.groups import Asked, count_events, describe, disagreement
-from pyredis.protocol.replies import NO_ANSWER, Failure, Reply, show, text
 
 
 class Lab(Asked, Protocol):

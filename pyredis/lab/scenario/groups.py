@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, Protocol
 
-from pyredis.protocol.replies import Reply, text
+from pyredis.client.replies import Reply, text
 
 SENTINEL_PORT: Final = 26379
 OF_GROUPS: Final = ("agree", "primary", "config-epoch")

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from pyredis.client.replies import Failure, Reply, text
 from pyredis.lab.scenario.groups import Asked
 from pyredis.protocol.nodes import SLOTS, read_line
-from pyredis.protocol.replies import Failure, Reply, text
 
 
 class Member(NamedTuple):

@@ -36,10 +36,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from pyredis.client.replies import text
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.world.node import State
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from pyredis.protocol.replies import text
 from pyredis.sentinel.rules.election import votes_needed
 
 if TYPE_CHECKING:

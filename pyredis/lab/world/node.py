@@ -23,6 +23,7 @@ import enum
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from pyredis.client.replies import NO_ANSWER, Reply
 from pyredis.config.config import encode
 from pyredis.defects import story
 from pyredis.lab.world.clock import SimClock
@@ -32,7 +33,6 @@ from pyredis.lab.world.host import ProcessEnd
 from pyredis.lab.world.network import Network, Side, recovered_us
 from pyredis.lab.world.storage import NodeDisk
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
-from pyredis.protocol.replies import NO_ANSWER, Reply
 
 if TYPE_CHECKING:
     from pyredis.lab.world.trace import Trace

@@ -15,6 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from pyredis.acl.users import check_config_user
+from pyredis.client.replies import Push, ReplyReader
 from pyredis.clients.session import Session
 from pyredis.config.config import Config, ConfigError
 from pyredis.config.file import CommandLine, Loader
@@ -26,7 +27,6 @@ from pyredis.lab.world.host import ProcessEnd, SimHost
 from pyredis.lab.world.links import Links, address_of
 from pyredis.lab.world.network import Side
 from pyredis.ports.machine import Address
-from pyredis.protocol.replies import Push, ReplyReader
 from pyredis.protocol.resp import encode_command
 from pyredis.specs.registry import Table
 from pyredis.version import REDIS_VERSION

@@ -1,0 +1,1 @@
+"""Long-running checks: fuzzers, crash tests and failover loops. See ``python -m tests.soak``."""

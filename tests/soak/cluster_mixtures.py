@@ -1,0 +1,146 @@
+"""Fail over and move slots repeatedly in a cluster of pyredis and Redis nodes.
+
+    python -m tests.soak cluster-mixtures --kills 20 --moves 20
+
+Slots with keys of every type move from each kind to the other, by MIGRATE with KEYS, AUTH2 and
+REPLACE, as tools do it. All keys have to arrive as they were.
+
+Each shard has a primary and a replica: two of ours, two of Redis, one of each. The primary is
+killed again and again. Its replica has to take over with all that it had confirmed, everybody has
+to agree, and the old primary has to come back as a replica. Where the kinds differ that makes two
+combinations, which alternate.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections import defaultdict
+from collections.abc import Sequence
+from statistics import median
+from typing import Any, Final
+
+from pyredis.cluster.model.slots import slot_of
+from pyredis.tools.console import exit_on_signals
+from tests.cluster.groups import Shard, is_served, key_in, my_id, try_out
+from tests.sentinel.groups import OURS, REDIS, Process, until
+
+KINDS: Final = ((OURS, OURS), (OURS, REDIS), (REDIS, REDIS))
+USER: Final = ("mover", "secret")
+LINES: Final = ("cluster-node-timeout 2000", f"user {USER[0]} on >{USER[1]} ~* &* +@all")
+VALUES: Final = (
+    "SET {}:string text | INCRBY {}:number 12345 | RPUSH {}:list a b 3 | SADD {}:set x y | "
+    "SADD {}:numbers 1 2 3 | HSET {}:hash a 1 b 2 | ZADD {}:zset 1.5 a 2 b | XADD {}:stream 1-1 a b"
+).split(" | ")
+READERS: Final = {
+    b"string": "GET {}",
+    b"list": "LRANGE {} 0 -1",
+    b"set": "SMEMBERS {}",
+    b"hash": "HGETALL {}",
+    b"zset": "ZRANGE {} 0 -1 WITHSCORES",
+    b"stream": "XRANGE {} - +",
+}
+
+
+def kill(shard: Shard, others: Sequence[Shard]) -> float:
+    """One failover and all that belongs to it; returns the seconds until writes are served."""
+    mark, old = f"{{{shard.key}}}:mark", my_id(shard.primary)
+    count = shard.primary("INCR", mark)
+    until(lambda: shard.primary("WAIT", 1, 1000) == 1, 30, "the replica has the last write")
+    spent_s = shard.fail_over()
+    until(lambda: shard.primary("GET", mark) == str(count).encode(), 30, "the confirmed write")
+    heir = my_id(shard.primary)
+    living = [shard.primary, *(each for other in others for each in (other.primary, other.replica))]
+    until(lambda: all(owner_of(each, shard.key) == heir for each in living), 30, "one owner")
+    until(lambda: all(map(is_served, living)), 30, "the cluster is served")
+    shard.restore()
+    assert my_id(shard.replica) == old
+    return spent_s
+
+
+def owner_of(node: Process, key: str) -> str:
+    """The id of the primary that has a key, in the view of a node."""
+    slot = slot_of(key.encode())
+    ranges = node("CLUSTER", "SLOTS")
+    return next((found[2][2].decode() for found in ranges if found[0] <= slot <= found[1]), "")
+
+
+def contents(node: Process, keys: Sequence[bytes]) -> dict[bytes, Any]:
+    """The values of keys; sets in order."""
+    found = {}
+    for key in keys:
+        kind = node("TYPE", key)
+        value = node(*READERS[kind].format(key.decode()).split())
+        found[key] = sorted(value) if kind == b"set" else value
+    return found
+
+
+def move(source: Process, target: Process, slot: int, tag: str) -> None:
+    """Move one slot with keys of all types, one of which the target has already."""
+    for line in VALUES:
+        source(*line.format(f"{{{tag}}}").split())
+    keys = sorted(source("CLUSTER", "GETKEYSINSLOT", slot, 100))
+    before = contents(source, keys)
+    target("CLUSTER", "SETSLOT", slot, "IMPORTING", my_id(source))
+    source("CLUSTER", "SETSLOT", slot, "MIGRATING", my_id(target))
+    target("ASKING")
+    assert target("SET", f"{{{tag}}}:string", "an old one") == b"OK"
+    moved = source("MIGRATE", target.host, target.port, "", 0, 5000, "REPLACE", "AUTH2", *USER,
+                   "KEYS", *keys)  # fmt: skip
+    assert moved == b"OK", moved
+    assert source("CLUSTER", "COUNTKEYSINSLOT", slot) == 0
+    for each in (target, source):
+        assert each("CLUSTER", "SETSLOT", slot, "NODE", my_id(target)) == b"OK"
+    assert sorted(target("CLUSTER", "GETKEYSINSLOT", slot, 100)) == keys
+    assert contents(target, keys) == before
+
+
+def run_kills(group: Sequence[Shard], kills: int) -> None:
+    """Kill primaries until each combination has had so many failovers; prints the results."""
+    spent: dict[str, list[float]] = defaultdict(list)
+    rounds = [(shard, kills * (2 if shard.primary.kind != shard.replica.kind else 1))
+              for shard in group]  # fmt: skip
+    for number in range(max(count for _, count in rounds)):
+        for shard, count in rounds:
+            if number < count:
+                name = f"{shard.primary.kind:5} -> {shard.replica.kind:5}"
+                spent[name].append(kill(shard, [each for each in group if each is not shard]))
+    for name, found in spent.items():
+        print(
+            f"failover {name}: {len(found)} of {len(found)} hold, writes after "
+            f"{median(found):.2f} s, at most {max(found):.2f} s",
+            flush=True,
+        )
+
+
+def run_moves(group: Sequence[Shard], moves: int) -> None:
+    """Move slots from each kind to the other; prints the results."""
+    primaries = {shard.primary.kind: shard.primary for shard in group}
+    for source, target in ((OURS, REDIS), (REDIS, OURS)):
+        for _ in range(moves):
+            one, other = primaries[source], primaries[target]
+            slot = next(
+                first for first, _, owner, *_ in one("CLUSTER", "SLOTS") if owner[1] == one.port
+            )
+            move(one, other, slot, key_in(slot))
+        print(f"slots    {source:5} -> {target:5}: {moves} of {moves} hold", flush=True)
+
+
+def main(arguments: list[str] | None = None) -> int:
+    """The command line; the exit status is 1 if something failed."""
+    parser = argparse.ArgumentParser("python -m tests.soak cluster-mixtures", description=__doc__)
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.add_argument("--kills", type=int, default=20, help="in each combination (20)")
+    parser.add_argument("--moves", type=int, default=20, help="in each direction (20)")
+    options = parser.parse_args(arguments)
+
+    def run(group: list[Shard]) -> None:
+        run_moves(group, options.moves)
+        run_kills(group, options.kills)
+
+    return try_out(run, KINDS, *LINES)
+
+
+if __name__ == "__main__":
+    exit_on_signals()
+    sys.exit(main())

@@ -1,0 +1,354 @@
+"""Push to lists while their slots migrate, and check that no write is lost.
+
+    python -m tests.soak cluster-reshard                    200,000 pushes on 50,000 lists
+    python -m tests.soak cluster-reshard --kill-every 10    also kill a node every 10 seconds
+
+Slots move in both ways in turn: key by key, as tools do it, and as a whole by CLUSTER MIGRATION.
+What a kill has cut off is finished by the steps of ``pyredis cluster doctor``. In the end every
+node is restarted. Then each list has to hold what was pushed to it, in that order; replicas have to
+be equal to their primaries; and no key may be left where it does not belong.
+
+With kills, each push is followed by a WAIT. What a replica has confirmed must be there; what was
+only acknowledged may be lost with its primary, and of what was not answered nobody knows.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import random
+import sys
+import threading
+import time
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, Final
+
+from pyredis.cluster.model.slots import members, slot_of
+from pyredis.protocol.resp import encode_command
+from pyredis.tools.client import Target
+from pyredis.tools.cluster_doctor import Patient, examine
+from pyredis.tools.console import ToolError, exit_on_signals
+from pyredis.tools.open_slots import Step, diagnose
+from tests.cluster.groups import Shard, is_in_place, is_served, try_out
+from tests.sentinel.groups import HOST, OURS, Process, TookTooLongError, until
+from tests.support import ReplyError, WireClient
+
+LINES: Final = ("appendonly yes", "enable-debug-command yes", "cluster-node-timeout 2000")
+BATCH: Final = 60  # pushes on their way at once
+BATCH_CONFIRMED: Final = 600  # the same, where replicas are waited for
+WAIT_MS: Final = 300
+SLOTS_BY_HAND: Final = 10
+SLOTS_AS_A_WHOLE: Final = 300
+LOST, ACKNOWLEDGED, CONFIRMED = "no answer", "acknowledged", "confirmed"
+
+
+class Writer:
+    """Pushes numbers to lists, and remembers what was answered."""
+
+    def __init__(self, nodes: Sequence[Process], options: argparse.Namespace) -> None:
+        self._nodes = nodes
+        self._keys = [b"list:%d" % number for number in range(options.lists)]
+        self._waits = bool(options.kill_every)
+        self._rng = random.Random(options.seed)
+        self._clients: dict[int, WireClient] = {}  # by port
+        self._ports: dict[int, int] = {}  # of slots
+        self.pushed: dict[bytes, dict[bytes, str]] = defaultdict(dict)  # what became of each number
+        self.replies: Counter[str] = Counter()
+        self.longest_s = 0.0
+
+    def push(self, count: int) -> None:
+        """Push so many numbers, each as often as it takes until somebody accepts it."""
+        size = min(len(self._keys), BATCH_CONFIRMED if self._waits else BATCH)
+        for first in range(0, count, size):
+            numbers = range(first, min(first + size, count))
+            left = {
+                key: b"%d" % n
+                for key, n in zip(self._rng.sample(self._keys, len(numbers)), numbers, strict=True)
+            }
+            began_s = time.monotonic()
+            while left:
+                left = self._send(left)
+            self.longest_s = max(self.longest_s, time.monotonic() - began_s)
+
+    def _send(self, wanted: dict[bytes, bytes]) -> dict[bytes, bytes]:
+        """Send pushes to where the slots should be; returns those that were refused."""
+        by_port: dict[int, list[bytes]] = defaultdict(list)
+        for key in wanted:
+            by_port[self._ports.get(slot_of(key), self._nodes[0].port)].append(key)
+        refused: dict[bytes, bytes] = {}
+        for port, keys in by_port.items():
+            answers = self._ask(port, [(b"RPUSH", key, wanted[key]) for key in keys])
+            is_confirmed = self._waits and type(answers[-1]) is int and answers[-1] > 0
+            for key, answer in zip(keys, answers, strict=False):
+                if type(answer) is int:
+                    self.pushed[key][wanted[key]] = CONFIRMED if is_confirmed else ACKNOWLEDGED
+                elif answer is None:
+                    self.pushed[key][wanted[key]] = LOST
+                elif not self._follow(key, wanted[key], bytes(answer)):
+                    refused[key] = wanted[key]
+        if refused:
+            time.sleep(0.01)
+        return refused
+
+    def _ask(self, port: int, commands: list[tuple[bytes, ...]]) -> list[Any]:
+        """The replies, with that to WAIT behind them; None for each that did not come."""
+        requests = [*commands, (b"WAIT", b"1", b"%d" % WAIT_MS)] if self._waits else commands
+        answers: list[Any] = []
+        try:
+            client = self._clients.get(port)
+            if client is None:
+                client = self._clients[port] = WireClient(port, 20, HOST)
+        except OSError:
+            self._ports.clear()  # nobody is there: ask another one
+            self._nodes = [*self._nodes[1:], self._nodes[0]]
+            return [ReplyError(b"CLUSTERDOWN nobody listens")] * len(requests)
+        try:
+            client.socket.sendall(b"".join(map(encode_command, requests)))
+            answers += [client.read() for _ in requests]
+        except (OSError, EOFError):
+            self._clients.pop(port).close()
+            self._ports.clear()
+        return answers + [None] * (len(requests) - len(answers))
+
+    def _follow(self, key: bytes, number: bytes, error: bytes) -> bool:
+        """Do what an error tells; returns whether the push is done by that."""
+        word, *rest = error.split()
+        self.replies[word.decode()] += 1
+        if word == b"MOVED":
+            self._ports[slot_of(key)] = int(rest[1].rpartition(b":")[2])
+        elif word == b"ASK":
+            commands = [(b"ASKING",), (b"RPUSH", key, number)]
+            answer = self._ask(int(rest[1].rpartition(b":")[2]), commands)[1]
+            if answer is None or type(answer) is int:
+                self.pushed[key][number] = LOST if answer is None else ACKNOWLEDGED
+                return True
+        else:
+            self._ports.pop(slot_of(key), None)
+        return False
+
+
+class Mover:
+    """Moves slots from primary to primary, in both ways in turn, until it is told to stop."""
+
+    def __init__(self, nodes: Sequence[Process], rng: random.Random, way: str) -> None:
+        self._way = way
+        self._nodes = nodes
+        self._rng = rng
+        self._stops = threading.Event()
+        self._thread = threading.Thread(target=self._run)
+        self.moved: Counter[str] = Counter()
+        self.repaired = 0
+        self.interrupted = 0
+        self.pauses_ms: list[int] = []
+
+    def __enter__(self) -> Mover:
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stops.set()
+        self._thread.join()
+
+    def _run(self) -> None:
+        chosen = {"hand": [self._by_hand], "whole": [self._as_a_whole]}
+        ways = chosen.get(self._way) or [self._by_hand, self._as_a_whole]
+        while not self._stops.is_set():
+            ways.reverse()
+            try:
+                with contextlib.closing(self.look()) as patient:
+                    self.repair(patient)
+                    ways[0](patient)
+            except (ToolError, OSError, TookTooLongError, IndexError):
+                self.interrupted += 1  # somebody has died: go on from what is there
+                self._stops.wait(0.5)
+
+    def look(self) -> Patient:
+        """All nodes, by one that answers."""
+        living = [node for node in self._nodes if node.is_up]
+        return Patient(Target(HOST, self._rng.choice(living).port))
+
+    def repair(self, patient: Patient) -> None:
+        """Finish what was cut off."""
+        for diagnosis in patient.diagnose():
+            self.repaired += bool(diagnosis.steps)
+            for step in diagnosis.steps:
+                patient.perform(step)
+
+    def _ends(self, patient: Patient) -> tuple[Any, Any]:
+        """Two primaries; the one with more slots gives some away."""
+        views = [view for view in patient.primaries() if view.myself.slots]
+        pair = self._rng.sample(views, 2)
+        source, target = sorted(pair, key=lambda view: view.myself.slots.bit_count(), reverse=True)
+        return source.myself, target.myself
+
+    def _by_hand(self, patient: Patient) -> None:
+        source, target = self._ends(patient)
+        slots = self._rng.sample(list(members(source.slots)), SLOTS_BY_HAND)
+        for slot in slots:
+            patient.perform(Step(target, slot, ("IMPORTING", source.id)))
+            patient.perform(Step(source, slot, ("MIGRATING", target.id)))
+            target.importing[slot], source.migrating[slot] = source.id, target.id
+            for step in diagnose(slot, patient.primaries(), {source.id: 1}).steps:
+                patient.perform(step)
+            self.moved["by hand"] += 1
+
+    def _as_a_whole(self, patient: Patient) -> None:
+        source, target = self._ends(patient)
+        slots = list(members(source.slots))
+        at = self._rng.randrange(len(slots))
+        run = slots[at : at + SLOTS_AS_A_WHOLE]
+        edges = [str(edge) for slot in run for edge in (slot, slot)]
+        client = WireClient(target.port, 20, HOST)
+        try:
+            task_id = client("CLUSTER", "MIGRATION", "IMPORT", *edges)
+            if isinstance(task_id, ReplyError):
+                raise ToolError(task_id.decode())
+            until(lambda: _state(client, task_id) in (b"completed", b"canceled"), 30)
+            if _state(client, task_id) == b"completed":
+                self.moved["as a whole"] += len(run)
+        finally:
+            client("CLUSTER", "MIGRATION", "CANCEL", "ALL")
+            client.close()
+
+
+def _state(client: WireClient, task_id: bytes) -> bytes:
+    (task,) = client("CLUSTER", "MIGRATION", "STATUS", "ID", task_id)
+    found: bytes = task[11]
+    return found
+
+
+class Killer:
+    """Kills a node now and then, and starts it again; the next one dies when all are in place."""
+
+    def __init__(self, nodes: Sequence[Process], every_s: float, rng: random.Random) -> None:
+        self._nodes = nodes
+        self._every_s = every_s
+        self._rng = rng
+        self._stops = threading.Event()
+        self._thread = threading.Thread(target=self._run)
+        self.killed = 0
+
+    def __enter__(self) -> Killer:
+        if self._every_s:
+            self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stops.set()
+        if self._every_s:
+            self._thread.join()
+
+    def _run(self) -> None:
+        while not self._stops.wait(self._every_s):
+            victim = self._rng.choice(self._nodes)
+            victim.kill()
+            self.killed += 1
+            self._stops.wait(3)  # its replica takes over
+            victim.start()
+            until(lambda: all(is_served(each) and is_in_place(each) for each in self._nodes), 60)
+
+
+def is_settled(mover: Mover) -> bool:
+    """Whether all nodes have the same opinion, and no slot is on its way."""
+    with contextlib.closing(mover.look()) as patient:
+        return not [each for each in examine(patient, patient.diagnose()) if not each.is_hint]
+
+
+def restart(nodes: Sequence[Process]) -> None:
+    """End all nodes in an orderly way, and start them again."""
+    until(lambda: all(is_served(each) and is_in_place(each) for each in nodes), 240)
+    for each in nodes:
+        each.end()
+    for each in nodes:
+        each.launch()
+    until(lambda: all(each.responds() for each in nodes), 240)
+    until(lambda: all(is_served(each) and is_in_place(each) for each in nodes), 240)
+
+
+def compare(nodes: Sequence[Process], writer: Writer) -> None:
+    """Raise AssertionError unless the lists hold what they have to, once, on both copies."""
+    primaries = [each for each in nodes if each("ROLE")[0] == b"master"]
+    found: dict[bytes, list[bytes]] = {}
+    for node in primaries:
+        client = WireClient(node.port, 60, HOST)
+        keys = client("KEYS", "*")
+        for at in range(0, len(keys), 1000):
+            page = keys[at : at + 1000]
+            client.socket.sendall(
+                b"".join(encode_command((b"LRANGE", k, b"0", b"-1")) for k in page)
+            )
+            for key in page:
+                assert key not in found, f"{key!r} is at two nodes"
+                found[key] = client.read()
+        client.close()
+    outcomes: Counter[str] = Counter()
+    for key, numbers in writer.pushed.items():
+        there = found.pop(key, [])
+        assert isinstance(there, list), f"{key!r}: {there!r}"
+        wanted = [number for number in numbers if number in there]
+        assert there == wanted, f"{key!r} holds {there}, pushed were {numbers}"
+        lost = [n for n, became in numbers.items() if became == CONFIRMED and n not in there]
+        if lost:
+            print(f"  {key!r} lacks {lost}, holds {there}; all pushes: {list(numbers)}")
+        for number, became in numbers.items():
+            outcomes[f"{became}, {'there' if number in there else 'missing'}"] += 1
+    assert not found, f"{len(found)} keys that nobody has written"
+    print("  pushes:", ", ".join(f"{count} {name}" for name, count in sorted(outcomes.items())))
+    assert not outcomes[f"{CONFIRMED}, missing"]
+    for node in nodes:
+        role = node("ROLE")
+        if role[0] == b"slave":
+            primary = next(each for each in nodes if each.port == role[2])
+            until(partial(_are_equal, node, primary), 30, f"{node!r} is equal")
+
+
+def _are_equal(one: Process, other: Process) -> bool:
+    return bool(one("DEBUG", "DIGEST") == other("DEBUG", "DIGEST"))
+
+
+def run(group: Sequence[Shard], options: argparse.Namespace) -> None:
+    """The whole story. Raises AssertionError if something is not as it has to be."""
+    nodes = [each for shard in group for each in (shard.primary, shard.replica)]
+    writer = Writer(nodes, options)
+    began_s = time.monotonic()
+    with (
+        Mover(nodes, random.Random(options.seed + 1), options.way) as mover,
+        Killer(nodes, options.kill_every, random.Random(options.seed + 2)) as killer,
+    ):
+        writer.push(options.pushes)
+    spent_s = time.monotonic() - began_s
+    moved = ", ".join(f"{count} {way}" for way, count in sorted(mover.moved.items()))
+    print(f"{options.pushes} pushes in {spent_s:.0f} s, {killer.killed} kills")
+    print(f"  slots moved: {moved}; {mover.repaired} repaired, {mover.interrupted} moves cut off")
+    print(f"  longest batch {writer.longest_s:.2f} s; errors: {dict(writer.replies)}", flush=True)
+    until(lambda: all(is_served(each) and is_in_place(each) for each in nodes), 240)
+    for _ in range(2):  # a restart would tell of keys that are where they should not be
+        with contextlib.closing(mover.look()) as patient:
+            mover.repair(patient)
+        until(lambda: is_settled(mover), 60, "all nodes agree, and no slot is open")
+        restart(nodes)
+    compare(nodes, writer)
+    if not options.kill_every:
+        states = {state for numbers in writer.pushed.values() for state in numbers.values()}
+        assert states == {ACKNOWLEDGED}, states
+    print("  after a restart of all nodes: content exact, replicas equal")
+
+
+def main(arguments: list[str] | None = None) -> int:
+    """The command line; the exit status is 1 if something failed."""
+    parser = argparse.ArgumentParser("python -m tests.soak cluster-reshard", description=__doc__)
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.add_argument("--pushes", type=int, default=200_000)
+    parser.add_argument("--lists", type=int, default=50_000)
+    parser.add_argument("--kill-every", type=float, default=0, metavar="SECONDS")
+    parser.add_argument("--way", choices=["hand", "whole", "both"], default="both")
+    parser.add_argument("--seed", type=int, default=1)
+    options = parser.parse_args(arguments)
+    return try_out(lambda group: run(group, options), [(OURS, OURS)] * 3, *LINES)
+
+
+if __name__ == "__main__":
+    exit_on_signals()
+    sys.exit(main())

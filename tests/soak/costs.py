@@ -1,0 +1,433 @@
+"""Search for inputs that block pyredis for longer than they block Redis.
+
+    python -m tests.soak costs --seconds 600            # the worst ones come last
+    python -m tests.soak costs --case 17 --seed 3       # one of them again, with its story
+
+An input is one request of up to 64 KB, of any command that a user with ``+@all -@dangerous`` may
+run; SORT, KEYS and RESTORE are taken too, since many may. Its arguments follow from the synopsis.
+Most are small, and one or two aim at time: numbers with thousands of digits, globs full of stars
+and brackets, runs of one byte, counts without bounds, lists of thousands of arguments. Or it is a
+small request, sent as often as 64 KB allow. The keys that inputs are about hold some thousand
+elements each, as nobody hinders such a user from adding them.
+
+Both servers are processes with equal data. While one runs the input, another client sends PING
+after PING: the longest wait is how long the server was *held*. Other programs may have had the
+processor meanwhile, so what looks slow is tried again, with the data made anew, and the shortest
+time counts. A case is a function of its seed and number.
+"""
+
+from __future__ import annotations
+
+import argparse
+import select
+import socket
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from random import Random
+from typing import Final, NamedTuple
+
+from pyredis.commands.table import command_table
+from pyredis.protocol.resp import encode_command
+from pyredis.specs.registry import Entry
+from pyredis.specs.synopsis import Argument, arguments
+from tests.soak.swelling import mutant
+from tests.support import WireClient
+from tests.support.world import Server
+
+INPUT_MAX_BYTES: Final = 64 * 1024
+LIMIT_S: Final = 0.2
+"""By so much this server may be slower."""
+
+_PATIENCE_S: Final = 15.0  # who is held for longer is killed
+_MARK: Final = b"the end of the input"
+_TRIES: Final = 4
+_CASES_AT_ONCE: Final = 25  # between two times that the data are made anew
+_OPTIONS: Final = (
+    *("--client-output-buffer-limit", "normal 256mb 0 0 pubsub 256mb 0 0"),
+    *("--proto-max-bulk-len", "16mb"),
+    *("--sanitize-dump-payload", "yes"),
+)
+_ALSO: Final = ("SORT", "SORT_RO", "KEYS", "RESTORE")
+_LEFT_OUT: Final = "EVAL EVAL_RO EVALSHA EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO".split()
+"""Programs may take as long as they like."""
+
+Argv = list[bytes]
+
+
+# The data
+
+_SIZE: Final = 3000
+_KEYS: Final = {
+    "string": (b"digits", b"text", b"number"),
+    "bitmap": (b"text", b"bits"),
+    "hyperloglog": (b"hll", b"hll:2"),
+    "list": (b"list", b"list:2"),
+    "set": (b"set", b"numbers"),
+    "hash": (b"hash", b"hash:2"),
+    "sorted-set": (b"zset", b"zset:2"),
+    "geo": (b"geo",),
+    "stream": (b"stream", b"stream:2"),
+}
+_ALL_KEYS: Final = sorted({key for keys in _KEYS.values() for key in keys})
+
+
+def furnish() -> Iterator[Argv]:
+    """The requests that make the data."""
+    yield [b"FLUSHALL"]
+    numbers = [b"%d" % number for number in range(_SIZE)]
+    members = [b"member:%d" % number for number in range(_SIZE)]
+    yield [b"MSET", b"digits", b"1" * 20_000, b"text", b"a" * 20_000, b"number", b"17"]
+    yield [b"SETBIT", b"bits", b"500000", b"1"]
+    yield [b"PFADD", b"hll", *members]
+    yield [b"PFADD", b"hll:2", *numbers]
+    yield [b"RPUSH", b"list", *members]
+    yield [b"RPUSH", b"list:2", *numbers]
+    yield [b"SADD", b"set", *members]
+    yield [b"SADD", b"numbers", *numbers]
+    yield [
+        b"HSET",
+        b"hash",
+        *(word for pair in zip(members, numbers, strict=True) for word in pair),
+    ]
+    yield [b"HSET", b"hash:2", b"a" * 5000, b"b" * 5000]
+    yield [
+        b"ZADD",
+        b"zset",
+        *(word for pair in zip(numbers, members, strict=True) for word in pair),
+    ]
+    yield [b"ZADD", b"zset:2", *(word for member in members for word in (b"0", member))]
+    places = ((b"%f" % (at / 100), b"%f" % (at / 50), b"m%d" % at) for at in range(1500))
+    yield [b"GEOADD", b"geo", *(word for place in places for word in place)]
+    for key in _KEYS["stream"]:
+        yield [b"XGROUP", b"CREATE", key, b"g", b"0", b"MKSTREAM"]
+        for number in range(1, 1001):
+            yield [b"XADD", key, b"%d-1" % number, b"field", b"value"]
+        yield [b"XREADGROUP", b"GROUP", b"g", b"c", b"STREAMS", key, b">"]
+
+
+# Requests
+
+
+def _run(rng: Random, size: int) -> bytes:
+    """So many bytes with little variety."""
+    unit = rng.choice((b"a", b"1", b"0", b" ", b"\\", b"ab", b"\0", b"\xff", b"-", b"9", b"1,"))
+    return (unit * (size // len(unit) + 1))[:size] + rng.choice((b"", b"", b"x", b"1"))
+
+
+def _long_number(rng: Random, size: int) -> bytes:
+    digits = rng.choice((b"1", b"9", b"0", b"12345"))
+    text = (digits * (size // len(digits) + 1))[:size]
+    begin = rng.choice((b"", b"", b"-", b"0x", b"0.", b".", b"(", b"+", b" ", b"[", b"#"))
+    end = rng.choice((b"", b"x", b".5", b"e5", b"e-60000", b"e", b"-1", b"-*", b".", b"p1", b"\0"))
+    return begin + text + end
+
+
+def _long_glob(rng: Random, size: int) -> bytes:
+    units = (b"a*", b"*a", b"?", b"[^a]", b"[a-z]", b"*?", b"\\a", b"[", b"[^b]*", b"a", b"*", b"-")
+    unit = b"".join(rng.choices(units, k=rng.choice((1, 1, 2, 3))))
+    end = rng.choice((b"", b"b", b"*", b"*b", b"]"))
+    return rng.choice((b"", b"*")) + (unit * (size // len(unit) + 1))[:size] + end
+
+
+_INTEGERS: Final = (b"0", b"1", b"2", b"-1", b"10", b"1000", b"-5000", b"100000", b"3000")
+_EXTREMES: Final = (b"9223372036854775807", b"-9223372036854775807", b"2147483647", b"4294967296")
+_DOUBLES: Final = (b"0", b"1", b"-inf", b"+inf", b"(5", b"1e308", b"5e-324", b"0.1", b"1500", b"13")
+_IDS: Final = (b"-", b"+", b"0", b"1-1", b"500-1", b"$", b">", b"*", b"18446744073709551615", b"(5")
+_OWN_POOLS: Final[dict[str, Sequence[bytes]]] = {
+    "group": (b"g",),
+    "consumer": (b"c", b"other"),
+    "min": (b"-inf", b"-", b"[m", b"(0", b"0"),
+    "max": (b"+inf", b"+", b"[n", b"(5000", b"5000"),
+    "encoding": (b"u8", b"i64", b"u1"),
+    "command": (b"GET", b"SORT", b"XREAD", b"ZUNIONSTORE"),
+    "command-name": (b"get", b"sort", b"xinfo"),
+}
+
+
+class _Writer:
+    """Writes one request, an argument after the other."""
+
+    def __init__(self, rng: Random, entry: Entry) -> None:
+        self.rng = rng
+        self.argv: Argv = entry.spec.name.encode().split(b" ")
+        self.keys = _KEYS.get(entry.spec.group, _ALL_KEYS)
+        self.room = INPUT_MAX_BYTES - 500
+        self.heavy = rng.choice((0.2, 0.5, 0.9))  # how likely an argument is to aim at time
+        self.count_at = 0  # where the number of what comes next belongs
+
+    def write(self, argument: Argument) -> None:
+        """Write an argument, or leave it out if it is optional."""
+        rng = self.rng
+        if argument.optional and rng.random() < 0.5:
+            return
+        if not argument.multiple:
+            self._once(argument, argument.token)
+            return
+        times = rng.choice((1, 2, 3))
+        if rng.random() < self.heavy:
+            times = rng.choice((100, 1000, 300_000))
+        if argument.token and not argument.multiple_token:
+            self._add(argument.token.encode())
+        start, done = self.room, 0
+        while done < times and self.room > 100 and (done < 3 or self.room > start // 4):
+            self._once(argument, argument.token if argument.multiple_token else None)
+            done += 1
+        if self.count_at:
+            self.argv[self.count_at] = b"%d" % done
+            self.count_at = 0
+
+    def _once(self, argument: Argument, token: str | None) -> None:
+        if token is not None:
+            self._add(token.encode())
+        if argument.token == "STREAMS":
+            names = self.rng.choices(self.keys, k=self.rng.choice((1, 2, 2000)))
+            for word in (*names, *self.rng.choices(_IDS, k=len(names))):
+                self._add(word)
+        elif argument.type == "oneof":
+            self.write(self.rng.choice(argument.children))
+        elif argument.type == "block":
+            for child in argument.children:
+                self.write(child)
+        elif argument.type != "pure-token":
+            if argument.name.startswith("num") and argument.type == "integer":
+                self.count_at = len(self.argv)
+            self._add(self._value(argument))
+
+    def _value(self, argument: Argument) -> bytes:
+        rng, kind, name = self.rng, argument.type, argument.name
+        aims = rng.random() < self.heavy and self.room > 1000
+        size = rng.choice((100, 4000, self.room - 200)) if aims else 0
+        if kind == "key" and not (aims and rng.random() < 0.05):
+            return rng.choice(self.keys if rng.random() < 0.95 else _ALL_KEYS)
+        if kind == "pattern" or name == "pattern":
+            return _long_glob(rng, size) if aims else rng.choice((b"*", b"m*1*", b"?*", b"#", b"x"))
+        if name == "serialized-value":
+            return mutant(rng)
+        if name in _OWN_POOLS and rng.random() < 0.8:
+            return rng.choice(_OWN_POOLS[name])
+        if aims and rng.random() < 0.7:
+            return _long_number(rng, size) if kind != "string" else _run(rng, size)
+        if kind == "integer":
+            return rng.choice(_INTEGERS if rng.random() < 0.85 else _EXTREMES)
+        if kind == "double":
+            return rng.choice(_DOUBLES)
+        if "id" in name or name in ("start", "end", "threshold"):
+            return rng.choice(_IDS)
+        return b"member:%d" % rng.randrange(_SIZE)
+
+    def _add(self, word: bytes) -> None:
+        self.argv.append(word)
+        self.room -= len(word) + 8
+
+
+def targets(only: Sequence[str] = ()) -> list[Entry]:
+    """The commands that are tried."""
+    found = []
+    for entry in command_table().all():
+        name, categories = entry.spec.name, entry.spec.categories
+        allowed = "dangerous" not in categories or name in _ALSO
+        left_out = name.split(" ")[0] in _LEFT_OUT
+        if not entry.children and allowed and not left_out and (not only or name in only):
+            found.append(entry)
+    return found
+
+
+class Input(NamedTuple):
+    """A request, and how often it is sent."""
+
+    argv: Argv
+    times: int
+
+    @property
+    def wire(self) -> bytes:
+        """What is sent."""
+        return encode_command(self.argv) * self.times
+
+    def __str__(self) -> str:
+        """In one line: long arguments by their beginning, many by their number."""
+        argv = self.argv
+        words = [
+            repr(word)[2:-1] if len(word) < 30 else f"{repr(word[:20])[2:-1]}...({len(word)} bytes)"
+            for word in argv[:14]
+        ]
+        more = f" ... ({len(argv)} arguments)" if len(argv) > 14 else ""
+        return " ".join(words) + more + (f"  {self.times} times" if self.times > 1 else "")
+
+
+def case(entries: Sequence[Entry], seed: int, number: int) -> Input:
+    """The input of that number."""
+    rng = Random(f"{seed}.{number}")
+    often = rng.random() < 0.15
+    writer = _Writer(rng, rng.choice(entries))
+    if often:
+        writer.heavy = 0.0
+    entry = command_table().find(writer.argv)
+    assert entry is not None
+    for argument in arguments(entry.spec):
+        writer.write(argument)
+    size = len(encode_command(writer.argv))
+    return Input(writer.argv, max(1, INPUT_MAX_BYTES // size) if often else 1)
+
+
+# Measuring
+
+
+class Side:
+    """One server, and a client that waits while others send inputs."""
+
+    def __init__(self, kind: str) -> None:
+        self.server = Server(kind, *_OPTIONS)
+        self.other = self._connect()
+
+    def _connect(self) -> WireClient:
+        return WireClient(self.server.port, _PATIENCE_S)
+
+    @property
+    def lives(self) -> bool:
+        """Whether the server has survived so far."""
+        return self.server.process.poll() is None
+
+    def furnish(self) -> None:
+        """Make the data anew. A server that has ended is started again."""
+        if not self.lives:
+            self.server.start()
+        self.other.close()
+        self.other = self._connect()
+        requests = list(furnish())
+        self.other.socket.sendall(b"".join(map(encode_command, requests)))
+        for _ in requests:
+            self.other.read()
+
+    def held_s(self, what: Input) -> float:
+        """For how long the other client had to wait at most while this input was served.
+
+        A new client sends it and leaves then, which may take time, too. ``furnish`` has to follow
+        when the server did not survive it.
+        """
+        sender = self._connect()
+        try:
+            served_s = self._longest_wait_s(sender.socket, what.wire)
+            sender.close()
+            started_s = time.perf_counter()
+            self.other("PING")
+            return max(served_s, time.perf_counter() - started_s)
+        except OSError:
+            self.server.kill()
+            return _PATIENCE_S
+        finally:
+            sender.close()
+
+    def _longest_wait_s(self, sender: socket.socket, wire: bytes) -> float:
+        wire += encode_command([b"ECHO", _MARK])
+        sender.setblocking(False)
+        other = self.other.socket
+        worst_s, tail = 0.0, b""
+        calm = 0  # for how many PINGs nothing has happened: the command waits, too
+        while calm < 4 and not tail.endswith(_MARK + b"\r\n"):
+            started_s = time.perf_counter()
+            other.sendall(b"PING\r\n")
+            calm += 1
+            answered = False
+            while not answered:
+                ready, room, _ = select.select(
+                    [sender, other], [sender] if wire else [], [], _PATIENCE_S
+                )
+                if not (ready or room):
+                    raise TimeoutError
+                if room:
+                    wire = wire[sender.send(wire) :]
+                    calm = 0
+                if sender in ready:
+                    data = sender.recv(1 << 20)
+                    if not data:  # it was too much, or it was QUIT
+                        return max(worst_s, time.perf_counter() - started_s)
+                    tail = (tail + data)[-len(_MARK) - 2 :]
+                    calm = 0
+                if other in ready:
+                    answered = other.recv(100) != b""
+            worst_s = max(worst_s, time.perf_counter() - started_s)
+        return worst_s
+
+    def close(self) -> None:
+        """The end."""
+        self.server.close()
+
+
+class Finding(NamedTuple):
+    """How long both were held by a case."""
+
+    ours_s: float
+    real_s: float
+    number: int
+    what: str
+
+    @property
+    def longer_s(self) -> float:
+        """By how much this server was held longer."""
+        return self.ours_s - self.real_s
+
+    def __str__(self) -> str:
+        times = f"{self.ours_s * 1000:7.0f} ms, redis-server {self.real_s * 1000:5.0f} ms"
+        return f"{times}  case {self.number:<6} {self.what}"
+
+
+def duel(
+    seed: int, numbers: Iterator[int], only: Sequence[str] = (), say: Callable[[str], None] = print
+) -> list[Finding]:
+    """Run cases on both servers; returns what held ours longer, the worst first."""
+    entries = targets(only)
+    ours, real = Side("ours"), Side("real")
+    findings: list[Finding] = []
+    try:
+        for done, number in enumerate(numbers):
+            if done % _CASES_AT_ONCE == 0 or not (ours.lives and real.lives):
+                ours.furnish()
+                real.furnish()
+            what = case(entries, seed, number)
+            times_s = ours.held_s(what), real.held_s(what)
+            for _ in range(_TRIES):
+                if not LIMIT_S / 2 < times_s[0] - times_s[1] < _PATIENCE_S:
+                    break
+                ours.furnish()
+                real.furnish()
+                times_s = min(times_s[0], ours.held_s(what)), max(times_s[1], real.held_s(what))
+            findings.append(Finding(*times_s, number, str(what)))
+            if findings[-1].longer_s > LIMIT_S:
+                say(f"TOO LONG {findings[-1]}")
+    finally:
+        ours.close()
+        real.close()
+    return sorted(findings, key=lambda each: -each.longer_s)
+
+
+def _numbers(first: int, seconds: float) -> Iterator[int]:
+    end_s = time.monotonic() + seconds
+    while time.monotonic() < end_s:
+        yield first
+        first += 1
+
+
+def main() -> int:
+    """Command line; returns the exit status."""
+    parser = argparse.ArgumentParser(
+        "python -m tests.soak costs",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("--seconds", type=float, default=60, help="how long (60)")
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--case", type=int, help="only this one")
+    parser.add_argument("--only", action="append", default=[], help="a command, several times")
+    options = parser.parse_args()
+    numbers = _numbers(1, options.seconds) if options.case is None else iter((options.case,))
+    findings = duel(options.seed, numbers, options.only)
+    slow = [each for each in findings if each.longer_s > LIMIT_S]
+    print(f"\n{len(findings)} inputs, seed {options.seed}, {len(slow)} held this server too long")
+    for finding in reversed(findings[:15]):
+        print(finding)
+    return 1 if slow else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,132 @@
+"""Send failing requests of every kind, and watch for memory leaks.
+
+    python -m tests.soak leaks 1000000   # on a real server; prints its memory use
+
+What is kept of an error refers to the frames that it came through, and these to it: such cycles
+wait for the garbage collector, and those that a fork meets stay for good.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Iterator
+
+from pyredis.commands.table import command_table
+from pyredis.config.config import TABLE
+from pyredis.protocol.resp import encode_command
+from pyredis.specs.registry import Table
+from tests.support import Node, WireClient, to_argv
+
+Request = tuple[str | int, ...]
+
+DATA: tuple[Request, ...] = (
+    ("DEL", "string", "list", "set", "hash", "zset", "stream"),
+    ("SET", "string", "v"),
+    ("RPUSH", "list", "a"),
+    ("SADD", "set", "a"),
+    ("HSET", "hash", "f", "v"),
+    ("ZADD", "zset", 1, "a"),
+    ("XADD", "stream", "1-1", "f", "v"),
+    ("ACL", "SETUSER", "other", "on", ">right", "~*", "+get"),
+)
+_BEYOND = frozenset(  # they wait, leave, or change more than data; some are among the others
+    "SHUTDOWN QUIT RESET MONITOR SYNC PSYNC DEBUG SUBSCRIBE PSUBSCRIBE SSUBSCRIBE REPLICAOF "
+    "SLAVEOF FAILOVER HELLO MIGRATE MULTI CLIENT FLUSHALL FLUSHDB SWAPDB SAVE BGSAVE "
+    "BGREWRITEAOF CONFIG SELECT WAIT WAITAOF BLPOP BRPOP BLMOVE BRPOPLPUSH BLMPOP BZPOPMIN "
+    "BZPOPMAX BZMPOP XREAD XREADGROUP ACL FUNCTION SCRIPT REPLCONF "
+    "UNSUBSCRIBE PUNSUBSCRIBE SUNSUBSCRIBE".split()
+)
+_SCRIPTS = (
+    "return redis.call('INCR', 'list')",
+    "return redis.pcall('INCR', 'list')",
+    "return redis.call('NOPE')",
+    "return redis.call('GET')",
+    "error('x')",
+    "local a return a.b",
+    "return 1 +",
+    "return cjson.decode('{')",
+    "return cmsgpack.unpack('x')",
+    "return struct.unpack('>I4', 'a')",
+)
+_OTHERS: tuple[Request, ...] = (
+    ("AUTH", "other", "wrong"),
+    ("ACL", "SETUSER", "other", "+nope"),
+    ("ACL", "DRYRUN", "other", "SET", "a", "b"),
+    ("CLIENT", "KILL", "ID", "x"),
+    ("EVALSHA", "x" * 40, 0),
+    ("FCALL", "nope", 0),
+    ("FUNCTION", "LOAD", "#!lua name=x\nerror('x')"),
+    ("FUNCTION", "LOAD", "#!lua name=x\nreturn 1"),
+    ("RESTORE", "k", 0, "junk"),
+    ("RESTORE", "list", 0, "junk"),
+    ("BLPOP", "string", 0),
+    ("BLPOP", "list", "x"),
+    ("XREAD", "STREAMS", "list", 0),
+    ("XREADGROUP", "GROUP", "g", "c", "STREAMS", "stream", ">"),
+    ("SORT", "hash"),
+    ("WAIT", "x", 0),
+    ("RENAME", "nope", "a"),
+    ("SELECT", "x"),
+    ("MIGRATE", "127.0.0.1", 1, "nope", 0, 10),
+)
+
+
+def failing(table: Table) -> Iterator[tuple[Request, ...]]:
+    """Requests that fail, nearly all, by groups that belong together."""
+    for entry in table.all():
+        words = entry.spec.name.split()
+        if words[0] in _BEYOND or entry.children:
+            continue
+        yield DATA  # some succeed, after all
+        for key in ("string", "list", "hash", "zset", "stream"):
+            for count in range(max(len(words), entry.arity_min), 7):
+                if count <= entry.arity_max:
+                    yield ((*words, *(key, "x", "-1", "", "1e400", "y")[: count - len(words)]),)
+    for row in TABLE:
+        yield (("CONFIG", "SET", row.name, "no such value\0"),)
+    for script in _SCRIPTS:
+        yield (("EVAL", script, 0),)
+        yield ("MULTI",), ("EVAL", script, 0), ("INCR", "list"), ("EXEC",)
+        yield ("MULTI",), ("NOPE",), ("EXEC",)
+    for request in _OTHERS:
+        yield (request,)
+
+
+def main() -> None:
+    """Send so many failing requests to a server, saving ten times on the way."""
+    parser = argparse.ArgumentParser("python -m tests.soak leaks", description=__doc__)
+    parser.add_argument("requests", type=int, nargs="?", default=1_000_000)
+    options = parser.parse_args()
+    groups = list(failing(command_table()))
+    wires = [b"".join(encode_command(to_argv(each)) for each in group) for group in groups]
+    counts = [len(group) for group in groups]
+    node = Node("--save", "")
+    try:
+        client = node.client()
+        for request in DATA:
+            client(*request)
+        sent = 0
+        for tenth in range(11):
+            while sent < options.requests * tenth // 10:
+                sent += _send(client, wires, counts)
+            client("BGSAVE")
+            while b"rdb_bgsave_in_progress:1" in client("INFO", "persistence"):
+                pass
+            memory = client("INFO", "memory").split(b"used_memory_rss:")[1].split()[0]
+            print(f"{sent:10} requests, {int(memory) / 2**20:7.1f} MB", flush=True)
+    finally:
+        node.close()
+
+
+def _send(client: WireClient, wires: list[bytes], counts: list[int]) -> int:
+    """All of them once, in pipelines; returns how many requests that were."""
+    for at in range(0, len(wires), 50):
+        client.socket.sendall(b"".join(wires[at : at + 50]))
+        for _ in range(sum(counts[at : at + 50])):
+            client.read()
+    return sum(counts)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

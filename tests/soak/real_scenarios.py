@@ -1,0 +1,84 @@
+"""Run the lab's scenarios on real processes.
+
+    python -m tests.soak real-scenarios                         all, several at a time
+    python -m tests.soak real-scenarios --only 'cut-*'          those with these names
+    python -m tests.soak real-scenarios --kind sentinels -- --server sentinels=redis-sentinel
+    python -m tests.soak real-scenarios --only 'loss-*' --redis -- --patience 30
+
+The last line shows on Redis itself each property of the protocol for which a write may be lost.
+
+What follows ``--`` is for ``pyredis lab run --real``. A scenario holds, holds late (within the
+patience), fails, or is refused with a reason. The exit status is 1 if one fails.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import subprocess
+import sys
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from fnmatch import fnmatch
+from functools import partial
+from pathlib import Path
+
+from pyredis.lab.cli import SHIPPED
+from pyredis.lab.real.lab import CannotBeReal, check_possible
+from pyredis.lab.scenario.parser import parse_scenario
+from tests.support import ROOT
+
+FOLDERS = (SHIPPED, ROOT / "tests" / "scenarios", ROOT / "tests" / "cluster" / "scenarios")
+
+
+def judge(options: list[str], on_redis: bool, path: Path) -> tuple[str, list[str]]:
+    """Run a scenario; returns the verdict and its reasons."""
+    scenario = parse_scenario(path.read_text())
+    try:
+        check_possible(scenario)
+    except CannotBeReal as error:
+        return "refused", [str(error)]
+    command = [str(Path(sys.executable).with_name("pyredis")), "lab", "run", str(path), "--real"]
+    if on_redis:
+        command += ["--server", "redis-server"]
+        command += ["--server", "sentinels=redis-sentinel"] if scenario.sentinels else []
+    done = subprocess.run([*command, "--quiet", "--json", *options], capture_output=True, text=True)
+    if not done.stdout or done.stderr:
+        return "FAILS", done.stderr.splitlines()
+    result = json.loads(done.stdout)
+    late = [each for each in result["remarks"] if each.startswith("late by")]
+    if not result["succeeded"]:
+        return "FAILS", late + [each["text"] for each in result["violations"]]
+    return "late" if late else "holds", late
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser("python -m tests.soak real-scenarios", description=__doc__)
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.add_argument("--only", nargs="+", default=["*"], metavar="PATTERN")
+    parser.add_argument("--kind", choices=("plain", "sentinels", "cluster"))
+    parser.add_argument("--jobs", type=int, default=3, help="runs at the same time (3)")
+    parser.add_argument("--redis", action="store_true", help="run Redis in place of all servers")
+    parser.add_argument("rest", nargs="*")
+    options = parser.parse_args()
+    paths = [
+        path
+        for folder in FOLDERS
+        for path in sorted(folder.glob("*.txt"))
+        if any(fnmatch(path.stem, pattern) for pattern in options.only)
+        and options.kind in (None, parse_scenario(path.read_text()).kind or "plain")
+    ]
+    if not paths:
+        parser.error("there is no such scenario")
+    counts: Counter[str] = Counter()
+    with ThreadPoolExecutor(options.jobs) as pool:
+        results = pool.map(partial(judge, options.rest, options.redis), paths)
+        for path, (verdict, reasons) in zip(paths, results, strict=True):
+            counts[verdict] += 1
+            print(f"{verdict:8}{path.stem}", *reasons, sep="\n          ", flush=True)
+    print(", ".join(f"{verdict} {count}" for verdict, count in counts.items()))
+    return 1 if counts["FAILS"] else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

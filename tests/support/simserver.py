@@ -1,0 +1,85 @@
+"""A server in this process with a simulated disk, which can be killed and started again."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from typing import Any
+
+from pyredis.commands.table import command_table
+from pyredis.config.config import Config
+from pyredis.engine.engine import Engine
+from pyredis.lab.world.disk import SimDisk
+from pyredis.node.node import DataNode
+from pyredis.ports.system import ManualClock
+from pyredis.protocol.resp import encode_command
+from pyredis.specs.registry import Table
+from tests.support import EngineClient, to_argv
+from tests.support.disks import InlineChildren
+
+
+class SimServer:
+    """Call it like a client. ``log`` is what it has said."""
+
+    def __init__(
+        self,
+        disk: SimDisk,
+        clock: ManualClock | None = None,
+        table: Table | None = None,
+        before: Callable[[EngineClient], object] = lambda client: None,
+        **settings: Any,
+    ) -> None:
+        """Starts it and loads the files of the disk. ``before`` is called first. Raises LoadError.
+
+        Making a command table takes longer than the rest. Tests with thousands of servers can share
+        one ``table``, if they do not need its counters.
+        """
+        self.disk = disk
+        self.clock = clock or ManualClock()
+        self.log: list[str] = []
+        self.children = InlineChildren()
+        config = Config()
+        wanted = {"appendonly": "yes", "save": "", **settings}
+        for name, value in wanted.items():
+            config.load(name.replace("_", "-"), [str(value)])
+        self.engine = Engine(
+            config,
+            self.clock,
+            random.Random(1),
+            table or command_table(),
+            lambda level, text: self.log.append(text),
+        )
+        self.node = DataNode(self.engine)
+        self.node.child.connect(self.children)
+        self.node.saver.connect(disk)
+        self.node.aof.connect(disk)
+        self.engine.begin_batch()
+        saver = self.node.saver
+        if saver.begin_loading():
+            before(EngineClient(self.node, self.clock))
+            while saver.load_slice() is not None:
+                pass
+        self.client = EngineClient(self.node, self.clock)
+
+    def __call__(self, *args: Any) -> Any:
+        return self.client(*args)
+
+    def feed(self, *commands: tuple[Any, ...]) -> list[Any]:
+        """Several commands in one batch; their replies."""
+        self.engine.begin_batch()
+        wire = b"".join(encode_command(to_argv(command)) for command in commands)
+        self.engine.feed(self.client.session, wire)
+        self.engine.end_batch()
+        self.engine.take_output()
+        return self.client.replies()
+
+    def tick(self, duration_ms: int = 100) -> None:
+        """Let time pass, and run the cron."""
+        self.clock.advance(duration_ms)
+        self.engine.begin_batch()
+        self.engine.cron()
+        self.engine.end_batch()
+
+    def connect(self) -> EngineClient:
+        """Another client."""
+        return EngineClient(self.node, self.clock)
