@@ -30,15 +30,15 @@ from typing import Any
 
 from pyredis.commands.table import command_table
 from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.nodes.program import Tables
 from pyredis.lab.run.kinds import Kind
 from pyredis.lab.run.report import Report
-from pyredis.lab.run.runner import Runner, few_collections
-from pyredis.lab.run.settings import check_config
 from pyredis.lab.run.shrink import Shrinker
+from pyredis.lab.run.validation import check_config
+from pyredis.lab.runner import Runner, few_collections
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render, show_time
-from pyredis.lab.world.program import Tables
 from pyredis.lab.world.trace import Record, Trace, read_trace, show_record
 from pyredis.lab.world.world import US_PER_S
 
@@ -308,8 +308,8 @@ def _run_real(
     trace: Trace,
     servers: dict[str, list[str]],
 ) -> Outcome:
-    from pyredis.lab.real.lab import CannotBeReal, Setup, run_real
     from pyredis.lab.real.processes import StartError
+    from pyredis.lab.real.run import Setup, SimulationOnlyError, run_real
 
     for name in scenario.machines if options.keep else ():
         if (options.keep / name).exists():
@@ -319,7 +319,7 @@ def _run_real(
     setup = Setup(kind, servers, options.keep, patience_s, on_progress)
     try:
         return run_real(scenario, options.seed, setup, trace)
-    except (CannotBeReal, StartError) as error:
+    except (SimulationOnlyError, StartError) as error:
         raise LabError(f"{options.file}: {error}") from error
     except OSError as error:
         raise LabError(f"{error.filename or 'real processes'}: {error.strerror}") from error

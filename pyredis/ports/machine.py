@@ -7,7 +7,7 @@ A state machine uses no sockets and reads no clock. It receives an event and ret
 
 The component around it (a ``LinkUser``) performs the actions that concern the server itself:
 logging, writing files, messages to clients. The actions defined here go to its driver
-(``net/driver.py`` for real sockets, ``lab/world/links.py`` in simulation), which performs them at
+(``net/driver.py`` for real sockets, ``lab/nodes/links.py`` in simulation), which performs them at
 the end of the batch (one event loop iteration).
 
 A file that a state machine asks to persist is durable before its next action is performed. Since

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.world.network import Network
+from pyredis.lab.world.network import SimNetwork
 from tests.cluster.test_lab import run
 
 
@@ -13,12 +13,12 @@ def test_a_replica_does_not_copy_the_new_holder_of_the_address_of_its_primary(
 ) -> None:
     """After ten seconds the bus reconnects less often than replication, which reaches b1 first."""
 
-    def exchange_with_b1(network: Network, name: str) -> None:
+    def exchange_with_b1(network: SimNetwork, name: str) -> None:
         one, other = network.host(name), network.host("b1")
         one.address, other.address = other.address, one.address
         network.hosts.update({one.address: one, other.address: other})
 
-    monkeypatch.setattr(Network, "readdress", exchange_with_b1)
+    monkeypatch.setattr(SimNetwork, "readdress", exchange_with_b1)
     run(
         """\
 config *: appendonly yes

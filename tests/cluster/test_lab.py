@@ -8,9 +8,9 @@ from pyredis.lab.checks.losses import ledgers
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import missing_writes
 from pyredis.lab.cluster.kind import CLUSTERS
-from pyredis.lab.run.runner import Runner
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render

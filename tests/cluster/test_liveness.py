@@ -11,7 +11,7 @@ from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import availability, election
 from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.cluster.liveness import bounds_ms
-from pyredis.lab.cluster.process import ClusterNode
+from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.world import US_PER_S
@@ -28,7 +28,7 @@ def failure(text: str, **defects: Callable[[Cluster], object]) -> str:
 
     def strike() -> None:
         for name, defect in defects.items():
-            defect(cast(ClusterNode, simulation.nodes[name]).cluster)
+            defect(cast(SimClusterNode, simulation.nodes[name]).cluster)
 
     simulation.world.at(7 * US_PER_S // 2, strike)
     (violation,) = simulation.run().violations

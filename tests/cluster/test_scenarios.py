@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyredis.lab.cluster.kind import CLUSTERS
-from pyredis.lab.run.runner import Runner
+from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
 
 pytestmark = pytest.mark.timeout(600)

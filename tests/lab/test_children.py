@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from pyredis.lab.world.children import SimChildren
+from pyredis.lab.nodes.children import SimChildren
 from pyredis.lab.world.storage import NodeDisk
 from pyredis.lab.world.world import US_PER_S, World
 from pyredis.ports.system import ChildEnd, Report

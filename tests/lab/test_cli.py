@@ -8,7 +8,7 @@ import msgpack
 import pytest
 
 from pyredis.lab.cli import SHIPPED, main
-from pyredis.lab.run.runner import Runner
+from pyredis.lab.runner import Runner
 from pyredis.lab.world.trace import Trace
 from pyredis.tools.cli import main as pyredis
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.run.runner import Runner
 from pyredis.lab.run.safeguards import Safeguard, without
-from pyredis.lab.run.settings import check_config
 from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.run.validation import check_config
+from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS

@@ -180,7 +180,7 @@ def test_replication_that_has_not_settled(lines: str, said: str) -> None:
 
 def test_a_client_whose_waits_are_never_answered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "pyredis.lab.clients.client.Client._on_wait_reply", lambda client, reply: None
+        "pyredis.lab.clients.client.SimClient._on_wait_reply", lambda client, reply: None
     )
     outcome = run(PAIR + "load w to a until 4s wait 1 100ms")
     assert kinds(outcome) == ["client"]

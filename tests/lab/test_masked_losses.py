@@ -12,7 +12,7 @@ import pytest
 
 from pyredis.cluster import configuration
 from pyredis.lab.checks.losses import Cause
-from pyredis.lab.cluster.process import ClusterNode
+from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
 from tests.lab.test_causes import (
     CLUSTER,
@@ -107,7 +107,7 @@ def test_a_cluster_must_not_elect_the_replica_that_is_behind(
 ) -> None:
     def keep_back(simulation: Simulation) -> None:
         node = simulation.nodes["a3"]
-        assert isinstance(node, ClusterNode)
+        assert isinstance(node, SimClusterNode)
         monkeypatch.setattr(
             "pyredis.cluster.rules.election.rank",
             lambda cluster: 5 if cluster is node.cluster else 0,

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.world.network import CLOSED, REFUSED, RESET, TIMED_OUT, UNKNOWN_HOST, Network, Side
+from pyredis.lab.world.network import (
+    CLOSED,
+    REFUSED,
+    RESET,
+    TIMED_OUT,
+    UNKNOWN_HOST,
+    Endpoint,
+    SimNetwork,
+)
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
@@ -17,25 +25,25 @@ class Program:
         self.data = b""
         self.ends: list[int] = []  # of the pieces
         self.events: list[str] = []
-        self.sides: list[Side] = []
+        self.sides: list[Endpoint] = []
 
-    def accept(self, side: Side) -> None:
+    def accept(self, side: Endpoint) -> None:
         side.owner = self
         self.sides.append(side)
 
-    def opened(self, side: Side) -> None:
+    def opened(self, side: Endpoint) -> None:
         self.events.append("opened")
 
-    def received(self, side: Side, data: bytes) -> None:
+    def received(self, side: Endpoint, data: bytes) -> None:
         self.data += data
         self.ends.append(len(self.data))
         if self.reads:
             side.acknowledge(len(data))
 
-    def lost(self, side: Side, reason: str) -> None:
+    def lost(self, side: Endpoint, reason: str) -> None:
         self.events.append(reason)
 
-    def drained(self, side: Side) -> None:
+    def drained(self, side: Endpoint) -> None:
         self.events.append("drained")
 
 
@@ -44,20 +52,20 @@ class Net:
 
     def __init__(self, seed: int = 1) -> None:
         self.world = World(seed)
-        self.network = Network(self.world, Trace())
+        self.network = SimNetwork(self.world, Trace())
         self.server, self.client = Program(), Program()
         self.network.host("s").ports[6379] = self.server.accept
         self.side = self.connect()
         self.run_ms(100)
 
-    def connect(self, target: str = "s", port: int = 6379) -> Side:
+    def connect(self, target: str = "s", port: int = 6379) -> Endpoint:
         return self.network.connect(self.client, self.network.host("c"), target, port)
 
     def run_ms(self, duration_ms: int) -> None:
         self.world.run(self.world.now_us + duration_ms * US_PER_MS)
 
     @property
-    def other(self) -> Side:
+    def other(self) -> Endpoint:
         return self.server.sides[-1]
 
 

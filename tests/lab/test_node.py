@@ -9,10 +9,10 @@ import pytest
 
 from pyredis.client.replies import NO_ANSWER, Reply
 from pyredis.commands.table import command_table
-from pyredis.lab.world.network import Network
-from pyredis.lab.world.node import State
-from pyredis.lab.world.program import Tables
-from pyredis.lab.world.server import DataNode
+from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.nodes.program import Tables
+from pyredis.lab.nodes.server import SimDataNode
+from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
@@ -23,14 +23,16 @@ class Machine:
     def __init__(self, *directives: str) -> None:
         self.world = World(1)
         self.trace = Trace(keep=True)
-        self.network = Network(self.world, self.trace)
+        self.network = SimNetwork(self.world, self.trace)
         self.tables = Tables(command_table)
         self.defects: list[str] = []
         self.node = self.add("a", *directives)
 
-    def add(self, name: str, *directives: str) -> DataNode:
+    def add(self, name: str, *directives: str) -> SimDataNode:
         number = len(self.network.hosts) // 2 + 1
-        node = DataNode(self.world, self.network, self.trace, self.tables, name, number, directives)
+        node = SimDataNode(
+            self.world, self.network, self.trace, self.tables, name, number, directives
+        )
         node.on_defect = self.defects.append
         node.boot()
         self.run_ms(100)
@@ -63,14 +65,14 @@ def test_a_kill_loses_what_was_not_saved_a_shutdown_nothing(machine: Machine) ->
     machine("SET", "k", "1")
     machine.node.kill()
     assert machine("GET", "k") is NO_ANSWER
-    assert machine.node.state is State.DOWN
+    assert machine.node.state is ProcessState.DOWN
     machine.node.boot()
     machine.run_ms(100)
     assert machine("DBSIZE") == 0
     machine("SET", "k", "2")
     machine("SHUTDOWN")
     machine.run_ms(2)
-    assert machine.node.state is State.DOWN
+    assert machine.node.state is ProcessState.DOWN
     machine.node.boot()
     assert str(machine("GET", "k")).startswith("LOADING")
     machine.run_ms(100)
@@ -149,7 +151,7 @@ def test_a_paused_process_can_be_killed(machine: Machine) -> None:
     machine.node.pause()
     machine.node.kill()
     machine.node.resume()
-    assert machine.node.state is State.DOWN
+    assert machine.node.state is ProcessState.DOWN
     machine.node.boot()
     machine.run_ms(100)
     assert machine("PING") == "PONG"
@@ -186,13 +188,13 @@ def test_timers_follow_the_clock_of_the_machine(machine: Machine) -> None:
 def test_ways_to_end_by_command() -> None:
     machine = Machine("enable-debug-command yes", "save 100 1000")
     machine("DEBUG", "SEGFAULT")
-    assert machine.node.state is State.DOWN
+    assert machine.node.state is ProcessState.DOWN
     machine.node.boot()
     machine.run_ms(100)
     machine("SET", "k", "1")
     machine("DEBUG", "RESTART", "500")
     machine.run_ms(2)
-    assert machine.node.state is State.DOWN
+    assert machine.node.state is ProcessState.DOWN
     machine.run_ms(600)
     assert machine("GET", "k") == b"1"
     assert not machine.defects
@@ -236,11 +238,11 @@ def test_a_defect_of_the_engine_is_reported_and_may_end_the_process() -> None:
     machine.node.engine.cron_jobs.append(broken)
     machine.run_ms(200)
     assert "planted" in machine.defects[0]
-    assert machine.node.state is State.UP
+    assert machine.node.state is ProcessState.UP
     machine.node.engine.deadline_ms = broken  # type: ignore[method-assign]
     machine.run_ms(200)
     assert "planted" in machine.defects[1]
-    assert machine.node.state is State.DOWN
+    assert machine.node.state is ProcessState.DOWN
 
 
 def test_a_configuration_that_cannot_be_read_again_is_a_defect() -> None:
@@ -249,7 +251,7 @@ def test_a_configuration_that_cannot_be_read_again_is_a_defect() -> None:
     machine.node.files.install(machine.node.path, b"no-such-directive 1\n")
     machine.node.kill()
     machine.node.boot()
-    assert machine.node.state is State.DOWN
+    assert machine.node.state is ProcessState.DOWN
     assert machine.node.ended_by_itself
     assert machine.defects[0].startswith("a cannot start again: ")
     machine.node.files.install(machine.node.path, b"hz 20\n")
@@ -299,7 +301,7 @@ def test_idle_clients_are_closed() -> None:
     machine = Machine("timeout 1", "tcp-keepalive 0")
     other = machine.add("b", "replicaof a 6379")
     machine.run_ms(3000)
-    assert other.state is State.UP
+    assert other.state is ProcessState.UP
     assert len(machine.node.engine.sessions) <= 1  # but for the replica
 
 
@@ -314,7 +316,7 @@ def test_who_is_stopped_while_loading_loads_no_more() -> None:
         machine.node.boot()
         machine.later("SHUTDOWN")
         machine.run_ms(500)
-        assert machine.node.state is State.DOWN
+        assert machine.node.state is ProcessState.DOWN
     assert not machine.defects
     machine.node.boot()
     machine.run_ms(500)

@@ -10,11 +10,11 @@ import pytest
 
 from pyredis.client.replies import ReplyReader
 from pyredis.commands.table import command_table
-from pyredis.lab.world.links import Links
-from pyredis.lab.world.network import Network, Side
-from pyredis.lab.world.node import Node, OnReply, State
-from pyredis.lab.world.program import Tables
-from pyredis.lab.world.server import PORT, DataNode
+from pyredis.lab.nodes.links import SimLinks
+from pyredis.lab.nodes.node import OnReply, ProcessState, SimNode
+from pyredis.lab.nodes.program import Tables
+from pyredis.lab.nodes.server import PORT, SimDataNode
+from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, World
 from pyredis.ports.machine import Close, Connect, Connected, Event, Lost, Received, Send
@@ -27,9 +27,9 @@ class Watcher:
 
     hz = 10
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: SimNode) -> None:
         self.node = node
-        self.links = Links(node, self.step)
+        self.links = SimLinks(node, self.step)
         self.link = 0
         self.up = False
         self.heard = 0
@@ -73,19 +73,19 @@ class Watcher:
             self.node.files.replace(self.node.path, role)
             self.node.log("notice", f"a is a {role.decode()}")
 
-    def accepted(self, side: Side) -> None:
+    def accepted(self, side: Endpoint) -> None:
         side.send(self.node.files.read(self.node.path))
 
-    def opened(self, side: Side) -> None:
+    def opened(self, side: Endpoint) -> None:
         self.links.opened(side)
 
-    def received(self, side: Side, data: bytes) -> None:
+    def received(self, side: Endpoint, data: bytes) -> None:
         self.links.received(side, data)
 
-    def lost(self, side: Side, reason: str) -> None:
+    def lost(self, side: Endpoint, reason: str) -> None:
         self.links.lost(side, reason)
 
-    def drained(self, side: Side) -> None:
+    def drained(self, side: Endpoint) -> None:
         """It sends little."""
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
@@ -104,16 +104,16 @@ class Visitor:
     def __init__(self) -> None:
         self.told = b""
 
-    def opened(self, side: Side) -> None:
+    def opened(self, side: Endpoint) -> None:
         """There."""
 
-    def received(self, side: Side, data: bytes) -> None:
+    def received(self, side: Endpoint, data: bytes) -> None:
         self.told += data
 
-    def lost(self, side: Side, reason: str) -> None:
+    def lost(self, side: Endpoint, reason: str) -> None:
         self.told += reason.encode()
 
-    def drained(self, side: Side) -> None:
+    def drained(self, side: Endpoint) -> None:
         """He sends nothing."""
 
 
@@ -122,10 +122,12 @@ class Pair:
 
     def __init__(self) -> None:
         self.world, self.trace = World(1), Trace()
-        self.network = Network(self.world, self.trace)
+        self.network = SimNetwork(self.world, self.trace)
         tables = Tables(command_table)
-        self.server = DataNode(self.world, self.network, self.trace, tables, "a", 1)
-        self.watcher = Node(self.world, self.network, self.trace, "s", 2, self.watch, ["unknown"])
+        self.server = SimDataNode(self.world, self.network, self.trace, tables, "a", 1)
+        self.watcher = SimNode(
+            self.world, self.network, self.trace, "s", 2, self.watch, ["unknown"]
+        )
         for node in (self.server, self.watcher):
             node.boot()
         self.run_ms(1000)
@@ -166,7 +168,7 @@ def test_it_lives_and_dies_like_any_process(pair: Pair) -> None:
     assert pair.said == ["a is a master", "a is a slave"]
     first = pair.watcher.program
     pair.watcher.power_off()
-    assert pair.watcher.state is State.DOWN
+    assert pair.watcher.state is ProcessState.DOWN
     pair.watcher.boot()
     pair.run_ms(1000)
     assert pair.watcher.program is not first
@@ -181,5 +183,5 @@ def test_its_defects_are_reported(pair: Pair) -> None:
     pair.server.ask_now("REPLICAOF", "b", "6379")
     pair.run_ms(1000)
     assert "Input/output error" in defects[0]
-    assert pair.watcher.state is State.DOWN
+    assert pair.watcher.state is ProcessState.DOWN
     assert pair.watcher.ended_by_itself

@@ -17,8 +17,8 @@ from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cli import main
 from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.real.addresses import PORT, Addresses
-from pyredis.lab.real.lab import RealRun, Setup, run_real
-from pyredis.lab.real.proxy import Link
+from pyredis.lab.real.proxy import ProxyLink
+from pyredis.lab.real.run import RealRun, Setup, run_real
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
@@ -227,7 +227,9 @@ def test_a_server_that_crashed_is_reported() -> None:
     assert "a has ended by itself" in outcome.violations[-1].text
 
 
-@pytest.mark.parametrize("place", [(RealRun, "_take"), (RealRun, "_on_reply"), (Link, "_pass")])
+@pytest.mark.parametrize(
+    "place", [(RealRun, "_take"), (RealRun, "_on_reply"), (ProxyLink, "_pass")]
+)
 def test_a_lab_that_fails_itself_is_no_success(
     place: tuple[type, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -9,10 +9,10 @@ import pytest
 from pyredis.commands.table import command_table
 from pyredis.lab.cli import SHIPPED
 from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.nodes.program import Tables
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
-from pyredis.lab.world.program import Tables
 from tests.support import ROOT
 
 FILES = [*sorted((ROOT / "tests" / "scenarios").glob("*.txt")), *sorted(SHIPPED.glob("*.txt"))]

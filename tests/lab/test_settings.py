@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.run.settings import check_config
+from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 

@@ -12,9 +12,9 @@ import sys
 from pyredis.commands.connection import connection
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
-from pyredis.lab.world import node as machines
-from pyredis.lab.world.network import Network
-from pyredis.lab.world.program import EngineProgram, Tables
+from pyredis.lab.nodes import node as machines
+from pyredis.lab.nodes.program import EngineProgram, Tables
+from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_S, World
 from pyredis.net.server import Server
@@ -100,7 +100,7 @@ def test_on_real_sockets() -> None:
 def test_in_the_simulator() -> None:
     world, trace = World(1), Trace()
     made = machines.Node(
-        world, Network(world, trace), trace, "a", 1, lambda: Program(made, Tables(table))
+        world, SimNetwork(world, trace), trace, "a", 1, lambda: Program(made, Tables(table))
     )
     made.boot()
     world.run(US_PER_S)

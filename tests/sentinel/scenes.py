@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyredis.lab.run.runner import Runner
+from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
 

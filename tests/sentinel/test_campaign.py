@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.run.runner import Runner
+from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.sentinel.kind import SENTINELS

@@ -11,26 +11,26 @@ from pathlib import Path
 import pytest
 
 from pyredis.client.replies import Reply
-from pyredis.lab.sentinel.process import SentinelNode
-from pyredis.lab.world.host import ProcessEnd
-from pyredis.lab.world.network import Network
-from pyredis.lab.world.node import State
+from pyredis.lab.nodes.host import ProcessEnd
+from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.sentinel.process import SimSentinelNode
+from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import World
 from tests.support import ROOT
 
 
-def voter(seed: int) -> SentinelNode:
+def voter(seed: int) -> SimSentinelNode:
     world, trace = World(seed), Trace()
-    node = SentinelNode(
-        world, Network(world, trace), trace, "s", 1, ["sentinel monitor m 10.9.9.9 1 2"]
+    node = SimSentinelNode(
+        world, SimNetwork(world, trace), trace, "s", 1, ["sentinel monitor m 10.9.9.9 1 2"]
     )
     node.on_defect = pytest.fail
     node.boot()
     return node
 
 
-def gives_vote(node: SentinelNode, candidate: bytes) -> bool:
+def gives_vote(node: SimSentinelNode, candidate: bytes) -> bool:
     """Whether it tells that candidate that he has its vote in epoch 1."""
     told: list[Reply] = []
     node.ask([*b"SENTINEL IS-MASTER-DOWN-BY-ADDR 10.9.9.9 1 1".split(), candidate], told.append)
@@ -38,7 +38,7 @@ def gives_vote(node: SentinelNode, candidate: bytes) -> bool:
     return told == [[0, candidate, 1]]
 
 
-def crash_before(node: SentinelNode, step: int, loses_power: bool) -> None:
+def crash_before(node: SimSentinelNode, step: int, loses_power: bool) -> None:
     """End it when so many more changes have been made on its disk."""
     steps = itertools.count()
 
@@ -64,7 +64,7 @@ def test_in_the_simulator(loses_power: bool, seeds: int) -> None:
             node = voter(seed)
             crash_before(node, step, loses_power)
             was_told = gives_vote(node, b"one")
-            assert was_told is (step == steps) is (node.state is State.UP)
+            assert was_told is (step == steps) is (node.state is ProcessState.UP)
             if was_told:
                 (node.power_off if loses_power else node.kill)()
             found = node.files.read(node.path)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.run.runner import Runner
+from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.sentinel.model.group import Group

@@ -12,7 +12,7 @@ from __future__ import annotations
 import argparse
 import time
 
-from pyredis.lab.cluster.forming import Place, nodes_conf
+from pyredis.lab.cluster.bootstrap import InitialNode, nodes_conf
 from tests.cluster.world import World
 
 INTRODUCED_MAX = 100
@@ -34,7 +34,7 @@ def formed(size: int, timeout_ms: int) -> World:
 
 def formed_at_once(world: World) -> None:
     """Start all nodes again as members of a cluster. Each primary has one replica."""
-    places = [Place(member.id, member.host, member.port) for member in world.members]
+    places = [InitialNode(member.id, member.host, member.port) for member in world.members]
     shards = list(zip(places, places[world.shards :], strict=False))
     for member, place in zip(world.members, places, strict=True):
         member.file = nodes_conf(shards, place.node_id)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 
 from pyredis.lab.cluster.kind import CLUSTERS
-from pyredis.lab.run.runner import Runner, few_collections
+from pyredis.lab.runner import Runner, few_collections
 from pyredis.lab.scenario.parser import parse_scenario
 
 STORY = """\

@@ -24,7 +24,7 @@ from functools import partial
 from pathlib import Path
 
 from pyredis.lab.cli import SHIPPED
-from pyredis.lab.real.lab import CannotBeReal, check_possible
+from pyredis.lab.real.run import SimulationOnlyError, check_possible
 from pyredis.lab.scenario.parser import parse_scenario
 from tests.support import ROOT
 
@@ -36,7 +36,7 @@ def judge(options: list[str], on_redis: bool, path: Path) -> tuple[str, list[str
     scenario = parse_scenario(path.read_text())
     try:
         check_possible(scenario)
-    except CannotBeReal as error:
+    except SimulationOnlyError as error:
         return "refused", [str(error)]
     command = [str(Path(sys.executable).with_name("pyredis")), "lab", "run", str(path), "--real"]
     if on_redis:

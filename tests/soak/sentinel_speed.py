@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 
-from pyredis.lab.run.runner import Runner, few_collections
+from pyredis.lab.runner import Runner, few_collections
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
 

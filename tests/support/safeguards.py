@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from pyredis.lab.run.kinds import Kind
-from pyredis.lab.run.runner import Runner
+from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
 
 

@@ -17,15 +17,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.lab.checks.copies import Copies, Start, Term, Writes
+from pyredis.lab.checks.copies import Copies, Term, TermStart, Writes
 from pyredis.lab.checks.losses import Cause, Verdict, seconds
 
 if TYPE_CHECKING:
-    from pyredis.lab.checks.succession import Succession
-    from pyredis.lab.clients.client import Client
+    from pyredis.lab.checks.failover_model import FailoverModel
+    from pyredis.lab.clients.client import SimClient
 
 _NEVER_US: Final = 1 << 62
-_ELECTED: Final = (Start.PROMOTION, Start.REELECTION)
+_ELECTED: Final = (TermStart.PROMOTION, TermStart.REELECTION)
 
 
 class _End(NamedTuple):
@@ -36,10 +36,12 @@ class _End(NamedTuple):
     verdict: Verdict | None
 
 
-class Inquiry:
+class LossAnalysis:
     """The search for the cause of the loss of one write."""
 
-    def __init__(self, copies: Copies, succession: Succession, client: Client, number: int) -> None:
+    def __init__(
+        self, copies: Copies, succession: FailoverModel, client: SimClient, number: int
+    ) -> None:
         self._copies = copies
         self._succession = succession
         self._client = client
@@ -104,9 +106,9 @@ class Inquiry:
             return self._by_move() if self._succession.moves_keys else self._deletion(holder)
         if not since:
             return None
-        if since[0].start is Start.RESTART:
+        if since[0].start is TermStart.RESTART:
             # A failover may have replaced the restarted server, and a second one chosen it again.
-            again = (self._promotion(each) for each in since if each.start is Start.REELECTION)
+            again = (self._promotion(each) for each in since if each.start is TermStart.REELECTION)
             return next((each for each in again if not each.cause), None) or self._restart(since[0])
         elected = next((each for each in since if each.start in _ELECTED), None)
         return None if elected is None else self._promotion(elected)
@@ -217,7 +219,7 @@ class Inquiry:
             each.term is not None and own in each.term.lineage()
             for each in writer.witnesses.values()
         )
-        is_second = own.start is Start.BOOT or is_deposed or not is_followed
+        is_second = own.start is TermStart.BOOT or is_deposed or not is_followed
         is_successor = is_second and writer.start not in _ELECTED and chosen.start in _ELECTED
         if was_primary or is_older or is_successor:
             return Verdict(Cause.TWO_PRIMARIES, f"{writer.node} was a second primary; {why}")
@@ -262,7 +264,7 @@ class Inquiry:
         """Follow the write from one primary through its successors, and return the last event."""
         while True:
             deletion = term.deleted.get(self._write)
-            heirs = [each for each in term.children if each.start is not Start.BOOT]
+            heirs = [each for each in term.children if each.start is not TermStart.BOOT]
             heir = max(heirs, key=_rank, default=None)
             if heir is not None and self._is_in(heir.held):
                 term = heir
@@ -276,7 +278,7 @@ class Inquiry:
 
 def _before_restarts(term: Term) -> Term:
     """Return the term in which the server became a primary, skipping its later restarts."""
-    return next(each for each in term.lineage() if each.start is not Start.RESTART)
+    return next(each for each in term.lineage() if each.start is not TermStart.RESTART)
 
 
 def _rank(heir: Term) -> tuple[bool, int]:

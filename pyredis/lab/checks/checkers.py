@@ -9,7 +9,7 @@ linearizability.)
     same-stream   All servers have the same byte at each offset of a replication stream.
     wait          WAIT never counts more replicas than have the client's last write at that moment.
     lost-write    Each acknowledged write that is gone has a cause from a closed list. See
-                  ``judge.py``.
+                  ``loss_checker.py``.
     takeover      A new primary has the writes of a primary that hands over, and those of every
                   replica that could have taken over. A violation is reported as lost-write.
     full-sync     No replica gets a full sync if the backlog has all that it needs.
@@ -30,20 +30,20 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.checks.fingerprint import fingerprint
-from pyredis.lab.checks.judge import VIOLATION, Findings, Judge
+from pyredis.lab.checks.loss_checker import VIOLATION, Findings, LossChecker
 from pyredis.lab.checks.losses import bitmap, ledgers, seconds
 from pyredis.lab.checks.outcome import Violation
-from pyredis.lab.clients.client import Client, Mark, missing_writes, writer_of
+from pyredis.lab.clients.client import ReplyPosition, SimClient, missing_writes, writer_of
+from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.scenario.model import CHECKS
-from pyredis.lab.world.network import Side
-from pyredis.lab.world.node import State
-from pyredis.lab.world.server import DataNode
+from pyredis.lab.world.network import Endpoint
 from pyredis.lab.world.world import US_PER_S
 from pyredis.persistence.aof.keeper import ON
 from pyredis.replication.downstream import Phase
 
 if TYPE_CHECKING:
-    from pyredis.lab.checks.succession import Succession
+    from pyredis.lab.checks.failover_model import FailoverModel
     from pyredis.node.node import DataNode as Parts
 
 EVERYSEC_US: Final = 2 * US_PER_S
@@ -54,10 +54,10 @@ server delays writes to the file because a sync is slow, when the process ends."
 class Checkers:
     """All checks of one run."""
 
-    def __init__(self, succession: Succession, report: Callable[[Violation], None]) -> None:
+    def __init__(self, succession: FailoverModel, report: Callable[[Violation], None]) -> None:
         run = succession.run
         nodes = run.nodes
-        self.judge = Judge(succession, partial(self.fail, "lost-write"))
+        self.judge = LossChecker(succession, partial(self.fail, "lost-write"))
         self.findings: dict[str, Findings] = {}  # at the end, by client
         self.checks_made = dict.fromkeys(CHECKS, 0)
         self._now_us: Callable[[], int] = lambda: run.world.now_us
@@ -93,28 +93,28 @@ class Checkers:
 
     # During the run
 
-    def on_history(self, node: DataNode) -> None:
+    def on_history(self, node: SimDataNode) -> None:
         """Check new full syncs. Called when a server grants one or changes replication ID."""
         if node.parts.replication.primary.full_syncs != self._full_syncs.get(node.name, 0):
             self._check_need(node)
 
-    def on_copy(self, node: DataNode) -> None:
+    def on_copy(self, node: SimDataNode) -> None:
         """Record that a replica has completed a full synchronization."""
         self._copied[node.name] = node.life
 
-    def _check_need(self, node: DataNode) -> None:
+    def _check_need(self, node: SimDataNode) -> None:
         """Check that a partial resynchronization was impossible for each full sync just granted."""
         primary = node.parts.replication.primary
         self._full_syncs[node.name] = primary.full_syncs
         history, backlog = primary.history, primary.backlog
         for session, downstream in primary.replicas.items():
-            if type(session.wire) is not Side or not session.wire.peer.open:
+            if type(session.wire) is not Endpoint or not session.wire.peer.open:
                 continue  # the replica has closed this connection since then
             asker = self._nodes.get(session.wire.peer.host.name)
             if downstream.phase not in (Phase.WAIT_START, Phase.WAIT_END) or asker is None:
                 continue
             case = node.name, node.life, session.id
-            if case in self._full_syncs_checked or asker.state is State.DOWN:
+            if case in self._full_syncs_checked or asker.state is ProcessState.DOWN:
                 continue
             self._full_syncs_checked[case] = None
             self.checks_made["full-sync"] += 1
@@ -131,7 +131,7 @@ class Checkers:
                     f"{had.history.replid[:8]}:{offset} and the rest is in the backlog",
                 )
 
-    def on_end(self, node: DataNode) -> None:
+    def on_end(self, node: SimDataNode) -> None:
         """Save the ledgers of a server that is exiting, to compare them after its restart."""
         self.judge.copies.on_end(node)
         self._before[node.name] = ledgers(node.engine)
@@ -150,7 +150,7 @@ class Checkers:
         self._streamed.pop(node.name, None)
         self._full_syncs.pop(node.name, None)
 
-    def on_ready(self, node: DataNode) -> None:
+    def on_ready(self, node: SimDataNode) -> None:
         """Check that a server that has loaded its files has the writes that it had to keep."""
         self.checks_made["defect"] += 1
         before = self._before.get(node.name)
@@ -177,10 +177,10 @@ class Checkers:
                 )
             self._check_promised(node, client, missing, power)
 
-    def _is_erased(self, node: DataNode) -> bool:
+    def _is_erased(self, node: SimDataNode) -> bool:
         return self._disks[node.name] is not node.disk
 
-    def _what_a_restart_lost(self, node: DataNode) -> str:
+    def _what_a_restart_lost(self, node: SimDataNode) -> str:
         """Describe how a server went down, and why its files may lack writes."""
         config = node.engine.config
         if self._is_erased(node):
@@ -194,7 +194,9 @@ class Checkers:
             policy = "without an append-only file or a snapshot"
         return f"{node.name} went down at {seconds(node.ended_us)} ({node.end}) {policy}"
 
-    def _check_promised(self, node: DataNode, client: str, missing: list[int], power: bool) -> None:
+    def _check_promised(
+        self, node: SimDataNode, client: str, missing: list[int], power: bool
+    ) -> None:
         """Check that a restart with an append-only file lost no more than appendfsync allows."""
         config = node.engine.config
         if not config.appendonly or (config.appendfsync == "no" and power):
@@ -227,14 +229,14 @@ class Checkers:
                 )
                 return
 
-    def mark(self, side: Side) -> Mark:
+    def mark(self, side: Endpoint) -> ReplyPosition:
         """Return the replication state of a server that is replying; implements ``Observer``."""
         node = side.owner
-        assert isinstance(node, DataNode)
+        assert isinstance(node, SimDataNode)
         history = node.parts.replication.history
-        return Mark(node.name, self._now_us(), history.replid, history.offset)
+        return ReplyPosition(node.name, self._now_us(), history.replid, history.offset)
 
-    def on_wait(self, client: Client, node: str, number: int, count: int) -> None:
+    def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
         """Check a WAIT reply, which claims that ``count`` replicas have the client's last write.
 
         A replica that has lost the write in a power cut still counts, as long as the primary cannot
@@ -259,24 +261,24 @@ class Checkers:
                 f"only these have it: {', '.join(holding) or 'none'}",
             )
 
-    def _holds(self, node: DataNode, key: bytes, number: int) -> bool:
+    def _holds(self, node: SimDataNode, key: bytes, number: int) -> bool:
         if node.life == 0:
             return False
-        if node.state is State.DOWN:
+        if node.state is ProcessState.DOWN:
             return self._held_before(node, key, number)
         return not missing_writes(bitmap(node.engine.ks.dbs[0].data.get(key, b"")), [number])
 
-    def _held_before(self, node: DataNode, key: bytes, number: int) -> bool:
+    def _held_before(self, node: SimDataNode, key: bytes, number: int) -> bool:
         """Return whether a server had the write when its process last ended."""
         held = self._before.get(node.name, {}).get(writer_of(key), b"")
         return not missing_writes(held, [number])
 
-    def _lost_replicas(self, node: DataNode) -> set[str]:
+    def _lost_replicas(self, node: SimDataNode) -> set[str]:
         """Return the replicas whose connection is broken without the primary knowing yet."""
         return {
             session.wire.peer.host.name
             for session in node.parts.replication.primary.replicas
-            if isinstance(session.wire, Side) and not session.wire.peer.open
+            if isinstance(session.wire, Endpoint) and not session.wire.peer.open
         }
 
     def compare(self) -> int:
@@ -284,9 +286,9 @@ class Checkers:
 
         Return the number of keys compared, as a measure of the cost.
         """
-        alike: dict[tuple[str, int], list[DataNode]] = {}
+        alike: dict[tuple[str, int], list[SimDataNode]] = {}
         for node in self._nodes.values():
-            if node.state is State.UP and comparable(node.parts):
+            if node.state is ProcessState.UP and comparable(node.parts):
                 history = node.parts.replication.history
                 alike.setdefault((history.replid, history.offset), []).append(node)
         several = [node for nodes in alike.values() if len(nodes) > 1 for node in nodes]
@@ -295,11 +297,11 @@ class Checkers:
     def sample(self) -> None:
         """Compare each server's data and replication stream with all that were recorded so far."""
         for node in self._nodes.values():
-            if node.state is State.UP and comparable(node.parts):
+            if node.state is ProcessState.UP and comparable(node.parts):
                 self._check_stream(node)
                 self._check_data(node)
 
-    def _check_data(self, node: DataNode) -> int:
+    def _check_data(self, node: SimDataNode) -> int:
         """Compare a server's data with any seen at the same offset. Return the key count."""
         history = node.parts.replication.history
         position = history.replid, history.offset
@@ -318,7 +320,7 @@ class Checkers:
             )
         return sum(len(db.data) for db in node.engine.ks.dbs)
 
-    def _check_stream(self, node: DataNode) -> None:
+    def _check_stream(self, node: SimDataNode) -> None:
         replication = node.parts.replication
         history, backlog = replication.history, replication.primary.backlog
         if backlog is None:
@@ -334,7 +336,7 @@ class Checkers:
             self._compare_stream(node, history.replid2, first, data[:shared])
         self._compare_stream(node, history.replid, first + shared, data[shared:])
 
-    def _compare_stream(self, node: DataNode, replid: str, first: int, data: bytes) -> None:
+    def _compare_stream(self, node: SimDataNode, replid: str, first: int, data: bytes) -> None:
         """Compare a piece of a replication stream with the recorded bytes, and record new bytes."""
         if not data:
             return
@@ -385,7 +387,7 @@ class Checkers:
     def _check_reads(self) -> None:
         """Check that GET returns the ledger that the judge has seen in a server's memory."""
         for node in self._nodes.values():
-            for client in self._clients.values() if node.state is State.UP else ():
+            for client in self._clients.values() if node.state is ProcessState.UP else ():
                 value = node.engine.ks.dbs[0].data.get(client.ledger)
                 if value is None:
                     continue
@@ -397,7 +399,7 @@ class Checkers:
         """Check that no server has exited without a fault or command that caused it."""
         self.checks_made["down"] += len(self._nodes)
         for node in self._nodes.values():
-            if node.state is State.DOWN and node.ended_by_itself and node.name not in exempt:
+            if node.state is ProcessState.DOWN and node.ended_by_itself and node.name not in exempt:
                 self.fail(
                     "down",
                     f"{node.name} has ended by itself at {seconds(node.ended_us)}: {node.end}",

@@ -16,15 +16,15 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
 from pyredis.lab.checks.losses import Cause, Verdict, bitmap, seconds
-from pyredis.lab.checks.succession import Command, Election, Succession
+from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.world.network import SLOW_US
-from pyredis.lab.world.node import Node, State
 
 if TYPE_CHECKING:
-    from pyredis.lab.clients.client import Client
+    from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.scenario.model import Step
-    from pyredis.lab.world.server import DataNode
 
 Writes = dict[str, int]
 """A set of writes for each client."""
@@ -42,7 +42,7 @@ DISCARDING: Final = frozenset(
 )
 
 
-class Start(enum.Enum):
+class TermStart(enum.Enum):
     """The event with which a server's term as primary began."""
 
     BOOT = "boot"  # the first start, or a restart of a server that was a replica at its end
@@ -51,7 +51,7 @@ class Start(enum.Enum):
     REELECTION = "reelection"  # a failover chose a server that was a primary already
 
 
-class Witness(NamedTuple):
+class PeerSnapshot(NamedTuple):
     """The state of another server at the time when a primary's term began."""
 
     held: Writes  # in its memory or, if it is down, possibly in its files
@@ -59,7 +59,7 @@ class Witness(NamedTuple):
     term: Term | None  # whose data it had
     is_primary: bool  # it ran, as a primary
     trouble: str  # how it was lost or cut off; "" if it was not
-    demotion: Command | None  # that made it a replica
+    demotion: OperatorCommand | None  # that made it a replica
 
 
 class Deletion(NamedTuple):
@@ -74,7 +74,7 @@ class Overwrite(NamedTuple):
 
     node: str
     time_us: int
-    order: Command | None  # that made the node a replica of this primary
+    order: OperatorCommand | None  # that made the node a replica of this primary
     is_configured: bool  # its configuration file or a FAILOVER did that
 
 
@@ -86,13 +86,13 @@ class Term:
     """
 
     node: str
-    start: Start
+    start: TermStart
     start_us: int
     parent: Term | None
     held: Writes  # at any time
-    witnesses: dict[str, Witness]
+    witnesses: dict[str, PeerSnapshot]
     shard: str = ""
-    election: Election | None = None
+    election: ElectionRecord | None = None
     was_synced: bool = False  # the process had been in sync with its parent's primary
     restart: str = ""  # how the process before it ended, and which files it left
     joined: Term | None = None  # whose data its server took when it had become a replica
@@ -110,10 +110,10 @@ class Term:
             term = term.parent
 
 
-class Copy:
+class DataCopy:
     """The client writes that one server holds, with its role and replication state."""
 
-    def __init__(self, node: DataNode) -> None:
+    def __init__(self, node: SimDataNode) -> None:
         self.node = node
         self.held: Writes = {}  # in memory; while it is down or loading, at its last end
         self.arrived_us: dict[str, dict[int, int]] = {}  # by client and number
@@ -124,14 +124,14 @@ class Copy:
         self.role_us = 0  # since when
         self.position_us = 0  # when its role, its history or its link last changed
         self.was_synced = False  # in this life, with the primary of ``term``
-        self.order: Command | None = None  # that told it which primary to follow
+        self.order: OperatorCommand | None = None  # that told it which primary to follow
         self.is_configured = False  # its configuration file or a FAILOVER did that
         self.flushed: Writes = {}  # given up for a full sync that is not complete
         self.ending = ""  # how its last process ended, and which files it left
         self.disk: object = None  # the disk with these files; None if there were none
         self.values: dict[bytes, Any] = {}  # the ledgers that ``held`` was made from
         self.position: _Position = ()
-        self.commands: list[Command] = []  # of the present batch
+        self.commands: list[OperatorCommand] = []  # of the present batch
 
     @property
     def available(self) -> Writes:
@@ -144,13 +144,13 @@ class Copies:
 
     def __init__(
         self,
-        succession: Succession,
-        on_write: Callable[[Copy, Client], None],
+        succession: FailoverModel,
+        on_write: Callable[[DataCopy, SimClient], None],
         on_violation: Callable[[str], None],
     ) -> None:
         """``on_write`` is called when a primary has executed a write of a client."""
         run = succession.run
-        self.of = {name: Copy(node) for name, node in run.nodes.items()}
+        self.of = {name: DataCopy(node) for name, node in run.nodes.items()}
         self.trails: dict[tuple[str, int], list[Term]] = {}
         """For each write, the term that executed it, and those to which its key was moved."""
         self.takeovers = 0  # promotions with a choice of replicas, or with a handover
@@ -163,18 +163,18 @@ class Copies:
 
     # Events
 
-    def on_command(self, node: Node, argv: list[bytes]) -> None:
+    def on_command(self, node: SimNode, argv: list[bytes]) -> None:
         """Record a command from an operator or from MIGRATE that a server is about to execute."""
         words = [word.decode("utf-8", "replace").upper() for word in argv]
         if words[0].startswith("RESTORE"):
             del words[2:]  # the payload
         words[0] = words[0].replace("SLAVEOF", "REPLICAOF")
-        command = Command(node.name, self._world.now_us, tuple(words))
+        command = OperatorCommand(node.name, self._world.now_us, tuple(words))
         self._succession.commands.append(command)
         if node.name in self.of:
             self.of[node.name].commands.append(command)
 
-    def on_ready(self, node: DataNode, ending: str) -> None:
+    def on_ready(self, node: SimDataNode, ending: str) -> None:
         """Record that a server has loaded its files. ``ending`` says how its last process ended."""
         copy = self.of[node.name]
         was_primary, before = copy.is_primary, copy.term
@@ -187,12 +187,12 @@ class Copies:
         if not any(copy.held.values()) and not (was_primary and copy.is_primary):
             copy.term = None
         if copy.is_primary:
-            self._begin_term(copy, Start.RESTART if was_primary else Start.BOOT, None)
+            self._begin_term(copy, TermStart.RESTART if was_primary else TermStart.BOOT, None)
             if before is not None:
                 self._succession.on_term(node, self.of[before.node].node)
         self.observe(node)
 
-    def on_end(self, node: DataNode) -> None:
+    def on_end(self, node: SimDataNode) -> None:
         """Record the final state of a server whose process is ending."""
         self.observe(node)
         copy, config = self.of[node.name], node.engine.config
@@ -201,7 +201,7 @@ class Copies:
             has_files = config.appendonly or node.disk.exists(config.dbfilename)
             copy.is_ready, copy.disk = False, node.disk if has_files else None
 
-    def observe(self, node: DataNode) -> None:
+    def observe(self, node: SimDataNode) -> None:
         """Record what a batch of a server has changed. O(clients) if no ledger has changed."""
         copy = self.of[node.name]
         if not copy.is_ready:
@@ -237,7 +237,7 @@ class Copies:
 
     # Roles
 
-    def _note_position(self, copy: Copy, position: _Position) -> None:
+    def _note_position(self, copy: DataCopy, position: _Position) -> None:
         role, replid, address, link_up = position
         if copy.position and address != copy.position[2]:
             orders = (each for each in copy.commands if each.words[0] == "REPLICAOF")
@@ -259,25 +259,27 @@ class Copies:
             self._terms[replid] = copy.term
         copy.is_primary = role == "master"
 
-    def _note_promotion(self, copy: Copy) -> None:
+    def _note_promotion(self, copy: DataCopy) -> None:
         node = copy.node
         old = None if copy.term is None else self.of[copy.term.node].node
         election = self._succession.election(node, old, copy.role_us)
         copy.flushed, copy.role_us = {}, self._world.now_us
-        self._begin_term(copy, Start.PROMOTION, election)
+        self._begin_term(copy, TermStart.PROMOTION, election)
         self._succession.on_term(node, old)
         for client in self._clients.values():
             held = numbers(copy.held[client.name])
             new = sum(1 << number for number in held if (client.name, number) not in self.trails)
             self._note_own_change(copy, client, new, 0)
 
-    def _begin_term(self, copy: Copy, start: Start, election: Election | None) -> None:
+    def _begin_term(
+        self, copy: DataCopy, start: TermStart, election: ElectionRecord | None
+    ) -> None:
         node, parent, shard = copy.node, copy.term, self._succession.shard(copy.node)
         if election is not None and election.is_detached:
-            start, parent = Start.BOOT, None
+            start, parent = TermStart.BOOT, None
         elif parent is not None and election is not None and parent.shard != shard:
             parent = None  # it has changed its shard, and has not synced since then
-        elif parent is not None and start is Start.RESTART:
+        elif parent is not None and start is TermStart.RESTART:
             shard = parent.shard  # even if it has a new ID after the loss of its disk
         candidates = {} if election is None else election.candidates
         self.takeovers += bool(candidates or (election is not None and election.is_handover))
@@ -294,7 +296,7 @@ class Copies:
             parent.children.append(term)
         copy.term = self._terms[node.parts.replication.history.replid] = term
 
-    def _witness(self, copy: Copy, offered_us: int | None, since_us: int) -> Witness:
+    def _witness(self, copy: DataCopy, offered_us: int | None, since_us: int) -> PeerSnapshot:
         held = dict(copy.available)
         offered: Writes = {}
         if offered_us is not None:
@@ -304,14 +306,14 @@ class Copies:
                 offered[client] = writes & ~sum(late)
         is_primary = copy.is_ready and copy.is_primary
         trouble = self._trouble(copy, max(since_us, copy.role_us))
-        return Witness(held, offered, copy.term, is_primary, trouble, copy.order)
+        return PeerSnapshot(held, offered, copy.term, is_primary, trouble, copy.order)
 
-    def _trouble(self, copy: Copy, since_us: int) -> str:
+    def _trouble(self, copy: DataCopy, since_us: int) -> str:
         """Describe how a server has failed or been cut off since ``since_us``; "" if it has not."""
         node, calm, run = copy.node, self._succession.calm, self._succession.run
-        if node.state is State.DOWN:
+        if node.state is ProcessState.DOWN:
             return f"{node.name} went down at {seconds(node.ended_us)} ({node.end})"
-        if node.state is State.PAUSED:
+        if node.state is ProcessState.PAUSED:
             return f"{node.name} was paused at {seconds(node.paused_us)}"
         if not copy.is_ready or (node.life > 1 and since_us == copy.ready_us):
             return f"{node.name} was restarted at {seconds(node.booted_us)}"
@@ -330,12 +332,12 @@ class Copies:
             return f"{node.name} was disturbed by a command at {seconds(node.commanded_us)}"
         return ""
 
-    def _steps(self, copy: Copy) -> Iterator[Step]:
+    def _steps(self, copy: DataCopy) -> Iterator[Step]:
         """Yield the scenario's steps since a server took its current role."""
         steps = self._succession.run.scenario.steps
         return (step for step in steps if copy.role_us <= step.time_us <= self._world.now_us)
 
-    def is_stalled(self, node: DataNode, since_us: int) -> bool:
+    def is_stalled(self, node: SimDataNode, since_us: int) -> bool:
         """Return whether a server has received a command that can stall it since ``since_us``."""
         return node.commanded_us > since_us and any(
             self._succession.last_command(node.name, since_us, verb) for verb in _STALLING
@@ -343,7 +345,7 @@ class Copies:
 
     # Data
 
-    def _read(self, copy: Copy, client: Client) -> tuple[int, int]:
+    def _read(self, copy: DataCopy, client: SimClient) -> tuple[int, int]:
         """Update ``copy.held`` from the client's ledger; return the writes gained and dropped."""
         value = copy.node.engine.ks.dbs[0].data.get(client.ledger)
         is_string = isinstance(value, (bytes, bytearray, int))
@@ -358,7 +360,7 @@ class Copies:
             arrived_us[number] = self._world.now_us
         return gained, before & ~writes
 
-    def _note_change(self, copy: Copy, client: Client, position: _Position) -> None:
+    def _note_change(self, copy: DataCopy, client: SimClient, position: _Position) -> None:
         gained, dropped = self._read(copy, client)
         if copy.is_primary:
             self._note_own_change(copy, client, gained, dropped)
@@ -371,7 +373,9 @@ class Copies:
         elif copy.term is not None:
             self._check_replica_deletion(copy, copy.term, client, dropped)
 
-    def _note_own_change(self, copy: Copy, client: Client, gained: int, dropped: int) -> None:
+    def _note_own_change(
+        self, copy: DataCopy, client: SimClient, gained: int, dropped: int
+    ) -> None:
         term, name = copy.term, client.name
         assert term is not None
         if dropped:
@@ -395,7 +399,7 @@ class Copies:
         if is_new:
             self._on_write(copy, client)
 
-    def _discarding(self, copy: Copy, client: Client) -> Command | None:
+    def _discarding(self, copy: DataCopy, client: SimClient) -> OperatorCommand | None:
         """Return the command of this batch that deletes or replaces the client's ledger, if any.
 
         MIGRATE and RESTORE-ASKING do not count, because they are meant to keep the data.
@@ -415,7 +419,9 @@ class Copies:
                 return command
         return None
 
-    def _check_replica_deletion(self, copy: Copy, term: Term, client: Client, writes: int) -> None:
+    def _check_replica_deletion(
+        self, copy: DataCopy, term: Term, client: SimClient, writes: int
+    ) -> None:
         """Check that, outside a full sync, a replica drops only what its primary has deleted."""
         for each in term.lineage():
             writes &= ~each.dropped.get(client.name, 0)
@@ -425,7 +431,7 @@ class Copies:
                 f"while it ran; its primary {term.node} has not"
             )
 
-    def _note_full_sync(self, copy: Copy) -> None:
+    def _note_full_sync(self, copy: DataCopy) -> None:
         """Record the writes that a completed full sync has not brought back."""
         gone = {name: writes & ~copy.held[name] for name, writes in copy.flushed.items()}
         flushed, copy.flushed = copy.flushed, {}
@@ -437,7 +443,7 @@ class Copies:
             if election is not None:
                 # The election saw this server with the data that it had before the sync.
                 held, copy.held = copy.held, {**copy.held, **flushed}
-                self._begin_term(source, Start.REELECTION, election)
+                self._begin_term(source, TermStart.REELECTION, election)
                 copy.held, copy.term = held, source.term
         assert copy.term is not None
         overwrite = Overwrite(copy.node.name, self._world.now_us, copy.order, copy.is_configured)
@@ -446,7 +452,7 @@ class Copies:
                 copy.term.overwrote.setdefault((name, number), overwrite)
 
 
-def _is_in_full_sync(copy: Copy, position: _Position) -> bool:
+def _is_in_full_sync(copy: DataCopy, position: _Position) -> bool:
     """Return whether a full sync can explain why a replica has dropped data in this batch."""
     node, (role, replid, _, link_up) = copy.node, position
     if role == "master":

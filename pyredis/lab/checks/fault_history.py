@@ -10,14 +10,14 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from itertools import combinations
 
-from pyredis.lab.world.network import SLOW_US, Network, Route
-from pyredis.lab.world.node import Node, State
+from pyredis.lab.nodes.node import ProcessState, SimNode
+from pyredis.lab.world.network import SLOW_US, Route, SimNetwork
 
 
-class Calm:
+class FaultHistory:
     """Queries about the current and past faults of a run's hosts and network."""
 
-    def __init__(self, machines: Mapping[str, Node], network: Network) -> None:
+    def __init__(self, machines: Mapping[str, SimNode], network: SimNetwork) -> None:
         self._machines = machines
         self._network = network
 
@@ -30,7 +30,7 @@ class Calm:
     @property
     def is_whole(self) -> bool:
         """Whether all nodes are running and no route is blocked or slow."""
-        return all(each.state is State.UP for each in self._machines.values()) and not any(
+        return all(each.state is ProcessState.UP for each in self._machines.values()) and not any(
             route.is_faulty for route in self._network.routes.values()
         )
 
@@ -42,33 +42,34 @@ class Calm:
             *(route.calm_us for route in self._network.routes.values()),
         )
 
-    def since_us(self, node: Node, others: Iterable[Node]) -> int:
+    def since_us(self, node: SimNode, others: Iterable[SimNode]) -> int:
         """Return since when a node and its routes to and from ``others`` have been fault-free."""
         now_us = node.world.now_us
-        if node.state is not State.UP:
+        if node.state is not ProcessState.UP:
             return now_us
         felt = self._routes(node, others)
         return max([node.calm_us, *(now_us if each.is_faulty else each.calm_us for each in felt)])
 
-    def prompt_since_us(self, node: Node, others: Collection[Node]) -> int:
+    def prompt_since_us(self, node: SimNode, others: Collection[SimNode]) -> int:
         """Return the time of ``since_us``, but also count lost or slow packets as faults."""
         late = (each.late_us for each in self._routes(node, others))
         return max([self.since_us(node, others), *late])
 
-    def reached(self, node: Node, others: Iterable[Node]) -> list[Node]:
+    def reached(self, node: SimNode, others: Iterable[SimNode]) -> list[SimNode]:
         """Return those of ``others`` that are running and have open routes to and from ``node``."""
         return [
             each
             for each in others
-            if each.state is State.UP and not any(way.blocked for way in self._routes(node, [each]))
+            if each.state is ProcessState.UP
+            and not any(way.blocked for way in self._routes(node, [each]))
         ]
 
-    def _routes(self, node: Node, others: Iterable[Node]) -> list[Route]:
+    def _routes(self, node: SimNode, others: Iterable[SimNode]) -> list[Route]:
         routes, names = self._network.routes, [each.name for each in others]
         ways = [way for name in names for way in ((node.name, name), (name, node.name))]
         return [routes[way] for way in ways if way in routes]
 
-    def resolves_since_us(self, node: Node) -> int:
+    def resolves_since_us(self, node: SimNode) -> int:
         """Return since when a node's resolver has been healthy; the current time if it is not."""
         resolver = node.host.resolver
         return resolver.changed_us if resolver.is_healthy else node.world.now_us
@@ -82,7 +83,7 @@ class Calm:
         left = {
             each.name
             for each in self._machines.values()
-            if each.state is State.UP
+            if each.state is ProcessState.UP
             and max(each.calm_us, each.commanded_us, self.resolves_since_us(each)) <= since_us
         }
         while True:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pyredis.lab.clients.client import LEDGER, Client, writer_of
+from pyredis.lab.clients.client import LEDGER, SimClient, writer_of
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ class LostWrites(NamedTuple):
     confirmed: int | None  # for how many WAIT counted all replicas asked for; None without WAIT
 
     @classmethod
-    def of(cls, client: Client, numbers: Iterable[int], cause: str, why: str) -> LostWrites:
+    def of(cls, client: SimClient, numbers: Iterable[int], cause: str, why: str) -> LostWrites:
         """Collect the facts about these acknowledged writes; there must be at least one."""
         ordered = tuple(sorted(numbers))
         marks = [client.acknowledged[number] for number in ordered]

@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from pyredis.lab.world.node import State
+from pyredis.lab.nodes.node import ProcessState
 
 if TYPE_CHECKING:
-    from pyredis.lab.world.server import DataNode
+    from pyredis.lab.nodes.server import SimDataNode
 
 
-def unsettled(nodes: Mapping[str, DataNode], node_at: Callable[[str, str], str]) -> str:
+def unsettled(nodes: Mapping[str, SimDataNode], node_at: Callable[[str, str], str]) -> str:
     """Describe what has not recovered, or return "". ``node_at`` maps host and port to a name."""
     for node in nodes.values():
-        if node.state is State.DOWN:
+        if node.state is ProcessState.DOWN:
             continue
         primary = _primary_of(node, nodes, node_at)
         if primary is None:
@@ -36,15 +36,15 @@ def unsettled(nodes: Mapping[str, DataNode], node_at: Callable[[str, str], str])
 
 
 def _primary_of(
-    node: DataNode, nodes: Mapping[str, DataNode], node_at: Callable[[str, str], str]
-) -> DataNode | None:
+    node: SimDataNode, nodes: Mapping[str, SimDataNode], node_at: Callable[[str, str], str]
+) -> SimDataNode | None:
     """Return the primary atop a replica chain; None for a cycle or a server that is down."""
     for _ in nodes:
         address = node.parts.replication.address
         if address is None:
             return node
         above = nodes.get(node_at(address[0], str(address[1])))
-        if above is None or above.state is State.DOWN:
+        if above is None or above.state is ProcessState.DOWN:
             return None
         node = above
     return None

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from pyredis.client.replies import Failure, Push, Reply, ReplyReader
 from pyredis.lab.clients.workload import Operation, Workload
-from pyredis.lab.world.network import Network, Side
+from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.resp import encode_command
 
@@ -38,7 +38,7 @@ _CUT_WAITS_MAX: Final = 3
 """Up to this many unanswered WAITs are tolerated, since faults may have interrupted them all."""
 
 
-class Mark(NamedTuple):
+class ReplyPosition(NamedTuple):
     """A server's name, replication ID and offset at the time when it sent a reply."""
 
     node: str
@@ -50,10 +50,10 @@ class Mark(NamedTuple):
 class Observer(Protocol):
     """The checker that inspects a server at the instant when it replies to a client."""
 
-    def mark(self, side: Side) -> Mark:
+    def mark(self, side: Endpoint) -> ReplyPosition:
         """Return the replication state of the server that owns the endpoint ``side``."""
 
-    def on_wait(self, client: Client, node: str, number: int, count: int) -> None:
+    def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
         """Check a WAIT reply, which claims that ``count`` replicas have ledger write ``number``."""
 
 
@@ -78,13 +78,13 @@ class Load(NamedTuple):
         return bool(self.group) or self.slot is not None
 
 
-class Client:
+class SimClient:
     """One simulated client."""
 
     def __init__(
         self,
         world: World,
-        network: Network,
+        network: SimNetwork,
         trace: Trace,
         load: Load,
         port: int,
@@ -92,7 +92,7 @@ class Client:
     ) -> None:
         self.load = load
         self.name = load.name
-        self.acknowledged: dict[int, Mark] = {}
+        self.acknowledged: dict[int, ReplyPosition] = {}
         self.acknowledged_set = 0  # the same writes: bit n is set for write n
         self.attempted = 0  # ledger writes sent, with the numbers 0 to attempted - 1
         self.operations = 0
@@ -110,13 +110,13 @@ class Client:
         self.ledger = LEDGER + tag.encode() + load.name.encode()  # its key
         self._workload = Workload(self._rng, load.mix, tag) if load.mix else None
         self._host = network.host(load.name)
-        self._side: Side | None = None
+        self._side: Endpoint | None = None
         self._ready = False  # connected, to a primary if it needs one
         self._at = 0  # index into the targets
         self._reader = ReplyReader()
         self._awaited: list[Callable[[Reply], None]] = []
         self._deadline_us = 0
-        self._mark: Mark | None = None
+        self._mark: ReplyPosition | None = None
         self._number = -1  # of the last ledger write
         world.at(load.start_us, self._on_time)
 
@@ -175,7 +175,7 @@ class Client:
         if side is not None:
             side.close()
 
-    def opened(self, side: Side) -> None:
+    def opened(self, side: Endpoint) -> None:
         """Start using a new connection, after checking the server's ROLE if a primary is needed."""
         self._greet(side)
         if self.load.finds_primary:
@@ -183,7 +183,7 @@ class Client:
         else:
             self._ready = True
 
-    def _greet(self, side: Side) -> None:
+    def _greet(self, side: Endpoint) -> None:
         """Count a new connection to a data server, and start observing the server's replies."""
         self.connected += 1
         side.peer.on_send = self._on_reply_sent
@@ -195,14 +195,14 @@ class Client:
         else:
             self._leave()
 
-    def lost(self, side: Side, reason: str) -> None:
+    def lost(self, side: Endpoint, reason: str) -> None:
         """Try the next server after a lost connection. A pending write stays unacknowledged."""
         if side is self._side:
             self._side = None
             self._awaited = []
             self._at += 1
 
-    def drained(self, side: Side) -> None:
+    def drained(self, side: Endpoint) -> None:
         """Do nothing: the client does not track its send queue."""
 
     # Requests and replies
@@ -213,7 +213,7 @@ class Client:
         self._deadline_us = self._world.now_us + TIMEOUT_US
         self._side.send(b"".join(map(encode_command, requests)))
 
-    def received(self, side: Side, data: bytes) -> None:
+    def received(self, side: Endpoint, data: bytes) -> None:
         """Parse incoming replies and pass each to the callback that awaits it."""
         side.acknowledge(len(data))
         if side is not self._side:
@@ -227,7 +227,7 @@ class Client:
             if side is not self._side:
                 return  # it has left this server
 
-    def _on_reply_sent(self, side: Side, data: bytes) -> None:
+    def _on_reply_sent(self, side: Endpoint, data: bytes) -> None:
         """Record the server's state as it sends a reply, and check a WAIT count right then."""
         if side.peer is not self._side:
             return  # too late: the client has left this server

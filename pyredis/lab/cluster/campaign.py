@@ -1,8 +1,8 @@
 """Random cluster scenarios: each seed gives a different cluster, workload, operator and faults.
 
 A run is a sequence of episodes: crises, which are combinations of faults (``faults.py``), and
-operator routines (``routines.py``). Most checks apply only when little else has gone wrong, so the
-last digit of the seed selects what the episodes are drawn from:
+operator routines (``maintenance.py``). Most checks apply only when little else has gone wrong, so
+the last digit of the seed selects what the episodes are drawn from:
 
     0, 5        one primary is lost in a healthy cluster: the failover is checked
     1, 4, 7     slots move; links may be slow, but every node keeps running
@@ -22,8 +22,8 @@ from typing import Final
 
 from pyredis.lab.clients.client import Load
 from pyredis.lab.clients.workload import CLUSTER_MIX
-from pyredis.lab.cluster.forming import shares
-from pyredis.lab.cluster.routines import Routines
+from pyredis.lab.cluster.bootstrap import shares
+from pyredis.lab.cluster.maintenance import Maintenance
 from pyredis.lab.scenario.model import Directive, Expectation, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
@@ -54,7 +54,7 @@ def random_scenario(seed: int) -> Scenario:
     return _Draw(World(seed).stream("cluster"), theme).scenario(seed)
 
 
-class _Draw(Routines):
+class _Draw(Maintenance):
     """The random generator of one cluster scenario."""
 
     def __init__(self, rng: Random, theme: Theme) -> None:

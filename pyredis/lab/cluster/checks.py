@@ -30,15 +30,15 @@ from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.cluster.model.nodes import LONG_AGO
 from pyredis.cluster.model.slots import parse, slot_of
-from pyredis.lab.checks.fault_history import Calm
+from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.checks.losses import ledgers, seconds
-from pyredis.lab.clients.client import Mark
-from pyredis.lab.cluster.client import ClusterClient
+from pyredis.lab.clients.client import ReplyPosition
+from pyredis.lab.cluster.client import SimClusterClient
 from pyredis.lab.cluster.liveness import Liveness
 from pyredis.lab.cluster.operator import Operator
-from pyredis.lab.cluster.process import ClusterNode
+from pyredis.lab.cluster.process import SimClusterNode
+from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.scenario.model import CLUSTER_CHECKS, OPERATIONS, Step
-from pyredis.lab.world.node import State
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.quorum import majority
 
@@ -57,11 +57,11 @@ class ClusterChecks:
     def __init__(self, run: Simulation) -> None:
         self._run = run
         self._world = run.world
-        self._calm = Calm(run.machines, run.network)
+        self._faults = FaultHistory(run.machines, run.network)
         self._fail = run.checkers.fail
         self._looked = run.checkers.checks_made
         self._looked.update(dict.fromkeys(CLUSTER_CHECKS, 0))
-        self._nodes = cast(dict[str, ClusterNode], run.nodes)
+        self._nodes = cast(dict[str, SimClusterNode], run.nodes)
         self._read: dict[str, int] = {}  # lines of the log, by node
         self._votes: dict[tuple[str, int], str] = {}  # by voter and epoch
         self._voted: dict[str, int] = {}  # the epoch of the last one, by voter
@@ -77,10 +77,10 @@ class ClusterChecks:
         self._failed_us: dict[str, int] = {}  # when any node last flagged it FAIL
         self._unelected: set[str] = set()  # nodes promoted by TAKEOVER
         self._collided_us: dict[tuple[str, str], int] = {}  # since when two have one config epoch
-        self._liveness = Liveness(run, self._calm)
+        self._liveness = Liveness(run, self._faults)
         self.operator = Operator(run, self._liveness)
-        self._imported: dict[str, tuple[ClusterNode, int]] = {}  # target and time, by task
-        self._events: dict[str, Callable[[ClusterNode, str], None]] = {
+        self._imported: dict[str, tuple[SimClusterNode, int]] = {}  # target and time, by task
+        self._events: dict[str, Callable[[SimClusterNode, str], None]] = {
             r"Starting a failover election": self._on_attempt,
             r"Marking node (\w+) as failing": self._on_failure,
             r"FAIL message received from \w+ about (\w+)": self._on_fail_message,
@@ -95,14 +95,14 @@ class ClusterChecks:
         for node in self._nodes.values():
             node.on_news = self._on_news
         for client in run.clients.values():
-            cast(ClusterClient, client).on_served = self._on_served
+            cast(SimClusterClient, client).on_served = self._on_served
         for time_us in sorted({step.time_us for step in run.scenario.steps}):
             self._world.at(time_us + 1, self._find_minorities)  # before the next periodic check
         self._world.after(_PERIOD_US, self._look)
 
     # Log lines and view changes
 
-    def _on_news(self, node: ClusterNode) -> None:
+    def _on_news(self, node: SimClusterNode) -> None:
         """Run the checks for a node that has logged a line or changed its view in this batch."""
         known = self._read.get(node.name, 0)
         self._read[node.name] = len(node.lines)
@@ -117,7 +117,7 @@ class ClusterChecks:
         if primary is not None:
             self._followed[node.name] = self._name_of(primary)
 
-    def _check_vote(self, node: ClusterNode) -> None:
+    def _check_vote(self, node: SimClusterNode) -> None:
         epoch, candidate = node.vote
         own_id = node.cluster.myself.id
         if node.cluster.vote_epoch < (last := self._voted.get(own_id, 0)):
@@ -137,7 +137,7 @@ class ClusterChecks:
                 "vote", f"{node.name} votes twice in epoch {epoch}: {given}, then {candidate}"
             )
 
-    def _check_epoch(self, node: ClusterNode) -> None:
+    def _check_epoch(self, node: SimClusterNode) -> None:
         cluster = node.cluster
         myself, epoch = cluster.myself, cluster.epoch
         life, before = self._epochs.get(myself.id, (0, 0))
@@ -157,10 +157,10 @@ class ClusterChecks:
 
     # Failovers
 
-    def _on_forced(self, node: ClusterNode, _: str) -> None:
+    def _on_forced(self, node: SimClusterNode, _: str) -> None:
         self._handed[node.name] = False
 
-    def _on_takeover(self, node: ClusterNode, _: str) -> None:
+    def _on_takeover(self, node: SimClusterNode, _: str) -> None:
         """Note a TAKEOVER: an unelected voter can create a second majority in a partition."""
         self._unelected.add(node.name)
         self._replaced_us.pop(node.name, None)
@@ -169,13 +169,13 @@ class ClusterChecks:
             if name in self._alone_us and not route.blocked:
                 del self._replaced_us[name]
 
-    def _on_complete(self, node: ClusterNode, _: str) -> None:
+    def _on_complete(self, node: SimClusterNode, _: str) -> None:
         self._handed[node.name] = True
 
-    def _on_given_up(self, node: ClusterNode, _: str) -> None:
+    def _on_given_up(self, node: SimClusterNode, _: str) -> None:
         self._handed.pop(node.name, None)
 
-    def _on_failure(self, node: ClusterNode, failed_id: str) -> None:
+    def _on_failure(self, node: SimClusterNode, failed_id: str) -> None:
         member = node.cluster.nodes.get(failed_id)
         failed = None if member is None else self._nodes.get(self._name_of(member))
         if failed is not None:
@@ -183,12 +183,12 @@ class ClusterChecks:
                 self._fail("false-alarm", f"{node.name} gives up {failed.name}, which is well")
             self._on_fail_message(node, failed_id)
 
-    def _on_fail_message(self, node: ClusterNode, failed_id: str) -> None:
+    def _on_fail_message(self, node: SimClusterNode, failed_id: str) -> None:
         """Note that a node was flagged FAIL. Receivers accept a FAIL message of any age."""
         if member := node.cluster.nodes.get(failed_id):
             self._failed_us[self._name_of(member)] = self._world.now_us
 
-    def _on_attempt(self, node: ClusterNode, _: str) -> None:
+    def _on_attempt(self, node: SimClusterNode, _: str) -> None:
         if (member := node.cluster.election.primary) is not None:  # it may be new in this batch
             self._followed[node.name] = self._name_of(member)
         primary = self._nodes.get(self._followed.get(node.name, ""))
@@ -208,23 +208,24 @@ class ClusterChecks:
         if factor and age_ms > (1 + factor) * config.cluster_node_timeout + ping_ms:
             self._fail("choice", f"{node.name} asks for votes, and its data are too old")
 
-    def _is_well(self, node: ClusterNode, judge: ClusterNode) -> bool:
+    def _is_well(self, node: SimClusterNode, judge: SimClusterNode) -> bool:
         """Return whether ``node`` has been up and reachable by a majority of ``judge``'s voters.
 
         If it was ever flagged FAIL, ``judge`` must reach it too: only its answer clears the flag.
         """
-        if self._calm.is_lossy:
+        if self._faults.is_lossy:
             return False
         self._looked["false-alarm"] += 1
         since_us = self._world.now_us - 3 * _timeout_us(judge) - _SLACK_US
-        calm_us = self._calm.since_us(node, [judge] if node.name in self._failed_us else [])
+        calm_us = self._faults.since_us(node, [judge] if node.name in self._failed_us else [])
         voters = [self._nodes.get(self._name_of(voter)) for voter in judge.cluster.voters()]
         reached = sum(
-            voter is not None and self._calm.since_us(voter, [node]) <= since_us for voter in voters
+            voter is not None and self._faults.since_us(voter, [node]) <= since_us
+            for voter in voters
         )
         return max(calm_us, node.commanded_us) <= since_us and reached >= majority(len(voters))
 
-    def _check_replaced(self, node: ClusterNode) -> None:
+    def _check_replaced(self, node: SimClusterNode) -> None:
         """Fail if a primary would accept a write long after it was replaced."""
         since_us, cluster = self._replaced_us.get(node.name), node.cluster
         node.is_watched = since_us is not None and cluster.myself.is_voter
@@ -241,7 +242,7 @@ class ClusterChecks:
             said = f"{seconds(spent_us)} after another node was elected in its place"
             self._fail("replaced", f"{node.name} takes writes {said}")
 
-    def _on_win(self, node: ClusterNode, text: str) -> None:
+    def _on_win(self, node: SimClusterNode, text: str) -> None:
         epoch, own_id = int(text), node.cluster.myself.id
         self._looked["winner"] += 1
         self._unelected.discard(node.name)
@@ -261,11 +262,11 @@ class ClusterChecks:
             self._looked["choice"] += 1
             if node.engine.config.cluster_replica_no_failover:
                 self._fail("choice", f"{node.name} is elected and was never to be")
-            if old.state is State.DOWN:
+            if old.state is ProcessState.DOWN:
                 self._check_moved_keys(old, node)
                 self._check_time(old, node)
 
-    def _has_second_majority(self, winner: ClusterNode, epoch: int) -> bool:
+    def _has_second_majority(self, winner: SimClusterNode, epoch: int) -> bool:
         """Return whether a voter of ``winner`` used TAKEOVER while its old primary still votes."""
         voters = self._voters.get((epoch, winner.cluster.myself.id), {}).values()
         return any(
@@ -280,15 +281,15 @@ class ClusterChecks:
         ones, others = (self._voters.get((epoch, each), {}) for each in (one, other))
         return any(others.get(shard, voter) != voter for shard, voter in ones.items())
 
-    def _check_time(self, old: ClusterNode, new: ClusterNode) -> None:
+    def _check_time(self, old: SimClusterNode, new: SimClusterNode) -> None:
         """Fail if the failover was too slow and the loss of ``old`` was the only fault."""
         timeout_us = _timeout_us(new)
         since_us = old.ended_us - 2 * timeout_us - _SLACK_US
         others = [each for each in self._nodes.values() if each is not old]
-        if self._calm.is_lossy or not 0 <= self._liveness.last_well_us <= since_us:
+        if self._faults.is_lossy or not 0 <= self._liveness.last_well_us <= since_us:
             return
         if any(
-            self._calm.since_us(each, others) > since_us or each.commanded_us > since_us
+            self._faults.since_us(each, others) > since_us or each.commanded_us > since_us
             for each in others
         ):
             return
@@ -302,10 +303,10 @@ class ClusterChecks:
 
     # Slots that move
 
-    def _on_imported(self, node: ClusterNode, task_id: str) -> None:
+    def _on_imported(self, node: SimClusterNode, task_id: str) -> None:
         self._imported[task_id] = node, self._world.now_us - _held_us(node)
 
-    def _on_exported(self, node: ClusterNode, text: str) -> None:
+    def _on_exported(self, node: SimClusterNode, text: str) -> None:
         """Check that a migration's source has lost the slots if its target has claimed them."""
         ranges, _, task_id = text.removesuffix(")").partition(" (task ")
         if task_id not in self._imported:
@@ -319,13 +320,13 @@ class ClusterChecks:
             said = f"has completed the import of {ranges}, and {node.name} has kept them"
             self._fail("whole-move", f"{target.name} {said}")
 
-    def _check_moved_keys(self, old: ClusterNode, new: ClusterNode) -> None:
+    def _check_moved_keys(self, old: SimClusterNode, new: SimClusterNode) -> None:
         """Fail if the new primary would recreate a key that the old one had migrated away."""
-        calm_us, cluster = self._calm.since_us(new, self._nodes.values()), new.cluster
+        calm_us, cluster = self._faults.since_us(new, self._nodes.values()), new.cluster
         copies = self._run.checkers.judge.copies
         for client in self._run.clients.values():
             slot, trail = slot_of(client.ledger), copies.trails.get((client.name, 0), [])
-            if self._calm.is_lossy or slot not in old.cluster.migrating or len(trail) < 2:
+            if self._faults.is_lossy or slot not in old.cluster.migrating or len(trail) < 2:
                 continue
             target = copies.of[trail[-1].node]
             if calm_us + _SLACK_US < target.arrived_us[client.name][0] < old.ended_us - _NEWS_US:
@@ -344,29 +345,29 @@ class ClusterChecks:
         self._liveness.check()
 
     def _find_minorities(self) -> None:
-        if self._alone_us or not self._calm.is_whole:
+        if self._alone_us or not self._faults.is_whole:
             for node in self._nodes.values():
-                if node.state is State.DOWN or self._reaches_majority(node):
+                if node.state is ProcessState.DOWN or self._reaches_majority(node):
                     self._alone_us.pop(node.name, None)
                 else:
                     self._alone_us.setdefault(node.name, self._world.now_us)
 
     def _check_collisions(self) -> None:
         now_us, before, self._collided_us = self._world.now_us, self._collided_us, {}
-        first: dict[int, ClusterNode] = {}
+        first: dict[int, SimClusterNode] = {}
         for node in self._nodes.values():
-            if node.state is not State.UP or (myself := node.cluster.myself).is_replica:
+            if node.state is not ProcessState.UP or (myself := node.cluster.myself).is_replica:
                 continue
             other = first.setdefault(myself.config_epoch, node)
-            if other is node or myself.id not in other.cluster.nodes or self._calm.is_lossy:
+            if other is node or myself.id not in other.cluster.nodes or self._faults.is_lossy:
                 continue
             pair = other.name, node.name
-            calm_us = max(self._calm.since_us(node, [other]), other.calm_us)
+            calm_us = max(self._faults.since_us(node, [other]), other.calm_us)
             self._collided_us[pair] = max(calm_us, before.get(pair, now_us))
             if now_us - self._collided_us[pair] > 2 * _timeout_us(node) + 2 * US_PER_S:
                 self._fail("agreement", f"{other.name} and {node.name} keep the same config epoch")
 
-    def _on_served(self, client: ClusterClient, mark: Mark) -> None:
+    def _on_served(self, client: SimClusterClient, mark: ReplyPosition) -> None:
         """Fail if a write was acknowledged by a primary that has long been cut off or replaced."""
         node = self._nodes[mark.node]
         if mark.node not in self._alone_us and mark.node not in self._replaced_us:
@@ -384,7 +385,7 @@ class ClusterChecks:
                     said = f"{mark.node} acknowledges a write to {client.name} {after} after {what}"
                     self._fail(kind, said)
 
-    def _reaches_majority(self, node: ClusterNode) -> bool:
+    def _reaches_majority(self, node: SimClusterNode) -> bool:
         voters = node.cluster.voters()
         network = self._run.network
         reached = 0
@@ -392,7 +393,7 @@ class ClusterChecks:
             other = self._nodes.get(self._name_of(voter))
             if other is node:
                 reached += 1
-            elif other is not None and other.state is State.UP:
+            elif other is not None and other.state is ProcessState.UP:
                 ways = network.route(node.host, other.host), network.route(other.host, node.host)
                 reached += not any(way.blocked for way in ways)
         return reached >= majority(len(voters)) or not voters
@@ -416,10 +417,10 @@ def moves_slots(step: Step) -> bool:
     return step.words[0] in OPERATIONS or step.words[3:5] == ("CLUSTER", "MIGRATION")
 
 
-def _held_us(node: ClusterNode) -> int:
+def _held_us(node: SimClusterNode) -> int:
     """Return the time since a node's last batch ran; a pause may have delayed its output."""
     return node.clock.steady_us() - node.engine.steady_ms * US_PER_MS
 
 
-def _timeout_us(node: ClusterNode) -> int:
+def _timeout_us(node: SimClusterNode) -> int:
     return node.engine.config.cluster_node_timeout * US_PER_MS

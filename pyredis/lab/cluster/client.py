@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.client.replies import Failure, Reply, text
 from pyredis.cluster.model.slots import tag_of
-from pyredis.lab.clients.client import Client, Mark
+from pyredis.lab.clients.client import ReplyPosition, SimClient
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.workload import Operation
-    from pyredis.lab.world.network import Side
+    from pyredis.lab.world.network import Endpoint
 
 _REDIRECTIONS_MAX: Final = 16  # as in redis-py
 _ASKING: Final = [b"ASKING"]
@@ -27,7 +27,7 @@ class _Address(NamedTuple):
     port: int
 
 
-class ClusterClient(Client):
+class SimClusterClient(SimClient):
     """A client whose keys are in one slot."""
 
     _owner: _Address | None = None  # of the slot, as far as it knows
@@ -35,7 +35,9 @@ class ClusterClient(Client):
     _redirections = 0  # since the last operation that was served
     _sent: tuple[Operation, Callable[[Reply], None]]  # the last operation, and its callback
     _again: Operation | None = None  # to resend once connected
-    on_served: Callable[[ClusterClient, Mark], None] | None = None  # a write was acknowledged
+    on_served: Callable[[SimClusterClient, ReplyPosition], None] | None = (
+        None  # a write was acknowledged
+    )
 
     def hash_tag(self) -> str:
         """Return the hash tag, with braces, that puts a key into this client's slot."""
@@ -51,7 +53,7 @@ class ClusterClient(Client):
         else:
             self._open(*self._owner)
 
-    def opened(self, side: Side) -> None:
+    def opened(self, side: Endpoint) -> None:
         """Handle a new connection: ask for the slot's owner, or resend a redirected operation."""
         if self._owner is None:
             self._ask([[b"CLUSTER", b"SLOTS"]], self._learn_owner)
@@ -74,7 +76,7 @@ class ClusterClient(Client):
         super()._leave()
         self._forget()
 
-    def lost(self, side: Side, reason: str) -> None:
+    def lost(self, side: Endpoint, reason: str) -> None:
         """Handle a lost connection, and forget the slot's owner, which may have failed."""
         if side is self._side:
             self._forget()

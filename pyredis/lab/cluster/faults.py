@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import permutations
 
-from pyredis.lab.scenario.crises import Crises
+from pyredis.lab.scenario.fault_generator import FaultGenerator
 from pyredis.lab.scenario.model import Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 
-class ClusterFaults(Crises):
+class ClusterFaults(FaultGenerator):
     """The generator of random faults for one cluster."""
 
     shards: tuple[tuple[str, ...], ...]  # the first node of each is its primary

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from pyredis.lab.cluster import forming, real
+from pyredis.lab.cluster import bootstrap, real
 from pyredis.lab.cluster.campaign import random_scenario
 from pyredis.lab.cluster.checks import ClusterChecks
-from pyredis.lab.cluster.client import ClusterClient
-from pyredis.lab.cluster.process import TABLES, ClusterNode
+from pyredis.lab.cluster.client import SimClusterClient
+from pyredis.lab.cluster.failover_model import ClusterFailoverModel
+from pyredis.lab.cluster.process import TABLES, SimClusterNode
 from pyredis.lab.cluster.safeguards import SAFEGUARDS
-from pyredis.lab.cluster.succession import ClusterSuccession
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
-    from pyredis.lab.real.lab import RealRun
+    from pyredis.lab.real.run import RealRun
     from pyredis.lab.run.safeguards import Safeguard
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario
@@ -25,7 +25,7 @@ class ClusterKind:
     """The simulator's ``Kind`` for clusters: creates their nodes, checks and scenarios."""
 
     name = "cluster"
-    client = ClusterClient
+    client = SimClusterClient
 
     @property
     def safeguards(self) -> tuple[Safeguard, ...]:
@@ -34,19 +34,19 @@ class ClusterKind:
 
     def make(
         self, run: Simulation, name: str, number: int, directives: Iterable[str]
-    ) -> ClusterNode:
+    ) -> SimClusterNode:
         """Create a simulated host that runs a cluster node."""
-        node = ClusterNode(run.world, run.network, run.trace, TABLES, name, number, directives)
-        forming.install(run, node)
+        node = SimClusterNode(run.world, run.network, run.trace, TABLES, name, number, directives)
+        bootstrap.install(run, node)
         return node
 
     def watch(self, run: Simulation) -> ClusterChecks:
         """Start checking the cluster invariants in a run."""
         return ClusterChecks(run)
 
-    def succession(self, run: Simulation) -> ClusterSuccession:
+    def succession(self, run: Simulation) -> ClusterFailoverModel:
         """Return the failover and migration rules by which lost writes are classified."""
-        return ClusterSuccession(run)
+        return ClusterFailoverModel(run)
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
         """Start one of the operator's procedures."""

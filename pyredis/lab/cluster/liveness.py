@@ -42,15 +42,15 @@ from pyredis.cluster.model.slots import ALL, describe
 from pyredis.cluster.rules.availability import REJOIN_MAX_MS, START_MS
 from pyredis.cluster.rules.manual_failover import PAUSE_MS
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.world.node import State
+from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.quorum import majority
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import Node as Member
     from pyredis.config.config import Config
-    from pyredis.lab.checks.fault_history import Calm
-    from pyredis.lab.cluster.process import ClusterNode
+    from pyredis.lab.checks.fault_history import FaultHistory
+    from pyredis.lab.cluster.process import SimClusterNode
     from pyredis.lab.run.simulation import Simulation
 
 _SLACK_MS: Final = 600  # for the delays of the network, and the period of these checks
@@ -76,11 +76,11 @@ def bounds_ms(config: Config, needs_election: bool = False) -> dict[str, int]:
 class Liveness:
     """The liveness checks of one run."""
 
-    def __init__(self, run: Simulation, calm: Calm) -> None:
+    def __init__(self, run: Simulation, faults: FaultHistory) -> None:
         self._run = run
         self._world = run.world
-        self._calm = calm
-        self._nodes = cast("dict[str, ClusterNode]", run.nodes)
+        self._faults = faults
+        self._nodes = cast("dict[str, SimClusterNode]", run.nodes)
         self.well_us = -1  # since when all properties hold; -1 if they do not
         self.last_well_us = -1  # like well_us, but not reset by the next fault
         self._disturbed_us = 0  # the last fault or command
@@ -97,7 +97,7 @@ class Liveness:
 
     def is_settled(self) -> bool:
         """Return whether all properties have been found true since the last fault or command."""
-        return self.well_us >= 0 and self._calm.is_whole
+        return self.well_us >= 0 and self._faults.is_whole
 
     def on_repaired(self, error: str) -> None:
         """Record the end of the operator's ``repair``; a nonempty ``error`` fails the run."""
@@ -108,7 +108,7 @@ class Liveness:
     def _disturb(self) -> None:
         self._disturbed_us, self.well_us = self._world.now_us, -1
 
-    def _on_command(self, node: ClusterNode, argv: list[bytes]) -> None:
+    def _on_command(self, node: SimClusterNode, argv: list[bytes]) -> None:
         """Record which slots and nodes an operator's command, about to run, exempts from checks."""
         verb, *args = [word.upper() for word in argv[1:]] or [b""]
         if argv[0].upper() != b"CLUSTER" or verb in (b"INFO", b"NODES", b"MYID"):
@@ -139,7 +139,7 @@ class Liveness:
         for name, slot in list(self._imports):
             if self._nodes[name].cluster.myself.is_replica:
                 del self._imports[name, slot]
-        if not self._calm.is_whole or any(node.booted_us > self._looked_us for node in nodes):
+        if not self._faults.is_whole or any(node.booted_us > self._looked_us for node in nodes):
             self._disturb()
         elif self.well_us >= 0 and now_us < self._looked_us + _AGAIN_US:
             return
@@ -172,7 +172,7 @@ class Liveness:
             said = f"for {seconds(spent_us)} without a fault (the bound is {seconds(bound_us)})"
             self._run.checkers.fail(kind, f"{said}: {problem}")
 
-    def _members(self) -> dict[str, ClusterNode]:
+    def _members(self) -> dict[str, SimClusterNode]:
         """Return the running nodes that belong to the cluster, by ID."""
         nodes = {node.cluster.myself.id: node for node in self._nodes.values() if node.knows_others}
 
@@ -184,10 +184,12 @@ class Liveness:
         return {
             node_id: node
             for node_id, node in nodes.items()
-            if node.state is State.UP and node_id not in self._expelled and has_joined(node_id)
+            if node.state is ProcessState.UP
+            and node_id not in self._expelled
+            and has_joined(node_id)
         }
 
-    def _exempt_slots(self, members: dict[str, ClusterNode]) -> int:
+    def _exempt_slots(self, members: dict[str, SimClusterNode]) -> int:
         """Return the slots that may stay unclaimed, because only an operator can assign them."""
         exempt, electable = self._unassigned, 0
         for node in self._nodes.values():
@@ -205,7 +207,7 @@ class Liveness:
                 electable |= 0 if is_alive else primary.slots
         return exempt & ~electable
 
-    def _has_mark(self, node: ClusterNode, slot: int) -> bool:
+    def _has_mark(self, node: SimClusterNode, slot: int) -> bool:
         """Return whether a node was told to import a slot, and has no reason to have forgotten."""
         return self._imports.get((node.name, slot)) == node.life
 
@@ -215,9 +217,9 @@ class _Survey:
 
     def __init__(
         self,
-        members: dict[str, ClusterNode],
+        members: dict[str, SimClusterNode],
         exempt: int,
-        has_mark: Callable[[ClusterNode, int], bool],
+        has_mark: Callable[[SimClusterNode, int], bool],
     ) -> None:
         self._members = members
         self._exempt = exempt
@@ -292,7 +294,7 @@ def _role(node: Member) -> str:
     return node.primary.id if node.primary is not None else "?" * node.is_replica
 
 
-def _is_electable(node: ClusterNode) -> bool:
+def _is_electable(node: SimClusterNode) -> bool:
     """Return whether a replica's settings and data age allow it to replace its primary now."""
     config = node.engine.config
     factor, period_ms = config.cluster_replica_validity_factor, config.repl_ping_replica_period
@@ -301,7 +303,7 @@ def _is_electable(node: ClusterNode) -> bool:
     return is_fresh and not config.cluster_replica_no_failover
 
 
-def _pause_ms(node: ClusterNode) -> int:
+def _pause_ms(node: SimClusterNode) -> int:
     """Return the longest possible duration of a node's current write pause; 0 if none."""
     if node.cluster.held:
         return node.engine.config.cluster_slot_migration_write_pause_timeout

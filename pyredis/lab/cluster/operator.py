@@ -24,14 +24,22 @@ from typing import TYPE_CHECKING, Final, cast
 from pyredis.client.replies import Failure, Reply, show
 from pyredis.cluster.model.slots import ALL, members, parse, ranges
 from pyredis.lab.cluster import resharding
-from pyredis.lab.cluster.site import WAIT, WAIT_MS, Site, Stop, View, arguments, tell_all
-from pyredis.lab.world.server import PORT
+from pyredis.lab.cluster.operator_context import (
+    WAIT,
+    WAIT_MS,
+    NodeView,
+    OperatorContext,
+    ProcedureError,
+    arguments,
+    tell_all,
+)
+from pyredis.lab.nodes.server import PORT
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.lab.cluster.liveness import Liveness
-    from pyredis.lab.cluster.process import ClusterNode
-    from pyredis.lab.cluster.site import Request, Work
+    from pyredis.lab.cluster.operator_context import Request, Work
+    from pyredis.lab.cluster.process import SimClusterNode
     from pyredis.lab.run.simulation import Simulation
 
 _PATIENCE_US: Final = 5 * US_PER_S  # for a reply
@@ -39,7 +47,7 @@ _JOIN_WAITS: Final = 20
 _REPAIR_ROUNDS: Final = 8
 
 
-def plan(site: Site, words: tuple[str, ...]) -> Work:
+def plan(site: OperatorContext, words: tuple[str, ...]) -> Work:
     """Return the procedure for a scenario action. It raises Stop if it cannot finish."""
     verb, *args = words
     procedures: dict[str, Callable[[], Work]] = {
@@ -57,7 +65,7 @@ def plan(site: Site, words: tuple[str, ...]) -> Work:
 class Progress:
     """An operator procedure in progress, which is advanced one request at a time."""
 
-    def __init__(self, site: Site, words: tuple[str, ...]) -> None:
+    def __init__(self, site: OperatorContext, words: tuple[str, ...]) -> None:
         self.words = words
         self.error = ""  # why it has stopped early
         self._site = site
@@ -70,12 +78,14 @@ class Progress:
         try:
             if isinstance(reply, Failure):
                 node, *_, command = self._request
-                self._request = self._work.throw(Stop(f"at {node}: {command}: {show(reply)}"))
+                self._request = self._work.throw(
+                    ProcedureError(f"at {node}: {command}: {show(reply)}")
+                )
             else:
                 self._request = self._work.send(reply)
         except StopIteration:
             return None
-        except Stop as error:
+        except ProcedureError as error:
             self.error = str(error)
             self._site.run.remark(f"{' '.join(self.words)}: stopped: {error}")
             return None
@@ -88,14 +98,14 @@ class Progress:
 # Members
 
 
-def _add_node(site: Site, name: str) -> Work:
+def _add_node(site: OperatorContext, name: str) -> Work:
     """Introduce a node with CLUSTER MEET, then forget the IDs that no node has any more."""
     others = [other for other in site.primaries() if other != name]
     if not others:
-        raise Stop("there is no other primary")
+        raise ProcedureError("there is no other primary")
     view = site.view(name)
     if len(view.known) > 1:
-        raise Stop(f"{name} is not empty")
+        raise ProcedureError(f"{name} is not empty")
     yield name, f"CLUSTER MEET {site.address(others[0])}"
     for _ in range(_JOIN_WAITS):
         yield WAIT
@@ -103,20 +113,20 @@ def _add_node(site: Site, name: str) -> Work:
         if name in views and all(each.id in views[name].known for each in views.values()):
             yield from _forget_stale_ids(site)
             return
-    raise Stop(f"{name} has not joined")
+    raise ProcedureError(f"{name} has not joined")
 
 
-def _add_replica(site: Site, name: str, node: str) -> Work:
+def _add_replica(site: OperatorContext, name: str, node: str) -> Work:
     yield from _add_node(site, name)
     yield name, f"CLUSTER REPLICATE {site.view(site.primary_of(node)).id}"
 
 
-def _delete_node(site: Site, name: str) -> Work:
+def _delete_node(site: OperatorContext, name: str) -> Work:
     """Remove a node without slots, as ``redis-cli --cluster del-node`` does."""
     leaving, others = site.view(name), site.members()
     others.pop(name, None)
     if leaving.slots:
-        raise Stop(f"{name} is not empty")
+        raise ProcedureError(f"{name} is not empty")
     for other, view in others.items():
         if view.primary_id == leaving.id:
             yield from _attach(site, other)
@@ -124,7 +134,7 @@ def _delete_node(site: Site, name: str) -> Work:
     yield name, "CLUSTER RESET SOFT"
 
 
-def _attach(site: Site, name: str) -> Work:
+def _attach(site: OperatorContext, name: str) -> Work:
     """Make a node a replica of the owner of slots that has the fewest replicas."""
     views = site.members().values()
     followed = [view.primary_id for view in views]
@@ -132,7 +142,7 @@ def _attach(site: Site, name: str) -> Work:
         yield name, f"CLUSTER REPLICATE {min(owners, key=followed.count)}"
 
 
-def _stale_ids(site: Site) -> dict[str, int]:
+def _stale_ids(site: OperatorContext) -> dict[str, int]:
     """Return the known IDs that no member has, with their slots. Empty while a node is down."""
     views, stale = site.members(), dict[str, int]()
     if all(map(site.run.is_up, site.run.scenario.nodes)):
@@ -143,14 +153,14 @@ def _stale_ids(site: Site) -> dict[str, int]:
     return stale
 
 
-def _forget_stale_ids(site: Site) -> Work:
+def _forget_stale_ids(site: OperatorContext) -> Work:
     """Forget the former IDs of erased and reset nodes, unless they still have slots."""
     for node_id, slots in _stale_ids(site).items():
         if not slots:
             yield from _forget(site, node_id)
 
 
-def _forget(site: Site, node_id: str) -> Work:
+def _forget(site: OperatorContext, node_id: str) -> Work:
     for name, view in site.members().items():
         if view.primary_id == node_id:
             yield from _attach(site, name)
@@ -160,7 +170,7 @@ def _forget(site: Site, node_id: str) -> Work:
 # Repair
 
 
-def _repair(site: Site) -> Work:
+def _repair(site: OperatorContext) -> Work:
     """Fix what the cluster cannot fix by itself, one kind of problem in each round.
 
     Each round waits for the liveness checks, so no repair can hide a fault from them.
@@ -182,13 +192,13 @@ def _repair(site: Site) -> Work:
             return
         try:
             yield from work
-        except Stop as error:
+        except ProcedureError as error:
             site.run.remark(f"repair: {error}")
         yield WAIT
-    raise Stop(f"the cluster is not in order after {_REPAIR_ROUNDS} rounds")
+    raise ProcedureError(f"the cluster is not in order after {_REPAIR_ROUNDS} rounds")
 
 
-def _replace_lost_nodes(site: Site, stale: dict[str, int]) -> Work:
+def _replace_lost_nodes(site: OperatorContext, stale: dict[str, int]) -> Work:
     """Promote the best replica of each lost primary. Forget a node that has no successor."""
     for node_id, slots in stale.items():
         views = site.members()
@@ -199,7 +209,7 @@ def _replace_lost_nodes(site: Site, stale: dict[str, int]) -> Work:
         yield from _forget(site, node_id)
 
 
-def _cover(views: dict[str, View], uncovered: int) -> Work:
+def _cover(views: dict[str, NodeView], uncovered: int) -> Work:
     """Assign slots that no node claims: each range to the node with most keys in its first slot."""
     for first, last in ranges(uncovered):
         name = max(views, key=lambda name: views[name].count_keys(first))
@@ -221,7 +231,7 @@ class Operator:
     def __init__(self, run: Simulation, liveness: Liveness) -> None:
         self._run = run
         self._liveness = liveness
-        self._site = Site(run, PORT, partial(_views, run), liveness.is_settled)
+        self._site = OperatorContext(run, PORT, partial(_views, run), liveness.is_settled)
         self._rng = run.world.stream("operator")
         self._numbers = itertools.count()
         self._jobs: list[Progress] = []  # running or queued, in the order of the scenario
@@ -274,11 +284,11 @@ def _slots_of(words: tuple[str, ...]) -> int:
     return {"fix": ALL, "repair": -1}.get(words[0], ALL + 1)
 
 
-def _views(run: Simulation) -> dict[str, View]:
-    nodes = cast("dict[str, ClusterNode]", run.nodes)
+def _views(run: Simulation) -> dict[str, NodeView]:
+    nodes = cast("dict[str, SimClusterNode]", run.nodes)
     clusters = {name: node.cluster for name, node in nodes.items() if run.is_up(name)}
     return {
-        name: View(
+        name: NodeView(
             each.myself.id,
             each.myself.is_replica,
             "" if each.myself.primary is None else each.myself.primary.id,

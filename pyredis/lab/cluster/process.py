@@ -1,6 +1,6 @@
 """A cluster node as a program on a simulated host.
 
-It is the data server of ``pyredis/lab/world/server.py`` with the cluster service added, as
+It is the data server of ``pyredis/lab/nodes/server.py`` with the cluster service added, as
 ``cluster/server/process.py`` does on real sockets. ``nodes.conf`` is on a disk that loses unsynced
 writes. Packets leave at the end of a batch, after every sync, so if the power fails earlier, no
 node has received the vote.
@@ -17,30 +17,32 @@ from pyredis.cluster.rules.redirects import data_address
 from pyredis.cluster.server.commands import command_table
 from pyredis.cluster.server.service import ClusterNode as Parts
 from pyredis.config.kinds import decode, encode
-from pyredis.lab.world.program import Tables
-from pyredis.lab.world.server import DataNode, Server
+from pyredis.lab.nodes.program import Tables
+from pyredis.lab.nodes.server import DataProgram, SimDataNode
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
-    from pyredis.lab.world.network import Side
-    from pyredis.lab.world.node import OnReply
+    from pyredis.lab.nodes.node import OnReply
+    from pyredis.lab.world.network import Endpoint
 
 NODES_CONF: Final = "/etc/nodes.conf"
 TABLES: Final = Tables(command_table)
 
 
-class ClusterNode(DataNode):
+class SimClusterNode(SimDataNode):
     """A simulated host that runs a cluster node."""
 
-    server: ClusterServer
-    on_news: Callable[[ClusterNode], None] | None = None  # called after a log line or view change
-    on_command: Callable[[ClusterNode, list[bytes]], None] | None = None  # of the operator
+    server: ClusterProgram
+    on_news: Callable[[SimClusterNode], None] | None = (
+        None  # called after a log line or view change
+    )
+    on_command: Callable[[SimClusterNode, list[bytes]], None] | None = None  # of the operator
     is_watched = False  # ``on_news`` is called after every batch
     vote: tuple[int, str] = (0, "")  # the epoch of the last vote that is on disk, and for whom
 
-    def make_server(self, tables: Tables) -> ClusterServer:
+    def make_server(self, tables: Tables) -> ClusterProgram:
         """Create the server for a new start of the process."""
-        return ClusterServer(self, tables)
+        return ClusterProgram(self, tables)
 
     @property
     def cluster(self) -> Cluster:
@@ -53,12 +55,12 @@ class ClusterNode(DataNode):
         return len(self.cluster.nodes) > 1
 
 
-class ClusterServer(Server):
+class ClusterProgram(DataProgram):
     """One run of a simulated cluster node's process. It also implements ``service.Shell``."""
 
     parts: Parts
 
-    def __init__(self, node: ClusterNode, tables: Tables) -> None:
+    def __init__(self, node: SimClusterNode, tables: Tables) -> None:
         """Start the server. Raises FatalConfigError, or ConfigurationError (``nodes.conf``)."""
         self._host_node = node
         self._lines_seen = self._version_seen = -1
@@ -84,14 +86,14 @@ class ClusterServer(Server):
 
     # Links
 
-    def accepted(self, side: Side) -> None:
+    def accepted(self, side: Endpoint) -> None:
         """Handle a new connection from a client, or from another node on the bus port."""
         if side.port == self._bus_port:
             self._bus.accepted(side)
         else:
             super().accepted(side)
 
-    def received(self, side: Side, data: bytes) -> None:
+    def received(self, side: Endpoint, data: bytes) -> None:
         """Pass received bytes to the bus or to the client's session."""
         if self._bus.holds(side):
             self._bus.received(side, data)

@@ -12,20 +12,20 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pyredis.client.replies import Failure, Reply, text
-from pyredis.lab.cluster import forming
+from pyredis.lab.cluster import bootstrap
 from pyredis.lab.cluster.operator import Progress
-from pyredis.lab.cluster.site import WAIT_MS, Site, View, arguments
+from pyredis.lab.cluster.operator_context import WAIT_MS, NodeView, OperatorContext, arguments
 from pyredis.lab.real.addresses import PORT
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.protocol.nodes import read_line
 
 if TYPE_CHECKING:
-    from pyredis.lab.real.lab import RealRun
+    from pyredis.lab.real.run import RealRun
 
 
 def first_files(run: RealRun, name: str) -> dict[str, str]:
     """Return a node's initial files by name: a ``nodes.conf`` if it is in the initial cluster."""
-    content = forming.first_nodes_conf(run, name, PORT)
+    content = bootstrap.first_nodes_conf(run, name, PORT)
     if name in run.setup.programs:  # Redis 7.0 would take the id of a shard for a host name
         content = re.sub(r",,shard-id=\w+", "", content)
     return {"nodes.conf": content} if content else {}
@@ -33,7 +33,7 @@ def first_files(run: RealRun, name: str) -> dict[str, str]:
 
 def perform(run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
     """Run the operator procedure of a scenario step, yielding after each command."""
-    job = Progress(Site(run, PORT, partial(_views, run), lambda: True), words)
+    job = Progress(OperatorContext(run, PORT, partial(_views, run), lambda: True), words)
     reply: Reply = None
     while (request := job.advance(reply)) is not None:
         reply = None
@@ -47,7 +47,7 @@ def perform(run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
         yield
 
 
-def _views(run: RealRun) -> dict[str, View]:
+def _views(run: RealRun) -> dict[str, NodeView]:
     """Return the view of each node that answers CLUSTER NODES, by name."""
     views = {}
     for name in run.scenario.nodes:
@@ -55,7 +55,7 @@ def _views(run: RealRun) -> dict[str, View]:
         lines = [] if isinstance(reply, Failure) else list(map(read_line, text(reply).splitlines()))
         for own in lines:
             if "myself" in own.flags:
-                views[name] = View(
+                views[name] = NodeView(
                     own.id,
                     not own.is_primary,
                     own.primary_id,

@@ -9,28 +9,28 @@ from __future__ import annotations
 from collections.abc import Generator, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.lab.cluster.site import Stop, tell_all
+from pyredis.lab.cluster.operator_context import ProcedureError, tell_all
 
 if TYPE_CHECKING:
-    from pyredis.lab.cluster.site import Request, Site, View, Work
+    from pyredis.lab.cluster.operator_context import NodeView, OperatorContext, Request, Work
 
 _KEYS_AT_ONCE: Final = 10
 _ALL_KEYS: Final = 1_000_000
 
 
-def open_slots(views: Mapping[str, View]) -> list[int]:
+def open_slots(views: Mapping[str, NodeView]) -> list[int]:
     """Return the slots that any of these nodes is migrating or importing, in order."""
     return sorted({slot for view in views.values() for slot in (*view.migrating, *view.importing)})
 
 
-def _owners(views: Mapping[str, View], slot: int) -> list[str]:
+def _owners(views: Mapping[str, NodeView], slot: int) -> list[str]:
     return [name for name, view in views.items() if view.slots >> slot & 1]
 
 
 # Moving
 
 
-def reshard(site: Site, slots: Iterable[int], node: str) -> Work:
+def reshard(site: OperatorContext, slots: Iterable[int], node: str) -> Work:
     """Move slots with their keys to the shard of a node, one slot after the other."""
     target = site.primary_of(node)
     for slot in slots:
@@ -42,7 +42,7 @@ def reshard(site: Site, slots: Iterable[int], node: str) -> Work:
             yield from _move_slot(site, slot, owners[0], target)
 
 
-def abort(site: Site, slots: Iterable[int]) -> Work:
+def abort(site: OperatorContext, slots: Iterable[int]) -> Work:
     """Give up interrupted moves: tell all primaries that the owner keeps the slot.
 
     A slot of which keys have already moved is left to ``fix``.
@@ -57,7 +57,9 @@ def abort(site: Site, slots: Iterable[int]) -> Work:
             yield name, f"CLUSTER SETSLOT {slot} NODE {views[owners[0]].id}"
 
 
-def _move_slot(site: Site, slot: int, source: str, target: str, replaces: bool = False) -> Work:
+def _move_slot(
+    site: OperatorContext, slot: int, source: str, target: str, replaces: bool = False
+) -> Work:
     """Open the slot, move its keys, then assign it on all primaries, the target first."""
     source_id, target_id = site.view(source).id, site.view(target).id
     yield target, f"CLUSTER SETSLOT {slot} IMPORTING {source_id}"
@@ -71,7 +73,9 @@ def _move_slot(site: Site, slot: int, source: str, target: str, replaces: bool =
             yield name, command
 
 
-def _move_keys(site: Site, slot: int, source: str, target: str, replaces: bool = False) -> Work:
+def _move_keys(
+    site: OperatorContext, slot: int, source: str, target: str, replaces: bool = False
+) -> Work:
     """Move all keys of a slot. Without ``replaces``, a key with two values raises Stop."""
     migrate = f'MIGRATE {site.address(target)} "" 0 1000'
     while keys := (yield from _keys(source, slot, _KEYS_AT_ONCE)):
@@ -80,7 +84,7 @@ def _move_keys(site: Site, slot: int, source: str, target: str, replaces: bool =
             try:
                 yield source, f"{migrate} KEYS {names}"
                 continue
-            except Stop as error:
+            except ProcedureError as error:
                 if "BUSYKEY" not in str(error):
                     raise
             yield from _compare_values(source, target, names)
@@ -98,13 +102,13 @@ def _compare_values(source: str, target: str, names: str) -> Work:
     theirs = yield target, f"DEBUG DIGEST-VALUE {names}"
     for pair in zip(ours, theirs, strict=True):
         if pair[0] != pair[1] and all(set(str(digest)) & set("123456789") for digest in pair):
-            raise Stop(f"{source} and {target} have different values for a key")
+            raise ProcedureError(f"{source} and {target} have different values for a key")
 
 
 # redis-cli --cluster fix
 
 
-def fix(site: Site) -> Work:
+def fix(site: OperatorContext) -> Work:
     """Close open slots as ``redis-cli --cluster fix`` does.
 
     The operator answers "no" when the tool offers to assign uncovered slots: that would hide a lost
@@ -114,12 +118,12 @@ def fix(site: Site) -> Work:
     running = {view.id for view in site.members().values()}
     for view in views.values():
         if any(slots and node_id not in running for node_id, slots in view.known.items()):
-            raise Stop("a primary is unreachable")
+            raise ProcedureError("a primary is unreachable")
     for slot in open_slots(views):
         yield from _fix_slot(site, views, slot)
 
 
-def _fix_slot(site: Site, views: Mapping[str, View], slot: int) -> Work:
+def _fix_slot(site: OperatorContext, views: Mapping[str, NodeView], slot: int) -> Work:
     counts: dict[str, int] = {}
     for name in views:
         counts[name] = yield name, f"CLUSTER COUNTKEYSINSLOT {slot}"
@@ -144,7 +148,7 @@ def _fix_slot(site: Site, views: Mapping[str, View], slot: int) -> Work:
     elif len(migrating) == 1:
         yield from _finish_move(site, views, slot, migrating[0], importing)
     else:
-        raise Stop(f"redis-cli cannot fix slot {slot}")
+        raise ProcedureError(f"redis-cli cannot fix slot {slot}")
 
 
 def _reassign(slot: int, owner: str, owner_id: str, claimants: Iterable[str]) -> Work:
@@ -160,13 +164,17 @@ def _reassign(slot: int, owner: str, owner_id: str, claimants: Iterable[str]) ->
 
 
 def _finish_move(
-    site: Site, views: Mapping[str, View], slot: int, source: str, importing: list[str]
+    site: OperatorContext,
+    views: Mapping[str, NodeView],
+    slot: int,
+    source: str,
+    importing: list[str],
 ) -> Work:
     """Complete the migration of a slot from ``source``, or close it if no target is importing."""
     targets = importing
     if len(importing) > 1:
         if any(views[name].count_keys(slot) for name in importing):
-            raise Stop(f"redis-cli cannot fix slot {slot}")
+            raise ProcedureError(f"redis-cli cannot fix slot {slot}")
         targets = [name for name in importing if views[name].id == views[source].migrating[slot]]
     if targets:
         yield from _move_slot(site, slot, source, targets[0])
@@ -178,7 +186,7 @@ def _finish_move(
 # By hand
 
 
-def close_open_slots(site: Site) -> Work:
+def close_open_slots(site: OperatorContext) -> Work:
     """Close all open slots. Of a key that exists twice, keep the copy that clients are using."""
     for slot in open_slots(site.primaries()):
         views = site.primaries()

@@ -21,9 +21,9 @@ import socket
 from typing import Final, NamedTuple
 
 from pyredis.client.replies import Reply, text
+from pyredis.lab.nodes.server import PORT as SIMULATED_PORT
 from pyredis.lab.scenario.groups import SENTINEL_PORT
 from pyredis.lab.scenario.model import Scenario
-from pyredis.lab.world.server import PORT as SIMULATED_PORT
 
 HOSTS_MAX: Final = 126
 PORT: Final = 21379

@@ -13,11 +13,11 @@ from __future__ import annotations
 
 from pyredis.client.replies import Failure
 from pyredis.lab.checks.losses import LostWrites
-from pyredis.lab.clients.client import Client, missing_writes
+from pyredis.lab.clients.client import SimClient, missing_writes
 from pyredis.lab.real.servers import Servers
 
 
-def lost_writes(servers: Servers, client: Client) -> list[LostWrites] | None:
+def lost_writes(servers: Servers, client: SimClient) -> list[LostWrites] | None:
     """Return a client's lost writes, or None if no primary can be queried."""
     marks = dict(client.acknowledged)  # it goes on writing while the servers are asked
     if not marks:

@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterable
 from typing import Any, cast
 
 from pyredis.lab.real.addresses import PORT, Addresses, RealHost
-from pyredis.lab.real.proxy import Link, Proxy
+from pyredis.lab.real.proxy import Proxy, ProxyLink
 from pyredis.lab.real.world import RealWorld
-from pyredis.lab.world.network import Route, Settings
+from pyredis.lab.world.network import NetworkSettings, Route
 from pyredis.lab.world.world import World
 
 
@@ -32,10 +32,10 @@ class RealNetwork:
         self.loop = loop
         self.addresses = addresses
         self.note = note
-        self.settings = Settings()
+        self.settings = NetworkSettings()
         self.settings.delay_min_us = self.settings.delay_max_us = 0
-        self.links: set[Link] = set()
-        self.sides: set[RealSide] = set()
+        self.links: set[ProxyLink] = set()
+        self.sides: set[RealEndpoint] = set()
         self.numbers = itertools.count(1)  # of links
         self.unpowered: set[str] = set()  # nothing reaches these hosts, or comes from them
         self._world = cast(World, RealWorld(loop, seed))  # its time is never stopped
@@ -102,15 +102,17 @@ class RealNetwork:
         """Return the host with this name."""
         return self.addresses[name]
 
-    def connect(self, client: Any, source: RealHost, target: str, port: int) -> RealSide:
+    def connect(self, client: Any, source: RealHost, target: str, port: int) -> RealEndpoint:
         """Connect a client to a node name from the scenario, or to an address from a server's
         reply.
         """
         host = self.addresses.find(target)
-        return RealSide(self, client, source, host, PORT if host and host.name == target else port)
+        return RealEndpoint(
+            self, client, source, host, PORT if host and host.name == target else port
+        )
 
 
-class RealSide(asyncio.Protocol):
+class RealEndpoint(asyncio.Protocol):
     """A client's real connection; it stands in for the simulator's ``Side`` at both ends."""
 
     def __init__(

@@ -62,10 +62,10 @@ class Proxy:
             sock, (address, _) = self._listener.accept()
         except (BlockingIOError, ConnectionError):
             return
-        self._network.links.add(Link(self._network, self, sock, address))
+        self._network.links.add(ProxyLink(self._network, self, sock, address))
 
 
-class Link:
+class ProxyLink:
     """One connection through a proxy."""
 
     def __init__(

@@ -29,7 +29,7 @@ _SYNCS: Final = {"full-syncs": "sync_full", "partial-syncs": "sync_partial_ok"}
 
 
 class Servers:
-    """A scenario's real processes, with the methods of ``Lab`` that do not depend on steps."""
+    """A scenario's real processes, with the methods of ``RunQueries`` that do not depend on steps."""
 
     def __init__(self, scenario: Scenario, network: RealNetwork) -> None:
         self.scenario = scenario
@@ -161,7 +161,7 @@ class Servers:
             sums.update({counter: int(fields[field]) for counter, field in _SYNCS.items()})
         return sums
 
-    # The ``Lab`` interface, used by conditions
+    # The ``RunQueries`` interface, used by conditions
 
     def ask(self, node: str, argv: list[str]) -> Reply:
         """Run a non-blocking command; return the reply with the simulator's addresses."""

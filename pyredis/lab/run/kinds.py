@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
-    from pyredis.lab.checks.succession import Succession
-    from pyredis.lab.clients.client import Client
-    from pyredis.lab.real.lab import RealRun
+    from pyredis.lab.checks.failover_model import FailoverModel
+    from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.nodes.node import SimNode
+    from pyredis.lab.real.run import RealRun
     from pyredis.lab.run.safeguards import Safeguard
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario
-    from pyredis.lab.world.node import Node
 
 
 class Checks(Protocol):
@@ -43,16 +43,16 @@ class Kind(Protocol):
         """The protocol rules that ``--without`` can disable."""
 
     @property
-    def client(self) -> type[Client]:
+    def client(self) -> type[SimClient]:
         """The client class that finds its server through Sentinels or cluster nodes."""
 
-    def make(self, run: Simulation, name: str, number: int, directives: Iterable[str]) -> Node:
+    def make(self, run: Simulation, name: str, number: int, directives: Iterable[str]) -> SimNode:
         """Create a simulated host that runs a Sentinel or a cluster node."""
 
     def watch(self, run: Simulation) -> Checks:
         """Attach this kind's checks to a run. They report violations to ``run.checkers``."""
 
-    def succession(self, run: Simulation) -> Succession:
+    def succession(self, run: Simulation) -> FailoverModel:
         """Return this kind's rules for replacing a primary, for the judge of lost writes."""
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:

@@ -18,11 +18,14 @@ from pyredis.client.replies import Failure, Reply, show
 from pyredis.commands.table import command_table
 from pyredis.keyspace.digest import data_digest
 from pyredis.lab.checks.checkers import Checkers
-from pyredis.lab.checks.judge import VIOLATION
+from pyredis.lab.checks.failover_model import FailoverModel
+from pyredis.lab.checks.loss_checker import VIOLATION
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.checks.recovery import unsettled
-from pyredis.lab.checks.succession import Succession
-from pyredis.lab.clients.client import TIMEOUT_US, Client
+from pyredis.lab.clients.client import TIMEOUT_US, SimClient
+from pyredis.lab.nodes.node import ProcessState, SimNode
+from pyredis.lab.nodes.program import Tables
+from pyredis.lab.nodes.server import PORT, SimDataNode
 from pyredis.lab.run.kinds import Checks, Kind
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
@@ -36,11 +39,8 @@ from pyredis.lab.scenario.model import (
     Step,
 )
 from pyredis.lab.scenario.render import show_action, show_expectation
-from pyredis.lab.world.names import first_address, spell_addresses
-from pyredis.lab.world.network import Network, Settings
-from pyredis.lab.world.node import Node, State
-from pyredis.lab.world.program import Tables
-from pyredis.lab.world.server import PORT, DataNode
+from pyredis.lab.world.dns import first_address, spell_addresses
+from pyredis.lab.world.network import NetworkSettings, SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
@@ -57,15 +57,15 @@ _POLL_US: Final = 100 * US_PER_MS
 _SAMPLES: Final = 12
 _COMPARE_US: Final = 250 * US_PER_MS
 _KEYS_COMPARED: Final = 1000  # each multiple of this adds one interval between comparisons
-_RUNNING: Final = (State.UP, State.PAUSED)
+_RUNNING: Final = (ProcessState.UP, ProcessState.PAUSED)
 _ACTS_ON: Final = {
     "kill": _RUNNING,
     "stop": _RUNNING,
     "kill-child": _RUNNING,
-    "start": (State.DOWN,),
-    "pause": (State.UP,),
-    "resume": (State.PAUSED,),
-    "erase": (State.DOWN,),
+    "start": (ProcessState.DOWN,),
+    "pause": (ProcessState.UP,),
+    "resume": (ProcessState.PAUSED,),
+    "erase": (ProcessState.DOWN,),
 }
 """The states of a process in which an action has an effect."""
 NAMING: Final = ("REPLICAOF", "SLAVEOF", "FAILOVER")
@@ -104,7 +104,7 @@ def directives(scenario: Scenario, name: str) -> list[str]:
 
 
 class Simulation:
-    """A run of a scenario with one seed. It implements ``Lab``, which conditions query."""
+    """A run of a scenario with one seed. It implements ``RunQueries``, which conditions query."""
 
     def __init__(
         self,
@@ -123,7 +123,7 @@ class Simulation:
         self.scenario = draw_faults(scenario, seed)
         self.trace = trace or Trace()
         self.world = World(seed)
-        self.network = Network(self.world, self.trace, Settings())
+        self.network = SimNetwork(self.world, self.trace, NetworkSettings())
         self.replies: dict[str, Reply] = {}
         self._kind = kind
         self._outcome = Outcome(seed, self.scenario)
@@ -137,22 +137,22 @@ class Simulation:
             self.network.settings.set(words)
         if scenario.kind and (kind is None or kind.name != scenario.kind):
             raise ScenarioError(f"{scenario.source}: there are no {scenario.kind} here")
-        self.nodes: dict[str, DataNode] = {}
+        self.nodes: dict[str, SimDataNode] = {}
         for number, name in enumerate(self.scenario.nodes, 1):
             lines = directives(self.scenario, name)
             if kind is not None and scenario.is_cluster:
-                self.nodes[name] = cast(DataNode, kind.make(self, name, number, lines))
+                self.nodes[name] = cast(SimDataNode, kind.make(self, name, number, lines))
             else:
-                self.nodes[name] = DataNode(
+                self.nodes[name] = SimDataNode(
                     self.world, self.network, self.trace, tables, name, number, lines
                 )
             self.nodes[name].exit_max_us = _EXIT_MAX_US
-        self.clients: dict[str, Client] = {}
-        self.machines: dict[str, Node] = {**self.nodes}
-        self._succession = kind.succession(self) if kind and scenario.kind else Succession(self)
+        self.clients: dict[str, SimClient] = {}
+        self.machines: dict[str, SimNode] = {**self.nodes}
+        self._succession = kind.succession(self) if kind and scenario.kind else FailoverModel(self)
         self.checkers = Checkers(self._succession, self._report)
         for load in self.scenario.loads:
-            make = kind.client if kind is not None and load.finds_by_kind else Client
+            make = kind.client if kind is not None and load.finds_by_kind else SimClient
             self.clients[load.name] = make(
                 self.world, self.network, self.trace, load, PORT, self.checkers
             )
@@ -243,12 +243,12 @@ class Simulation:
             "events": self.trace.count,
         }
 
-    def _has_primary(self, client: Client) -> bool:
+    def _has_primary(self, client: SimClient) -> bool:
         copies = self.checkers.judge.copies.of.values()
         primaries = (copy.node for copy in copies if copy.is_ready and copy.is_primary)
         return any(self._succession.serves(node, client) for node in primaries)
 
-    def _outage(self, client: Client, has_lost: bool) -> str:
+    def _outage(self, client: SimClient, has_lost: bool) -> str:
         """Describe why, and for how long, a client with acknowledged writes has had no primary."""
         last_us = next(reversed(client.acknowledged.values())).time_us
         spent_us = min(self.world.now_us, client.load.end_us) - last_us
@@ -302,7 +302,7 @@ class Simulation:
         else:
             self._do_to_node(verb, self.machines[args[0]], args[1:])
 
-    def _do_to_node(self, verb: str, node: Node, args: list[str]) -> None:
+    def _do_to_node(self, verb: str, node: SimNode, args: list[str]) -> None:
         if verb == "kill":
             node.kill()
         elif verb == "power-off":
@@ -348,7 +348,7 @@ class Simulation:
             node.disturb()
             node.sync_us = int(args[0]) or _DEFAULT_SYNC_US
 
-    def _stop(self, node: Node) -> None:
+    def _stop(self, node: SimNode) -> None:
         """Send SHUTDOWN. A reply comes only if the server refuses."""
 
         def on_refusal(reply: Reply) -> None:
@@ -356,8 +356,8 @@ class Simulation:
 
         node.ask([b"SHUTDOWN"], on_refusal)
 
-    def _boot_when_down(self, node: Node) -> None:
-        if node.state is State.DOWN:
+    def _boot_when_down(self, node: SimNode) -> None:
+        if node.state is ProcessState.DOWN:
             node.boot()
         else:
             self.world.after(_POLL_US, self._boot_when_down, node)
@@ -474,7 +474,7 @@ class Simulation:
             self.world.run(min(until_us, self.world.now_us + _POLL_US))
         self._undecided.remove(each)
 
-    # The ``Lab`` interface, used by conditions
+    # The ``RunQueries`` interface, used by conditions
 
     def ask(self, node: str, argv: list[str]) -> Reply:
         """Run a non-blocking command on a node and return the reply."""
@@ -483,7 +483,7 @@ class Simulation:
     def digest(self, node: str) -> str:
         """Return the hex digest of a node's data set, or "" if the node is down or loading."""
         each = self.nodes[node]
-        if each.state is State.DOWN or each.parts.saver.loading is not None:
+        if each.state is ProcessState.DOWN or each.parts.saver.loading is not None:
             return ""
         ks, history = each.engine.ks, each.parts.replication.history
         keys = sum(len(db.data) for db in ks.dbs)
@@ -496,7 +496,7 @@ class Simulation:
     def position(self, node: str) -> tuple[str, int] | None:
         """Return a node's replication ID and offset, or None if the node is down."""
         each = self.nodes[node]
-        if each.state is State.DOWN:
+        if each.state is ProcessState.DOWN:
             return None
         history = each.parts.replication.history
         return history.replid, history.offset
@@ -544,7 +544,7 @@ class Simulation:
 
     def is_up(self, node: str) -> bool:
         """Return whether a node's process exists, running or paused."""
-        return self.machines[node].state is not State.DOWN
+        return self.machines[node].state is not ProcessState.DOWN
 
     def unsettled(self) -> str:
         """Describe what the liveness checks are still waiting for; return "" if nothing."""

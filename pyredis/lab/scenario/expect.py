@@ -11,10 +11,10 @@ from typing import Final, Protocol
 
 from pyredis.client.replies import NO_ANSWER, Failure, Reply, show, text
 from pyredis.lab.scenario import shards
-from pyredis.lab.scenario.groups import Asked, count_events, describe, disagreement
+from pyredis.lab.scenario.groups import GroupQueries, count_events, describe, disagreement
 
 
-class Lab(Asked, Protocol):
+class RunQueries(GroupQueries, Protocol):
     """The full interface that conditions need from a simulated or real run."""
 
     def digest(self, node: str) -> str:
@@ -46,7 +46,7 @@ _COMPARE: Final[dict[str, Callable[[float, float], bool]]] = {
 }
 
 
-def check_condition(words: tuple[str, ...], lab: Lab) -> str:
+def check_condition(words: tuple[str, ...], lab: RunQueries) -> str:
     """Evaluate a parsed condition. Return "" if it holds, and the reason otherwise."""
     kind, *args = words
     if kind == "equal":

@@ -19,7 +19,7 @@ OF_GROUPS: Final = ("agree", "primary", "config-epoch")
 _MONITOR: Final = re.compile(r"sentinel\s+monitor\s+(\S+)", re.IGNORECASE)
 
 
-class Asked(Protocol):
+class GroupQueries(Protocol):
     """The interface through which conditions query a simulated or real run."""
 
     def ask(self, node: str, argv: list[str]) -> Reply:
@@ -44,7 +44,7 @@ def monitored(lines: Iterable[str]) -> list[str]:
     return [match[1] for match in found if match is not None]
 
 
-def describe(lab: Asked, kind: str, group: str) -> tuple[str, str]:
+def describe(lab: GroupQueries, kind: str, group: str) -> tuple[str, str]:
     """Ask all running Sentinels for a group's "primary" or "config-epoch", as ``kind`` says.
 
     Return ``(value, "")`` if they agree, and ``("", reason)`` otherwise.
@@ -63,7 +63,7 @@ def describe(lab: Asked, kind: str, group: str) -> tuple[str, str]:
     return next(iter(said.values())), ""
 
 
-def aimed(lab: Asked, words: tuple[str, ...]) -> tuple[str, ...]:
+def aimed(lab: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]:
     """Replace ``primary of GROUP`` in an action with the server that most Sentinels name.
 
     Return an empty tuple if they name no server, or one that is down.
@@ -78,7 +78,7 @@ def aimed(lab: Asked, words: tuple[str, ...]) -> tuple[str, ...]:
     return next(((words[0], name) for name in running), ())
 
 
-def disagreement(lab: Asked, group: str) -> str:
+def disagreement(lab: GroupQueries, group: str) -> str:
     """Return why the condition ``agree`` fails for a group, or "" if it holds.
 
     It holds if all Sentinels name one server, that server is a primary, and all running replicas
@@ -103,7 +103,7 @@ def disagreement(lab: Asked, group: str) -> str:
     return ""
 
 
-def count_events(lab: Asked, event: str, nodes: Iterable[str]) -> int:
+def count_events(lab: GroupQueries, event: str, nodes: Iterable[str]) -> int:
     """Return the number of log lines of these nodes that contain ``event``."""
     return sum(f"{event} " in f"{line} " for name in nodes for line in lab.log(name))
 

@@ -34,7 +34,7 @@ from pyredis.lab.scenario.model import (
     ScenarioError,
     Step,
 )
-from pyredis.lab.scenario.words import Words, split_words
+from pyredis.lab.scenario.tokenizer import Words, split_words
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.nodes import SLOTS
 from pyredis.protocol.quoting import parse_memory, split_args

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from pyredis.lab.clients.client import NEVER_US, Load
 from pyredis.lab.scenario.model import OPERATORS, Expectation, Scenario, Step
-from pyredis.lab.scenario.words import UNITS_US
+from pyredis.lab.scenario.tokenizer import UNITS_US
 from pyredis.lab.world.world import US_PER_S
 
 

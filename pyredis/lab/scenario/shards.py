@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from pyredis.client.replies import Failure, Reply, text
-from pyredis.lab.scenario.groups import Asked
+from pyredis.lab.scenario.groups import GroupQueries
 from pyredis.protocol.nodes import SLOTS, read_line
 
 
@@ -23,7 +23,7 @@ class Member(NamedTuple):
     ranges: tuple[str, ...]
 
 
-def members(lab: Asked, node: str) -> list[Member]:
+def members(lab: GroupQueries, node: str) -> list[Member]:
     """Return a node's view of the cluster from CLUSTER NODES; [] if it does not reply."""
     reply = lab.ask(node, ["CLUSTER", "NODES"])
     lines = [] if isinstance(reply, Failure) else list(map(read_line, text(reply).splitlines()))
@@ -40,7 +40,7 @@ def members(lab: Asked, node: str) -> list[Member]:
     ]
 
 
-def unserved(lab: Asked, nodes: list[str]) -> str:
+def unserved(lab: GroupQueries, nodes: list[str]) -> str:
     """Describe the hash slots that no healthy primary serves; return "" if all are served."""
     missing = (1 << SLOTS) - 1
     for node in filter(lab.is_up, nodes):
@@ -57,7 +57,7 @@ def _is_ok(reply: Reply) -> bool:
     return "cluster_state:ok" in text(reply)
 
 
-def disagreement(lab: Asked, nodes: list[str]) -> str:
+def disagreement(lab: GroupQueries, nodes: list[str]) -> str:
     """Return why the condition ``agree`` fails for a cluster, or "" if it holds.
 
     It holds if all running nodes report ``cluster_state:ok`` and have the same view of each other,
@@ -89,7 +89,7 @@ def _shown(member: Member) -> str:
     return " ".join(filter(None, (member.name, ",".join(member.flags), member.primary, slots)))
 
 
-def owner(lab: Asked, nodes: list[str], slot: int) -> tuple[str, str]:
+def owner(lab: GroupQueries, nodes: list[str], slot: int) -> tuple[str, str]:
     """Return ``(name, "")`` if all running nodes agree on a slot's owner, else ``("", reason)``."""
     said: dict[str, str] = {}
     for node in filter(lab.is_up, nodes):

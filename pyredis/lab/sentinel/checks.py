@@ -21,10 +21,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, cast
 
-from pyredis.lab.checks.fault_history import Calm
+from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.scenario.model import GROUP_CHECKS
 from pyredis.lab.sentinel.liveness import SLACK_US, Liveness, serves
-from pyredis.lab.sentinel.process import SentinelNode
+from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.sentinel.model.names import is_ip
 
@@ -42,12 +42,12 @@ class GroupChecks:
     def __init__(self, run: Simulation) -> None:
         self._run = run
         self._world = run.world
-        self._calm = Calm(run.machines, run.network)
+        self._faults = FaultHistory(run.machines, run.network)
         self._fail = run.checkers.fail
         self._looked = run.checkers.checks_made
         self._looked.update(dict.fromkeys(GROUP_CHECKS, 0))
-        self._sentinels = [cast(SentinelNode, run.machines[name]) for name in run.watchers()]
-        self._liveness = Liveness(run, self._calm, self._sentinels)
+        self._sentinels = [cast(SimSentinelNode, run.machines[name]) for name in run.watchers()]
+        self._liveness = Liveness(run, self._faults, self._sentinels)
         self._read: dict[str, int] = {}  # by Sentinel: the number of log lines processed
         self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
         self._candidacies: dict[str, dict[int, str]] = {}  # by Sentinel ID and epoch: the group
@@ -59,7 +59,7 @@ class GroupChecks:
             str, dict[int, int]
         ] = {}  # epochs without a leader, and when each began
         self._down: dict[tuple[str, str], int | None] = {}  # end of the SDOWN; None while it lasts
-        self._events: dict[str, Callable[[SentinelNode, Group, list[str]], None]] = {
+        self._events: dict[str, Callable[[SimSentinelNode, Group, list[str]], None]] = {
             "+sdown": self._on_down,
             "-sdown": self._on_up,
             "+try-failover": self._on_attempt,
@@ -71,7 +71,7 @@ class GroupChecks:
 
     # Votes, leaders and config epochs
 
-    def _on_news(self, node: SentinelNode) -> None:
+    def _on_news(self, node: SimSentinelNode) -> None:
         """Check a Sentinel's new log lines and its state, which is on disk by now."""
         sentinel = node.sentinel
         known = self._read.get(node.name, 0)
@@ -97,7 +97,7 @@ class GroupChecks:
                 # after SENTINEL REMOVE, the config epoch starts again
                 del self._epochs[own_id, name]
 
-    def _check_vote(self, node: SentinelNode, group: Group) -> None:
+    def _check_vote(self, node: SimSentinelNode, group: Group) -> None:
         leader, epoch = group.ballot
         if not leader:
             return  # no vote yet, or one loaded from the file, which has no candidate ID
@@ -109,7 +109,7 @@ class GroupChecks:
         if given != leader:
             self._fail("vote", f"{node.name} votes twice in epoch {epoch}: {given}, then {leader}")
 
-    def _check_candidacy(self, node: SentinelNode, group: Group) -> None:
+    def _check_candidacy(self, node: SimSentinelNode, group: Group) -> None:
         """Check that a vote is in its candidate's epoch; in any other it would not be counted."""
         leader, epoch = group.ballot
         if leader in self._candidacies:  # else a client has asked for the vote
@@ -118,7 +118,7 @@ class GroupChecks:
                 said = f"{leader[:8]}, which is no candidate for {group.name} in epoch {epoch}"
                 self._fail("candidacy", f"{node.name} votes for {said}")
 
-    def _check_config(self, node: SentinelNode, group: Group) -> None:
+    def _check_config(self, node: SimSentinelNode, group: Group) -> None:
         epoch, key = group.config_epoch, (node.sentinel.settings.my_id, group.name)
         before = self._epochs.get(key, 0)
         self._epochs[key] = epoch
@@ -132,7 +132,7 @@ class GroupChecks:
             if first != name:
                 self._fail("config-epoch", f"epoch {epoch} has two primaries, {first} and {name}")
 
-    def _on_leader(self, node: SentinelNode, group: Group, words: list[str]) -> None:
+    def _on_leader(self, node: SimSentinelNode, group: Group, words: list[str]) -> None:
         epoch = group.failover.epoch
         self._looked["leader"] += 1
         first = self._leaders.setdefault((group.name, epoch), node.name)
@@ -142,15 +142,15 @@ class GroupChecks:
 
     # Whether a failover is justified
 
-    def _on_down(self, node: SentinelNode, group: Group, words: list[str]) -> None:
+    def _on_down(self, node: SimSentinelNode, group: Group, words: list[str]) -> None:
         if words[0] == "master":
             self._down[node.name, group.name] = None
 
-    def _on_up(self, node: SentinelNode, group: Group, words: list[str]) -> None:
+    def _on_up(self, node: SimSentinelNode, group: Group, words: list[str]) -> None:
         if words[0] == "master":
             self._down[node.name, group.name] = self._world.now_us
 
-    def _on_attempt(self, node: SentinelNode, group: Group, words: list[str]) -> None:
+    def _on_attempt(self, node: SimSentinelNode, group: Group, words: list[str]) -> None:
         failover, now_us = group.failover, self._world.now_us
         if not failover.is_active or failover.is_forced or failover.is_coordinated:
             return  # a manual failover, or one that has already ended
@@ -165,32 +165,32 @@ class GroupChecks:
             self._fail("quorum", f"{node.name} wants to replace {self._name_of(group)}, but {said}")
         self._check_splits(node, group)
         primary = self._run.nodes.get(self._run.node_at(words[2], words[3]))
-        if primary is None or self._calm.is_lossy:
+        if primary is None or self._faults.is_lossy:
             return
         self._looked["false-alarm"] += 1
         if not serves(primary):
             return
         since_us = now_us - 2 * group.settings.down_after_ms * US_PER_MS - SLACK_US
         is_asked = max(each.commanded_us for each in self._run.machines.values()) > since_us
-        calm_us = self._calm.since_us(primary, self._sentinels)
+        calm_us = self._faults.since_us(primary, self._sentinels)
         for each in self._sentinels:
             its = each.sentinel.groups.get(group.name) if each.life else None
             needs_lookup = its is not None and not is_ip(its.primary.host)
             # The cache has the right address unless the Sentinel or the primary had a fault.
             if needs_lookup and (each.life > 1 or primary.calm_us):
-                calm_us = max(calm_us, self._calm.resolves_since_us(each))
+                calm_us = max(calm_us, self._faults.resolves_since_us(each))
         if not is_asked and calm_us <= since_us:
             self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
 
-    def _check_splits(self, node: SentinelNode, group: Group) -> None:
+    def _check_splits(self, node: SimSentinelNode, group: Group) -> None:
         """Check that split votes, which can happen occasionally, do not keep repeating."""
         now_us = self._world.now_us
         before = self._attempts.get(group.name, {})
         attempts = {epoch: at_us for epoch, at_us in before.items() if at_us > now_us - US_PER_S}
         attempts.setdefault(group.failover.epoch, now_us)
         self._attempts[group.name] = attempts
-        calm_us = max(self._calm.since_us(each, self._sentinels) for each in self._sentinels)
-        if self._calm.is_lossy or calm_us > now_us - 2 * US_PER_S:
+        calm_us = max(self._faults.since_us(each, self._sentinels) for each in self._sentinels)
+        if self._faults.is_lossy or calm_us > now_us - 2 * US_PER_S:
             return
         self._looked["split-vote"] += 1
         if len(attempts) > _SPLITS_MAX:
@@ -199,7 +199,7 @@ class GroupChecks:
 
     # Replica selection
 
-    def _on_choice(self, node: SentinelNode, group: Group, words: list[str]) -> None:
+    def _on_choice(self, node: SimSentinelNode, group: Group, words: list[str]) -> None:
         chosen = self._run.nodes.get(self._run.node_at(words[2], words[3]))
         known = group.replicas.get(words[1], group.primary)  # the switch may be done already
         # The INFO of a server that takes itself for a primary does not tell its priority, and

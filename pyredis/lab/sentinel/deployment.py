@@ -11,7 +11,7 @@ from random import Random
 from typing import Final
 
 from pyredis.lab.clients.client import Load
-from pyredis.lab.scenario.crises import Crises
+from pyredis.lab.scenario.fault_generator import FaultGenerator
 from pyredis.lab.scenario.model import Directive, Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
@@ -23,7 +23,7 @@ _SPELLINGS: Final = {
     "ipv6": ("{%s.ip6}", "{%s.ip6-long}"),
     "any": ("{%s.host}", "{%s.host}.lab", "{%s.ip}", "{%s.ip6}"),
 }
-"""How the configuration files of a deployment refer to a host (``pyredis/lab/world/names.py``)."""
+"""How the configuration files of a deployment refer to a host (``pyredis/lab/world/dns.py``)."""
 NAMED: Final = ("name", "aliases", "any")
 """The styles that use host names."""
 _AOF: Final = ("appendonly yes", "aof-load-corrupt-tail-max-size 65536")
@@ -39,7 +39,7 @@ _DEFAULT_TIMEOUT_MS: Final = 180_000
 _ATTACH_US: Final = 100 * US_PER_MS  # when replicas without a ``replicaof`` line get the command
 
 
-class Deployment(Crises):
+class Deployment(FaultGenerator):
     """The randomly chosen hosts and settings of one scenario."""
 
     def __init__(self, rng: Random) -> None:

@@ -6,19 +6,19 @@ from collections.abc import Iterable, Iterator
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from pyredis.lab.clients.discovery import SentinelClient
 from pyredis.lab.sentinel.campaign import random_scenario
 from pyredis.lab.sentinel.checks import GroupChecks
-from pyredis.lab.sentinel.process import SentinelNode
+from pyredis.lab.sentinel.client import SimSentinelClient
+from pyredis.lab.sentinel.failover_model import SentinelFailoverModel
+from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.sentinel.safeguards import SAFEGUARDS
-from pyredis.lab.sentinel.succession import GroupSuccession
 from pyredis.ports.system import ManualClock
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.settings import Settings
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
-    from pyredis.lab.real.lab import RealRun
+    from pyredis.lab.real.run import RealRun
     from pyredis.lab.run.safeguards import Safeguard
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario
@@ -28,7 +28,7 @@ class SentinelKind:
     """The simulator's ``Kind`` for Sentinel: its nodes, checks, safeguards and random scenarios."""
 
     name = "sentinels"
-    client = SentinelClient
+    client = SimSentinelClient
 
     @property
     def safeguards(self) -> tuple[Safeguard, ...]:
@@ -37,17 +37,17 @@ class SentinelKind:
 
     def make(
         self, run: Simulation, name: str, number: int, directives: Iterable[str]
-    ) -> SentinelNode:
+    ) -> SimSentinelNode:
         """Create a simulated host that runs a Sentinel with the configuration ``directives``."""
-        return SentinelNode(run.world, run.network, run.trace, name, number, directives)
+        return SimSentinelNode(run.world, run.network, run.trace, name, number, directives)
 
     def watch(self, run: Simulation) -> GroupChecks:
         """Start checking the Sentinel invariants in a run, and return the checker."""
         return GroupChecks(run)
 
-    def succession(self, run: Simulation) -> GroupSuccession:
+    def succession(self, run: Simulation) -> SentinelFailoverModel:
         """Return the model of Sentinel failovers that the lost-write checker uses."""
-        return GroupSuccession(run)
+        return SentinelFailoverModel(run)
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
         """Do nothing: Sentinel has no operator procedures other than plain commands."""

@@ -38,16 +38,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.client.replies import text
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.world.node import State
+from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.sentinel.rules.election import votes_needed
 
 if TYPE_CHECKING:
-    from pyredis.lab.checks.fault_history import Calm
+    from pyredis.lab.checks.fault_history import FaultHistory
+    from pyredis.lab.nodes.node import SimNode
+    from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
-    from pyredis.lab.sentinel.process import SentinelNode
-    from pyredis.lab.world.node import Node
-    from pyredis.lab.world.server import DataNode
+    from pyredis.lab.sentinel.process import SimSentinelNode
     from pyredis.sentinel.model.group import Group
 
 SLACK_US: Final = 1500 * US_PER_MS
@@ -64,7 +64,7 @@ class _Record:
     tilt_us: int = 0  # the end of the last justified TILT
     watched_us: dict[str, int] = field(default_factory=dict)  # by Sentinel: start of monitoring
     seen: dict[str, dict[str, str]] = field(default_factory=dict)  # by Sentinel ID: node, address
-    primary: DataNode | None = None  # the primary when the group was last healthy
+    primary: SimDataNode | None = None  # the primary when the group was last healthy
     healthy_us: int = 0  # when the group was last healthy
     timed_us: int = 0  # the last ``healthy_us`` after which a failure was timed
     counted_us: dict[str, int] = field(default_factory=dict)  # by check: the fault last judged
@@ -74,8 +74,8 @@ class _View(NamedTuple):
     """The Sentinels and data nodes of a group to which a check applies."""
 
     record: _Record
-    groups: dict[SentinelNode, Group]
-    nodes: list[DataNode]
+    groups: dict[SimSentinelNode, Group]
+    nodes: list[SimDataNode]
 
     @property
     def any_group(self) -> Group:
@@ -93,10 +93,12 @@ class _View(NamedTuple):
 class Liveness:
     """The checker of the recovery time limits in one simulated run."""
 
-    def __init__(self, run: Simulation, calm: Calm, sentinels: Sequence[SentinelNode]) -> None:
+    def __init__(
+        self, run: Simulation, faults: FaultHistory, sentinels: Sequence[SimSentinelNode]
+    ) -> None:
         self._run = run
         self._world = run.world
-        self._calm = calm
+        self._faults = faults
         self._sentinels = sentinels
         self._records: dict[str, _Record] = {}
         self._stalled = {
@@ -109,7 +111,7 @@ class Liveness:
 
     # Events of the Sentinels
 
-    def on_event(self, node: SentinelNode, group: Group, event: str) -> None:
+    def on_event(self, node: SimSentinelNode, group: Group, event: str) -> None:
         """Record an event that a Sentinel has logged for a group."""
         record, now_us = self._record(group.name), self._world.now_us
         if event == "+promoted-slave":
@@ -155,7 +157,7 @@ class Liveness:
         """Record a healthy group, or schedule the ``failover-time`` check after a failure."""
         record = view.record
         old = record.primary
-        if old is not None and old.state is not State.UP:
+        if old is not None and old.state is not ProcessState.UP:
             if record.timed_us < record.healthy_us:
                 record.timed_us = record.healthy_us
                 at_us = old.calm_us + _failover_limit_us(view)
@@ -186,7 +188,7 @@ class Liveness:
             return
         record.primary = None
         view, failed_us = self._view(record, self._running()), old.calm_us
-        if old.state is State.UP or self._calm.is_lossy or not view.groups:
+        if old.state is ProcessState.UP or self._faults.is_lossy or not view.groups:
             return
         others = [*self._sentinels, *self._members(record, view.groups)]
         others = [each for each in others if each is not old]
@@ -203,15 +205,15 @@ class Liveness:
             said = f"{record.name} has no new primary {seconds(limit_us)} after {old.name} failed"
             self._run.checkers.fail("failover-time", said)
 
-    def _felt_us(self, machines: Sequence[Node], detection_us: int) -> int:
+    def _felt_us(self, machines: Sequence[SimNode], detection_us: int) -> int:
         """Return the last time at which a fault affected these hosts.
 
         A host that is down counts as a fault until ``detection_us`` after its failure.
         """
-        running = [each for each in machines if each.state is State.UP]
+        running = [each for each in machines if each.state is ProcessState.UP]
         return max(
-            max(self._calm.since_us(each, running), self._calm.resolves_since_us(each))
-            if each.state is State.UP
+            max(self._faults.since_us(each, running), self._faults.resolves_since_us(each))
+            if each.state is ProcessState.UP
             else each.calm_us + detection_us
             for each in machines
         )
@@ -224,7 +226,7 @@ class Liveness:
         At the end of a run (``is_last``), a group that has recovered early also counts as checked.
         """
         record, now_us = running.record, self._world.now_us
-        changed_us = self._calm.changed_us()
+        changed_us = self._faults.changed_us()
         for check, find_problem in (("liveness", self._outage), ("agreement", self._disorder)):
             bound_us = max(_bound_us(check, each) for each in running.groups.values())
             since_us = now_us - bound_us
@@ -236,7 +238,7 @@ class Liveness:
                 continue
             if is_last and not find_problem(running):
                 since_us = now_us
-            view = self._view(record, self._calm.stable(since_us))
+            view = self._view(record, self._faults.stable(since_us))
             if not self._can_recover(view, since_us):
                 continue
             record.counted_us[check] = changed_us
@@ -256,7 +258,7 @@ class Liveness:
         missing = [
             each for each in self._members(view.record, view.groups) if each not in view.nodes
         ]
-        if any(each.state is not State.DOWN or each.calm_us > since_us for each in missing):
+        if any(each.state is not ProcessState.DOWN or each.calm_us > since_us for each in missing):
             return False
         primary = self._latest_primary(view)
         replicas = [
@@ -275,7 +277,7 @@ class Liveness:
             return self._are_proven_dead(view, missing, since_us)
         return any(each >= max(0, oldest_us) for each in current_us)
 
-    def _are_proven_dead(self, view: _View, missing: list[DataNode], since_us: int) -> bool:
+    def _are_proven_dead(self, view: _View, missing: list[SimDataNode], since_us: int) -> bool:
         """Whether all other servers refuse connections. Only then is an empty one promoted."""
         return all(
             len(self._known(group)) == len(group.nodes())  # else an address has no machine
@@ -286,7 +288,7 @@ class Liveness:
             for node, group in view.groups.items()
         )
 
-    def _was_current_us(self, node: DataNode) -> int:
+    def _was_current_us(self, node: SimDataNode) -> int:
         """Return when a server last replicated, by its INFO; negative if it restarted empty."""
         lines = text(node.ask_now("INFO", "replication")).split()
         facts = dict(line.split(":", 1) for line in lines if ":" in line)
@@ -327,7 +329,7 @@ class Liveness:
                 )
         return ""
 
-    def _follows(self, node: DataNode, primary: str) -> bool:
+    def _follows(self, node: SimDataNode, primary: str) -> bool:
         words = text(node.ask_now("ROLE")).split()
         is_connected = words[0] == "slave" and words[3] == "connected"
         return is_connected and self._run.node_at(words[1], words[2]) == primary
@@ -342,9 +344,9 @@ class Liveness:
 
     def _pending(self, record: _Record) -> str:
         now_us = self._world.now_us
-        if self._calm.changed_us() + _PERIOD_US > now_us:
+        if self._faults.changed_us() + _PERIOD_US > now_us:
             return "a fault is still felt"
-        view = self._view(record, self._calm.stable(now_us))
+        view = self._view(record, self._faults.stable(now_us))
         if not self._can_recover(view, now_us):
             return ""
         if any(group.failover.is_active for group in view.groups.values()):
@@ -364,18 +366,20 @@ class Liveness:
     # Group membership
 
     def _running(self) -> set[str]:
-        return {name for name, each in self._run.machines.items() if each.state is State.UP}
+        return {name for name, each in self._run.machines.items() if each.state is ProcessState.UP}
 
     def _view(self, record: _Record, names: set[str]) -> _View:
         groups = self._watching(record.name, (n for n in self._sentinels if n.name in names))
         nodes = [each for each in self._members(record, groups) if each.name in names]
         return _View(record, groups, nodes)
 
-    def _watching(self, name: str, nodes: Iterable[SentinelNode]) -> dict[SentinelNode, Group]:
+    def _watching(
+        self, name: str, nodes: Iterable[SimSentinelNode]
+    ) -> dict[SimSentinelNode, Group]:
         started = (node for node in nodes if node.life)
         return {n: n.sentinel.groups[name] for n in started if name in n.sentinel.groups}
 
-    def _members(self, record: _Record, groups: dict[SentinelNode, Group]) -> list[DataNode]:
+    def _members(self, record: _Record, groups: dict[SimSentinelNode, Group]) -> list[SimDataNode]:
         """Return the data nodes that these Sentinels know, or have forgotten without a reset."""
         found = {each.name for group in groups.values() for each in self._known(group)}
         for node in groups:
@@ -383,11 +387,11 @@ class Liveness:
             found.update(n for n, at in seen.items() if self._run.nodes[n].host.address == at)
         return [self._run.nodes[name] for name in sorted(found)]
 
-    def _known(self, group: Group) -> list[DataNode]:
+    def _known(self, group: Group) -> list[SimDataNode]:
         names = (self._run.node_at(each.host, str(each.port)) for each in group.nodes())
         return [self._run.nodes[name] for name in names if name in self._run.nodes]
 
-    def _latest_primary(self, view: _View) -> DataNode | None:
+    def _latest_primary(self, view: _View) -> SimDataNode | None:
         """Return the primary with the greatest config epoch, or None if no node has its address."""
         latest = max(view.groups.values(), key=lambda group: group.config_epoch)
         return self._run.nodes.get(self._name_of(latest))
@@ -410,7 +414,7 @@ def _bound_us(check: str, group: Group) -> int:
     return bound_ms * US_PER_MS + SLACK_US
 
 
-def serves(node: DataNode) -> bool:
+def serves(node: SimDataNode) -> bool:
     """Return whether a server is an unpaused primary that answers PING, bypassing the network."""
     engine = node.engine
     takes_writes = engine.role == "master" and not engine.pause.reasons

@@ -1,6 +1,6 @@
 """A Sentinel process on a simulated host.
 
-It is an ordinary simulated server (``pyredis/lab/world/program.py``) that drives the state machine
+It is an ordinary simulated server (``pyredis/lab/nodes/program.py``) that drives the state machine
 of ``machine.py``. Its configuration file is on a simulated disk, which loses unsynced data in a
 power failure. Messages leave at the end of a batch, after every sync, so a vote that a power
 failure erases was never sent.
@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from pyredis.config.file import rewrite_file
-from pyredis.lab.world.host import ProcessEnd
-from pyredis.lab.world.node import Node
-from pyredis.lab.world.program import EngineProgram, Tables
+from pyredis.lab.nodes.host import ProcessEnd
+from pyredis.lab.nodes.node import SimNode
+from pyredis.lab.nodes.program import EngineProgram, Tables
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.actions import Resolved, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.settings import Settings
@@ -22,7 +22,7 @@ from pyredis.sentinel.server.commands import command_table
 from pyredis.sentinel.server.service import SentinelNode as Parts
 
 if TYPE_CHECKING:
-    from pyredis.lab.world.network import Network
+    from pyredis.lab.world.network import SimNetwork
     from pyredis.lab.world.trace import Trace
     from pyredis.lab.world.world import World
 
@@ -30,13 +30,13 @@ _SCRIPT_MAX_US: Final = 50_000
 _TABLES: Final = Tables(command_table)
 
 
-class SentinelNode(Node):
+class SimSentinelNode(SimNode):
     """A simulated host that runs a Sentinel."""
 
     def __init__(
         self,
         world: World,
-        network: Network,
+        network: SimNetwork,
         trace: Trace,
         name: str,
         number: int,
@@ -44,7 +44,7 @@ class SentinelNode(Node):
     ) -> None:
         """Create the host. ``directives`` are the lines of its configuration file."""
         super().__init__(world, network, trace, name, number, self._run, directives)
-        self.on_news: Callable[[SentinelNode], None] | None = (
+        self.on_news: Callable[[SimSentinelNode], None] | None = (
             None  # it has logged or saved something
         )
         self.life_program: SentinelProgram
@@ -64,7 +64,7 @@ class SentinelProgram(EngineProgram):
 
     parts: Parts
 
-    def __init__(self, node: SentinelNode, tables: Tables) -> None:
+    def __init__(self, node: SimSentinelNode, tables: Tables) -> None:
         """Create the process. Raise FatalConfigError if its configuration is invalid."""
         self._node = node
         self._has_news = False

@@ -34,7 +34,7 @@ from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from pyredis.lab.world.names import Resolver, canonical, first_address
+from pyredis.lab.world.dns import SimResolver, canonical, first_address
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
 if TYPE_CHECKING:
@@ -54,23 +54,23 @@ UNKNOWN_HOST: Final = "Name or service not known"
 CLOSED: Final = "closed by the other side"
 
 
-class Owner(Protocol):
-    """The callbacks of the program that owns a connection endpoint (``Side``)."""
+class EndpointOwner(Protocol):
+    """The callbacks of the program that owns a connection endpoint (``Endpoint``)."""
 
-    def opened(self, side: Side) -> None:
+    def opened(self, side: Endpoint) -> None:
         """Handle the establishment of an outgoing connection."""
 
-    def received(self, side: Side, data: bytes) -> None:
+    def received(self, side: Endpoint, data: bytes) -> None:
         """Handle incoming data. The program calls ``side.acknowledge`` after reading it."""
 
-    def lost(self, side: Side, reason: str) -> None:
+    def lost(self, side: Endpoint, reason: str) -> None:
         """Handle a connection that was lost or could not be opened."""
 
-    def drained(self, side: Side) -> None:
+    def drained(self, side: Endpoint) -> None:
         """Handle the notification that a connection's send queue has become empty."""
 
 
-class Settings:
+class NetworkSettings:
     """The network parameters that all routes share: delay, loss, rate, window and timeout."""
 
     __slots__ = (
@@ -106,7 +106,7 @@ class Settings:
             self.give_up_us = numbers[0]
 
 
-class Host:
+class NetworkHost:
     """A host on the network, with its address, listening ports and open connections."""
 
     __slots__ = ("address", "machine", "name", "next_port", "ports", "powered", "resolver", "sides")
@@ -115,11 +115,11 @@ class Host:
         self.name = name
         self.address = address
         self.powered = True
-        self.resolver = Resolver()
-        self.ports: dict[int, Callable[[Side], None]] = {}
-        self.sides: dict[Side, None] = {}
+        self.resolver = SimResolver()
+        self.ports: dict[int, Callable[[Endpoint], None]] = {}
+        self.sides: dict[Endpoint, None] = {}
         self.next_port = _FIRST_CLIENT_PORT
-        self.machine: Any = None  # the ``Node``, if it is one
+        self.machine: Any = None  # the ``SimNode`` of a server; None for a client
 
 
 class Route:
@@ -138,14 +138,14 @@ class Route:
         "world",
     )
 
-    def __init__(self, world: World, settings: Settings, source: str, target: str) -> None:
+    def __init__(self, world: World, settings: NetworkSettings, source: str, target: str) -> None:
         self.world = world
         self.settings = settings
         self.blocked = False
         self.lag_us = 0  # added to every delay while the route is slow
         self.calm_us = 0  # the time from which no fault affects this route
         self.late_us = 0  # when the last bytes arrive that took longer than SLOW_US
-        self.stalled: dict[Side, None] = {}
+        self.stalled: dict[Endpoint, None] = {}
         self._bits = world.stream(f"route {source} {target}").getrandbits
         # 32 random bits: the lower half is for the delay, the upper half for other choices.
         self.draw: Callable[[], int] = partial(self._bits, 32)
@@ -178,7 +178,7 @@ class Route:
         return delay_us + self.lag_us
 
 
-class Side:
+class Endpoint:
     """One endpoint of a simulated TCP connection."""
 
     __slots__ = (
@@ -205,21 +205,25 @@ class Side:
         "vanished",
     )
 
-    def __init__(self, network: Network, host: Host, route: Route, name: str, port: int) -> None:
+    def __init__(
+        self, network: SimNetwork, host: NetworkHost, route: Route, name: str, port: int
+    ) -> None:
         self.network = network
         self.host = host
         self.route = route  # to the peer
         self.name = name  # of the connection, in the trace
         self.port = port
         self.is_ipv6 = False
-        self.owner: Owner
-        self.peer: Side
+        self.owner: EndpointOwner
+        self.peer: Endpoint
         self.open = True
         self.vanished = False
         self.flight_bytes = 0  # sent, and not acknowledged by the peer's program
         self.unsent_bytes = 0
         self.state: object = None  # for the owner
-        self.on_send: Callable[[Side, bytes], None] | None = None  # called with all that is sent
+        self.on_send: Callable[[Endpoint, bytes], None] | None = (
+            None  # called with all that is sent
+        )
         self._queue: list[bytes] = []
         self._arrival_us = 0  # when the last bytes sent will arrive
         self._arriving: list[bytes] | None = None  # ... and these bytes, once some were sent
@@ -415,7 +419,7 @@ class Side:
 
     # Opening
 
-    def send_syn(self, number: int, host: Host, port: int) -> None:
+    def send_syn(self, number: int, host: NetworkHost, port: int) -> None:
         """Send the ``number``-th SYN."""
         if not self.open:
             return
@@ -427,14 +431,14 @@ class Side:
         there_us = self.route.delay_us(self.route.draw(), 0)
         network.world.after(there_us, self._receive_syn, number, host, port, back)
 
-    def _retry_syn(self, number: int, host: Host, port: int) -> None:
+    def _retry_syn(self, number: int, host: NetworkHost, port: int) -> None:
         if number >= _SYN_TRIES:
             self._lose(TIMED_OUT)
         else:
             delay_us = US_PER_S << number - 1
             self.network.world.after(delay_us, self.send_syn, number + 1, host, port)
 
-    def _receive_syn(self, number: int, host: Host, port: int, back: Route) -> None:
+    def _receive_syn(self, number: int, host: NetworkHost, port: int, back: Route) -> None:
         if not self.open:
             return
         if not host.powered:  # it lost its power while the SYN was on its way
@@ -446,7 +450,7 @@ class Side:
         if accept is None:
             world.after(back_us, self._lose, REFUSED)
             return
-        peer = Side(self.network, host, back, self.name, port)
+        peer = Endpoint(self.network, host, back, self.name, port)
         peer.peer, self.peer, peer.is_ipv6 = self, peer, self.is_ipv6
         peer._arrival_us = world.now_us + back_us
         world.after(back_us, self._established)
@@ -458,14 +462,14 @@ class Side:
             self.owner.opened(self)
 
 
-class Network:
+class SimNetwork:
     """The simulated network: all hosts and the routes between them."""
 
-    def __init__(self, world: World, trace: Trace, settings: Settings | None = None) -> None:
+    def __init__(self, world: World, trace: Trace, settings: NetworkSettings | None = None) -> None:
         self.world = world
         self.trace = trace
-        self.settings = settings or Settings()
-        self.hosts: dict[str, Host] = {}  # by name and by address
+        self.settings = settings or NetworkSettings()
+        self.hosts: dict[str, NetworkHost] = {}  # by name and by address
         self.routes: dict[tuple[str, str], Route] = {}  # by the names of source and target
         self._numbers: dict[tuple[str, str], int] = {}
 
@@ -473,18 +477,20 @@ class Network:
         """Add a network event to the trace at the current time."""
         self.trace.add(self.world.now_us, *what)
 
-    def host(self, name: str) -> Host:
+    def host(self, name: str) -> NetworkHost:
         """Return the host with this name, creating it if necessary."""
         if name not in self.hosts:
-            host = Host(name, first_address(len(self.hosts) // 2 + 1))
+            host = NetworkHost(name, first_address(len(self.hosts) // 2 + 1))
             self.hosts[name] = self.hosts[host.address] = host
         return self.hosts[name]
 
-    def find(self, text: str) -> Host | None:
-        """Return the host with this name or address in any spelling (``names.py``), or None."""
+    def find(self, text: str) -> NetworkHost | None:
+        """Return the host with this name or address in any spelling (``dns.py``), or None."""
         return self.hosts.get(text) or self.hosts.get(canonical(text))
 
-    def look_up(self, source: Host, name: str, on_answer: Callable[[str | None], None]) -> None:
+    def look_up(
+        self, source: NetworkHost, name: str, on_answer: Callable[[str | None], None]
+    ) -> None:
         """Resolve a name with the resolver of ``source``.
 
         ``on_answer`` gets the address, or None. A resolver without delay calls it at once.
@@ -500,7 +506,7 @@ class Network:
         else:
             answer()
 
-    def route(self, source: Host, target: Host) -> Route:
+    def route(self, source: NetworkHost, target: NetworkHost) -> Route:
         """Return the route from ``source`` to ``target``, creating it if necessary."""
         key = source.name, target.name
         route = self.routes.get(key)
@@ -508,7 +514,9 @@ class Network:
             route = self.routes[key] = Route(self.world, self.settings, *key)
         return route
 
-    def connect(self, owner: Owner, source: Host, target: str, port: int) -> Side:
+    def connect(
+        self, owner: EndpointOwner, source: NetworkHost, target: str, port: int
+    ) -> Endpoint:
         """Open a connection. ``owner.opened`` or ``owner.lost`` is called later."""
         host = self.find(target)
         pair = source.name, target if host is None else host.name
@@ -516,7 +524,7 @@ class Network:
         name = f"{pair[0]}-{pair[1]}#{number}"
         source.next_port += 1
         route = self.route(source, host or source)
-        side = Side(self, source, route, name, source.next_port)
+        side = Endpoint(self, source, route, name, source.next_port)
         side.owner = owner
         side.peer = side
         side.is_ipv6 = ":" in target

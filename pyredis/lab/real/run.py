@@ -29,7 +29,7 @@ from typing import Any, Final, cast
 
 from pyredis.client.replies import NO_ANSWER, Failure, Reply, show
 from pyredis.lab.checks.outcome import Outcome, Violation
-from pyredis.lab.clients.client import NEVER_US, Client, Mark
+from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
 from pyredis.lab.real.addresses import HOSTS_MAX, PORT, Addresses
 from pyredis.lab.real.ledgers import lost_writes
 from pyredis.lab.real.network import RealNetwork
@@ -43,7 +43,7 @@ from pyredis.lab.scenario.groups import aimed
 from pyredis.lab.scenario.model import OF_CLIENTS, OPERATIONS, Expectation, Scenario, Step
 from pyredis.lab.scenario.render import render, show_action, show_expectation
 from pyredis.lab.scenario.shards import disagreement
-from pyredis.lab.world.network import Network
+from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_S, World
 
@@ -70,7 +70,7 @@ _OPERATION_S: Final = 10.0
 _NO_PRIMARY: Final = "no primary can be asked for the writes of {}"
 
 
-class CannotBeReal(Exception):
+class SimulationOnlyError(Exception):
     """The scenario needs a feature that only the simulator has."""
 
 
@@ -86,26 +86,28 @@ class Setup:
 
 
 def check_possible(scenario: Scenario) -> None:
-    """Raise CannotBeReal, with the reason, if the scenario cannot run on real processes."""
+    """Raise SimulationOnlyError, with the reason, if the scenario cannot run on real processes."""
     if sys.platform != "linux":
-        raise CannotBeReal("real processes need Linux, where all of 127.0.0.0/8 can be used")
+        raise SimulationOnlyError("real processes need Linux, where all of 127.0.0.0/8 can be used")
     if len(scenario.machines) + len(scenario.loads) > HOSTS_MAX:
-        raise CannotBeReal(f"there are real addresses for {HOSTS_MAX} servers and clients")
+        raise SimulationOnlyError(f"there are real addresses for {HOSTS_MAX} servers and clients")
     if re.search(r"\{\w+\.(ip6|host\}\.)", render(scenario)):
-        raise CannotBeReal("the hosts of real processes have neither names nor IPv6 addresses")
+        raise SimulationOnlyError(
+            "the hosts of real processes have neither names nor IPv6 addresses"
+        )
     for step in scenario.steps:
         what, why = step.words[0], _IMPOSSIBLE.get(step.words[0])
         if "announce-hostnames" in step.words:
             what, why = "announce-hostnames", "the hosts have no names that could be resolved"
         if why:
             place = f"line {step.line}" if step.line else "random faults"
-            raise CannotBeReal(f"{place}: no {what!r} on real processes: {why}")
+            raise SimulationOnlyError(f"{place}: no {what!r} on real processes: {why}")
 
 
 def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = None) -> Outcome:
     """Run a scenario on real processes, and kill them all however the run ends.
 
-    Raises CannotBeReal, or StartError or OSError if the run cannot begin.
+    Raises SimulationOnlyError, or StartError or OSError if the run cannot begin.
     """
     scenario = draw_faults(scenario, seed)
     check_possible(scenario)
@@ -128,7 +130,9 @@ def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = 
 
 
 class RealRun(Servers):
-    """A run of a scenario on real processes, with its steps and clients. It implements ``Lab``."""
+    """A run of a scenario on real processes, with its steps and clients. It implements
+    ``RunQueries``.
+    """
 
     def __init__(
         self,
@@ -144,7 +148,7 @@ class RealRun(Servers):
         self.setup = setup
         self._trace = trace
         self._outcome = Outcome(seed, scenario)
-        self._clients: list[Client] = []
+        self._clients: list[SimClient] = []
         self._replies: dict[str, Reply] = {}
         self._connections: dict[str, Connection] = {}  # those that have a name
         self._commands: set[asyncio.Task[None]] = set()  # that wait for replies
@@ -228,9 +232,13 @@ class RealRun(Servers):
         )
 
     def _start_clients(self) -> None:
-        kind, world, network = self.setup.kind, cast(World, self.world), cast(Network, self.network)
+        kind, world, network = (
+            self.setup.kind,
+            cast(World, self.world),
+            cast(SimNetwork, self.network),
+        )
         for load in self.scenario.loads:
-            make = kind.client if kind is not None and load.finds_by_kind else Client
+            make = kind.client if kind is not None and load.finds_by_kind else SimClient
             self._clients.append(make(world, network, self._trace, load, PORT, self))
 
     # Time
@@ -476,11 +484,11 @@ class RealRun(Servers):
 
     # The observer of the clients
 
-    def mark(self, side: Any) -> Mark:
+    def mark(self, side: Any) -> ReplyPosition:
         """Return the replying server and the time; its replication state is not visible."""
-        return Mark(side.host.name, self.world.now_us, "", 0)
+        return ReplyPosition(side.host.name, self.world.now_us, "", 0)
 
-    def on_wait(self, client: Client, node: str, number: int, count: int) -> None:
+    def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
         """Do nothing: WAIT cannot be checked, since the data of real replicas is not visible."""
 
     # The result

@@ -15,15 +15,15 @@ from pyredis.cluster.model.slots import SLOTS
 from pyredis.cluster.rules.members import BUS_PORT_OFFSET
 from pyredis.config.kinds import encode
 from pyredis.lab.cluster.process import NODES_CONF
-from pyredis.lab.world.server import PORT
+from pyredis.lab.nodes.server import PORT
 
 if TYPE_CHECKING:
-    from pyredis.lab.cluster.process import ClusterNode
-    from pyredis.lab.real.lab import RealRun
+    from pyredis.lab.cluster.process import SimClusterNode
+    from pyredis.lab.real.run import RealRun
     from pyredis.lab.run.simulation import Simulation
 
 
-class Place(NamedTuple):
+class InitialNode(NamedTuple):
     """The ID and address of a node in the initial cluster."""
 
     node_id: str
@@ -37,7 +37,7 @@ def shares(count: int) -> list[tuple[int, int]]:
     return [(first, end - 1) for first, end in pairwise(bounds)]
 
 
-def nodes_conf(shards: Sequence[Sequence[Place]], own_id: str) -> str:
+def nodes_conf(shards: Sequence[Sequence[InitialNode]], own_id: str) -> str:
     """Return the ``nodes.conf`` of node ``own_id``. The primaries get config epochs 1, 2, ..."""
     lines = []
     for epoch, (shard, (first, last)) in enumerate(
@@ -59,9 +59,9 @@ def nodes_conf(shards: Sequence[Sequence[Place]], own_id: str) -> str:
 def first_nodes_conf(run: Simulation | RealRun, node: str, port: int) -> str:
     """Return a node's initial ``nodes.conf``; empty if it is not in the initial cluster."""
 
-    def place(name: str) -> Place:
+    def place(name: str) -> InitialNode:
         node_id = f"{run.world.stream(f'id {name}').getrandbits(160):040x}"
-        return Place(node_id, run.network.host(name).address, port)
+        return InitialNode(node_id, run.network.host(name).address, port)
 
     shards = run.scenario.shards
     if not any(node in shard for shard in shards):
@@ -69,7 +69,7 @@ def first_nodes_conf(run: Simulation | RealRun, node: str, port: int) -> str:
     return nodes_conf([list(map(place, shard)) for shard in shards], place(node).node_id)
 
 
-def install(run: Simulation, node: ClusterNode) -> None:
+def install(run: Simulation, node: SimClusterNode) -> None:
     """Put a ``nodes.conf`` on a node's disk, if it is in the initial cluster."""
     if text := first_nodes_conf(run, node.name, PORT):
         node.files.install(NODES_CONF, encode(text))

@@ -1,4 +1,4 @@
-"""A simulated host with one process, which can run any ``Program``.
+"""A simulated host with one process, which can run any ``SimProgram``.
 
 The states of the process and their transitions:
 
@@ -10,7 +10,7 @@ them. A process that waits for its disk or sleeps is *held*: events are queued i
 the output of its last batch is sent when the wait ends.
 
 A *life* is one incarnation of the process, from boot to exit. The disk, the configuration file and
-the clock belong to the host and survive it. Each life gets a new ``Program``, so no memory
+the clock belong to the host and survive it. Each life gets a new ``SimProgram``, so no memory
 survives. The program of a data server is in ``server.py``.
 
 Like a real event loop, a program works in *batches*: one batch for each event, or one for all
@@ -26,11 +26,11 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from pyredis.client.replies import NO_ANSWER, Reply
 from pyredis.config.config import encode
 from pyredis.defects import story
+from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.world.clock import SimClock
 from pyredis.lab.world.disk import PowerCut
 from pyredis.lab.world.files import SimFiles
-from pyredis.lab.world.host import ProcessEnd
-from pyredis.lab.world.network import Network, Side, recovered_us
+from pyredis.lab.world.network import Endpoint, SimNetwork, recovered_us
 from pyredis.lab.world.storage import NodeDisk
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
@@ -44,7 +44,7 @@ _SYNCING: Final = frozenset(("sync", "sync_folder"))
 OnReply = Callable[[Reply], None]
 
 
-class State(enum.Enum):
+class ProcessState(enum.Enum):
     """The state of a simulated process."""
 
     DOWN = "down"
@@ -52,12 +52,12 @@ class State(enum.Enum):
     PAUSED = "paused"
 
 
-_DOWN: Final = State.DOWN  # looking up an enum member costs 0.25 microseconds in Python 3.11
-_UP: Final = State.UP
-_PAUSED: Final = State.PAUSED
+_DOWN: Final = ProcessState.DOWN  # looking up an enum member costs 0.25 microseconds in Python 3.11
+_UP: Final = ProcessState.UP
+_PAUSED: Final = ProcessState.PAUSED
 
 
-class Program(Protocol):
+class SimProgram(Protocol):
     """The code that a simulated process runs from boot to exit.
 
     Every method except ``ended`` and ``release`` is called inside a batch, and may raise
@@ -83,23 +83,23 @@ class Program(Protocol):
     def cron(self) -> None:
         """Do the periodic work."""
 
-    def accepted(self, side: Side) -> None:
+    def accepted(self, side: Endpoint) -> None:
         """Handle a new connection to a port on which the node listens."""
 
-    def opened(self, side: Side) -> None:
+    def opened(self, side: Endpoint) -> None:
         """Handle the establishment of an outgoing connection."""
 
-    def received(self, side: Side, data: bytes) -> None:
+    def received(self, side: Endpoint, data: bytes) -> None:
         """Handle incoming data, and acknowledge it with ``side.acknowledge``."""
 
-    def lost(self, side: Side, reason: str) -> None:
+    def lost(self, side: Endpoint, reason: str) -> None:
         """Handle a connection that was lost or could not be opened."""
 
-    def drained(self, side: Side) -> None:
+    def drained(self, side: Endpoint) -> None:
         """Handle the notification that a connection's send queue has become empty."""
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
-        """Run a local command, which bypasses the network; see ``Node.ask``."""
+        """Run a local command, which bypasses the network; see ``SimNode.ask``."""
 
     def reply_now(self, connection: str) -> None:
         """Deliver the pending replies of a local connection without waiting for ``emit``."""
@@ -111,17 +111,17 @@ class Program(Protocol):
         """Return objects shared between runs. Called when the process or the run ends."""
 
 
-class Node:
+class SimNode:
     """A simulated host with a disk, a clock and one process."""
 
     def __init__(
         self,
         world: World,
-        network: Network,
+        network: SimNetwork,
         trace: Trace,
         name: str,
         number: int,
-        make: Callable[[], Program],
+        make: Callable[[], SimProgram],
         directives: Iterable[str] = (),
     ) -> None:
         """Create a host whose process is down.
@@ -157,9 +157,9 @@ class Node:
         self.ended_by_itself = False  # no fault, command or signal has ended it
         self.lines: list[tuple[int, str, str]] = []  # time, level and text of the log
         self.on_defect: Callable[[str], None] = lambda text: None
-        self.on_request: Callable[[Node, list[bytes]], None] | None = None  # before each command
+        self.on_request: Callable[[SimNode, list[bytes]], None] | None = None  # before each command
         self.on_batch: Callable[[Any], None] | None = None  # after a batch, before its output
-        self.program: Program
+        self.program: SimProgram
         self._make = make
         self._disk_rng = world.stream(f"disk {name}")
         self._files_rng = world.stream(f"files {name}")
@@ -308,26 +308,26 @@ class Node:
         """Accept connections to a port until the process ends."""
         self.host.ports[port] = self._accept
 
-    def _accept(self, side: Side) -> None:
+    def _accept(self, side: Endpoint) -> None:
         side.owner = self
         self.later(self.program.accepted, side)
 
-    def received(self, side: Side, data: bytes) -> None:
+    def received(self, side: Endpoint, data: bytes) -> None:
         """Pass incoming data to the program, or queue it while the process cannot run."""
         if self.state is _UP and not self._is_held:
             self._run_batch(self.program.received, side, data)
         else:
             self._inbox.append((self.program.received, side, data))
 
-    def opened(self, side: Side) -> None:
+    def opened(self, side: Endpoint) -> None:
         """Tell the program that an outgoing connection is established."""
         self.later(self.program.opened, side)
 
-    def lost(self, side: Side, reason: str) -> None:
+    def lost(self, side: Endpoint, reason: str) -> None:
         """Tell the program that a connection was lost or could not be opened."""
         self.later(self.program.lost, side, reason)
 
-    def drained(self, side: Side) -> None:
+    def drained(self, side: Endpoint) -> None:
         """Tell the program that a connection's send queue has become empty."""
         self.later(self.program.drained, side)
 

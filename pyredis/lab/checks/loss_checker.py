@@ -23,15 +23,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.lab.checks.causes import Inquiry
-from pyredis.lab.checks.copies import DISCARDING, Copies, Copy, Term, numbers
+from pyredis.lab.checks.causes import LossAnalysis
+from pyredis.lab.checks.copies import DISCARDING, Copies, DataCopy, Term, numbers
 from pyredis.lab.checks.losses import LostWrites, Verdict, seconds
 from pyredis.lab.clients.workload import lasting_keys
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
-    from pyredis.lab.checks.succession import Succession
-    from pyredis.lab.clients.client import Client
+    from pyredis.lab.checks.failover_model import FailoverModel
+    from pyredis.lab.clients.client import SimClient
 
 VIOLATION: Final = "violation"
 _LAG_MAX_US: Final = US_PER_S
@@ -45,10 +45,10 @@ class Findings(NamedTuple):
     split: int  # how many are on some primaries with the same origin and not on the others
 
 
-class Judge:
+class LossChecker:
     """The checker that finds the lost writes of a run and requires a valid cause for each."""
 
-    def __init__(self, succession: Succession, fail: Callable[[str], None]) -> None:
+    def __init__(self, succession: FailoverModel, fail: Callable[[str], None]) -> None:
         """``fail`` reports a violation."""
         self.copies = Copies(succession, self._on_write, fail)
         self._succession = succession
@@ -57,14 +57,14 @@ class Judge:
         self._excused: dict[tuple[str, int], Verdict] = {}  # by client and number
         self._keys: dict[str, dict[int, frozenset[bytes]]] = {}  # lasting, by client and write
 
-    def _on_write(self, copy: Copy, client: Client) -> None:
+    def _on_write(self, copy: DataCopy, client: SimClient) -> None:
         """Run the checks that are due whenever a primary has executed a client's write."""
         self._check_value(copy, client)
         self._check_replicas(copy, client)
         if client.load.mix:
             self._check_keys(copy, client)
 
-    def _check_replicas(self, copy: Copy, client: Client) -> None:
+    def _check_replicas(self, copy: DataCopy, client: SimClient) -> None:
         """Check that replicas with a healthy link have all writes older than a second.
 
         Otherwise the cause ``not-replicated`` would excuse a primary that has stopped replicating.
@@ -96,7 +96,7 @@ class Judge:
                     f"{node.name} has been healthy since {seconds(since_us)}"
                 )
 
-    def _check_keys(self, copy: Copy, client: Client) -> None:
+    def _check_keys(self, copy: DataCopy, client: SimClient) -> None:
         """Check that a server with a write also has the permanent keys that preceded it."""
         data, held = copy.node.engine.ks.dbs[0].data, copy.held[client.name]
         known, last = self._keys.setdefault(client.name, {}), held.bit_length() - 1
@@ -115,7 +115,7 @@ class Judge:
                 self._fail(f"{copy.node.name} has lost the key {key.decode()} of {client.name}")
                 return
 
-    def _check_value(self, copy: Copy, client: Client) -> None:
+    def _check_value(self, copy: DataCopy, client: SimClient) -> None:
         """Judge the client's earlier acknowledged writes that are missing from this primary."""
         assert copy.term is not None
         key = copy.term, client.name
@@ -130,8 +130,8 @@ class Judge:
                 self._fail(f"{client.name} sees its ledger go back on {copy.node.name}: {lost}")
                 return
 
-    def _verdict(self, primary: Term, client: Client, number: int) -> Verdict | None:
-        verdict = Inquiry(self.copies, self._succession, client, number).missing_on(primary)
+    def _verdict(self, primary: Term, client: SimClient, number: int) -> Verdict | None:
+        verdict = LossAnalysis(self.copies, self._succession, client, number).missing_on(primary)
         if verdict is None or not self._succession.moves_keys:
             return verdict
         # A key that has lost a write takes the gap with it when it moves. Its new node has no
@@ -140,7 +140,7 @@ class Judge:
             return self._excused.get((client.name, number), verdict)
         return self._excused.setdefault((client.name, number), verdict)
 
-    def findings(self, client: Client) -> Findings:
+    def findings(self, client: SimClient) -> Findings:
         """Return which of the client's acknowledged writes are now lost, unavailable or split."""
         copies = self.copies.of.values()
         for copy in copies:
@@ -163,7 +163,7 @@ class Judge:
             split += any(_root(one) is _root(other) for one in keeping for other in lacking)
             verdict = self._judge(client, number, lacking, bool(keeping))
             if verdict is None and not keeping:
-                inquiry = Inquiry(self.copies, self._succession, client, number)
+                inquiry = LossAnalysis(self.copies, self._succession, client, number)
                 verdict = inquiry.deleted() if having else inquiry.missing_everywhere()
             verdicts[number] = verdict
             if verdict is None and not keeping:
@@ -172,7 +172,7 @@ class Judge:
         return Findings(list(_grouped(client, verdicts)), unavailable, split)
 
     def _judge(
-        self, client: Client, number: int, lacking: list[Copy], is_kept: bool
+        self, client: SimClient, number: int, lacking: list[DataCopy], is_kept: bool
     ) -> Verdict | None:
         """Return the verdict on a write that these primaries lack, or None if that is no loss.
 
@@ -190,7 +190,7 @@ class Judge:
         return found
 
 
-def _grouped(client: Client, verdicts: dict[int, Verdict | None]) -> Iterator[LostWrites]:
+def _grouped(client: SimClient, verdicts: dict[int, Verdict | None]) -> Iterator[LostWrites]:
     groups: dict[Verdict, list[int]] = {}
     for number, verdict in verdicts.items():
         if verdict is not None:
@@ -199,12 +199,12 @@ def _grouped(client: Client, verdicts: dict[int, Verdict | None]) -> Iterator[Lo
         yield LostWrites.of(client, found, VIOLATION if cause is None else cause.value, why)
 
 
-def _root(copy: Copy) -> Term:
+def _root(copy: DataCopy) -> Term:
     assert copy.term is not None
     return list(copy.term.lineage())[-1]
 
 
-def _describe(copy: Copy) -> str:
+def _describe(copy: DataCopy) -> str:
     if not copy.is_ready:
         return f"{copy.node.name} (down, as far as its files go)"
     return f"{copy.node.name} ({'a primary' if copy.is_primary else 'a replica'})"

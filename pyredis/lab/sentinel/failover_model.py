@@ -1,5 +1,5 @@
 """The model of Sentinel failovers that the lost-write checker uses
-(``pyredis/lab/checks/judge.py``).
+(``pyredis/lab/checks/loss_checker.py``).
 
 The checker needs to know why a server was promoted, and which other replicas could have been. A
 replica could have been promoted if the leader knew it, its priority is not 0, and it was up and
@@ -11,15 +11,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from pyredis.lab.checks.succession import Election, Succession
-from pyredis.lab.sentinel.process import SentinelNode
-from pyredis.lab.world.node import State
+from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel
+from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.sentinel.rules.election import votes_needed
 
 if TYPE_CHECKING:
-    from pyredis.lab.clients.client import Client
-    from pyredis.lab.world.server import DataNode
+    from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.nodes.server import SimDataNode
 
 _RECONNECT_US: Final = 4 * US_PER_S  # time until a replica that has returned is eligible again
 
@@ -29,18 +29,18 @@ class _Choice(NamedTuple):
 
     time_us: int
     begun_us: int  # when the failover started
-    sentinel: SentinelNode
+    sentinel: SimSentinelNode
     group: str
     old: str  # the primary that is replaced
     is_odown: bool  # that primary was ODOWN, so it could not hand over
 
 
-class GroupSuccession(Succession):
-    """The ``Succession`` model for groups that Sentinels monitor."""
+class SentinelFailoverModel(FailoverModel):
+    """The ``FailoverModel`` model for groups that Sentinels monitor."""
 
     is_automatic = True
 
-    def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
+    def election(self, node: SimDataNode, old: SimDataNode | None, since_us: int) -> ElectionRecord:
         """Return how ``node``, which has just been promoted, was chosen."""
         plain = super().election(node, old, since_us)
         choice = self._choice(node, 0)
@@ -50,7 +50,7 @@ class GroupSuccession(Succession):
             return plain._replace(is_handover=plain.order is not None)
         return self._election(node, choice)
 
-    def reelection(self, node: DataNode, since_us: int) -> Election | None:
+    def reelection(self, node: SimDataNode, since_us: int) -> ElectionRecord | None:
         """Return the election that selected ``node`` again after ``since_us``, or None.
 
         This covers a server that was already a primary when a Sentinel selected it.
@@ -58,7 +58,7 @@ class GroupSuccession(Succession):
         choice = self._choice(node, since_us + 1)
         return None if choice is None else self._election(node, choice)
 
-    def _election(self, node: DataNode, choice: _Choice) -> Election:
+    def _election(self, node: SimDataNode, choice: _Choice) -> ElectionRecord:
         name, group = choice.sentinel.name, choice.group.upper()
         order = next(
             (
@@ -74,7 +74,7 @@ class GroupSuccession(Succession):
             order, is_handover = None, False
         old = self.run.nodes.get(choice.old)
         calm_us = choice.begun_us - _RECONNECT_US
-        if old is not None and old.state is State.DOWN:
+        if old is not None and old.state is ProcessState.DOWN:
             calm_us = max(calm_us, min(old.ended_us, choice.begun_us))
         known = self._replicas_known_to(choice)
         candidates = [
@@ -87,7 +87,7 @@ class GroupSuccession(Succession):
             and each.commanded_us <= calm_us
         ]
         priority = node.engine.config.replica_priority
-        return Election(
+        return ElectionRecord(
             {each.name: choice.begun_us for each in candidates},
             order,
             is_handover=is_handover,
@@ -107,10 +107,10 @@ class GroupSuccession(Succession):
         sdown_us = max((each for each in times if each <= choice.begun_us), default=choice.begun_us)
         return sdown_us - 2 * down_after_us - US_PER_S
 
-    def obstacle(self, client: Client) -> str:
+    def obstacle(self, client: SimClient) -> str:
         """Return why the Sentinels cannot elect a leader for the client's group, or ""."""
         sentinels = self._sentinels()
-        running = [each for each in sentinels if each.state is State.UP]
+        running = [each for each in sentinels if each.state is ProcessState.UP]
         if not running:
             return "no Sentinel runs"
         found = []
@@ -123,10 +123,10 @@ class GroupSuccession(Succession):
             return ""
         return "{} of {} Sentinels can vote, and a leader needs {} votes".format(*max(found))
 
-    def _sentinels(self) -> list[SentinelNode]:
-        return [cast(SentinelNode, self.run.machines[name]) for name in self.run.watchers()]
+    def _sentinels(self) -> list[SimSentinelNode]:
+        return [cast(SimSentinelNode, self.run.machines[name]) for name in self.run.watchers()]
 
-    def _choice(self, node: DataNode, since_us: int) -> _Choice | None:
+    def _choice(self, node: SimDataNode, since_us: int) -> _Choice | None:
         """Return the latest selection of ``node`` by any Sentinel since ``since_us``, or None."""
         found = []
         for sentinel in self._sentinels():

@@ -12,14 +12,14 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from pyredis.lab.real.lab import RealRun
+    from pyredis.lab.real.run import RealRun
     from pyredis.lab.run.simulation import Simulation
 
 Request = tuple[str, ...]
 """The name of a node, then one or more commands. They are pipelined; the last reply counts."""
 
 Work = Generator[Request, Any, None]
-"""A procedure. If a node replies with an error or not at all, its ``yield`` raises ``Stop``."""
+"""A procedure. If a node replies with an error or not at all, its ``yield`` raises an error."""
 
 WAIT: Final[Request] = ()
 """Sends nothing, and resumes the procedure ``WAIT_MS`` later."""
@@ -27,11 +27,11 @@ WAIT: Final[Request] = ()
 WAIT_MS: Final = 100
 
 
-class Stop(Exception):
+class ProcedureError(Exception):
     """A procedure cannot continue. The text gives the reason."""
 
 
-class View(NamedTuple):
+class NodeView(NamedTuple):
     """What a node reports about itself. Sets of slots have one bit for each slot."""
 
     id: str
@@ -45,28 +45,28 @@ class View(NamedTuple):
     offset: Callable[[], int]  # of replication
 
 
-class Site(NamedTuple):
+class OperatorContext(NamedTuple):
     """The environment of an operator procedure: a simulated or real run, and its nodes' views."""
 
     run: Simulation | RealRun
     port: int  # of all nodes
-    views: Callable[[], dict[str, View]]  # of the nodes that run, by name
+    views: Callable[[], dict[str, NodeView]]  # of the nodes that run, by name
     is_settled: Callable[[], bool]  # whether the liveness checks have passed since the last fault
 
-    def members(self) -> dict[str, View]:
+    def members(self) -> dict[str, NodeView]:
         """Return the running nodes that know another node and are known by one."""
         views = self.views()
         known = {each for view in views.values() for each in view.known if each != view.id}
         return {name: v for name, v in views.items() if len(v.known) > 1 and v.id in known}
 
-    def primaries(self) -> dict[str, View]:
+    def primaries(self) -> dict[str, NodeView]:
         """Return the views of the running members that are primaries, by name."""
         return {name: view for name, view in self.members().items() if not view.is_replica}
 
-    def view(self, name: str) -> View:
+    def view(self, name: str) -> NodeView:
         """Return the view of a node. Raises Stop if the node is down."""
         if (view := self.views().get(name)) is None:
-            raise Stop(f"{name} is down")
+            raise ProcedureError(f"{name} is down")
         return view
 
     def primary_of(self, name: str) -> str:
@@ -75,7 +75,7 @@ class Site(NamedTuple):
         for primary, other in self.primaries().items():
             if other.id == (view.primary_id or view.id):
                 return primary
-        raise Stop(f"the shard of {name} has no running primary")
+        raise ProcedureError(f"the shard of {name} has no running primary")
 
     def address(self, name: str) -> str:
         """Return a node's ``host port``, for use as two arguments of a command."""
@@ -85,7 +85,7 @@ class Site(NamedTuple):
 def tell_all(names: Collection[str], command: str) -> Work:
     """Send a command to each of these nodes, and ignore errors."""
     for name in names:
-        with suppress(Stop):
+        with suppress(ProcedureError):
             yield name, command
 
 

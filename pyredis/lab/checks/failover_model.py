@@ -1,8 +1,8 @@
 """What the judge of lost writes must know about how a kind of deployment replaces its primaries.
 
-``Succession`` describes plain replication, where only an operator changes roles. Sentinel and
-cluster derive from it, in ``pyredis/lab/sentinel/succession.py`` and
-``pyredis/lab/cluster/succession.py``.
+``FailoverModel`` describes plain replication, where only an operator changes roles. Sentinel and
+cluster derive from it, in ``pyredis/lab/sentinel/failover_model.py`` and
+``pyredis/lab/cluster/failover_model.py``.
 """
 
 from __future__ import annotations
@@ -10,19 +10,19 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from pyredis.lab.checks.fault_history import Calm
+from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.world.node import State
+from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.losses import Verdict
-    from pyredis.lab.clients.client import Client
+    from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
-    from pyredis.lab.world.server import DataNode
 
 
-class Command(NamedTuple):
+class OperatorCommand(NamedTuple):
     """A command that an operator gave to a server; ``words`` are in upper case."""
 
     node: str
@@ -33,13 +33,13 @@ class Command(NamedTuple):
         return f"{self.node} was told {' '.join(self.words)} at {seconds(self.time_us)}"
 
 
-class Election(NamedTuple):
+class ElectionRecord(NamedTuple):
     """How a server was chosen as the primary."""
 
     candidates: Mapping[str, int]
     """The other servers that could have been chosen. Each has a time: the choice had to consider
     the writes that the server had received by then."""
-    order: Command | None = None  # that asked for this change of the primary
+    order: OperatorCommand | None = None  # that asked for this change of the primary
     is_named: bool = False  # the order named the server, so there was no choice
     is_handover: bool = False  # the old primary paused its writes, and promised to lose none
     is_detached: bool = False  # the server has left its primary, and does not replace it
@@ -49,7 +49,7 @@ class Election(NamedTuple):
     """The primary that was taken for failed, and a time: no earlier fault can be the reason."""
 
 
-class Succession:
+class FailoverModel:
     """How primaries are replaced in plain replication; the base for Sentinel and cluster rules."""
 
     is_automatic = False
@@ -59,18 +59,18 @@ class Succession:
 
     def __init__(self, run: Simulation) -> None:
         self.run = run
-        self.calm = Calm(run.machines, run.network)
-        self.commands: list[Command] = []  # all that operators gave, oldest first
+        self.calm = FaultHistory(run.machines, run.network)
+        self.commands: list[OperatorCommand] = []  # all that operators gave, oldest first
 
-    def serves(self, node: DataNode, client: Client) -> bool:
+    def serves(self, node: SimDataNode, client: SimClient) -> bool:
         """Return whether a running primary would execute a request for the client's ledger key."""
         return True
 
-    def shard(self, node: DataNode) -> str:
+    def shard(self, node: SimDataNode) -> str:
         """Return the server's shard ID. A primary succeeds only primaries of the same shard."""
         return ""
 
-    def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
+    def election(self, node: SimDataNode, old: SimDataNode | None, since_us: int) -> ElectionRecord:
         """Return how a server that has just been promoted was chosen.
 
         ``old`` is the primary whose data it has. It has been a replica since ``since_us``.
@@ -82,13 +82,13 @@ class Succession:
             failover = self.last_command(old.name, since_us, "FAILOVER")
             abort = self.last_command(old.name, since_us, "FAILOVER", "ABORT")
             if failover is None or self._is_over(failover, old, node):
-                return Election(others, is_handover=True, suspect=(old.name, now_us))
+                return ElectionRecord(others, is_handover=True, suspect=(old.name, now_us))
             if not (failover == abort or "FORCE" in failover.words):
-                return Election(others, failover, is_handover=True)
+                return ElectionRecord(others, failover, is_handover=True)
             order = failover
-        return Election(others, order, is_named=order is not None)
+        return ElectionRecord(others, order, is_named=order is not None)
 
-    def _is_over(self, failover: Command, old: DataNode, node: DataNode) -> bool:
+    def _is_over(self, failover: OperatorCommand, old: SimDataNode, node: SimDataNode) -> bool:
         """Return whether a FAILOVER ended so long ago that no request of it is in flight."""
         if old.engine.role != "master" or old.parts.replication.failover.active:
             return False
@@ -96,23 +96,23 @@ class Succession:
         ended_us = max((time_us for time_us, _, line in old.lines if "FAILOVER" in line), default=0)
         return max(failover.time_us, ended_us, felt_us) < self.run.world.now_us - US_PER_S
 
-    def reelection(self, node: DataNode, since_us: int) -> Election | None:
+    def reelection(self, node: SimDataNode, since_us: int) -> ElectionRecord | None:
         """Return the election that chose a server that was already a primary, or None.
 
         The server has been a primary since ``since_us``.
         """
         return None
 
-    def obstacle(self, client: Client) -> str:
+    def obstacle(self, client: SimClient) -> str:
         """Return why no failover can give the client a primary now, or "" if that is not known."""
         return "plain replication has no automatic failover"
 
-    def is_in_one_place(self, client: Client) -> bool:
+    def is_in_one_place(self, client: SimClient) -> bool:
         """Return whether all keys of the client must be on the primary that has its ledger."""
         return True
 
     def move_excuse(
-        self, client: Client, deleter: DataNode | None, is_sent: bool = False
+        self, client: SimClient, deleter: SimDataNode | None, is_sent: bool = False
     ) -> Verdict | None:
         """Return why a slot migration may have separated the client's slot from its keys, or None.
 
@@ -121,23 +121,23 @@ class Succession:
         """
         return None
 
-    def on_term(self, node: DataNode, old: DataNode | None) -> None:
+    def on_term(self, node: SimDataNode, old: SimDataNode | None) -> None:
         """Hook called when a server becomes a primary, by promotion or restart, with ``old``'s
         data.
         """
 
-    def on_end(self, node: DataNode) -> None:
+    def on_end(self, node: SimDataNode) -> None:
         """Hook called when the process of a data server ends."""
 
-    def on_command(self, command: Command) -> None:
+    def on_command(self, command: OperatorCommand) -> None:
         """Hook called when a data server has executed an operator's command."""
 
-    def replicas(self) -> Sequence[DataNode]:
+    def replicas(self) -> Sequence[SimDataNode]:
         """Return the running replicas."""
-        running = (each for each in self.run.nodes.values() if each.state is State.UP)
+        running = (each for each in self.run.nodes.values() if each.state is ProcessState.UP)
         return [each for each in running if each.engine.role != "master"]
 
-    def last_command(self, node: str | None, since_us: int, *words: str) -> Command | None:
+    def last_command(self, node: str | None, since_us: int, *words: str) -> OperatorCommand | None:
         """Return the last operator command since ``since_us`` that begins with ``words``, or None.
 
         ``node`` restricts the search to one server, unless it is None.

@@ -22,7 +22,7 @@ _REPAIR: Final = {
 _WRITE_STEPS: Final = 6  # disk operations in one rewrite of a configuration file
 
 
-class Crises:
+class FaultGenerator:
     """A generator of random fault steps. All faults end by ``end_us``."""
 
     nodes: tuple[str, ...]  # the servers with data

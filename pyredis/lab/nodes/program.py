@@ -22,17 +22,17 @@ from pyredis.config.file import CommandLine, Loader
 from pyredis.engine import batch
 from pyredis.engine.engine import Engine
 from pyredis.engine.limits import check_output
-from pyredis.lab.world.calls import Call
-from pyredis.lab.world.host import ProcessEnd, SimHost
-from pyredis.lab.world.links import Links, address_of
-from pyredis.lab.world.network import Side
+from pyredis.lab.nodes.calls import BlockingCall
+from pyredis.lab.nodes.host import ProcessEnd, SimHost
+from pyredis.lab.nodes.links import SimLinks, address_of
+from pyredis.lab.world.network import Endpoint
 from pyredis.ports.machine import Address
 from pyredis.protocol.resp import encode_command
 from pyredis.specs.registry import Table
 from pyredis.version import REDIS_VERSION
 
 if TYPE_CHECKING:
-    from pyredis.lab.world.node import Node, OnReply
+    from pyredis.lab.nodes.node import OnReply, SimNode
     from pyredis.node.node import Node as Parts
 
 _LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
@@ -72,12 +72,12 @@ class LocalConnection:
 class EngineProgram:
     """A ``Program`` that runs an engine. Subclasses supply the components and the startup."""
 
-    def __init__(self, node: Node, tables: Tables, is_sentinel: bool = False) -> None:
+    def __init__(self, node: SimNode, tables: Tables, is_sentinel: bool = False) -> None:
         """Load the node's configuration file and build the engine. Raises FatalConfigError."""
         self._machine = node
         self._tables = tables
         self._local: dict[str, Session] = {}
-        self._unsent: dict[Side, None] = {}  # sides with unsent bytes
+        self._unsent: dict[Endpoint, None] = {}  # sides with unsent bytes
         self._timer_ms: int | None = None
         self._exits = False
         self._exit_reason = ""  # if the exit status does not say enough
@@ -87,7 +87,9 @@ class EngineProgram:
         loader = Loader(config, node.files, "pyredis", REDIS_VERSION, hooks, is_sentinel)
         loader.load(CommandLine(path=node.path))
         self.rng = node.world.stream(f"node {node.name} life {node.life}")
-        self._host = SimHost(1000 * node.number + node.life, self.sleep, partial(Call, node))
+        self._host = SimHost(
+            1000 * node.number + node.life, self.sleep, partial(BlockingCall, node)
+        )
         self._table = tables.take(config.renamed_commands)
         engine = self.engine = Engine(
             config, node.clock, self.rng, self._table, self.log, self._host
@@ -98,8 +100,8 @@ class EngineProgram:
         self.begin_batch, self.end_batch = engine.begin_batch, engine.end_batch
         engine.config_path = node.path
         self.parts.guard.start(node.files)
-        # Each component numbers its links independently, so each needs its own ``Links``.
-        self._links = [(user, Links(node, user.deliver)) for user in self.parts.link_users]
+        # Each component numbers its links independently, so each needs its own ``SimLinks``.
+        self._links = [(user, SimLinks(node, user.deliver)) for user in self.parts.link_users]
 
     @property
     def hz(self) -> int:
@@ -143,8 +145,8 @@ class EngineProgram:
 
     # Links
 
-    def _links_of(self, side: Side) -> Links:
-        """Return the ``Links`` that own a connection; the first ones if it has just been closed."""
+    def _links_of(self, side: Endpoint) -> SimLinks:
+        """Return the SimLinks that own a connection; the first ones if it has just been closed."""
         for _, links in self._links[1:]:
             if links.holds(side):
                 return links
@@ -152,18 +154,18 @@ class EngineProgram:
 
     # Connections
 
-    def accepted(self, side: Side) -> None:
+    def accepted(self, side: Endpoint) -> None:
         """Create a session for a client that has connected."""
         if side.open:
             session = self.engine.connect(address_of(side))
             session.wire = side
             side.state = session
 
-    def opened(self, side: Side) -> None:
+    def opened(self, side: Endpoint) -> None:
         """Tell a state machine that its outgoing link is established."""
         self._links_of(side).opened(side)
 
-    def received(self, side: Side, data: bytes) -> None:
+    def received(self, side: Endpoint, data: bytes) -> None:
         """Pass incoming data to the session or state machine that owns the connection."""
         session = side.state
         if type(session) is Session:
@@ -172,7 +174,7 @@ class EngineProgram:
         else:
             self._links_of(side).received(side, data)
 
-    def lost(self, side: Side, reason: str) -> None:
+    def lost(self, side: Endpoint, reason: str) -> None:
         """Disconnect the session, or notify the state machine, whose connection was lost."""
         self._unsent.pop(side, None)
         session = side.state
@@ -182,7 +184,7 @@ class EngineProgram:
         else:
             self._links_of(side).lost(side, reason)
 
-    def drained(self, side: Side) -> None:
+    def drained(self, side: Endpoint) -> None:
         """Continue sending a session's output, now that its send queue is empty."""
         self._unsent.pop(side, None)
         session = side.state
@@ -229,7 +231,7 @@ class EngineProgram:
         while session.out:
             data = b"".join(session.out) if len(session.out) > 1 else session.out[0]
             session.out.clear()
-            if type(wire) is Side:
+            if type(wire) is Endpoint:
                 wire.send(data)
                 if wire.unsent_bytes:
                     session.unsent_bytes = wire.unsent_bytes
@@ -241,7 +243,7 @@ class EngineProgram:
             if session.refill is None:
                 break
             self.engine.refill(session)
-        if session.refill is not None and type(wire) is Side and not wire.unsent_bytes:
+        if session.refill is not None and type(wire) is Endpoint and not wire.unsent_bytes:
             self.engine.refill(session)
             if session.out:
                 self._send(session)
@@ -254,7 +256,7 @@ class EngineProgram:
         wire = session.wire
         if wire is None:
             return
-        if type(wire) is Side:
+        if type(wire) is Endpoint:
             if session.closing != "now" and wire.unsent_bytes:
                 return
             self._unsent.pop(wire, None)
@@ -275,7 +277,7 @@ class EngineProgram:
         timeout_ms = self.engine.config.timeout * 1000
         if timeout_ms:
             for session in self.engine.sessions.values():
-                if type(session.wire) is Side and _is_idle(
+                if type(session.wire) is Endpoint and _is_idle(
                     session, self.engine.steady_ms, timeout_ms
                 ):
                     self.engine.close(session, "now")
@@ -288,7 +290,7 @@ class EngineProgram:
     # Local commands
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
-        """Run a local command, which bypasses the network; see ``Node.ask``."""
+        """Run a local command, which bypasses the network; see ``SimNode.ask``."""
         session = self._local.get(connection)
         if session is None or session.closing or not connection:
             session = self.engine.connect(Address("127.0.0.1:0", f"127.0.0.1:{self.config.port}"))

@@ -11,12 +11,12 @@ from typing import Final, NamedTuple
 
 from pyredis.commands.table import command_table
 from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.nodes.program import Tables
 from pyredis.lab.run.campaign import random_scenario
 from pyredis.lab.run.kinds import Kind
 from pyredis.lab.run.safeguards import Safeguard, without
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.model import Scenario
-from pyredis.lab.world.program import Tables
 from pyredis.lab.world.trace import Trace
 
 _BATCH: Final = 20

@@ -16,23 +16,23 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.cluster.model.slots import slot_of
+from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
 from pyredis.lab.checks.losses import Cause, Verdict, seconds
-from pyredis.lab.checks.succession import Command, Election, Succession
-from pyredis.lab.cluster.process import ClusterNode
-from pyredis.lab.world.node import State
+from pyredis.lab.cluster.process import SimClusterNode
+from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.quorum import majority
 
 if TYPE_CHECKING:
-    from pyredis.lab.clients.client import Client
+    from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
-    from pyredis.lab.world.server import DataNode
 
 _PERIOD_US: Final = 200 * US_PER_MS
 _ASSIGNING: Final = frozenset(("SETSLOT", "ADDSLOTS", "ADDSLOTSRANGE", "BUMPEPOCH"))
 
 
-class ClusterSuccession(Succession):
+class ClusterFailoverModel(FailoverModel):
     """The rules that explain a cluster's promotions and migrations to the lost-write check."""
 
     is_automatic = True
@@ -40,60 +40,60 @@ class ClusterSuccession(Succession):
 
     def __init__(self, run: Simulation) -> None:
         super().__init__(run)
-        self._nodes = cast(dict[str, ClusterNode], run.nodes)
+        self._nodes = cast(dict[str, SimClusterNode], run.nodes)
         self._excuses: dict[str, Verdict] = {}  # by client, until its slot has settled
         self._separated: set[str] = set()  # clients that have ever had an excuse
         self._exporting_at_end: set[tuple[str, str]] = set()  # node and client; atomic migrations
         self._sources: dict[str, str] = {}  # by client, if such a restart is the only excuse
         self._moving_at_end: set[tuple[str, str]] = set()  # node and client
 
-    def serves(self, node: DataNode, client: Client) -> bool:
+    def serves(self, node: SimDataNode, client: SimClient) -> bool:
         """Return whether a node serves the client's key: as owner without ASK, or as importer."""
         cluster, slot = self._nodes[node.name].cluster, slot_of(client.ledger)
         if _owns(self._nodes[node.name], slot):
             return slot not in cluster.migrating or _has_key(node, client)
         return slot in cluster.importing and _has_key(node, client)
 
-    def shard(self, node: DataNode) -> str:
+    def shard(self, node: SimDataNode) -> str:
         """Return the ID of the node's shard."""
         return self._nodes[node.name].cluster.myself.shard_id
 
     # Elections
 
-    def election(self, node: DataNode, old: DataNode | None, since_us: int) -> Election:
+    def election(self, node: SimDataNode, old: SimDataNode | None, since_us: int) -> ElectionRecord:
         """Return how a newly promoted node was chosen: by a command, or among which replicas."""
         now_us = self.run.world.now_us
         reset = self.last_command(node.name, now_us, "CLUSTER", "RESET")
         if reset is not None:
-            return Election({}, reset, is_named=True, is_detached=True)
+            return ElectionRecord({}, reset, is_named=True, is_detached=True)
         order = self.last_command(node.name, since_us, "CLUSTER", "FAILOVER")
         for time_us, _, line in reversed(node.lines):
             if time_us < since_us or line.startswith("Manual failover timed out"):
                 break
             if line.startswith("All master replication stream processed"):
-                return Election({}, order or self._shutdown_order(old), is_handover=True)
+                return ElectionRecord({}, order or self._shutdown_order(old), is_handover=True)
             if line.startswith(("Forced failover user request", "Taking over the master")):
                 # The log says how the node went on; only the command says what was ordered.
                 order = self._order_at(node, time_us)
                 if order is not None and not {"FORCE", "TAKEOVER"}.intersection(order.words):
-                    return Election({}, order, is_handover=True)
+                    return ElectionRecord({}, order, is_handover=True)
                 replicas = {each.name: now_us for each in self.replicas() if each is not node}
-                return Election(replicas, order, is_named=order is not None)
+                return ElectionRecord(replicas, order, is_named=order is not None)
         if old is None:
-            return Election({})
+            return ElectionRecord({})
         # A failure report is valid for two node timeouts, and FAIL then lasts at least two more.
         timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
         is_member = self.shard(old) == self.shard(node)  # not after an erased disk or a RESET
         suspect = old.name, now_us - 5 * timeout_us - US_PER_S if is_member else 0
-        return Election(self._candidates(node, old), suspect=suspect)
+        return ElectionRecord(self._candidates(node, old), suspect=suspect)
 
-    def _order_at(self, node: DataNode, time_us: int) -> Command | None:
+    def _order_at(self, node: SimDataNode, time_us: int) -> OperatorCommand | None:
         """Return the CLUSTER FAILOVER that a node executed at ``time_us``, if any."""
         wanted = node.name, time_us, ("CLUSTER", "FAILOVER")
         found = (each for each in self.commands if (*each[:2], each.words[:2]) == wanted)
         return next(found, None)
 
-    def _shutdown_order(self, old: DataNode | None) -> Command | None:
+    def _shutdown_order(self, old: SimDataNode | None) -> OperatorCommand | None:
         """Return the SHUTDOWN command of ``old``, if it was set to fail over on shutdown."""
         shutdown = None if old is None else self.last_command(old.name, old.booted_us, "SHUTDOWN")
         if old is None or shutdown is None:
@@ -103,11 +103,11 @@ class ClusterSuccession(Succession):
         is_asked = "FAILOVER" in shutdown.words or ["AUTO-FAILOVER-ON-SHUTDOWN", "YES"] in settings
         return shutdown if is_asked else None
 
-    def _candidates(self, node: DataNode, old: DataNode) -> dict[str, int]:
+    def _candidates(self, node: SimDataNode, old: SimDataNode) -> dict[str, int]:
         now_us, calm = self.run.world.now_us, self.calm
         timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
         # Replicas learn each other's offsets by gossip, which may be a node timeout old.
-        lost_us = old.calm_us if old.state is not State.UP else now_us - 2 * timeout_us
+        lost_us = old.calm_us if old.state is not ProcessState.UP else now_us - 2 * timeout_us
         voters = [
             each
             for each in self._nodes.values()
@@ -115,7 +115,9 @@ class ClusterSuccession(Succession):
         ]
         shard_id = self.shard(node)
         # A voter that was down all the time has favored no replica.
-        voters = [each for each in voters if each.state is not State.DOWN or each.calm_us > lost_us]
+        voters = [
+            each for each in voters if each.state is not ProcessState.DOWN or each.calm_us > lost_us
+        ]
         if any(calm.since_us(each, []) >= lost_us for each in voters) or any(
             time_us >= lost_us and line.startswith("Starting a failover election")
             for each in self._nodes.values()
@@ -123,7 +125,7 @@ class ClusterSuccession(Succession):
             for time_us, _, line in each.lines
         ):
             return {}
-        offered_us = now_us if old.state is not State.UP else lost_us
+        offered_us = now_us if old.state is not ProcessState.UP else lost_us
         return {
             each.name: offered_us
             for each in self.replicas()
@@ -133,7 +135,7 @@ class ClusterSuccession(Succession):
             and calm.prompt_since_us(each, [node, *voters]) < lost_us
         }
 
-    def obstacle(self, client: Client) -> str:
+    def obstacle(self, client: SimClient) -> str:
         """Return why no replica can win an election; empty if one reaches a majority."""
         found = []
         for node in map(self._nodes.__getitem__, (each.name for each in self.replicas())):
@@ -148,13 +150,13 @@ class ClusterSuccession(Succession):
 
     # Slots that move
 
-    def is_in_one_place(self, client: Client) -> bool:
+    def is_in_one_place(self, client: SimClient) -> bool:
         """Return whether the client's slot is stable, and was never separated from its keys."""
         ends = [each for each in self._primaries() if _is_involved(each, client)]
         return client.name not in self._separated and not _is_moving(ends, slot_of(client.ledger))
 
     def move_excuse(
-        self, client: Client, deleter: DataNode | None, is_sent: bool = False
+        self, client: SimClient, deleter: SimDataNode | None, is_sent: bool = False
     ) -> Verdict | None:
         """Return why the client's slot may now be separated from its keys; None if it may not."""
         if deleter is not None and not _has_key(deleter, client):
@@ -166,7 +168,7 @@ class ClusterSuccession(Succession):
             return None
         return self._excuses.get(client.name)
 
-    def on_term(self, node: DataNode, old: DataNode | None) -> None:
+    def on_term(self, node: SimDataNode, old: SimDataNode | None) -> None:
         """Note the slots whose move this promotion or restart has interrupted."""
         new = self._nodes[node.name]
         how = "was restarted" if old is node else "took over"
@@ -186,7 +188,7 @@ class ClusterSuccession(Succession):
                 if is_first and was_source and old is node:
                     self._sources[client.name] = node.name
 
-    def on_end(self, node: DataNode) -> None:
+    def on_end(self, node: SimDataNode) -> None:
         """Remember the open slots of a node, which it may have forgotten after its restart."""
         for client in self.run.clients.values():
             ended, slot = self._nodes[node.name], slot_of(client.ledger)
@@ -195,7 +197,7 @@ class ClusterSuccession(Succession):
             if _owns(ended, slot) and ended.cluster.server.slots_in_migration() >> slot & 1:
                 self._exporting_at_end.add((node.name, client.name))
 
-    def on_command(self, command: Command) -> None:
+    def on_command(self, command: OperatorCommand) -> None:
         """Note the slots that an operator's command has separated from their keys."""
         words, node = command.words, self._nodes[command.node]
         if words[0] != "CLUSTER" or not _ASSIGNING.intersection(words[1:2]):
@@ -216,14 +218,14 @@ class ClusterSuccession(Succession):
                 why = f"{command}, while another node had keys of slot {slot}"
                 self._excuse(client, Verdict(Cause.ORDERED, why))
 
-    def _excuse(self, client: Client, verdict: Verdict) -> None:
+    def _excuse(self, client: SimClient, verdict: Verdict) -> None:
         self._separated.add(client.name)
         self._sources.pop(client.name, None)
         if client.name not in self._excuses:
             self._excuses[client.name] = verdict
             self.run.world.after(_PERIOD_US, self._end_excuse, client)
 
-    def _end_excuse(self, client: Client) -> None:
+    def _end_excuse(self, client: SimClient) -> None:
         """Stop excusing a client's lost writes once its slot is closed and on one shard only."""
         ends = [each for each in self._primaries() if _is_involved(each, client)]
         if not ends or _is_moving(ends, slot_of(client.ledger)):
@@ -232,42 +234,44 @@ class ClusterSuccession(Succession):
             del self._excuses[client.name]
             self._sources.pop(client.name, None)
 
-    def _primaries(self, old: DataNode | None = None) -> list[ClusterNode]:
+    def _primaries(self, old: SimDataNode | None = None) -> list[SimClusterNode]:
         """Return the primaries. One that is down counts until replaced, or if it is ``old``."""
         found = [
             each for each in self._nodes.values() if each.life and each.engine.role == "master"
         ]
-        running = {each.cluster.myself.shard_id for each in found if each.state is not State.DOWN}
+        running = {
+            each.cluster.myself.shard_id for each in found if each.state is not ProcessState.DOWN
+        }
         return [
             each
             for each in found
-            if each.state is not State.DOWN
+            if each.state is not ProcessState.DOWN
             or each is old
             or each.cluster.myself.shard_id not in running
         ]
 
 
-def _owns(node: ClusterNode, slot: int) -> bool:
+def _owns(node: SimClusterNode, slot: int) -> bool:
     return bool(node.cluster.myself.slots >> slot & 1)
 
 
-def _is_open(node: ClusterNode, slot: int) -> bool:
+def _is_open(node: SimClusterNode, slot: int) -> bool:
     """Return whether the slot is migrating from or to the node, key by key or atomically."""
     cluster = node.cluster
     is_whole = cluster.server.slots_in_migration() >> slot & 1
     return bool(is_whole) or slot in cluster.migrating or slot in cluster.importing
 
 
-def _is_moving(ends: list[ClusterNode], slot: int) -> bool:
+def _is_moving(ends: list[SimClusterNode], slot: int) -> bool:
     """Return whether the slot is open on one of ``ends``, or they are in several shards."""
     shards = {each.cluster.myself.shard_id for each in ends}
     return len(shards) > 1 or any(_is_open(each, slot) for each in ends)
 
 
-def _has_key(node: DataNode, client: Client) -> bool:
+def _has_key(node: SimDataNode, client: SimClient) -> bool:
     return client.ledger in node.engine.ks.dbs[0].data
 
 
-def _is_involved(node: ClusterNode, client: Client) -> bool:
+def _is_involved(node: SimClusterNode, client: SimClient) -> bool:
     slot = slot_of(client.ledger)
     return _owns(node, slot) or _is_open(node, slot) or _has_key(node, client)

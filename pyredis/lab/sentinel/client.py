@@ -10,14 +10,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.client.replies import Reply, text
-from pyredis.lab.clients.client import Client
+from pyredis.lab.clients.client import SimClient
 from pyredis.lab.scenario.groups import SENTINEL_PORT
 
 if TYPE_CHECKING:
-    from pyredis.lab.world.network import Side
+    from pyredis.lab.world.network import Endpoint
 
 
-class SentinelClient(Client):
+class SimSentinelClient(SimClient):
     """A client that asks Sentinels for the address of a monitored primary."""
 
     _has_address = False  # the present connection is one to the server that a Sentinel has named
@@ -26,7 +26,7 @@ class SentinelClient(Client):
         self._has_address = False
         self._open(self.load.targets[self._at % len(self.load.targets)], SENTINEL_PORT)
 
-    def opened(self, side: Side) -> None:
+    def opened(self, side: Endpoint) -> None:
         """Ask a newly connected Sentinel for the primary, or start work if this is the primary."""
         if self._has_address:
             self._greet(side)

@@ -1,11 +1,11 @@
 """The data server as a simulated program: loading, child processes and replication.
 
-A ``Server`` is one incarnation of the process, and the simulator's counterpart of
+A ``DataProgram`` is one incarnation of the process, and the simulator's counterpart of
 ``net/startup.py``. ``program.py`` has the code that it shares with other kinds of server. Child
 processes take a random time.
 
-A ``DataNode`` is the host on which it runs. The host keeps what outlives the process: the checkers'
-callbacks and the synchronization counters.
+A ``SimDataNode`` is the host on which it runs. The host keeps what outlives the process: the
+checkers' callbacks and the synchronization counters.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
 from pyredis.config.file import rewrite_file
-from pyredis.lab.world.children import SIGKILL, SimChildren
-from pyredis.lab.world.network import Network
-from pyredis.lab.world.node import Node, State
-from pyredis.lab.world.program import EngineProgram, Tables
+from pyredis.lab.nodes.children import SIGKILL, SimChildren
+from pyredis.lab.nodes.node import ProcessState, SimNode
+from pyredis.lab.nodes.program import EngineProgram, Tables
+from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.world import US_PER_S, World
 from pyredis.node.node import DataNode as Parts
 from pyredis.persistence.loading import LoadError
@@ -29,13 +29,13 @@ if TYPE_CHECKING:
 PORT: Final = 6379
 
 
-class DataNode(Node):
+class SimDataNode(SimNode):
     """A simulated host that runs a data server."""
 
     def __init__(
         self,
         world: World,
-        network: Network,
+        network: SimNetwork,
         trace: Trace,
         tables: Tables,
         name: str,
@@ -44,22 +44,24 @@ class DataNode(Node):
     ) -> None:
         """``directives`` are the lines of its configuration file."""
         super().__init__(world, network, trace, name, number, self._run, directives)
-        self.on_history: Callable[[DataNode], None] | None = None  # new replid, full sync granted
-        self.on_copy: Callable[[DataNode], None] | None = None  # a full sync has been received
-        self.on_ready: Callable[[DataNode], None] | None = None  # the data are loaded
-        self.on_end: Callable[[DataNode], None] | None = None  # the process ends
+        self.on_history: Callable[[SimDataNode], None] | None = (
+            None  # new replid, full sync granted
+        )
+        self.on_copy: Callable[[SimDataNode], None] | None = None  # a full sync has been received
+        self.on_ready: Callable[[SimDataNode], None] | None = None  # the data are loaded
+        self.on_end: Callable[[SimDataNode], None] | None = None  # the process ends
         self.full_syncs = self.partial_syncs = 0  # granted, in lives that have ended
         self.saved_all = False  # the last life ended with a shutdown that saved all data
-        self.server: Server
+        self.server: DataProgram
         self._tables = tables
 
-    def _run(self) -> Server:
+    def _run(self) -> DataProgram:
         self.server = self.make_server(self._tables)
         return self.server
 
-    def make_server(self, tables: Tables) -> Server:
+    def make_server(self, tables: Tables) -> DataProgram:
         """Create the program for a new boot. Raises FatalConfigError."""
-        return Server(self, tables)
+        return DataProgram(self, tables)
 
     @property
     def engine(self) -> Engine:
@@ -75,23 +77,23 @@ class DataNode(Node):
         """Return the "full-syncs" or "partial-syncs" that this node has served, across restarts."""
         full = what == "full-syncs"
         total = self.full_syncs if full else self.partial_syncs
-        if self.state is not State.DOWN:
+        if self.state is not ProcessState.DOWN:
             primary = self.parts.replication.primary
             total += primary.full_syncs if full else primary.partial_syncs
         return total
 
     def end_child(self) -> None:
         """Kill the server's child process (SIGKILL), if there is one."""
-        if self.state is not State.DOWN:
+        if self.state is not ProcessState.DOWN:
             self.server.children.end(SIGKILL)
 
 
-class Server(EngineProgram):
+class DataProgram(EngineProgram):
     """One incarnation of a simulated data server, from boot to exit."""
 
     parts: Parts
 
-    def __init__(self, node: DataNode, tables: Tables) -> None:
+    def __init__(self, node: SimDataNode, tables: Tables) -> None:
         """Build the server from the node's configuration file. Raises FatalConfigError."""
         super().__init__(node, tables)
         self._node = node

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from pyredis.lab.cluster.bootstrap import shares
 from pyredis.lab.cluster.faults import ClusterFaults
-from pyredis.lab.cluster.forming import shares
 from pyredis.lab.scenario.model import Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
@@ -22,7 +22,7 @@ def _command(time_us: int, node: str, text: str) -> Step:
     return Step(time_us, ("command", node, "", *text.split()))
 
 
-class Routines(ClusterFaults):
+class Maintenance(ClusterFaults):
     """The generator of random operator actions for one cluster."""
 
     owners: dict[int, str]  # the slots of the clients, each with the primary that should have it

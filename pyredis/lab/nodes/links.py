@@ -16,7 +16,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pyredis.lab.world.names import ipv6_of, is_address
+from pyredis.lab.world.dns import ipv6_of, is_address
 from pyredis.lab.world.network import REFUSED, UNKNOWN_HOST
 from pyredis.ports.machine import (
     Action,
@@ -33,21 +33,21 @@ from pyredis.ports.machine import (
 )
 
 if TYPE_CHECKING:
-    from pyredis.lab.world.network import Side
-    from pyredis.lab.world.node import Node
+    from pyredis.lab.nodes.node import SimNode
+    from pyredis.lab.world.network import Endpoint
 
 _LATE_ANSWER_US = 2_000_000  # ``LATE_ANSWER_S`` of net/driver.py
 
 
-class Links:
-    """The links of one state machine. The ``state`` of a link's ``Side`` is the link number."""
+class SimLinks:
+    """The links of one state machine. The ``state`` of a link's ``Endpoint`` is the link number."""
 
-    def __init__(self, node: Node, deliver: Callable[[Event], None]) -> None:
+    def __init__(self, node: SimNode, deliver: Callable[[Event], None]) -> None:
         """``deliver`` is called with each event, inside a batch."""
         self._node = node
         self._deliver = deliver
-        self._sides: dict[int, Side] = {}
-        self._unread: dict[Side, list[bytes]] = {}  # of links that are held
+        self._sides: dict[int, Endpoint] = {}
+        self._unread: dict[Endpoint, list[bytes]] = {}  # of links that are held
         self._accepted = 0
         self._life = node.life
         self._resolving: dict[int, Connect] = {}  # links that wait for a lookup
@@ -107,7 +107,7 @@ class Links:
         side.state = action.link
         self._sides[action.link] = side
 
-    def holds(self, side: Side) -> bool:
+    def holds(self, side: Endpoint) -> bool:
         """Return whether the connection is one of this state machine's links."""
         return type(side.state) is int and self._sides.get(side.state) is side
 
@@ -123,7 +123,7 @@ class Links:
             found.close()
             self._node.later(self.lost, found, reason)
 
-    def accepted(self, side: Side) -> None:
+    def accepted(self, side: Endpoint) -> None:
         """Register an inbound connection as a link and deliver ``Connected``."""
         if side.open:
             self._accepted -= 1
@@ -131,12 +131,12 @@ class Links:
             self._sides[self._accepted] = side
             self.opened(side)
 
-    def opened(self, side: Side) -> None:
+    def opened(self, side: Endpoint) -> None:
         """Deliver ``Connected`` for a link that has been established."""
         if type(side.state) is int:
             self._deliver(Connected(side.state, address_of(side)))
 
-    def received(self, side: Side, data: bytes) -> None:
+    def received(self, side: Endpoint, data: bytes) -> None:
         """Deliver ``Received`` for incoming data, or buffer the data if the link is on hold."""
         if side in self._unread:
             self._unread[side].append(data)
@@ -145,19 +145,19 @@ class Links:
         if type(side.state) is int:
             self._deliver(Received(side.state, data))
 
-    def _read_on(self, side: Side) -> None:
+    def _read_on(self, side: Endpoint) -> None:
         """Read the bytes that came while the link was held."""
         for data in self._unread.pop(side, ()):
             self.received(side, data)
 
-    def lost(self, side: Side, reason: str) -> None:
+    def lost(self, side: Endpoint, reason: str) -> None:
         """Forget a broken link and deliver ``Lost``."""
         self._unread.pop(side, None)
         if type(side.state) is int and self._sides.pop(side.state, None) is not None:
             self._deliver(Lost(side.state, reason, reason == REFUSED))
 
 
-def address_of(side: Side) -> Address:
+def address_of(side: Endpoint) -> Address:
     """Return the remote and local addresses of a connection, as seen from ``side``."""
     peer, own = side.peer.host.address, side.host.address
     if side.is_ipv6:

@@ -20,7 +20,7 @@ DOMAINS: Final = (".svc.lab", ".lab")
 _PREFIX: Final = int(IPv6Address("fd00::"))
 
 
-class Resolver:
+class SimResolver:
     """The injected faults of one host's DNS resolver."""
 
     __slots__ = ("changed_us", "delay_us", "fails")

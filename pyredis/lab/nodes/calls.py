@@ -13,13 +13,13 @@ from pyredis.client.replies import Failure, ReplyReader
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
-    from pyredis.lab.world.node import Node
+    from pyredis.lab.nodes.node import SimNode
 
 
-class Call:
+class BlockingCall:
     """A blocking connection (``Line``) between two simulated hosts."""
 
-    def __init__(self, caller: Node, host: str, port: int, timeout_ms: int) -> None:
+    def __init__(self, caller: SimNode, host: str, port: int, timeout_ms: int) -> None:
         """Connect. Raises LookupError for an unknown host, and OSError on a timeout or refusal."""
         self._caller = caller
         self._timeout_us = timeout_ms * US_PER_MS
