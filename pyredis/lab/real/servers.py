@@ -29,7 +29,7 @@ _SYNCS: Final = {"full-syncs": "sync_full", "partial-syncs": "sync_partial_ok"}
 
 
 class Servers:
-    """A scenario's real processes, with the methods of ``RunQueries`` that do not depend on steps."""
+    """A scenario's real processes, and the part of ``RunQueries`` that is independent of steps."""
 
     def __init__(self, scenario: Scenario, network: RealNetwork) -> None:
         self.scenario = scenario
