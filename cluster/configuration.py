@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages, slots
 from pyredis.cluster.model.actions import Follow
-from pyredis.cluster.model.nodes import LONG_AGO, Contact, Handshake, Health, Node
+from pyredis.cluster.model.nodes import LONG_AGO, Handshake, Health, KnownNode, Peer
 from pyredis.cluster.model.packets import EPOCH_END
 from pyredis.cluster.rules import gossip, health, members
 from pyredis.cluster.rules.redirects import client_port, data_address
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 _ADDRESS: Final = re.compile(r"(.*):(\d{1,5})(?:@(\d{1,5}))?")
 _EPOCH_MAX: Final = EPOCH_END - 1  # the limits of the fields in a packet
 _PORT_MAX: Final = 65535
-_MOVING: Final = re.compile(r"\[(\d{1,5})-([<>])-([0-9a-z]{40})\]")
+_OPEN_SLOT: Final = re.compile(r"\[(\d{1,5})-([<>])-([0-9a-z]{40})\]")
 _FLAGS: Final = {
     "myself": 0,
     "master": messages.PRIMARY,
@@ -52,31 +52,31 @@ class ConfigurationError(ValueError):
 def write(cluster: Cluster) -> str:
     """Return the text of ``nodes.conf`` for the current view."""
     lines = [describe(cluster, node, is_file=True) for node in cluster.nodes.values()]
-    lines.append(f"vars currentEpoch {cluster.epoch} lastVoteEpoch {cluster.vote_epoch}")
-    if cluster.promise is not None:
+    lines.append(
+        f"vars currentEpoch {cluster.current_epoch} lastVoteEpoch {cluster.last_vote_epoch}"
+    )
+    if cluster.handoff is not None:
         # Differs from Redis, which logs and skips variables that it does not know.
-        node_id, promised = cluster.promise
+        node_id, promised = cluster.handoff
         ranges = slots.describe(promised).replace(" ", ",")
         lines[-1] += f" handoffTarget {node_id} handoffSlots {ranges}"
     return "\n".join(lines) + "\n"
 
 
-def describe(
-    cluster: Cluster, contact: Contact, is_tls: bool = False, is_file: bool = False
-) -> str:
+def describe(cluster: Cluster, peer: Peer, is_tls: bool = False, is_file: bool = False) -> str:
     """Return a node's line for CLUSTER NODES (with TLS ports if ``is_tls``), or for the file."""
-    shift_ms = cluster.calendar_shift_ms()
-    node = contact if isinstance(contact, Node) else None
-    owes_ms, pong_ms = contact.owes_since_ms, node.pong_ms if node is not None else LONG_AGO
-    is_connected = contact.is_connected or node is cluster.myself
+    shift_ms = cluster.wall_clock_offset_ms()
+    node = peer if isinstance(peer, KnownNode) else None
+    pending_ms, pong_ms = peer.ping_pending_since_ms, node.pong_ms if node is not None else LONG_AGO
+    is_connected = peer.is_connected or node is cluster.myself
     primary = node.primary if node is not None else None
     return " ".join(
         [
-            contact.id,
-            _address(cluster, contact, is_tls, is_file),
-            ",".join(flags(cluster, contact)),
+            peer.id,
+            _address(cluster, peer, is_tls, is_file),
+            ",".join(flags(cluster, peer)),
             "-" if primary is None else primary.id,
-            str(0 if owes_ms is None else owes_ms + shift_ms),
+            str(0 if pending_ms is None else pending_ms + shift_ms),
             str(0 if pong_ms == LONG_AGO else pong_ms + shift_ms),
             str(0 if node is None else node.shard.config_epoch),
             "connected" if is_connected else "disconnected",
@@ -85,33 +85,33 @@ def describe(
     )
 
 
-def flags(cluster: Cluster, contact: Contact) -> list[str]:
+def flags(cluster: Cluster, peer: Peer) -> list[str]:
     """Return a node's flags as CLUSTER NODES shows them, such as ``["myself", "master"]``."""
-    if isinstance(contact, Handshake):
+    if isinstance(peer, Handshake):
         return ["handshake"]
-    assert isinstance(contact, Node)
-    found = gossip.flags(contact)
-    if contact is cluster.myself:
+    assert isinstance(peer, KnownNode)
+    found = gossip.flags(peer)
+    if peer is cluster.myself:
         found &= ~(messages.NOADDR | messages.NOFAILOVER)
         if cluster.settings.cluster_replica_no_failover:
             found |= messages.NOFAILOVER
     words = [word for word, flag in _FLAGS.items() if found & flag]
-    return ["myself", *words] if contact is cluster.myself else words
+    return ["myself", *words] if peer is cluster.myself else words
 
 
-def _address(cluster: Cluster, contact: Contact, is_tls: bool, is_file: bool) -> str:
-    port, other_port, bus_port = contact.port, 0, contact.bus_port
+def _address(cluster: Cluster, peer: Peer, is_tls: bool, is_file: bool) -> str:
+    port, other_port, bus_port = peer.port, 0, peer.bus_port
     hostname = human_name = shard_id = ""
-    if isinstance(contact, Node):
-        other_port, hostname = contact.other_port, contact.hostname
-        human_name, shard_id = contact.human_name, contact.shard_id
-    if contact is cluster.myself:
+    if isinstance(peer, KnownNode):
+        other_port, hostname = peer.other_port, peer.hostname
+        human_name, shard_id = peer.human_name, peer.shard_id
+    if peer is cluster.myself:
         port, other_port, bus_port = cluster.ports()
         hostname = cluster.settings.cluster_announce_hostname
         human_name = cluster.settings.cluster_announce_human_nodename
-    if isinstance(contact, Node) and not is_file:
-        port = client_port(cluster, contact, is_tls)
-    address = f"{contact.host}:{port}@{bus_port}"
+    if isinstance(peer, KnownNode) and not is_file:
+        port = client_port(cluster, peer, is_tls)
+    address = f"{peer.host}:{port}@{bus_port}"
     if not is_file:
         return f"{address},{hostname}" if hostname else address
     other = "tcp-port" if cluster.settings.tls_cluster else "tls-port"
@@ -121,7 +121,7 @@ def _address(cluster: Cluster, contact: Contact, is_tls: bool, is_file: bool) ->
     return ",".join(fields)
 
 
-def _slots(cluster: Cluster, node: Node | None, is_file: bool) -> Iterator[str]:
+def _slots(cluster: Cluster, node: KnownNode | None, is_file: bool) -> Iterator[str]:
     if node is None or node.is_replica:
         return
     if is_file and node.released:
@@ -153,17 +153,19 @@ def read(cluster: Cluster, text: str) -> None:
             _read_line(cluster, words)
         except (ValueError, KeyError) as error:
             raise ConfigurationError(f"this line makes no sense: {' '.join(words)}") from error
-    cluster.epoch = max(cluster.epoch, *(node.config_epoch for node in cluster.nodes.values()))
+    cluster.current_epoch = max(
+        cluster.current_epoch, *(node.config_epoch for node in cluster.nodes.values())
+    )
 
 
 def _read_line(cluster: Cluster, words: list[str]) -> None:
     if words[0] == "vars":
         values = dict(zip(words[1::2], words[2::2], strict=False))
-        cluster.epoch = _number(values.get("currentEpoch", "0"), _EPOCH_MAX)
-        cluster.vote_epoch = _number(values.get("lastVoteEpoch", "0"), _EPOCH_MAX)
+        cluster.current_epoch = _number(values.get("currentEpoch", "0"), _EPOCH_MAX)
+        cluster.last_vote_epoch = _number(values.get("lastVoteEpoch", "0"), _EPOCH_MAX)
         if "handoffTarget" in values:
             promised = slots.parse(values["handoffSlots"].replace(",", " "))
-            cluster.promise = values["handoffTarget"], promised
+            cluster.handoff = values["handoffTarget"], promised
     else:
         _read_node(cluster, words)
 
@@ -178,12 +180,12 @@ def _number(text: str, largest: int) -> int:
     return int(text)
 
 
-def _named(cluster: Cluster, node_id: str) -> Node:
+def _node_by_id(cluster: Cluster, node_id: str) -> KnownNode:
     """Return the node that a line refers to. As in Redis, an unknown ID creates a node."""
     if not messages.is_id(node_id):
         raise ValueError(node_id)
     if node_id not in cluster.nodes:
-        members.add(cluster, Node(node_id))
+        members.add(cluster, KnownNode(node_id))
     return cluster.nodes[node_id]
 
 
@@ -193,11 +195,11 @@ def _find_myself(cluster: Cluster, rows: list[list[str]]) -> None:
     if len(found) != 1:
         raise ConfigurationError("no node, or several, are marked 'myself'")
     del cluster.nodes[cluster.myself.id]
-    cluster.myself = Node(found[0])
+    cluster.myself = KnownNode(found[0])
     for words in rows:
         if not messages.is_id(words[0]):
             raise ConfigurationError(f"'{words[0]}' is no node id")
-        node = cluster.myself if words[0] == found[0] else Node(words[0])
+        node = cluster.myself if words[0] == found[0] else KnownNode(words[0])
         cluster.nodes[node.id] = node
 
 
@@ -208,26 +210,26 @@ def _read_node(cluster: Cluster, words: list[str]) -> None:
     _read_address(node, address, cluster.settings.tls_cluster)
     bits = sum(_FLAGS[word] for word in flag_words.split(","))
     node.is_replica = bool(bits & messages.REPLICA)
-    node.never_leads = bool(bits & messages.NOFAILOVER)
+    node.no_failover = bool(bits & messages.NOFAILOVER)
     node.config_epoch = _number(epoch, _EPOCH_MAX)
     if bits & messages.NOADDR:
         node.host = ""
     if bits & messages.FAILED and node is not cluster.myself and node.health is Health.OK:
-        health.become(cluster, node, Health.FAIL)
+        health.set_health(cluster, node, Health.FAIL)
     if node.is_replica and primary_id not in ("-", node_id):
-        node.primary = _named(cluster, primary_id)
+        node.primary = _node_by_id(cluster, primary_id)
         node.primary.had_replicas = True
     owned = slots.parse(" ".join(word for word in rest if word[0] != "["))
     if not node.is_replica:  # slots in the line of a replica are ignored: its primary claims them
         cluster.table.assign(owned & ~cluster.table.owned, node)
     for word in rest:
         if word[0] == "[":
-            if (moving := _MOVING.fullmatch(word)) is None:
+            if (match := _OPEN_SLOT.fullmatch(word)) is None:
                 raise ValueError(word)
-            slot, other = _number(moving[1], slots.SLOTS - 1), _named(cluster, moving[3])
+            slot, other = _number(match[1], slots.SLOTS - 1), _node_by_id(cluster, match[3])
             if node is not cluster.myself or node.is_replica:
                 continue
-            if moving[2] == "<":
+            if match[2] == "<":
                 cluster.importing[slot] = other
             elif node.slots >> slot & 1:  # Redis keeps the mark of a lost slot, and ignores it
                 cluster.migrating[slot] = other
@@ -235,7 +237,7 @@ def _read_node(cluster: Cluster, words: list[str]) -> None:
         members.add(cluster, node)
 
 
-def _read_address(node: Node, text: str, is_tls: bool) -> None:
+def _read_address(node: KnownNode, text: str, is_tls: bool) -> None:
     """Parse a node's address field. ``is_tls`` is the ``tls-cluster`` setting.
 
     The port before the ``@`` is the TLS port if a ``tcp-port`` field follows, and vice versa.
@@ -270,7 +272,7 @@ def resume(cluster: Cluster) -> None:
     myself.shard_id = myself.shard_id or cluster.new_id()
     if cluster.settings.cluster_announce_ip:
         myself.host = cluster.settings.cluster_announce_ip
-    for node in cluster.failed:
+    for node in cluster.fail_nodes:
         node.health_since_ms = cluster.now_ms
     if myself.primary is not None and myself.primary.host:
         cluster.actions.append(Follow(*data_address(cluster, myself.primary)))

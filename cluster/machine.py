@@ -15,7 +15,7 @@ been replaced.
 Client commands call the functions of ``admin.py``, ``status.py`` and ``redirects.py``. These can
 produce actions too, which must be performed before the reply is sent:
 
-    reply = changes.meet(machine.at(now_ms), host, port)
+    reply = admin.meet(machine.at(now_ms), host, port)
     perform(machine.finish())
 """
 
@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING
 from pyredis.cluster import configuration
 from pyredis.cluster.model.actions import OVERFLOW, Accepted, Action, Event, Persist
 from pyredis.cluster.model.packets import StreamError
-from pyredis.cluster.model.view import SAVE_AGAIN_MS, SYNC_DELAY_MS, Cluster, Server
+from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS, Cluster, ServerQueries
 from pyredis.cluster.rules import cron, dispatch, heartbeats
 from pyredis.pace import NEVER
 from pyredis.ports.machine import Connected, Lost, Received, Tick
@@ -39,7 +39,9 @@ if TYPE_CHECKING:
 class Machine:
     """The state machine of one cluster node."""
 
-    def __init__(self, settings: Config, rng: Random, server: Server, nodes_conf: str = "") -> None:
+    def __init__(
+        self, settings: Config, rng: Random, server: ServerQueries, nodes_conf: str = ""
+    ) -> None:
         """Load ``nodes_conf``, the text of the file, if given. Raises ConfigurationError."""
         self.cluster = Cluster(settings, rng, server)
         self._due_ms = NEVER  # nothing is due before the start
@@ -65,12 +67,12 @@ class Machine:
             link = cluster.bus.links.get(event.link)
             if link is not None:
                 link.is_open = True
-                heartbeats.opened(cluster, link)
+                heartbeats.on_connected(cluster, link)
         elif type(event) is Lost:
             link = cluster.bus.links.get(event.link)
             if link is not None:
                 cluster.bus.overflows += event.reason == OVERFLOW
-                heartbeats.lost(cluster, link)
+                heartbeats.on_link_lost(cluster, link)
                 cluster.bus.forget(event.link)
         else:
             assert type(event) is Tick
@@ -84,7 +86,7 @@ class Machine:
         # A stall can begin right after the last step, up to half a node timeout before the next
         # PING is due. The second condition distinguishes it from sleeping with nothing to do.
         if idle_ms >= timeout_ms and now_ms - self._due_ms >= timeout_ms // 2:
-            heartbeats.was_suspended(cluster, self._due_ms)
+            heartbeats.on_stall(cluster, self._due_ms)
             self._due_ms = now_ms
         return cluster
 
@@ -95,7 +97,7 @@ class Machine:
     def finish(self) -> list[Action]:
         """Run the rules that are due, and return the pending actions, in order."""
         cluster = self.cluster
-        cron.tend(cluster)
+        cron.run_rules(cluster)
         actions = list(cluster.actions)
         cluster.actions.clear()
         self._due_ms = cron.deadline(cluster)
@@ -122,7 +124,7 @@ class Machine:
         """Schedule a retry of a failed ``nodes.conf`` write; its votes stay unsent until then."""
         cluster = self.cluster
         cluster.after_save = {send.link: send for send in action.then} | cluster.after_save
-        cluster.save_at_ms = min(cluster.save_at_ms, cluster.now_ms + SAVE_AGAIN_MS)
+        cluster.save_at_ms = min(cluster.save_at_ms, cluster.now_ms + SAVE_RETRY_MS)
         cluster.must_sync = cluster.must_sync or action.is_synced
         self._due_ms = cron.deadline(cluster)
 
@@ -136,7 +138,7 @@ class Machine:
                 dispatch.receive(cluster, link, message)
         except StreamError as error:
             cluster.log("warning", f"Bad message received from Cluster bus: {error}")
-            heartbeats.lost(cluster, link)
+            heartbeats.on_link_lost(cluster, link)
             cluster.bus.close(link)
 
 

@@ -3,7 +3,7 @@
 Every node opens an outbound link to every other and sends its messages on it, so each pair of nodes
 has two links. Only a PONG is sent back on the link that its PING arrived on.
 
-Only this module knows how messages are transported. The rules call ``cluster.tell`` and get
+Only this module knows how messages are transported. The rules call ``cluster.send`` and get
 messages from ``dispatch.py``, so they would work with another transport.
 """
 
@@ -19,7 +19,7 @@ from pyredis.ports.machine import Close, Connect, Send
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.actions import Action
-    from pyredis.cluster.model.nodes import Contact, Node
+    from pyredis.cluster.model.nodes import KnownNode, Peer
 
 DROP_NONE: Final = -1
 DROP_ALL: Final = -2
@@ -28,12 +28,12 @@ DROP_ALL: Final = -2
 class Link:
     """One inbound or outbound bus connection (``clusterLink`` in Redis)."""
 
-    def __init__(self, number: int, now_ms: int, contact: Contact | None, host: str = "") -> None:
+    def __init__(self, number: int, now_ms: int, peer: Peer | None, host: str = "") -> None:
         self.number = number
         self.since_ms = now_ms
-        self.contact = contact  # the peer of an outbound link; None if inbound
-        self.sender: Node | None = None  # the peer of an inbound link, once it is known
-        self.is_open = contact is None
+        self.peer = peer  # the peer of an outbound link; None if inbound
+        self.sender: KnownNode | None = None  # the peer of an inbound link, once it is known
+        self.is_open = peer is None
         self.host = host  # the address of the other end
         self.local_host = ""  # the address of our end
         self.reader = PacketReader()
@@ -51,11 +51,11 @@ class Bus:
         self._actions = actions
         self._count = 0
 
-    def open(self, now_ms: int, contact: Contact, host: str, tls: bool) -> None:
-        """Ask the driver to connect to ``contact`` at ``host``, an IP address or a host name."""
+    def open(self, now_ms: int, peer: Peer, host: str, tls: bool) -> None:
+        """Ask the driver to connect to ``peer`` at ``host``, an IP address or a host name."""
         self._count += 1
-        contact.link = self.links[self._count] = Link(self._count, now_ms, contact, host)
-        self._actions.append(Connect(self._count, host, contact.bus_port, tls))
+        peer.link = self.links[self._count] = Link(self._count, now_ms, peer, host)
+        self._actions.append(Connect(self._count, host, peer.bus_port, tls))
 
     def accept(self, now_ms: int, number: int, host: str, local_host: str) -> None:
         """Register an inbound link."""
@@ -72,8 +72,8 @@ class Bus:
         link = self.links.pop(number, None)
         if link is not None:
             link.is_open = False
-            if link.contact is not None:
-                link.contact.link = None
+            if link.peer is not None:
+                link.peer.link = None
             elif link.sender is not None:
                 link.sender.inbound = None
         return link

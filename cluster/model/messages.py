@@ -1,6 +1,6 @@
 """The messages of the cluster bus, as Python values. ``packets.py`` has their wire format.
 
-Every message has a header that describes its sender: a ``Profile``, which rarely changes, its
+Every message has a header that describes its sender: a ``Header``, which rarely changes, its
 current epoch and its replication offset. So a message of any type updates the receiver's view of
 the sender.
 """
@@ -44,7 +44,7 @@ NOADDR: Final = 64
 NOFAILOVER: Final = 512
 EXTENSIONS: Final = 1024
 
-# Message flags (``mflags`` in Redis), called ``marks`` in this package.
+# Message flags (``mflags`` in Redis).
 PAUSED: Final = 1  # the sender has stopped writing, so that its offset is final
 FORCEACK: Final = 2  # vote although the primary is alive
 EXT_DATA: Final = 4  # the sender understands extensions
@@ -59,7 +59,7 @@ OPEN_SLOTS: Final = 0x7079  # pyredis only: see open_slots.py
 SECRET: Final = 0x707A  # pyredis only: see internal.py
 
 
-class Profile(NamedTuple):
+class Header(NamedTuple):
     """The header fields that describe the sender: its ID, role, slot claim and address."""
 
     node_id: str
@@ -92,7 +92,7 @@ class Gossip(NamedTuple):
         return text(self.raw_host)
 
 
-gossip_of: Final[Callable[[tuple[object, ...]], Gossip]] = partial(tuple.__new__, Gossip)
+make_gossip: Final[Callable[[tuple[object, ...]], Gossip]] = partial(tuple.__new__, Gossip)
 """A faster ``Gossip._make``, which runs no Python code."""
 
 
@@ -143,10 +143,10 @@ class Message(NamedTuple):
     """A bus message. ``body`` is None for header-only types and for unknown types."""
 
     type: int
-    profile: Profile
-    epoch: int
+    header: Header
+    current_epoch: int
     offset: int
-    marks: int = 0
+    message_flags: int = 0
     body: Body = None
 
 

@@ -1,11 +1,11 @@
 """What this node knows about another node (``clusterNode`` in Redis).
 
-A ``Contact`` is a peer address with our outbound link to it. It is a ``Handshake`` until the peer's
-node ID is known, and a ``Node`` afterwards.
+A ``Peer`` is a peer address with our outbound link to it. It is a ``Handshake`` until the peer's
+node ID is known, and a ``KnownNode`` afterwards.
 
-``owes_since_ms`` corresponds to ``ping-sent`` in CLUSTER NODES: the time of the oldest unanswered
-PING, or of the loss of the link if that came first. One ``cluster-node-timeout`` later the node is
-flagged PFAIL (``health.py``). *Voters* are the primaries that own slots.
+``ping_pending_since_ms`` corresponds to ``ping-sent`` in CLUSTER NODES: the time of the oldest
+unanswered PING, or of the loss of the link if that came first. One ``cluster-node-timeout`` later
+the node is flagged PFAIL (``health.py``). *Voters* are the primaries that own slots.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from pyredis.cluster.model.bus import Link
-    from pyredis.cluster.model.messages import Extension, Profile
+    from pyredis.cluster.model.messages import Extension, Header
 
 T = TypeVar("T")
 
@@ -32,8 +32,8 @@ class Health(Enum):
     FAIL = "fail"
 
 
-class Contact:
-    """A peer address and our outbound link to it: the base of ``Handshake`` and ``Node``."""
+class Peer:
+    """A peer address and our outbound link to it: the base of ``Handshake`` and ``KnownNode``."""
 
     def __init__(self, node_id: str, host: str, port: int, bus_port: int) -> None:
         self.id = node_id
@@ -41,10 +41,10 @@ class Contact:
         self.port = port  # the client port; the TLS port with tls-cluster
         self.bus_port = bus_port
         self.link: Link | None = None  # our outbound link
-        self.lost_ms = LONG_AGO  # when the link was lost; the reconnect backoff starts here
-        self.tried_ms = LONG_AGO  # the last connection attempt
-        self.owes_since_ms: int | None = None  # since when a PONG is outstanding
-        self.tend_ms = 0  # the next deadline of its rules: see agenda.py
+        self.link_lost_ms = LONG_AGO  # when the link was lost; the reconnect backoff starts here
+        self.last_attempt_ms = LONG_AGO  # the last connection attempt
+        self.ping_pending_since_ms: int | None = None  # since when a PONG is outstanding
+        self.due_ms = 0  # the next deadline of its rules: see timers.py
 
     @property
     def is_connected(self) -> bool:
@@ -52,19 +52,19 @@ class Contact:
         return self.link is not None and self.link.is_open
 
 
-class Handshake(Contact):
+class Handshake(Peer):
     """A peer whose node ID is not known yet. Its ``id`` is random, and only for display."""
 
     def __init__(
-        self, node_id: str, host: str, port: int, bus_port: int, end_ms: int, is_invited: bool
+        self, node_id: str, host: str, port: int, bus_port: int, end_ms: int, sends_meet: bool
     ) -> None:
         super().__init__(node_id, host, port, bus_port)
         self.end_ms = end_ms  # when the handshake times out
-        self.is_invited = is_invited  # send MEET instead of PING, so that the peer adds us
-        self.greeted_ms = LONG_AGO
+        self.sends_meet = sends_meet  # send MEET instead of PING, so that the peer adds us
+        self.last_ping_ms = LONG_AGO
 
 
-class Node(Contact):
+class KnownNode(Peer):
     """A member of the cluster."""
 
     def __init__(self, node_id: str, host: str = "", port: int = 0, bus_port: int = 0) -> None:
@@ -72,38 +72,42 @@ class Node(Contact):
         self.raw_id = node_id.encode("latin-1")
         self.other_port = 0  # the plaintext client port with tls-cluster, otherwise the TLS port
         self.hostname = ""
-        self.is_sought_by_name = False  # the next connection attempt uses the host name
+        self.uses_hostname = False  # the next connection attempt uses the host name
         self.human_name = ""
         self.shard_id = ""
         # Its role
         self.is_replica = False
-        self.primary: Node | None = None  # None for a primary, and for a replica of an unknown node
+        self.primary: KnownNode | None = (
+            None  # None for a primary, and for a replica of an unknown node
+        )
         self.had_replicas = False  # a possible target of replica migration: see spares.py
-        self.never_leads = False  # the nofailover flag
+        self.no_failover = False  # the nofailover flag
         self.config_epoch = 0
         self.slots = 0  # what it owns in our view
         self._rendered: dict[object, tuple[int, Any]] = {}  # by function: slots, result
         self.released = 0  # those of its slots that its own header no longer claims
-        self.given = 0  # slots that we have just imported from it: see claims.py
-        self.given_ms = LONG_AGO  # when the last of them came
-        self.epoch = 0  # the largest epoch that it has sent
+        self.imported_slots = 0  # slots that we have just imported from it: see claims.py
+        self.imported_ms = LONG_AGO  # when the last of them came
+        self.current_epoch = 0  # the largest epoch that it has sent
         self.offset = 0
         self.offset_ms = LONG_AGO  # when that replication offset was received
         # Its messages
-        self.profile: Profile | None = None
-        self.agreed = -1  # the version of our view that its last profile agreed with
-        self.doubted_ms: int | None = None  # since when it owns slots but claims to be a replica
-        self.knows_extensions = False
+        self.header: Header | None = None
+        self.checked_version = -1  # the version of our view that its last profile agreed with
+        self.demotion_seen_ms: int | None = (
+            None  # since when it owns slots but claims to be a replica
+        )
+        self.supports_extensions = False
         self.is_pyredis: bool | None = None  # None until a message from the node has arrived
         self.extensions: tuple[Extension, ...] = ()  # the last that it sent
         self.inbound: Link | None = None  # its link to us
         # Its health
         self.pong_ms = LONG_AGO  # its last PONG, to us or according to gossip
-        self.heard_ms = LONG_AGO  # its last message of any type
+        self.last_message_ms = LONG_AGO  # its last message of any type
         self.health = Health.OK
         self.health_since_ms = 0
-        self.asked_ms = 0  # when we last asked others about it
-        self.reports: dict[str, int] = {}  # failure reports: voter ID -> time received
+        self.polled_ms = 0  # when we last asked others about it
+        self.failure_reports: dict[str, int] = {}  # failure reports: voter ID -> time received
         self.orphaned_ms: int | None = None  # since when it lacks a replica that we could be
         self.voted_ms = LONG_AGO  # when we last voted for a replica of this primary, and for whom
         self.voted_for = ""
@@ -131,6 +135,6 @@ class Node(Contact):
         return self.slots != 0
 
     @property
-    def shard(self) -> Node:
+    def shard(self) -> KnownNode:
         """The primary of the node's shard; the node itself if it has no known primary."""
         return self if self.primary is None else self.primary

@@ -9,7 +9,7 @@
     2256  the body, which depends on the type
 
 Numbers are big-endian, and strings are padded with zeros. The 2256-byte header hardly changes from
-one packet of a sender to the next, so decoding is cached: equal bytes give the *same* ``Profile``
+one packet of a sender to the next, so decoding is cached: equal bytes give the *same* ``Header``
 object, and a receiver can test with ``is`` that nothing has changed.
 
 PING, PONG and MEET carry gossip entries of 104 bytes each, followed by extensions. An extension
@@ -44,14 +44,14 @@ from pyredis.cluster.model.messages import (
     Body,
     Extension,
     Failure,
+    Header,
     Heartbeat,
     Message,
-    Profile,
     Publication,
     Update,
-    gossip_of,
     is_id,
     is_word,
+    make_gossip,
     text,
 )
 from pyredis.cluster.model.slots import BITMAP_BYTES, from_bitmap, to_bitmap
@@ -66,14 +66,14 @@ PACKET_MAX_BYTES: Final = 1 << 30  # a published message may be large
 _LIGHT: Final = 0x8000
 
 _LENGTH_AND_TYPE: Final = struct.Struct(">I4xH")
-_MOVING: Final = struct.Struct(">4sIHHHHQQQ")
+_VARIABLE: Final = struct.Struct(">4sIHHHHQQQ")
 _GOSSIP: Final = struct.Struct(">40sII46sHHHH2x")
-_PROFILE: Final = struct.Struct(f">HQ40s{BITMAP_BYTES}s40s46sHHHB")
+_HEADER: Final = struct.Struct(f">HQ40s{BITMAP_BYTES}s40s46sHHHB")
 _UPDATE: Final = struct.Struct(f">Q40s{BITMAP_BYTES}s")
 _EXTENSION: Final = struct.Struct(">IH2x")
 _EXTENSIONS: Final = struct.Struct(">H30x")
 _LENGTHS: Final = struct.Struct(">II")
-_PROFILES_MAX: Final = 2048
+_HEADERS_MAX: Final = 2048
 
 
 class PacketError(ValueError):
@@ -133,7 +133,7 @@ def decode(data: bytes) -> Message:
     """Decode one complete packet. Raises PacketError."""
     if len(data) < HEADER_BYTES or data[12] & _LIGHT >> 8:
         raise PacketError("a short header")
-    fields = _MOVING.unpack_from(data)
+    fields = _VARIABLE.unpack_from(data)
     signature, length, version, _, kind, count, epoch, config_epoch, offset = fields
     if signature != SIGNATURE or length != len(data):
         raise PacketError("a wrong length")
@@ -141,25 +141,25 @@ def decode(data: bytes) -> Message:
         raise PacketError(f"version {version}")
     if max(epoch, config_epoch) >= EPOCH_END:
         raise PacketError("an epoch after which there is no other")
-    marks = data[2253]
+    message_flags = data[2253]
     body: Body = None
     if kind <= MEET:
-        extensions = int.from_bytes(data[2214:2216], "big") if marks & EXT_DATA else 0
+        extensions = int.from_bytes(data[2214:2216], "big") if message_flags & EXT_DATA else 0
         body = _heartbeat(data, count, extensions)
     else:
         body = _body(kind, data)
-    profile = _profile(b"".join((data[10:12], data[24:32], data[40:2214], data[2246:2253])))
-    return Message(kind, profile, epoch, offset, marks, body)
+    header = _header(b"".join((data[10:12], data[24:32], data[40:2214], data[2246:2253])))
+    return Message(kind, header, epoch, offset, message_flags, body)
 
 
-@lru_cache(_PROFILES_MAX)
-def _profile(raw: bytes) -> Profile:
+@lru_cache(_HEADERS_MAX)
+def _header(raw: bytes) -> Header:
     """Decode the sender's header fields. Cached, so equal bytes return one object."""
-    port, config_epoch, node_id, slots, primary_id, *rest = _PROFILE.unpack(raw)
+    port, config_epoch, node_id, slots, primary_id, *rest = _HEADER.unpack(raw)
     host, other_port, bus_port, flags, state = rest
     if not (is_id(text(node_id)) and is_word(text(host))):
         raise PacketError("a sender whose id or address is none")
-    return Profile(
+    return Header(
         text(node_id),
         config_epoch,
         from_bitmap(slots),
@@ -177,7 +177,7 @@ def _heartbeat(data: bytes, count: int, extensions: int) -> Heartbeat:
     position = HEADER_BYTES + count * _GOSSIP.size
     if position > len(data):
         raise PacketError("gossip is missing")
-    gossip = tuple(map(gossip_of, _GOSSIP.iter_unpack(data[HEADER_BYTES:position])))
+    gossip = tuple(map(make_gossip, _GOSSIP.iter_unpack(data[HEADER_BYTES:position])))
     found = []
     for _ in range(extensions):
         if len(data) - position < _EXTENSION.size:
@@ -228,23 +228,25 @@ def encode(message: Message) -> bytes:
         tail = [_UPDATE.pack(body.config_epoch, body.node_id.encode(), to_bitmap(body.slots))]
     elif type(body) is Publication:
         tail = [_LENGTHS.pack(len(body.channel), len(body.message)), *body]
-    profile = message.profile
-    standing, ports = _standing(profile)
+    header = message.header
+    constant, ports = _encode_header(header)
     size = HEADER_BYTES + sum(map(len, tail))
-    moving = _MOVING.pack(
-        *(SIGNATURE, size, VERSION, profile.port, message.type, count),
-        *(message.epoch, profile.config_epoch, message.offset),
+    variable = _VARIABLE.pack(
+        *(SIGNATURE, size, VERSION, header.port, message.type, count),
+        *(message.current_epoch, header.config_epoch, message.offset),
     )
     unused = _EXTENSIONS.pack(extensions)
-    return b"".join((moving, standing, unused, ports, bytes((message.marks, 0, 0)), *tail))
+    return b"".join(
+        (variable, constant, unused, ports, bytes((message.message_flags, 0, 0)), *tail)
+    )
 
 
-@lru_cache(_PROFILES_MAX)
-def _standing(profile: Profile) -> tuple[bytes, bytes]:
-    raw = _PROFILE.pack(
-        *(profile.port, profile.config_epoch, profile.node_id.encode(), to_bitmap(profile.slots)),
-        *(profile.primary_id.encode(), profile.host.encode(), profile.other_port),
-        *(profile.bus_port, profile.flags, not profile.is_ok),
+@lru_cache(_HEADERS_MAX)
+def _encode_header(header: Header) -> tuple[bytes, bytes]:
+    raw = _HEADER.pack(
+        *(header.port, header.config_epoch, header.node_id.encode(), to_bitmap(header.slots)),
+        *(header.primary_id.encode(), header.host.encode(), header.other_port),
+        *(header.bus_port, header.flags, not header.is_ok),
     )
     return raw[10:-7], raw[-7:]
 

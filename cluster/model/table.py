@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING
 from pyredis.cluster.model.slots import SLOTS, ranges
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
 
 
 class SlotTable:
     """The owner of each slot, in this node's view."""
 
     def __init__(self) -> None:
-        self.owners: list[Node | None] = [None] * SLOTS
+        self.owners: list[KnownNode | None] = [None] * SLOTS
         self.owned = 0  # the bitmap of all assigned slots
-        self.holders: list[Node] = []  # all nodes with slots; a new list after each change
+        self.holders: list[KnownNode] = []  # all nodes with slots; a new list after each change
 
-    def assign(self, slots: int, node: Node | None) -> None:
+    def assign(self, slots: int, node: KnownNode | None) -> None:
         """Take ``slots`` from their current owners and give them to ``node``; None unassigns."""
         for owner in self.holders:
             if owner.slots & slots:

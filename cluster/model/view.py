@@ -14,9 +14,8 @@ from random import Random
 from typing import TYPE_CHECKING, Protocol
 
 from pyredis.cluster.model.actions import Action, RoutesChanged
-from pyredis.cluster.model.agenda import Agenda
-from pyredis.cluster.model.attempts import Election, Handover, Stall
 from pyredis.cluster.model.bus import Bus
+from pyredis.cluster.model.failover import Election, ManualFailover, Stall
 from pyredis.cluster.model.messages import (
     EXT_DATA,
     MYSELF,
@@ -26,11 +25,12 @@ from pyredis.cluster.model.messages import (
     PYREDIS,
     REPLICA,
     Body,
+    Header,
     Message,
-    Profile,
 )
-from pyredis.cluster.model.nodes import LONG_AGO, Contact, Handshake, Node
+from pyredis.cluster.model.nodes import LONG_AGO, Handshake, KnownNode, Peer
 from pyredis.cluster.model.table import SlotTable
+from pyredis.cluster.model.timers import TimerHeap
 from pyredis.cluster.rules.members import BUS_PORT_OFFSET
 from pyredis.pace import NEVER
 from pyredis.replication.outcomes import Log
@@ -44,21 +44,21 @@ NODE_TIMEOUT_MIN_MS = 200
 harmless there. Our timers are exact: without this floor, links would be closed before they open.
 """
 
-RECORDS_MAX = 50
+VOTE_HISTORY_MAX = 50
 SAVE_DELAY_MS = 500
 """The longest delay before saving a change that other nodes would resend. It batches writes."""
 
 SYNC_DELAY_MS = 500
 """The delay between an unsynced write of ``nodes.conf`` and its fsync."""
 
-SAVE_AGAIN_MS = 1000
+SAVE_RETRY_MS = 1000
 """When to try again after ``nodes.conf`` could not be written."""
 
 
-class Server(Protocol):
+class ServerQueries(Protocol):
     """The queries that the cluster state machine makes of its data node."""
 
-    def calendar_ms(self) -> int:
+    def wall_ms(self) -> int:
         """Return the wall clock as Unix time in milliseconds. It may jump."""
 
     def offset(self) -> int:
@@ -90,7 +90,12 @@ class Cluster:
     """This node's view of the cluster. Sets of slots are integer bitmaps (``slots.py``)."""
 
     def __init__(
-        self, settings: Config, rng: Random, server: Server, node_id: str = "", shard_id: str = ""
+        self,
+        settings: Config,
+        rng: Random,
+        server: ServerQueries,
+        node_id: str = "",
+        shard_id: str = "",
     ) -> None:
         self.settings = settings
         self.rng = rng
@@ -98,55 +103,57 @@ class Cluster:
         self.now_ms = 0  # the time of the current step, on the monotonic clock
         self.actions: list[Action] = []
         self.bus = Bus(self.actions)
-        self.agenda = Agenda()
-        self.myself = Node(node_id or self.new_id())
+        self.timers = TimerHeap()
+        self.myself = KnownNode(node_id or self.new_id())
         self.myself.shard_id = shard_id or self.new_id()
-        self.nodes: dict[str, Node] = {self.myself.id: self.myself}
+        self.nodes: dict[str, KnownNode] = {self.myself.id: self.myself}
         self.handshakes: dict[str, Handshake] = {}
         self.forgotten: dict[str, int] = {}  # banned node ID -> end of the ban
         self.table = SlotTable()
-        self.migrating: dict[int, Node] = {}  # MIGRATING slot -> target
-        self.importing: dict[int, Node] = {}  # IMPORTING slot -> source
+        self.migrating: dict[int, KnownNode] = {}  # MIGRATING slot -> target
+        self.importing: dict[int, KnownNode] = {}  # IMPORTING slot -> source
         # On a replica: slots that its shard has lost, but whose keys its primary has not deleted
         # yet.
-        self.lost = 0
+        self.lost_slots = 0
         self.secret = b""  # the password for internal connections to this node: internal.py
-        self.unconfirmed = 0  # slots that our shard has lost only by an UPDATE: see claims.py
+        self.unconfirmed_slots = 0  # slots that our shard has lost only by an UPDATE: see claims.py
         self.unconfirmed_epoch = 0  # our config epoch when the first of them was lost
-        self.withheld = 0  # slots of ours that we do not claim yet: see claims.withhold
+        self.withheld_slots = 0  # slots of ours that we do not claim yet: see claims.withhold
         self.withheld_ms = 0  # when the last of them was added
-        self.held = 0  # our slots whose writes are paused for a handoff to another node
+        self.paused_slots = 0  # our slots whose writes are paused for a handoff to another node
         # The handoff in progress, saved in nodes.conf: the target's ID, and the slots it may claim.
-        self.promise: tuple[str, int] | None = None
-        self.epoch = 0  # currentEpoch: the largest election number seen
-        self.vote_epoch = 0  # lastVoteEpoch: the epoch of our last vote
-        self.vote = ""  # the ID of the node that got that vote
-        self.last_denial = ""
-        self.records: list[str] = []  # the last votes, for CLUSTER WHY
+        self.handoff: tuple[str, int] | None = None
+        self.current_epoch = 0  # currentEpoch: the largest election number seen
+        self.last_vote_epoch = 0  # lastVoteEpoch: the epoch of our last vote
+        self.voted_for = ""  # the ID of the node that got that vote
+        self.last_refusal = ""
+        self.vote_history: list[str] = []  # the last votes, for CLUSTER WHY
         self.is_ok = False  # whether clients are served: see state.py
         self.started_ms = 0
         self.answered_ms = NEVER  # when a majority of the voters had first answered after the start
         self.is_minority = False  # whether a majority of the voters is unreachable
         self.minority_ms = LONG_AGO  # when this node last left a minority partition
-        self.unsure_until_ms = LONG_AGO  # after a process stall, FAIL is not set before this time
+        self.stale_until_ms = LONG_AGO  # after a process stall, FAIL is not set before this time
         self.stall: Stall | None = None  # set while writes wait after a process stall: see state.py
         self.election = Election()
-        self.handover = Handover()
-        self.suspects: list[Node] = []  # the nodes flagged PFAIL
-        self.failed: list[Node] = []  # the nodes flagged FAIL
-        self.news: dict[Node, int] = {}  # new node -> how many more times gossip names it first
-        self.gossip_queue: list[Node] = []  # the nodes to gossip about next, round-robin
+        self.manual_failover = ManualFailover()
+        self.pfail_nodes: list[KnownNode] = []  # the nodes flagged PFAIL
+        self.fail_nodes: list[KnownNode] = []  # the nodes flagged FAIL
+        self.new_members: dict[
+            KnownNode, int
+        ] = {}  # new node -> how many more times gossip names it first
+        self.gossip_queue: list[KnownNode] = []  # the nodes to gossip about next, round-robin
         self.next_random_ping_ms = 0
         self.phase_ms = rng.randrange(1000)  # so that not all nodes ping in the same instant
-        self.announced: Profile | None = None  # the header that we last broadcast
+        self.announced: Header | None = None  # the header that we last broadcast
         self.version = 0
         self.is_awake = True  # whether the rules must run before this step ends
-        self.tend_ms = 0  # the earliest deadline of the rules
+        self.due_ms = 0  # the earliest deadline of the rules
         self.save_at_ms = NEVER
         self.sync_at_ms = NEVER  # when to fsync an unsynced write of nodes.conf
         self.must_sync = False  # whether the next write of nodes.conf needs an fsync
         self.after_save: dict[int, Send] = {}  # link -> vote to send once it is on disk
-        self._profile: tuple[int, Profile] | None = None
+        self._header: tuple[int, Header] | None = None
 
     def new_id(self) -> str:
         """Return a random node or shard ID of 40 hexadecimal digits."""
@@ -163,13 +170,13 @@ class Cluster:
         """Make the cluster-wide rules run before this step ends."""
         self.is_awake = True
 
-    def wake_for(self, contact: Contact) -> None:
-        """Make the rules for ``contact`` run before this step ends."""
-        self.agenda.put(0, contact)
+    def wake_for(self, peer: Peer) -> None:
+        """Make the rules for ``peer`` run before this step ends."""
+        self.timers.put(0, peer)
 
-    def calendar_shift_ms(self) -> int:
+    def wall_clock_offset_ms(self) -> int:
         """Return the offset that converts a monotonic time to wall-clock time."""
-        return self.server.calendar_ms() - self.now_ms
+        return self.server.wall_ms() - self.now_ms
 
     # Changes
 
@@ -189,7 +196,7 @@ class Cluster:
         self.save_at_ms = min(self.save_at_ms, self.now_ms + delay_ms)
         self.is_awake = True
 
-    def assign(self, slots: int, node: Node | None) -> None:
+    def assign(self, slots: int, node: KnownNode | None) -> None:
         """Assign ``slots`` to ``node``, or unassign them. Every change of owner goes through here.
 
         A change of our own slots is written to ``nodes.conf`` before it is announced. New slots are
@@ -203,34 +210,34 @@ class Cluster:
         if node is not None and any(n.had_replicas and n.slots & slots for n in self.voters()):
             node.had_replicas = True
         self.table.assign(slots, node)
-        self.unconfirmed &= ~shard.slots
-        self.withheld &= myself.slots
+        self.unconfirmed_slots &= ~shard.slots
+        self.withheld_slots &= myself.slots
         for slot in [slot for slot in self.migrating if not myself.slots >> slot & 1]:
             del self.migrating[slot]
         if shard.slots != before:
-            self.tell_routes()
+            self.notify_routes()
             if not myself.is_replica:
                 self.save_at_ms = self.now_ms
         self.changed(is_urgent=node is myself)
 
     def reroute(self) -> None:
         """Record a change of our role or open slots: save it now, and update client routing."""
-        self.tell_routes()
+        self.notify_routes()
         self.save_at_ms = self.now_ms
         self.changed()
 
-    def tell_routes(self) -> None:
+    def notify_routes(self) -> None:
         """Emit ``RoutesChanged``, unless it is already the last pending action."""
         if not self.actions or type(self.actions[-1]) is not RoutesChanged:
             self.actions.append(RoutesChanged())
 
     # Membership
 
-    def voters(self) -> list[Node]:
+    def voters(self) -> list[KnownNode]:
         """Return the primaries that own slots, reachable or not. Majorities are counted of them."""
         return self.table.holders
 
-    def replicas(self, primary: Node) -> list[Node]:
+    def replicas(self, primary: KnownNode) -> list[KnownNode]:
         """Return the known replicas of ``primary``."""
         return [node for node in self.nodes.values() if node.primary is primary]
 
@@ -242,42 +249,46 @@ class Cluster:
 
     def record(self, text: str) -> None:
         """Add a line to the vote history that CLUSTER WHY shows."""
-        self.records.append(text)
-        del self.records[:-RECORDS_MAX]
+        self.vote_history.append(text)
+        del self.vote_history[:-VOTE_HISTORY_MAX]
 
-    def message(self, kind: int, body: Body = None, marks: int = 0) -> Message:
-        """Build a bus message of type ``kind`` with our header and the flags ``marks``."""
-        marks |= EXT_DATA | PYREDIS | (PAUSED if self.handover.is_pausing else 0)
-        return Message(kind, self.profile(), self.epoch, self.server.offset(), marks, body)
+    def message(self, kind: int, body: Body = None, message_flags: int = 0) -> Message:
+        """Build a bus message of type ``kind`` with our header and the flags ``message_flags``."""
+        message_flags |= EXT_DATA | PYREDIS | (PAUSED if self.manual_failover.is_pausing else 0)
+        return Message(
+            kind, self.header(), self.current_epoch, self.server.offset(), message_flags, body
+        )
 
-    def tell(self, nodes: Iterable[Node], kind: int, body: Body = None, marks: int = 0) -> None:
+    def send(
+        self, nodes: Iterable[KnownNode], kind: int, body: Body = None, message_flags: int = 0
+    ) -> None:
         """Send one message to each of ``nodes`` that has an open link; skip the others."""
         links = [node.link for node in nodes if node.link is not None and node.link.is_open]
         if links:
-            self.bus.send(links, self.message(kind, body, marks))
+            self.bus.send(links, self.message(kind, body, message_flags))
 
-    def tell_when_saved(self, node: Node, kind: int) -> None:
+    def send_after_save(self, node: KnownNode, kind: int) -> None:
         """Queue a message that is sent only after ``nodes.conf`` has been written."""
         if node.link is not None and node.link.is_open:
             (send,) = self.bus.prepare([node.link], self.message(kind))
             self.after_save[send.link] = send
 
-    def profile(self) -> Profile:
+    def header(self) -> Header:
         """Return the header fields that describe this node, cached by ``version``."""
-        if self._profile is None or self._profile[0] != self.version:
-            self._profile = self.version, self._describe_myself()
-        return self._profile[1]
+        if self._header is None or self._header[0] != self.version:
+            self._header = self.version, self._describe_myself()
+        return self._header[1]
 
-    def _describe_myself(self) -> Profile:
+    def _describe_myself(self) -> Header:
         myself, primary = self.myself, self.myself.primary
         flags = MYSELF | (REPLICA if myself.is_replica else PRIMARY)
         if self.settings.cluster_replica_no_failover:
             flags |= NOFAILOVER
         port, other_port, bus_port = self.ports()
-        return Profile(
+        return Header(
             node_id=myself.id,
             config_epoch=myself.shard.config_epoch,
-            slots=myself.shard.claimed & ~self.withheld,
+            slots=myself.shard.claimed & ~self.withheld_slots,
             primary_id="" if primary is None else primary.id,
             host=self.settings.cluster_announce_ip,
             port=port,

@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.actions import DeferWrites
 from pyredis.cluster.model.slots import ALL
-from pyredis.cluster.rules.health import has_majority, living_voters
+from pyredis.cluster.rules.health import has_majority, reachable_voters
 from pyredis.pace import NEVER
 from pyredis.quorum import majority
 
@@ -40,16 +40,18 @@ REJOIN_MIN_MS: Final = 500
 REJOIN_MAX_MS: Final = 5000
 
 
-def objection(cluster: Cluster) -> str | None:
+def why_down(cluster: Cluster) -> str | None:
     """Return why the cluster state must be ``fail``, or None if it may be ``ok``."""
     if not has_majority(cluster):
         count = len(cluster.voters())
-        return f"{living_voters(cluster)} of {count} voters are alive, {majority(count)} are needed"
+        return (
+            f"{reachable_voters(cluster)} of {count} voters are alive, {majority(count)} are needed"
+        )
     if cluster.settings.cluster_require_full_coverage:
         missing = ALL & ~cluster.table.owned
         if missing:
             return f"{missing.bit_count()} slots have no owner"
-        failed = [node.id for node in cluster.failed if node.is_voter]
+        failed = [node.id for node in cluster.fail_nodes if node.is_voter]
         if failed:
             return f"the owners of some slots have failed: {', '.join(failed)}"
     return None
@@ -80,7 +82,7 @@ def end_stall(cluster: Cluster) -> int:
     if myself.is_voter and has_majority(cluster) and not is_answered:
         return NEVER  # this rule runs again on a PONG, or when the majority is lost
     # A FAIL about us or a new epoch suggests an election, which only our own replicas can win.
-    is_in_doubt = stall.is_failed or stall.epoch != cluster.epoch
+    is_in_doubt = stall.is_failed or stall.current_epoch != cluster.current_epoch
     if is_in_doubt and myself.is_voter and cluster.replicas(myself):
         cluster.minority_ms = cluster.now_ms
         _become(cluster, is_ok=False)
@@ -91,7 +93,7 @@ def end_stall(cluster: Cluster) -> int:
 
 def update(cluster: Cluster) -> int:
     """Switch the state to ``fail`` at once, or to ``ok`` after the delays. Return the deadline."""
-    reason = objection(cluster)
+    reason = why_down(cluster)
     if cluster.answered_ms == NEVER and _has_answers(cluster, cluster.started_ms):
         cluster.answered_ms = cluster.now_ms
     if cluster.voters() and not has_majority(cluster):
@@ -112,5 +114,5 @@ def _become(cluster: Cluster, is_ok: bool) -> None:
         cluster.is_ok = is_ok
         cluster.version += 1
         cluster.wake()
-        cluster.tell_routes()
+        cluster.notify_routes()
         cluster.log("warning", "Cluster state changed: " + ("ok" if is_ok else "fail"))

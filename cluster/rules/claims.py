@@ -36,47 +36,47 @@ from pyredis.cluster.rules import epochs, heartbeats, open_slots, roles
 from pyredis.pace import NEVER
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
 
 WITHHOLD_MIN_MS: Final = 250
 WITHHOLD_MS: Final = 2000
 
 
-def hear(cluster: Cluster, sender: Node, profile: messages.Profile) -> bool:
+def on_header(cluster: Cluster, sender: KnownNode, header: messages.Header) -> bool:
     """Apply the role and the claim in a message header. Return whether both views now agree."""
-    if profile.primary_id == cluster.myself.id:
-        _remember(cluster, profile)
+    if header.primary_id == cluster.myself.id:
+        _resume_claim(cluster, header)
     old = sender.primary
-    if not roles.hear(cluster, sender, profile):
+    if not roles.apply_role(cluster, sender, header):
         return False
     if sender is cluster.myself.primary:
-        cluster.lost &= profile.slots
-    if cluster.withheld:
+        cluster.lost_slots &= header.slots
+    if cluster.withheld_slots:
         cluster.wake()
     if not sender.is_replica:
-        if profile.config_epoch > sender.config_epoch:
-            sender.config_epoch = profile.config_epoch
+        if header.config_epoch > sender.config_epoch:
+            sender.config_epoch = header.config_epoch
             cluster.changed()
-        if profile.config_epoch < cluster.myself.config_epoch:
+        if header.config_epoch < cluster.myself.config_epoch:
             # No delayed header can beat our claim now. A later claim is deliberate, and outbidding
             # it would make both nodes raise their epochs in turn.
-            sender.given &= profile.slots
-        accept(cluster, sender, profile.config_epoch, profile.slots)
+            sender.imported_slots &= header.slots
+        accept(cluster, sender, header.config_epoch, header.slots)
         if old is not None and sender.slots:
-            roles.tell_switch(cluster, old, sender)
+            roles.notify_switch(cluster, old, sender)
         epochs.resolve_collision(cluster, sender)
-    return not correct(cluster, sender, profile.config_epoch, profile.slots)
+    return not send_updates(cluster, sender, header.config_epoch, header.slots)
 
 
-def accept(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) -> None:
+def accept(cluster: Cluster, claimant: KnownNode, config_epoch: int, claimed: int) -> None:
     """Apply a claim that the primary ``claimant`` has sent itself, which may delete keys."""
     _apply(cluster, claimant, config_epoch, claimed)
     if config_epoch >= claimant.config_epoch:  # not a delayed, older header
         confirm(cluster, claimant)
 
 
-def _apply(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) -> None:
+def _apply(cluster: Cluster, claimant: KnownNode, config_epoch: int, claimed: int) -> None:
     """Apply a claim to the slot table. What our shard loses is unconfirmed until ``confirm``."""
     myself, shard = cluster.myself, cluster.myself.shard
     if claimant is myself:
@@ -92,9 +92,9 @@ def _apply(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) ->
     # delayed message, with an epoch that it took for another reason. Accepting that would delete
     # the only copy of the keys. So we outbid it with a larger epoch, until the source has released
     # the slot and for one node timeout at most.
-    if wanted & _just_given(cluster, claimant) and config_epoch > myself.config_epoch:
+    if wanted & _just_imported(cluster, claimant) and config_epoch > myself.config_epoch:
         if epochs.is_frozen(cluster):  # the claim is answered when the handoff has ended
-            wanted &= ~_just_given(cluster, claimant)
+            wanted &= ~_just_imported(cluster, claimant)
         epochs.bump(cluster)
     # Rule 1: the first claim to an unassigned slot wins.
     granted = wanted & ~cluster.table.owned
@@ -110,14 +110,14 @@ def _apply(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) ->
             if owner.claimed and not owner.claimed & ~contested and not claimant.slots:
                 open_slots.replace(cluster, owner, claimant)
     if lost := shard.claimed & granted:
-        if not cluster.unconfirmed:
+        if not cluster.unconfirmed_slots:
             cluster.unconfirmed_epoch = myself.config_epoch
-        cluster.unconfirmed |= lost
+        cluster.unconfirmed_slots |= lost
         _keep_unmoved_keys(cluster, claimant, lost)
     cluster.assign(granted, claimant)
 
 
-def _keep_unmoved_keys(cluster: Cluster, claimant: Node, lost: int) -> None:
+def _keep_unmoved_keys(cluster: Cluster, claimant: KnownNode, lost: int) -> None:
     """Mark as importing the slots that their migration target claims before it has all keys.
 
     Differs from Redis, which deletes these keys although they exist nowhere else. An open slot is
@@ -130,15 +130,18 @@ def _keep_unmoved_keys(cluster: Cluster, claimant: Node, lost: int) -> None:
             cluster.importing[slot] = claimant
 
 
-def confirm(cluster: Cluster, claimant: Node) -> None:
+def confirm(cluster: Cluster, claimant: KnownNode) -> None:
     """Settle the unconfirmed slots of ``claimant`` now that its own claim has arrived.
 
     If it claims them, delete their keys, or become a replica if our shard has no slots left. If it
     does not, the UPDATE was wrong: take them back.
     """
     myself = cluster.myself
-    lost, denied = cluster.unconfirmed & claimant.claimed, cluster.unconfirmed & claimant.released
-    cluster.unconfirmed &= ~claimant.slots
+    lost, denied = (
+        cluster.unconfirmed_slots & claimant.claimed,
+        cluster.unconfirmed_slots & claimant.released,
+    )
+    cluster.unconfirmed_slots &= ~claimant.slots
     # With a newer epoch than we had then, our claim could beat that of a legitimate later owner.
     if denied and not myself.is_replica and myself.config_epoch == cluster.unconfirmed_epoch:
         cluster.log("warning", f"{claimant.id} does not claim {slots.describe(denied)}: still ours")
@@ -150,44 +153,49 @@ def confirm(cluster: Cluster, claimant: Node) -> None:
     if not myself.is_replica:
         open_slots.resume_imports(cluster, claimant, lost)
     # Specification: "How nodes rejoin the cluster".
-    if not myself.shard.claimed and (heir := _heir(cluster, claimant, lost)) is not None:
-        _follow(cluster, heir)
+    if (
+        not myself.shard.claimed
+        and (new_primary := _primary_to_follow(cluster, claimant, lost)) is not None
+    ):
+        _follow(cluster, new_primary)
     elif myself.is_replica:
-        cluster.lost |= lost  # our primary deletes the keys, or we do if we are promoted first
+        cluster.lost_slots |= (
+            lost  # our primary deletes the keys, or we do if we are promoted first
+        )
     # Keys left behind would reappear, outdated, if the slot ever came back.
     elif stale := lost & ~slots.of(cluster.importing):
         cluster.actions.append(DropKeys(stale))
 
 
-def _heir(cluster: Cluster, claimant: Node, lost: int) -> Node | None:
+def _primary_to_follow(cluster: Cluster, claimant: KnownNode, lost: int) -> KnownNode | None:
     """Return the primary to follow now that our shard has no slots; None to keep our role."""
     # Differs from Redis: prefer our own shard's new primary to the node that took the last slot, so
     # that the shard keeps its replica.
-    heir = _successor(cluster, claimant)
-    if heir is not None:
-        return heir
+    new_primary = _successor(cluster, claimant)
+    if new_primary is not None:
+        return new_primary
     # Differs from Redis: do not become a replica if the full sync could delete unique keys.
-    if may_have_only_copies(cluster):
+    if may_hold_unique_keys(cluster):
         return None
     is_allowed = cluster.settings.cluster_allow_replica_migration or claimant.slots == lost
     return claimant if is_allowed else None
 
 
-def may_have_only_copies(cluster: Cluster) -> bool:
+def may_hold_unique_keys(cluster: Cluster) -> bool:
     """Return whether this node may hold the only copy of keys in slots that it does not own."""
-    return bool(cluster.unconfirmed) or any(map(cluster.server.count_keys, cluster.importing))
+    return bool(cluster.unconfirmed_slots) or any(map(cluster.server.count_keys, cluster.importing))
 
 
-def _successor(cluster: Cluster, claimant: Node) -> Node | None:
+def _successor(cluster: Cluster, claimant: KnownNode) -> KnownNode | None:
     """Return the primary that has replaced ours in a failover, if there is one."""
     myself = cluster.myself
     others = (node for node in (claimant, *cluster.voters()) if node is not myself.shard)
     return next((node for node in others if node.shard_id == myself.shard_id), None)
 
 
-def _follow(cluster: Cluster, heir: Node) -> None:
-    cluster.log("warning", f"All our slots belong to {heir.id} now: we become its replica")
-    roles.follow(cluster, heir)
+def _follow(cluster: Cluster, new_primary: KnownNode) -> None:
+    cluster.log("warning", f"All our slots belong to {new_primary.id} now: we become its replica")
+    roles.become_replica(cluster, new_primary)
 
 
 def withhold(cluster: Cluster, taken: int) -> None:
@@ -203,20 +211,20 @@ def withhold(cluster: Cluster, taken: int) -> None:
     # The tool adds one slot at a time. Counting the keys of thousands of slots would be slow.
     has_keys = taken.bit_count() == 1 and cluster.server.count_keys(taken.bit_length() - 1)
     if contested := taken if has_keys else taken & _claimed_by_others(cluster):
-        cluster.withheld |= contested
+        cluster.withheld_slots |= contested
         cluster.withheld_ms = cluster.now_ms
 
 
 def end_withholding(cluster: Cluster) -> int:
     """Claim withheld slots once they are released or the time is up. Return the next deadline."""
-    if not cluster.withheld:
+    if not cluster.withheld_slots:
         return NEVER
     if cluster.now_ms < cluster.withheld_ms + WITHHOLD_MIN_MS:
         return cluster.withheld_ms + WITHHOLD_MIN_MS
     end_ms = cluster.withheld_ms + WITHHOLD_MS
-    left = 0 if cluster.now_ms >= end_ms else cluster.withheld & _claimed_by_others(cluster)
-    if left != cluster.withheld:
-        cluster.withheld = left
+    left = 0 if cluster.now_ms >= end_ms else cluster.withheld_slots & _claimed_by_others(cluster)
+    if left != cluster.withheld_slots:
+        cluster.withheld_slots = left
         cluster.changed()
     return end_ms if left else NEVER
 
@@ -225,27 +233,27 @@ def _claimed_by_others(cluster: Cluster) -> int:
     """Return the slots in the latest headers of the connected primaries."""
     found = 0
     for node in cluster.nodes.values():
-        if node.profile is not None and not node.is_replica and node.is_connected:
-            found |= node.profile.slots
+        if node.header is not None and not node.is_replica and node.is_connected:
+            found |= node.header.slots
     return found
 
 
-def claim_imported(cluster: Cluster, slot: int, source: Node) -> None:
+def claim_imported(cluster: Cluster, slot: int, source: KnownNode) -> None:
     """Bump the config epoch, so that our claim to an imported slot beats that of ``source``."""
-    source.given = _just_given(cluster, source) | 1 << slot
-    source.given_ms = cluster.now_ms
+    source.imported_slots = _just_imported(cluster, source) | 1 << slot
+    source.imported_ms = cluster.now_ms
     epochs.bump(cluster)
 
 
-def _just_given(cluster: Cluster, source: Node) -> int:
+def _just_imported(cluster: Cluster, source: KnownNode) -> int:
     """Return our slots that came from ``source`` within a node timeout and are not leaving."""
-    if cluster.now_ms > source.given_ms + cluster.node_timeout_ms:
+    if cluster.now_ms > source.imported_ms + cluster.node_timeout_ms:
         return 0
     leaving = slots.of(cluster.migrating) | cluster.server.slots_in_migration()
-    return source.given & cluster.myself.slots & ~leaving
+    return source.imported_slots & cluster.myself.slots & ~leaving
 
 
-def correct(cluster: Cluster, sender: Node, config_epoch: int, claimed: int) -> bool:
+def send_updates(cluster: Cluster, sender: KnownNode, config_epoch: int, claimed: int) -> bool:
     """Send an UPDATE for each newer owner of a slot that ``sender`` claims; return whether any.
 
     Redis: ``clusterSendUpdate``. Specification: "UPDATE messages, a closer look".
@@ -257,15 +265,17 @@ def correct(cluster: Cluster, sender: Node, config_epoch: int, claimed: int) -> 
         for owner in owners
         if owner is not sender
         and owner.config_epoch > config_epoch
-        and owner.slots & ~cluster.withheld & claimed
+        and owner.slots & ~cluster.withheld_slots & claimed
     ]
     for owner in newer:
-        body = messages.Update(owner.id, owner.config_epoch, owner.claimed & ~cluster.withheld)
-        cluster.tell([sender], messages.UPDATE, body)
+        body = messages.Update(
+            owner.id, owner.config_epoch, owner.claimed & ~cluster.withheld_slots
+        )
+        cluster.send([sender], messages.UPDATE, body)
     return bool(newer)
 
 
-def learn(cluster: Cluster, update: messages.Update) -> None:
+def on_update(cluster: Cluster, update: messages.Update) -> None:
     """Apply an UPDATE: a primary's claim as a third node knows it. Deletes nothing."""
     myself, node = cluster.myself, cluster.nodes.get(update.node_id)
     if node is None or node is myself or node.config_epoch >= update.config_epoch:
@@ -276,16 +286,18 @@ def learn(cluster: Cluster, update: messages.Update) -> None:
     cluster.changed()
     _apply(cluster, node, update.config_epoch, update.slots)
     if old is not None and node.slots:
-        roles.tell_switch(cluster, old, node)
-    if not cluster.unconfirmed & node.slots:
+        roles.notify_switch(cluster, old, node)
+    if not cluster.unconfirmed_slots & node.slots:
         return
-    if not myself.shard.claimed and (heir := _successor(cluster, node)) is not None:
-        _follow(cluster, heir)  # a failover: only a sync from that node itself replaces our data
+    if not myself.shard.claimed and (new_primary := _successor(cluster, node)) is not None:
+        _follow(
+            cluster, new_primary
+        )  # a failover: only a sync from that node itself replaces our data
     else:
         heartbeats.ping(cluster, node)
 
 
-def _remember(cluster: Cluster, replica: messages.Profile) -> None:
+def _resume_claim(cluster: Cluster, replica: messages.Header) -> None:
     """Resume a claim of ours that a replica knows and we do not: we started from an old file.
 
     Differs from Redis, which exits when it cannot write ``nodes.conf`` and so has no such file.
@@ -303,5 +315,5 @@ def _remember(cluster: Cluster, replica: messages.Profile) -> None:
     cluster.assign(cluster.myself.slots & ~replica.slots, None)
     for slot in slots.members(replica.slots & slots.of(cluster.importing)):
         del cluster.importing[slot]
-    roles.lead(cluster, replica.slots, replica.config_epoch)
+    roles.become_primary(cluster, replica.slots, replica.config_epoch)
     roles.drop_lost_keys(cluster)

@@ -1,8 +1,8 @@
 """The time-driven rules and the loop that runs them: the counterpart of ``clusterCron``.
 
 A rule does what is due and returns its next deadline, whereas Redis polls at 10 Hz. The per-node
-rules are in ``heartbeats.tend``; the cluster-wide rules are in ``RULES``. A rule that changes the
-input of another calls ``Cluster.wake``, and all of them run again.
+rules are in ``heartbeats.run_rules``; the cluster-wide rules are in ``RULES``. A rule that changes
+the input of another calls ``Cluster.wake``, and all of them run again.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 Rule = Callable[["Cluster"], int]
 
 RULES: Final[tuple[Rule, ...]] = (
-    inquiry.ask_about_suspects,
+    inquiry.collect_failure_reports,
     manual_failover.advance,
     election.run,
     availability.end_stall,
@@ -40,19 +40,19 @@ RULES: Final[tuple[Rule, ...]] = (
 _ROUNDS_MAX: Final = 100
 
 
-def tend(cluster: Cluster) -> None:
+def run_rules(cluster: Cluster) -> None:
     """Run the rules until none is due."""
-    agenda = cluster.agenda
+    timers = cluster.timers
     for _ in range(_ROUNDS_MAX):
-        while (contact := agenda.pop(cluster.now_ms)) is not None:
-            agenda.put(heartbeats.tend(cluster, contact), contact)
-        if cluster.tend_ms > cluster.now_ms and not cluster.is_awake:
+        while (peer := timers.pop(cluster.now_ms)) is not None:
+            timers.put(heartbeats.run_rules(cluster, peer), peer)
+        if cluster.due_ms > cluster.now_ms and not cluster.is_awake:
             return
         cluster.is_awake = False
-        cluster.tend_ms = min(rule(cluster) for rule in RULES)
+        cluster.due_ms = min(rule(cluster) for rule in RULES)
     raise AssertionError("the rules do not come to rest")
 
 
 def deadline(cluster: Cluster) -> int:
     """Return the earliest time at which a rule or a write of ``nodes.conf`` is due."""
-    return min(cluster.agenda.next_ms(), cluster.tend_ms, cluster.save_at_ms, cluster.sync_at_ms)
+    return min(cluster.timers.next_ms(), cluster.due_ms, cluster.save_at_ms, cluster.sync_at_ms)

@@ -27,10 +27,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages
-from pyredis.cluster.model.attempts import Election
-from pyredis.cluster.model.nodes import LONG_AGO, Health, Node
+from pyredis.cluster.model.failover import Election
+from pyredis.cluster.model.nodes import LONG_AGO, Health, KnownNode
 from pyredis.cluster.rules import heartbeats, open_slots, roles
-from pyredis.cluster.rules.health import has_majority, living_voters
+from pyredis.cluster.rules.health import has_majority, reachable_voters
 from pyredis.pace import NEVER, next_try
 from pyredis.quorum import majority
 
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 BASE_MAX_MS: Final = 500
 NO_DATA_MS: Final = 500
-PATIENCE_MIN_MS: Final = 200  # shortest election timeout; voters must sync their votes to disk
+TIMEOUT_MIN_MS: Final = 200  # shortest election timeout; voters must sync their votes to disk
 
 
 def base_ms(cluster: Cluster) -> int:
@@ -48,7 +48,7 @@ def base_ms(cluster: Cluster) -> int:
     return min(BASE_MAX_MS, cluster.node_timeout_ms // 30)
 
 
-def objection(cluster: Cluster) -> str | None:
+def why_ineligible(cluster: Cluster) -> str | None:
     """Return why this node may not stand for election, or None if it may after its delay."""
     myself, primary, settings = cluster.myself, cluster.myself.primary, cluster.settings
     if not myself.is_replica:
@@ -58,21 +58,23 @@ def objection(cluster: Cluster) -> str | None:
     # Differs from Redis: an election that cannot be won is not started.
     if not has_majority(cluster):
         count = len(cluster.voters())
-        return f"{living_voters(cluster)} of {count} voters are alive, {majority(count)} are needed"
+        return (
+            f"{reachable_voters(cluster)} of {count} voters are alive, {majority(count)} are needed"
+        )
     if cluster.server.is_loading():
         return "its data are being loaded"
-    if cluster.handover.is_electing:
+    if cluster.manual_failover.is_electing:
         return None
     # The remaining checks apply to automatic failovers only, not to CLUSTER FAILOVER.
     if primary.health is not Health.FAIL:
         return "its primary has not failed"
-    if cluster.now_ms < cluster.unsure_until_ms:
+    if cluster.now_ms < cluster.stale_until_ms:
         return "this process was stopped, so the failure of its primary may be over"
     if not primary.claimed:
         return "its primary has no slots"
     if settings.cluster_replica_no_failover:
         return "cluster-replica-no-failover is set"
-    oldest_ms = oldest_data_ms(cluster)
+    oldest_ms = max_data_age_ms(cluster)
     silence_ms = cluster.server.silence_ms()
     if oldest_ms and silence_ms > oldest_ms:
         return (
@@ -81,7 +83,7 @@ def objection(cluster: Cluster) -> str | None:
     return None
 
 
-def oldest_data_ms(cluster: Cluster) -> int:
+def max_data_age_ms(cluster: Cluster) -> int:
     """Return how long a candidate may have been out of contact with its primary; 0 is no limit."""
     settings, timeout_ms = cluster.settings, cluster.node_timeout_ms
     factor = settings.cluster_replica_validity_factor
@@ -93,12 +95,12 @@ def oldest_data_ms(cluster: Cluster) -> int:
 # The election delay
 
 
-def siblings(cluster: Cluster) -> list[Node]:
+def siblings(cluster: Cluster) -> list[KnownNode]:
     """Return the other healthy replicas of our primary that are allowed to fail over."""
     return [
         node
         for node in cluster.replicas(cluster.myself.shard)
-        if node is not cluster.myself and node.health is Health.OK and not node.never_leads
+        if node is not cluster.myself and node.health is Health.OK and not node.no_failover
     ]
 
 
@@ -123,113 +125,113 @@ def shard_rank(cluster: Cluster) -> int:
     return sum(
         node.id < mine
         for node in cluster.voters()
-        if node.owes_since_ms is not None
-        and node.owes_since_ms <= silent_ms
+        if node.ping_pending_since_ms is not None
+        and node.ping_pending_since_ms <= silent_ms
         and any(each.health is Health.OK for each in cluster.replicas(node))
     )
 
 
-def turn_ms(cluster: Cluster) -> int:
+def delay_end_ms(cluster: Cluster) -> int:
     """Return the time at which the election delay ends; 0 if there is no delay."""
-    if cluster.handover.is_electing:
+    if cluster.manual_failover.is_electing:
         return 0
     election, base = cluster.election, base_ms(cluster)
-    place, shard_place = rank(cluster), shard_rank(cluster)
+    own_rank, shards_ahead = rank(cluster), shard_rank(cluster)
     # Differs from Redis: there is no fixed 500 ms delay. Once every healthy sibling has sent its
     # offset, the ranking is certain and the best replica need not wait.
-    if place == shard_place == 0 and all(
-        node.offset_ms >= election.since_ms for node in siblings(cluster)
+    if own_rank == shards_ahead == 0 and all(
+        node.offset_ms >= election.started_ms for node in siblings(cluster)
     ):
         return 0
-    delay_ms = base + int(base * election.random_part) + (2 * place + shard_place) * base
+    delay_ms = base + int(base * election.jitter) + (2 * own_rank + shards_ahead) * base
     if not cluster.server.offset():
         delay_ms += NO_DATA_MS
-    return election.since_ms + delay_ms
+    return election.started_ms + delay_ms
 
 
 def run(cluster: Cluster) -> int:
     """Advance the election: wait, request votes, count them, retry. Return the next deadline."""
     myself, election = cluster.myself, cluster.election
-    if objection(cluster) is not None:
+    if why_ineligible(cluster) is not None:
         if election.primary is not None:
             cluster.election = Election()
-        return cluster.unsure_until_ms if cluster.now_ms < cluster.unsure_until_ms else NEVER
+        return cluster.stale_until_ms if cluster.now_ms < cluster.stale_until_ms else NEVER
     if election.primary is not myself.primary:
         election = _prepare(cluster)
     if not election.epoch:
-        at_ms = turn_ms(cluster)
+        at_ms = delay_end_ms(cluster)
         if cluster.now_ms < at_ms:
             return at_ms
-        _ask_for_votes(cluster)
+        _request_votes(cluster)
     # Votes of different epochs never add up, but late votes can still win an earlier epoch.
     for epoch, voters in election.votes.items():
         if len(voters) >= majority(len(cluster.voters())):
             _win(cluster, epoch)
             return NEVER
     # Differs from Redis: retry after a short backoff, not after four node timeouts.
-    end_ms = election.asked_ms + _patience_ms(cluster)
+    end_ms = election.requested_ms + _timeout_ms(cluster)
     if cluster.now_ms >= end_ms:
         cluster.log("warning", f"Failover election for epoch {election.epoch} was not won")
-        _ask_for_votes(cluster)
-        return cluster.now_ms + PATIENCE_MIN_MS
-    again_ms = next_try(election.asked_ms, election.again_ms, NEVER)
+        _request_votes(cluster)
+        return cluster.now_ms + TIMEOUT_MIN_MS
+    again_ms = next_try(election.requested_ms, election.resent_ms, NEVER)
     # Ask silent voters again: their link may have been down, or the FAIL message may not have
     # reached them yet. Do not resend FAIL: our flag can be outdated, and would make the voters
     # replace a healthy primary.
     if cluster.now_ms >= again_ms:
-        election.again_ms = cluster.now_ms
-        given = election.votes[election.epoch]
-        _request(cluster, [node for node in cluster.voters() if node.id not in given])
-        again_ms = next_try(election.asked_ms, election.again_ms, NEVER)
+        election.resent_ms = cluster.now_ms
+        voted = election.votes[election.epoch]
+        _send_request(cluster, [node for node in cluster.voters() if node.id not in voted])
+        again_ms = next_try(election.requested_ms, election.resent_ms, NEVER)
     return min(end_ms, again_ms)
 
 
 def _prepare(cluster: Cluster) -> Election:
     """Start a new election, and ping the siblings to exchange replication offsets."""
     election = cluster.election = Election(cluster.myself.primary)
-    election.since_ms = cluster.now_ms
-    election.random_part = cluster.rng.random()
+    election.started_ms = cluster.now_ms
+    election.jitter = cluster.rng.random()
     for node in siblings(cluster):
         heartbeats.ping(cluster, node)
     return election
 
 
-def _patience_ms(cluster: Cluster) -> int:
+def _timeout_ms(cluster: Cluster) -> int:
     """Return the election timeout, which doubles with each attempt and includes jitter."""
     election = cluster.election
-    unit_ms = max(PATIENCE_MIN_MS, 2 * base_ms(cluster))
+    unit_ms = max(TIMEOUT_MIN_MS, 2 * base_ms(cluster))
     longest_ms = 4 * max(2000, 2 * cluster.node_timeout_ms)
-    return min(longest_ms, int(unit_ms * (1 + election.random_part)) << election.attempts - 1)
+    return min(longest_ms, int(unit_ms * (1 + election.jitter)) << election.attempts - 1)
 
 
-def _ask_for_votes(cluster: Cluster) -> None:
+def _request_votes(cluster: Cluster) -> None:
     """Increment the current epoch and request votes in it (``clusterRequestFailoverAuth``)."""
     election = cluster.election
-    cluster.epoch += 1
+    cluster.current_epoch += 1
     # Differs from Redis: a candidate uses up its own vote, which is not counted. If it wins, it
     # becomes a voter in place of its primary, which may have voted in this epoch already.
-    cluster.vote_epoch, cluster.vote = cluster.epoch, cluster.myself.id
+    cluster.last_vote_epoch, cluster.voted_for = cluster.current_epoch, cluster.myself.id
     cluster.save(is_urgent=True)
-    election.epoch = cluster.epoch
-    election.votes[cluster.epoch] = set()
+    election.epoch = cluster.current_epoch
+    election.votes[cluster.current_epoch] = set()
     election.attempts += 1
-    election.random_part = cluster.rng.random()
-    election.asked_ms = election.again_ms = cluster.now_ms
-    cluster.log("warning", f"Starting a failover election for epoch {cluster.epoch}.")
-    _request(cluster, list(cluster.nodes.values()))
+    election.jitter = cluster.rng.random()
+    election.requested_ms = election.resent_ms = cluster.now_ms
+    cluster.log("warning", f"Starting a failover election for epoch {cluster.current_epoch}.")
+    _send_request(cluster, list(cluster.nodes.values()))
 
 
-def _request(cluster: Cluster, nodes: list[Node]) -> None:
-    marks = messages.FORCEACK if cluster.handover.is_electing else 0
-    cluster.tell(nodes, messages.AUTH_REQUEST, marks=marks)
+def _send_request(cluster: Cluster, nodes: list[KnownNode]) -> None:
+    message_flags = messages.FORCEACK if cluster.manual_failover.is_electing else 0
+    cluster.send(nodes, messages.AUTH_REQUEST, message_flags=message_flags)
 
 
-def hear_vote(cluster: Cluster, voter: Node, message: Message) -> None:
+def on_vote(cluster: Cluster, voter: KnownNode, message: Message) -> None:
     """Handle a FAILOVER_AUTH_ACK: count one vote per voter, for the epoch in the message."""
-    votes = cluster.election.votes.get(message.epoch)
+    votes = cluster.election.votes.get(message.current_epoch)
     if votes is not None and voter.is_voter and voter.id not in votes:
         votes.add(voter.id)
-        cluster.record(f"{voter.id} voted for this node in epoch {message.epoch}")
+        cluster.record(f"{voter.id} voted for this node in epoch {message.current_epoch}")
         cluster.wake()
 
 
@@ -250,8 +252,8 @@ def take_over(cluster: Cluster, config_epoch: int) -> None:
     before = cluster.myself.shard
     # Differs from Redis: a released slot is not inherited. Its keys have left, and our new epoch
     # would make the node that has them delete them.
-    roles.lead(cluster, before.claimed, config_epoch)
+    roles.become_primary(cluster, before.claimed, config_epoch)
     open_slots.inherit(cluster, before)
     roles.drop_lost_keys(cluster)
-    roles.tell_switch(cluster, before, cluster.myself)
+    roles.notify_switch(cluster, before, cluster.myself)
     cluster.election = Election()

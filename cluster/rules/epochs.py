@@ -23,20 +23,20 @@ from typing import TYPE_CHECKING
 from pyredis.quorum import majority
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
 
 
 def adopt(cluster: Cluster, epoch: int) -> None:
     """Raise the current epoch to ``epoch`` if that is larger."""
-    if epoch > cluster.epoch:
-        cluster.epoch = epoch
+    if epoch > cluster.current_epoch:
+        cluster.current_epoch = epoch
         cluster.save()
 
 
 def largest(cluster: Cluster) -> int:
     """Return the largest current or config epoch known here (``clusterGetMaxEpoch``)."""
-    return max(cluster.epoch, *(node.config_epoch for node in cluster.nodes.values()))
+    return max(cluster.current_epoch, *(node.config_epoch for node in cluster.nodes.values()))
 
 
 def of_majority(cluster: Cluster) -> int:
@@ -44,13 +44,16 @@ def of_majority(cluster: Cluster) -> int:
 
     No election in a smaller epoch can be won any more.
     """
-    known = [cluster.epoch if node is cluster.myself else node.epoch for node in cluster.voters()]
+    known = [
+        cluster.current_epoch if node is cluster.myself else node.current_epoch
+        for node in cluster.voters()
+    ]
     return sorted(known)[-majority(len(known))] if known else 0
 
 
 def is_frozen(cluster: Cluster) -> bool:
     """Return whether this node must keep its config epoch because of a slot handoff."""
-    return bool(cluster.held)
+    return bool(cluster.paused_slots)
 
 
 def bump(cluster: Cluster) -> bool:
@@ -61,12 +64,12 @@ def bump(cluster: Cluster) -> bool:
     myself, top = cluster.myself, largest(cluster)
     if myself.config_epoch == top != 0 or is_frozen(cluster):
         return False
-    cluster.epoch = myself.config_epoch = top + 1
+    cluster.current_epoch = myself.config_epoch = top + 1
     cluster.changed(is_urgent=True)
     return True
 
 
-def resolve_collision(cluster: Cluster, other: Node) -> None:
+def resolve_collision(cluster: Cluster, other: KnownNode) -> None:
     """Take a new config epoch if the primary ``other`` has the same one and a larger ID.
 
     Redis: ``clusterHandleConfigEpochCollision``. Specification: "configEpoch conflicts resolution
@@ -78,8 +81,8 @@ def resolve_collision(cluster: Cluster, other: Node) -> None:
     # Equal epochs cannot decide between two claims. Comparing IDs makes exactly one of the two
     # nodes move; which one does not matter as long as they have no slot in common.
     if myself.id < other.id and not is_frozen(cluster):
-        cluster.epoch += 1
-        myself.config_epoch = cluster.epoch
+        cluster.current_epoch += 1
+        myself.config_epoch = cluster.current_epoch
         cluster.changed(is_urgent=True)
         cluster.log(
             "warning",

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Gossip
-from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import health, members
 
 if TYPE_CHECKING:
@@ -34,14 +34,14 @@ _OK: Final = Health.OK  # module constants are faster to look up than Enum membe
 _PFAIL: Final = Health.PFAIL
 
 
-def flags(node: Node) -> int:
+def flags(node: KnownNode) -> int:
     """Return a node's flags as they are encoded in a gossip entry."""
     found = messages.REPLICA if node.is_replica else messages.PRIMARY
     if node.health is not _OK:
         found |= messages.PFAIL if node.health is _PFAIL else messages.FAILED
-    if node.never_leads:
+    if node.no_failover:
         found |= messages.NOFAILOVER
-    if node.knows_extensions:
+    if node.supports_extensions:
         found |= messages.EXTENSIONS
     return found if node.host else found | messages.NOADDR
 
@@ -52,12 +52,12 @@ def collect(cluster: Cluster, receiver: str) -> tuple[Gossip, ...]:
     wanted = min(max(WANTED_MIN, size // 10), WANTED_MAX, size - 2)
     if wanted <= 0:
         return ()
-    about = _news(cluster, wanted) if cluster.news else []
-    if len(about) < wanted:
-        about += _next_in_turn(cluster, wanted - len(about) + 1)
+    candidates = _new_members(cluster, wanted) if cluster.new_members else []
+    if len(candidates) < wanted:
+        candidates += _round_robin(cluster, wanted - len(candidates) + 1)
     chosen = [
         node
-        for node in dict.fromkeys(about)
+        for node in dict.fromkeys(candidates)
         if (node.host or node.health is not _OK)
         and node.id != receiver
         and node.health is not _PFAIL
@@ -65,93 +65,97 @@ def collect(cluster: Cluster, receiver: str) -> tuple[Gossip, ...]:
     ]
     # Differs from Redis, which never mentions a node without an address. So a primary at whose
     # address another node answers is never declared failed there, and never replaced.
-    chosen[wanted:] = cluster.suspects
-    shift_ms = cluster.calendar_shift_ms()
+    chosen[wanted:] = cluster.pfail_nodes
+    shift_ms = cluster.wall_clock_offset_ms()
     return tuple([_entry(node, shift_ms) for node in chosen])
 
 
-def _news(cluster: Cluster, wanted: int) -> list[Node]:
+def _new_members(cluster: Cluster, wanted: int) -> list[KnownNode]:
     """Return up to ``wanted`` new members. Each is returned a limited number of times."""
-    chosen = list(cluster.news)[:wanted]
+    chosen = list(cluster.new_members)[:wanted]
     for node in chosen:
-        cluster.news[node] -= 1
-        if not cluster.news[node]:
-            del cluster.news[node]
+        cluster.new_members[node] -= 1
+        if not cluster.new_members[node]:
+            del cluster.new_members[node]
     return chosen
 
 
-def _next_in_turn(cluster: Cluster, count: int) -> list[Node]:
+def _round_robin(cluster: Cluster, count: int) -> list[KnownNode]:
     """Return the next ``count`` nodes, round-robin. Each pass starts at a random node."""
     if len(cluster.gossip_queue) < count:
         others = list(cluster.nodes.values())
         others.remove(cluster.myself)
         first = cluster.rng.getrandbits(32) % len(others)
         cluster.gossip_queue = others[first:] + others[:first]
-    dealt, cluster.gossip_queue = cluster.gossip_queue[:count], cluster.gossip_queue[count:]
-    return dealt
+    chosen, cluster.gossip_queue = cluster.gossip_queue[:count], cluster.gossip_queue[count:]
+    return chosen
 
 
-def _entry(node: Node, shift_ms: int) -> Gossip:
-    owes_ms, pong_ms = node.owes_since_ms, node.pong_ms
+def _entry(node: KnownNode, shift_ms: int) -> Gossip:
+    pending_ms, pong_ms = node.ping_pending_since_ms, node.pong_ms
     fields = (
         node.raw_id,
-        0 if owes_ms is None or owes_ms < -shift_ms else (owes_ms + shift_ms) // 1000,
-        0 if owes_ms is not None or pong_ms < -shift_ms else (pong_ms + shift_ms) // 1000,
+        0 if pending_ms is None or pending_ms < -shift_ms else (pending_ms + shift_ms) // 1000,
+        0 if pending_ms is not None or pong_ms < -shift_ms else (pong_ms + shift_ms) // 1000,
         node.host.encode("latin-1"),
         node.port,
         node.bus_port,
         flags(node),
         node.other_port,
     )
-    return messages.gossip_of(fields)
+    return messages.make_gossip(fields)
 
 
-def hear(cluster: Cluster, sender: Node | None, gossip: tuple[Gossip, ...]) -> None:
+def on_gossip(cluster: Cluster, sender: KnownNode | None, gossip: tuple[Gossip, ...]) -> None:
     """Apply the gossip of a heartbeat. ``sender`` is None for a MEET from an unknown node.
 
     Redis: ``clusterProcessGossipSection``.
     """
     nodes, is_voter = cluster.nodes, sender is not None and sender.is_voter
-    shift_ms, now_ms = cluster.calendar_shift_ms(), cluster.now_ms
+    shift_ms, now_ms = cluster.wall_clock_offset_ms(), cluster.now_ms
     for entry in gossip:
         node = nodes.get(entry.raw_id.decode("latin-1"))
         if node is None:
-            _introduce(cluster, entry)
+            _add_node(cluster, entry)
         elif entry.flags & _BAD:
             if is_voter:
                 assert sender is not None
-                health.report(cluster, node, sender)
+                health.add_report(cluster, node, sender)
         else:
             # The sender reaches the node again, which withdraws its failure report.
-            if node.reports and sender is not None:
-                node.reports.pop(sender.id, None)
+            if node.failure_reports and sender is not None:
+                node.failure_reports.pop(sender.id, None)
             if node.health is not _OK or not node.host:
-                _find_again(cluster, node, entry)
-            elif entry.pong_received_s and node.owes_since_ms is None and not node.reports:
+                _update_address(cluster, node, entry)
+            elif (
+                entry.pong_received_s
+                and node.ping_pending_since_ms is None
+                and not node.failure_reports
+            ):
                 pong_ms = entry.pong_received_s * 1000 - shift_ms
                 # A time in the future comes from a wrong clock, and would suppress our pings.
                 if node.pong_ms < pong_ms <= now_ms + FUTURE_MAX_MS:
                     node.pong_ms = pong_ms
 
 
-def _introduce(cluster: Cluster, entry: Gossip) -> None:
+def _add_node(cluster: Cluster, entry: Gossip) -> None:
     node_id = entry.raw_id.decode("latin-1")
     is_reachable = not entry.flags & (messages.NOADDR | messages.HANDSHAKE)
     if not (messages.is_id(node_id) and messages.is_word(entry.host)):
         return
     if is_reachable and not members.is_forgotten(cluster, node_id):
-        node = Node(node_id, entry.host, entry.port, entry.bus_port)
+        node = KnownNode(node_id, entry.host, entry.port, entry.bus_port)
         node.other_port = entry.other_port
         node.is_replica = bool(entry.flags & messages.REPLICA)
         # Then our first PING carries our host name, and the node never lists us without it.
-        node.knows_extensions = bool(entry.flags & messages.EXTENSIONS)
+        node.supports_extensions = bool(entry.flags & messages.EXTENSIONS)
         members.add(cluster, node)
 
 
-def _find_again(cluster: Cluster, node: Node, entry: Gossip) -> None:
+def _update_address(cluster: Cluster, node: KnownNode, entry: Gossip) -> None:
     """Adopt the address at which another member reaches a node that we cannot reach."""
     if entry.flags & messages.NOADDR or not messages.is_word(entry.host):
         return
     address = (entry.host, entry.port, entry.other_port, entry.bus_port)
     if address != (node.host, node.port, node.other_port, node.bus_port):
-        members.move(cluster, node, *address)
+        members.update_address(cluster, node, *address)

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Failure
-from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.pace import NEVER
 from pyredis.quorum import majority
 
@@ -32,45 +32,45 @@ TRANSITIONS: Final = {
 }
 
 
-def become(cluster: Cluster, node: Node, health: Health) -> None:
+def set_health(cluster: Cluster, node: KnownNode, health: Health) -> None:
     """Change a node's health. Every transition goes through here."""
     assert health in TRANSITIONS[node.health], (node.health, health)
-    for state, nodes in ((Health.PFAIL, cluster.suspects), (Health.FAIL, cluster.failed)):
+    for state, nodes in ((Health.PFAIL, cluster.pfail_nodes), (Health.FAIL, cluster.fail_nodes)):
         if node.health is state:
             nodes.remove(node)
         if health is state:
             nodes.append(node)
     node.health = health
     node.health_since_ms = cluster.now_ms
-    node.asked_ms = 0
+    node.polled_ms = 0
     if health is not Health.PFAIL:
         cluster.save()
     cluster.wake()
 
 
-def judge(cluster: Cluster, node: Node) -> int:
+def check(cluster: Cluster, node: KnownNode) -> int:
     """Set or clear a node's PFAIL and FAIL flags as time passes. Return the next deadline."""
-    if node.owes_since_ms is None:
-        return _recover(cluster, node)
+    if node.ping_pending_since_ms is None:
+        return _clear_if_reachable(cluster, node)
     if node.health is not Health.OK:
-        agree(cluster, node)
-        return _trust_ms(cluster)  # a PONG also triggers the next check
+        check_fail(cluster, node)
+        return _stale_end_ms(cluster)  # a PONG also triggers the next check
     # Any message counts as a sign of life: a PONG can be stuck behind heavy Pub/Sub traffic.
-    at_ms = max(node.owes_since_ms, node.heard_ms) + cluster.node_timeout_ms
+    at_ms = max(node.ping_pending_since_ms, node.last_message_ms) + cluster.node_timeout_ms
     if cluster.now_ms < at_ms:
         return at_ms
-    become(cluster, node, Health.PFAIL)
+    set_health(cluster, node, Health.PFAIL)
     cluster.log("debug", f"*** NODE {node.id} possibly failing")
-    agree(cluster, node)
-    return _trust_ms(cluster)
+    check_fail(cluster, node)
+    return _stale_end_ms(cluster)
 
 
-def _trust_ms(cluster: Cluster) -> int:
+def _stale_end_ms(cluster: Cluster) -> int:
     """Return when this node may set FAIL again after a process stall; ``NEVER`` if it may now."""
-    return cluster.unsure_until_ms if cluster.now_ms < cluster.unsure_until_ms else NEVER
+    return cluster.stale_until_ms if cluster.now_ms < cluster.stale_until_ms else NEVER
 
 
-def _recover(cluster: Cluster, node: Node) -> int:
+def _clear_if_reachable(cluster: Cluster, node: KnownNode) -> int:
     """Clear the flags of a node that answers again (``clearNodeFailureIfNeeded``)."""
     if node.health is Health.OK:
         return NEVER
@@ -82,54 +82,56 @@ def _recover(cluster: Cluster, node: Node) -> int:
             return at_ms
     if node.health is Health.FAIL:
         cluster.log("notice", f"Clear FAIL state for node {node.id}: it is reachable again.")
-    become(cluster, node, Health.OK)
+    set_health(cluster, node, Health.OK)
     return NEVER
 
 
 # Agreement
 
 
-def living_voters(cluster: Cluster) -> int:
+def reachable_voters(cluster: Cluster) -> int:
     """Return how many voters are flagged neither PFAIL nor FAIL."""
-    unhealthy = sum(node.is_voter for nodes in (cluster.suspects, cluster.failed) for node in nodes)
+    unhealthy = sum(
+        node.is_voter for nodes in (cluster.pfail_nodes, cluster.fail_nodes) for node in nodes
+    )
     return len(cluster.voters()) - unhealthy
 
 
 def has_majority(cluster: Cluster) -> bool:
     """Return whether a majority of the voters is reachable from this node."""
-    return living_voters(cluster) >= majority(len(cluster.voters()))
+    return reachable_voters(cluster) >= majority(len(cluster.voters()))
 
 
-def report(cluster: Cluster, node: Node, voter: Node) -> None:
+def add_report(cluster: Cluster, node: KnownNode, voter: KnownNode) -> None:
     """Record that ``voter`` flags ``node`` PFAIL or FAIL (``clusterNodeAddFailureReport``)."""
     if node is cluster.myself or node is voter:
         return
-    if voter.id not in node.reports:
+    if voter.id not in node.failure_reports:
         cluster.log("debug", f"Node {voter.id} reported node {node.id} as not reachable.")
-    node.reports[voter.id] = cluster.now_ms
-    agree(cluster, node)
+    node.failure_reports[voter.id] = cluster.now_ms
+    check_fail(cluster, node)
 
 
-def count_reports(cluster: Cluster, node: Node) -> int:
+def count_reports(cluster: Cluster, node: KnownNode) -> int:
     """Return how many other voters report ``node`` as failing, after dropping invalid reports.
 
     Redis: ``clusterNodeFailureReportsCount``.
     """
     oldest_ms = cluster.now_ms - 2 * cluster.node_timeout_ms
-    for voter_id, since_ms in list(node.reports.items()):
+    for voter_id, since_ms in list(node.failure_reports.items()):
         # Reports expire, so that unrelated outages do not add up to a majority. The report of a
         # replaced primary is dropped too, or its shard would count twice.
         if since_ms < oldest_ms or not cluster.nodes[voter_id].is_voter:
-            del node.reports[voter_id]
-    return len(node.reports)
+            del node.failure_reports[voter_id]
+    return len(node.failure_reports)
 
 
-def suspecting(cluster: Cluster, node: Node) -> int:
+def count_failure_votes(cluster: Cluster, node: KnownNode) -> int:
     """Return how many voters, including this node, flag ``node`` PFAIL or FAIL."""
     return count_reports(cluster, node) + (cluster.myself.is_voter and node.health is not Health.OK)
 
 
-def agree(cluster: Cluster, node: Node) -> None:
+def check_fail(cluster: Cluster, node: KnownNode) -> None:
     """Raise PFAIL to FAIL, and broadcast it, if a majority of the voters reports the node.
 
     Redis: ``markNodeAsFailingIfNeeded``.
@@ -137,15 +139,15 @@ def agree(cluster: Cluster, node: Node) -> None:
     # Reports alone are not enough: this node must be unable to reach the node too.
     # Differs from Redis: after a stall of this process, the reports that queued up are stale, so
     # FAIL is not set until all nodes have had a node timeout to answer.
-    if node.health is not Health.PFAIL or cluster.now_ms < cluster.unsure_until_ms:
+    if node.health is not Health.PFAIL or cluster.now_ms < cluster.stale_until_ms:
         return
-    if suspecting(cluster, node) >= majority(len(cluster.voters())):
+    if count_failure_votes(cluster, node) >= majority(len(cluster.voters())):
         cluster.log("notice", f"Marking node {node.id} as failing (quorum reached).")
-        become(cluster, node, Health.FAIL)
-        cluster.tell(cluster.nodes.values(), messages.FAIL, Failure(node.id))
+        set_health(cluster, node, Health.FAIL)
+        cluster.send(cluster.nodes.values(), messages.FAIL, Failure(node.id))
 
 
-def hear_failure(cluster: Cluster, sender: Node, failure: Failure) -> None:
+def on_fail(cluster: Cluster, sender: KnownNode, failure: Failure) -> None:
     """Handle a FAIL message: flag the node at once, since the sender has counted a majority."""
     node = cluster.nodes.get(failure.node_id)
     # We were declared failed during a stall, so a failover may be under way (``availability.py``).
@@ -154,4 +156,4 @@ def hear_failure(cluster: Cluster, sender: Node, failure: Failure) -> None:
     if node is None or node is cluster.myself or node.health is Health.FAIL:
         return
     cluster.log("notice", f"FAIL message received from {sender.id} about {node.id}")
-    become(cluster, node, Health.FAIL)
+    set_health(cluster, node, Health.FAIL)

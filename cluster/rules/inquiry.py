@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import heartbeats
 from pyredis.pace import NEVER, next_try
 
@@ -24,23 +24,25 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 WITNESSES: Final = 8
-PATIENCE_MS: Final = 100  # the wait of nodes that are neither voters nor the suspect's replicas
-PAUSE_BY_NODE_MS: Final = 10  # per node, so that a witness' load is independent of cluster size
+BYSTANDER_DELAY_MS: Final = (
+    100  # the wait of nodes that are neither voters nor the suspect's replicas
+)
+BACKOFF_PER_NODE_MS: Final = 10  # per node, so that a witness' load is independent of cluster size
 
 
-def ask_about_suspects(cluster: Cluster) -> int:
+def collect_failure_reports(cluster: Cluster) -> int:
     """Ping the witnesses while a voter is flagged PFAIL. Return the next deadline."""
     myself, next_ms, is_due = cluster.myself, NEVER, False
-    for suspect in cluster.suspects:
+    for suspect in cluster.pfail_nodes:
         if suspect.is_voter:
             is_ours = myself.is_voter or myself.primary is suspect
-            at_ms = 0 if is_ours else suspect.health_since_ms + PATIENCE_MS
-            if suspect.asked_ms:
-                at_ms = _again_ms(cluster, suspect)
+            at_ms = 0 if is_ours else suspect.health_since_ms + BYSTANDER_DELAY_MS
+            if suspect.polled_ms:
+                at_ms = _retry_ms(cluster, suspect)
             if at_ms <= cluster.now_ms:
                 is_due = True
-                suspect.asked_ms = cluster.now_ms
-                at_ms = _again_ms(cluster, suspect)
+                suspect.polled_ms = cluster.now_ms
+                at_ms = _retry_ms(cluster, suspect)
             next_ms = min(next_ms, at_ms)
     if is_due:
         for witness in witnesses(cluster):
@@ -48,14 +50,14 @@ def ask_about_suspects(cluster: Cluster) -> int:
     return next_ms
 
 
-def _again_ms(cluster: Cluster, suspect: Node) -> int:
+def _retry_ms(cluster: Cluster, suspect: KnownNode) -> int:
     longest_ms = cluster.node_timeout_ms // 2
-    if suspect.asked_ms - suspect.health_since_ms <= longest_ms:
-        longest_ms = min(longest_ms, PAUSE_BY_NODE_MS * len(cluster.nodes))
-    return next_try(suspect.health_since_ms, suspect.asked_ms, longest_ms)
+    if suspect.polled_ms - suspect.health_since_ms <= longest_ms:
+        longest_ms = min(longest_ms, BACKOFF_PER_NODE_MS * len(cluster.nodes))
+    return next_try(suspect.health_since_ms, suspect.polled_ms, longest_ms)
 
 
-def witnesses(cluster: Cluster) -> list[Node]:
+def witnesses(cluster: Cluster) -> list[KnownNode]:
     """Return the nodes to ask for failure reports: the first healthy, connected voters by ID."""
-    able = [node for node in cluster.voters() if node.health is Health.OK and node.is_connected]
-    return sorted(able, key=lambda node: node.id)[:WITNESSES]
+    healthy = [node for node in cluster.voters() if node.health is Health.OK and node.is_connected]
+    return sorted(healthy, key=lambda node: node.id)[:WITNESSES]

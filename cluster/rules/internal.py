@@ -23,7 +23,7 @@ from pyredis.protocol.resp import Error
 if TYPE_CHECKING:
     from pyredis.clients.session import Session
     from pyredis.cluster.model.messages import Extension
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
     from pyredis.engine.engine import Engine
     from pyredis.specs.registry import Entry
@@ -32,7 +32,7 @@ USER: Final = b"internal connection"  # ACL user names cannot contain a space
 SECRET_BYTES: Final = 24
 
 
-def extensions_for(cluster: Cluster, node: Node) -> tuple[Extension, ...]:
+def extensions_for(cluster: Cluster, node: KnownNode) -> tuple[Extension, ...]:
     """Return the ping extension with this node's secret; empty unless ``node`` runs pyredis."""
     # Differs from Redis: Valkey reads Redis' extension type as an address for clients, and would
     # publish the secret. So the type is our own, and only pyredis nodes receive it.
@@ -41,7 +41,7 @@ def extensions_for(cluster: Cluster, node: Node) -> tuple[Extension, ...]:
     return ()
 
 
-def login(node: Node) -> list[bytes]:
+def login(node: KnownNode) -> list[bytes]:
     """Return the AUTH arguments for connecting to ``node``; empty until its secret has arrived."""
     for each in node.extensions:
         if each.type == messages.SECRET:
@@ -49,7 +49,7 @@ def login(node: Node) -> list[bytes]:
     return []
 
 
-def address(cluster: Cluster, node: Node) -> tuple[str, int, bool]:
+def address(cluster: Cluster, node: KnownNode) -> tuple[str, int, bool]:
     """Return ``(host, port, is_tls)`` for an internal connection to ``node``.
 
     A secret that came over a TLS bus is never sent back in plaintext.

@@ -1,7 +1,7 @@
-"""Manual failover (CLUSTER FAILOVER), called a *handover* in the code.
+"""Manual failover (CLUSTER FAILOVER).
 
-    replica   IDLE --CLUSTER FAILOVER: send MFSTART--> ASKED --final offset received--> CATCHING_UP
-                  --offset reached--> ELECTION --votes--> primary
+    replica   IDLE --CLUSTER FAILOVER: send MFSTART--> REQUESTED --final offset received-->
+              CATCHING_UP --offset reached--> ELECTION --votes--> primary
               IDLE --CLUSTER FAILOVER FORCE--> ELECTION
     primary   IDLE --MFSTART--> PAUSING --the replica claims the slots--> replica
     any state --five seconds--> IDLE
@@ -21,106 +21,114 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import PauseWrites
-from pyredis.cluster.model.attempts import Handover, State
+from pyredis.cluster.model.failover import ManualFailover, ManualState
 from pyredis.cluster.rules import heartbeats
 from pyredis.pace import NEVER, next_try
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Message
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
 
 LIMIT_MS: Final = 5000
 PAUSE_MS: Final = 2 * LIMIT_MS  # the replica may win just before the limit, and must still tell us
 
 
-def begin(cluster: Cluster, state: State, other: Node) -> Handover:
-    """Start a manual failover with ``other`` in ``state``, aborting any that is in progress."""
-    handover = cluster.handover
-    if handover.state is not State.IDLE:
-        handover.become(cluster, State.IDLE)
-    handover.other, handover.offset = other, -1
-    handover.since_ms = handover.tried_ms = cluster.now_ms
-    handover.become(cluster, state)
-    return handover
+def begin(cluster: Cluster, state: ManualState, peer: KnownNode) -> ManualFailover:
+    """Start a manual failover with ``peer`` in ``state``, aborting any that is in progress."""
+    failover = cluster.manual_failover
+    if failover.state is not ManualState.IDLE:
+        failover.transition(cluster, ManualState.IDLE)
+    failover.peer, failover.offset = peer, -1
+    failover.since_ms = failover.last_attempt_ms = cluster.now_ms
+    failover.transition(cluster, state)
+    return failover
 
 
-def ask(cluster: Cluster, primary: Node, is_forced: bool) -> None:
+def request(cluster: Cluster, primary: KnownNode, is_forced: bool) -> None:
     """Start a manual failover on a replica: CLUSTER FAILOVER, with FORCE if ``is_forced``."""
     if is_forced:
         cluster.log("warning", "Forced failover user request accepted.")
-        begin(cluster, State.ELECTION, primary)
+        begin(cluster, ManualState.ELECTION, primary)
     else:
         cluster.log("warning", "Manual failover user request accepted.")
-        begin(cluster, State.ASKED, primary)
-        cluster.tell([primary], messages.MFSTART)
+        begin(cluster, ManualState.REQUESTED, primary)
+        cluster.send([primary], messages.MFSTART)
 
 
-def asked(cluster: Cluster, replica: Node) -> None:
+def on_replica_request(cluster: Cluster, replica: KnownNode) -> None:
     """Handle MFSTART from one of our replicas: pause writes and send it the final offset."""
     if cluster.myself.is_replica or replica.primary is not cluster.myself:
         return
-    if cluster.held:  # wait for the slot handoff, or its target and the replica both get the slots
-        cluster.handover.next = replica
+    if (
+        cluster.paused_slots
+    ):  # wait for the slot handoff, or its target and the replica both get the slots
+        cluster.manual_failover.postponed = replica
         return
     cluster.log("warning", f"Manual failover requested by replica {replica.id}.")
-    begin(cluster, State.PAUSING, replica)
+    begin(cluster, ManualState.PAUSING, replica)
     cluster.actions.append(PauseWrites(PAUSE_MS))
     heartbeats.ping(cluster, replica)
 
 
-def invited(cluster: Cluster, primary: Node) -> None:
+def on_primary_request(cluster: Cluster, primary: KnownNode) -> None:
     """Handle MFSTART from our primary, which is shutting down (``shutdown_failover.py``)."""
-    if cluster.handover.state is State.IDLE and not cluster.settings.cluster_replica_no_failover:
-        ask(cluster, primary, is_forced=False)
+    if (
+        cluster.manual_failover.state is ManualState.IDLE
+        and not cluster.settings.cluster_replica_no_failover
+    ):
+        request(cluster, primary, is_forced=False)
 
 
 def resume(cluster: Cluster) -> None:
     """Start the manual failover, if any, that was postponed by a slot handoff."""
-    replica, cluster.handover.next = cluster.handover.next, None
+    replica, cluster.manual_failover.postponed = cluster.manual_failover.postponed, None
     if replica is not None:
-        asked(cluster, replica)
+        on_replica_request(cluster, replica)
 
 
-def hear(cluster: Cluster, primary: Node, message: Message) -> None:
+def on_paused_offset(cluster: Cluster, primary: KnownNode, message: Message) -> None:
     """Record the final replication offset from a message of our paused primary."""
-    handover = cluster.handover
-    if handover.state in (State.ASKED, State.CATCHING_UP) and primary is handover.other:
-        handover.offset = max(handover.offset, message.offset)
-        if handover.state is State.ASKED:
-            handover.become(cluster, State.CATCHING_UP)
+    failover = cluster.manual_failover
+    if (
+        failover.state in (ManualState.REQUESTED, ManualState.CATCHING_UP)
+        and primary is failover.peer
+    ):
+        failover.offset = max(failover.offset, message.offset)
+        if failover.state is ManualState.REQUESTED:
+            failover.transition(cluster, ManualState.CATCHING_UP)
         cluster.wake()
 
 
-def _has_all(cluster: Cluster) -> bool:
+def _has_caught_up(cluster: Cluster) -> bool:
     """Return whether this replica has applied everything that its paused primary has written."""
     # Differs from Redis: the replication link must be working. If the primary has restarted and we
     # have not resynchronized, our offset, whether equal or larger, refers to other data.
     is_following = cluster.server.silence_ms() <= 1000 * cluster.settings.repl_timeout
-    return is_following and cluster.server.offset() == cluster.handover.offset
+    return is_following and cluster.server.offset() == cluster.manual_failover.offset
 
 
 def advance(cluster: Cluster) -> int:
     """Advance the manual failover, or end it on a timeout or role change. Return the deadline."""
-    handover, now_ms = cluster.handover, cluster.now_ms
-    if handover.state is State.IDLE:
+    failover, now_ms = cluster.manual_failover, cluster.now_ms
+    if failover.state is ManualState.IDLE:
         return NEVER
-    is_ours = cluster.myself.primary is (None if handover.is_pausing else handover.other)
-    end_ms = handover.since_ms + LIMIT_MS
+    is_ours = cluster.myself.primary is (None if failover.is_pausing else failover.peer)
+    end_ms = failover.since_ms + LIMIT_MS
     if not is_ours or now_ms >= end_ms:
         if is_ours:
             cluster.log("warning", "Manual failover timed out.")
-        handover.become(cluster, State.IDLE)
+        failover.transition(cluster, ManualState.IDLE)
         return NEVER
-    if handover.state is State.CATCHING_UP and _has_all(cluster):
+    if failover.state is ManualState.CATCHING_UP and _has_caught_up(cluster):
         cluster.log("warning", "All master replication stream processed, failover can start.")
-        handover.become(cluster, State.ELECTION)
-    if handover.state in (State.ELECTION, State.ASKED):
+        failover.transition(cluster, ManualState.ELECTION)
+    if failover.state in (ManualState.ELECTION, ManualState.REQUESTED):
         return end_ms
-    at_ms = next_try(handover.since_ms, handover.tried_ms, NEVER)
+    at_ms = next_try(failover.since_ms, failover.last_attempt_ms, NEVER)
     if now_ms >= at_ms:
-        handover.tried_ms = now_ms
-        if handover.is_pausing and handover.other is not None:
-            heartbeats.ping(cluster, handover.other)
-        at_ms = next_try(handover.since_ms, now_ms, NEVER)
+        failover.last_attempt_ms = now_ms
+        if failover.is_pausing and failover.peer is not None:
+            heartbeats.ping(cluster, failover.peer)
+        at_ms = next_try(failover.since_ms, now_ms, NEVER)
     return min(at_ms, end_ms)

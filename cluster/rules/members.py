@@ -21,11 +21,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.actions import DropData, Follow, Lead
-from pyredis.cluster.model.nodes import Handshake, Node
+from pyredis.cluster.model.nodes import Handshake, KnownNode
 from pyredis.cluster.rules.redirects import data_address
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.messages import Profile
+    from pyredis.cluster.model.messages import Header
     from pyredis.cluster.model.view import Cluster
 
 BAN_MS: Final = 60_000
@@ -33,16 +33,16 @@ HANDSHAKE_MIN_MS: Final = 1000
 BUS_PORT_OFFSET: Final = 10_000  # the default bus port is the client port plus this
 
 
-def add(cluster: Cluster, node: Node) -> None:
+def add(cluster: Cluster, node: KnownNode) -> None:
     """Add a node to the view, connect to it, and give it priority in gossip."""
     cluster.nodes[node.id] = node
-    cluster.news[node] = 2 * len(cluster.nodes).bit_length()  # gossip needs O(log n) rounds
+    cluster.new_members[node] = 2 * len(cluster.nodes).bit_length()  # gossip needs O(log n) rounds
     cluster.next_random_ping_ms = 0
-    cluster.agenda.add(node)
+    cluster.timers.add(node)
     cluster.changed()
 
 
-def remove(cluster: Cluster, node: Node) -> None:
+def remove(cluster: Cluster, node: KnownNode) -> None:
     """Remove a node with its slots, links and failure reports (``clusterDelNode``)."""
     cluster.assign(node.slots, None)
     for moves in (cluster.migrating, cluster.importing):
@@ -55,21 +55,21 @@ def remove(cluster: Cluster, node: Node) -> None:
         if link is not None:
             cluster.bus.close(link)
     for other in cluster.nodes.values():
-        other.reports.pop(node.id, None)
+        other.failure_reports.pop(node.id, None)
         if other.primary is node:
             other.primary = None
     del cluster.nodes[node.id]
-    for nodes in (cluster.suspects, cluster.failed):
+    for nodes in (cluster.pfail_nodes, cluster.fail_nodes):
         if node in nodes:
             nodes.remove(node)
-    cluster.news.pop(node, None)
+    cluster.new_members.pop(node, None)
     cluster.gossip_queue.clear()
-    cluster.agenda.remove(node)
+    cluster.timers.remove(node)
     cluster.changed()
 
 
-def move(
-    cluster: Cluster, node: Node, host: str, port: int, other_port: int, bus_port: int
+def update_address(
+    cluster: Cluster, node: KnownNode, host: str, port: int, other_port: int, bus_port: int
 ) -> None:
     """Update a node's address, and reconnect the bus link and replication if necessary."""
     if (host, port, other_port, bus_port) == (
@@ -82,7 +82,7 @@ def move(
     if node.link is not None and (host, bus_port) != (node.host, node.bus_port):
         cluster.bus.close(node.link)
     node.host, node.port, node.other_port, node.bus_port = host, port, other_port, bus_port
-    cluster.agenda.put(0, node)
+    cluster.timers.put(0, node)
     cluster.changed()
     if node is cluster.myself.primary:
         cluster.actions.append(Follow(*data_address(cluster, node)))
@@ -91,21 +91,21 @@ def move(
 # Handshakes
 
 
-def shake_hands(
-    cluster: Cluster, host: str, port: int, bus_port: int, is_invited: bool = False
+def start_handshake(
+    cluster: Cluster, host: str, port: int, bus_port: int, sends_meet: bool = False
 ) -> None:
     """Start a handshake with an address, unless one is in progress (``clusterStartHandshake``).
 
-    With ``is_invited`` it sends MEET instead of PING, so that the peer adds this node too.
+    With ``sends_meet`` it sends MEET instead of PING, so that the peer adds this node too.
     """
     for other in cluster.handshakes.values():
         if (other.host, other.port, other.bus_port) == (host, port, bus_port):
-            other.is_invited |= is_invited
+            other.sends_meet |= sends_meet
             return
     end_ms = cluster.now_ms + max(HANDSHAKE_MIN_MS, cluster.node_timeout_ms)
-    handshake = Handshake(cluster.new_id(), host, port, bus_port, end_ms, is_invited)
+    handshake = Handshake(cluster.new_id(), host, port, bus_port, end_ms, sends_meet)
     cluster.handshakes[handshake.id] = handshake
-    cluster.agenda.add(handshake)
+    cluster.timers.add(handshake)
 
 
 def end_handshake(cluster: Cluster, handshake: Handshake) -> None:
@@ -113,23 +113,23 @@ def end_handshake(cluster: Cluster, handshake: Handshake) -> None:
     if handshake.link is not None:
         cluster.bus.close(handshake.link)
     del cluster.handshakes[handshake.id]
-    cluster.agenda.remove(handshake)
+    cluster.timers.remove(handshake)
 
 
-def identify(cluster: Cluster, handshake: Handshake, profile: Profile) -> Node | None:
+def complete_handshake(cluster: Cluster, handshake: Handshake, header: Header) -> KnownNode | None:
     """Complete a handshake. Return the new node, or None if its ID is already known."""
     link, host = handshake.link, handshake.host
-    address = (profile.host or host, profile.port, profile.other_port, profile.bus_port)
-    known = cluster.nodes.get(profile.node_id)
+    address = (header.host or host, header.port, header.other_port, header.bus_port)
+    known = cluster.nodes.get(header.node_id)
     if known is not None:
         end_handshake(cluster, handshake)
         if known is not cluster.myself and not known.is_connected:
-            move(cluster, known, *address)
+            update_address(cluster, known, *address)
         return None
     assert link is not None
-    node = Node(profile.node_id, address[0], profile.port, profile.bus_port)
-    node.other_port = profile.other_port
-    node.link, link.contact, handshake.link = link, node, None
+    node = KnownNode(header.node_id, address[0], header.port, header.bus_port)
+    node.other_port = header.other_port
+    node.link, link.peer, handshake.link = link, node, None
     end_handshake(cluster, handshake)
     cluster.forgotten.pop(node.id, None)
     add(cluster, node)
@@ -151,13 +151,13 @@ def is_forgotten(cluster: Cluster, node_id: str) -> bool:
     return False
 
 
-def forget(cluster: Cluster, node: Node) -> None:
+def forget(cluster: Cluster, node: KnownNode) -> None:
     """Remove a node, and ban its ID for a minute so that gossip does not add it again."""
     cluster.forgotten[node.id] = cluster.now_ms + BAN_MS
     remove(cluster, node)
 
 
-def hear_ban(cluster: Cluster, node_id: str, ban_ms: int) -> None:
+def on_ban(cluster: Cluster, node_id: str, ban_ms: int) -> None:
     """Apply another node's CLUSTER FORGET, unless it names this node or its primary."""
     node = cluster.nodes.get(node_id)
     if node is not None and node in (cluster.myself, cluster.myself.primary):
@@ -183,14 +183,14 @@ def reset(cluster: Cluster, is_hard: bool) -> None:
         if node is not myself:
             remove(cluster, node)
     cluster.assign(myself.slots, None)
-    cluster.lost = cluster.unconfirmed = 0
+    cluster.lost_slots = cluster.unconfirmed_slots = 0
     cluster.forgotten.clear()
     myself.had_replicas = False
     if is_hard:
         del cluster.nodes[myself.id]
         myself.rename(cluster.new_id())
         cluster.nodes[myself.id] = myself
-        myself.config_epoch = cluster.epoch = cluster.vote_epoch = 0
+        myself.config_epoch = cluster.current_epoch = cluster.last_vote_epoch = 0
         cluster.log("notice", f"Node hard reset, now I'm {myself.id}")
     myself.shard_id = cluster.new_id()
     cluster.save(is_urgent=True)

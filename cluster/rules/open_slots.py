@@ -23,14 +23,14 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from pyredis.cluster.model.messages import Extension
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
 
 _ENTRY: Final = Struct(">H?x40s")  # the slot, whether it is MIGRATING, the peer's ID
-_TOLD_MAX: Final = 100  # tools migrate one slot at a time
+_ENTRIES_MAX: Final = 100  # tools migrate one slot at a time
 
 
-def tell(cluster: Cluster, receiver: Node) -> Extension | None:
+def extension_for(cluster: Cluster, receiver: KnownNode) -> Extension | None:
     """Return the open-slots ping extension for ``receiver``, or None if it would be empty.
 
     Our replicas get all open slots; another node gets those that are migrating to it.
@@ -42,49 +42,52 @@ def tell(cluster: Cluster, receiver: Node) -> Extension | None:
         moves = [move for move in moves if move[2] is receiver and receiver.is_pyredis]
     if not moves:
         return None
-    entries = (_ENTRY.pack(slot, leaves, node.raw_id) for slot, leaves, node in moves[:_TOLD_MAX])
+    entries = (
+        _ENTRY.pack(slot, is_migrating, node.raw_id)
+        for slot, is_migrating, node in moves[:_ENTRIES_MAX]
+    )
     return messages.extension(messages.OPEN_SLOTS, b"".join(entries))
 
 
-def _told_by(cluster: Cluster, node: Node) -> Iterator[tuple[int, bool, Node]]:
+def _announced_by(cluster: Cluster, node: KnownNode) -> Iterator[tuple[int, bool, KnownNode]]:
     """Yield ``(slot, is_migrating, peer)`` for the open slots in a node's last heartbeat."""
-    for told in node.extensions:
-        if told.type == messages.OPEN_SLOTS:
-            whole = len(told.data) // _ENTRY.size * _ENTRY.size
-            for slot, leaves, raw_id in _ENTRY.iter_unpack(told.data[:whole]):
+    for extension in node.extensions:
+        if extension.type == messages.OPEN_SLOTS:
+            size = len(extension.data) // _ENTRY.size * _ENTRY.size
+            for slot, is_migrating, raw_id in _ENTRY.iter_unpack(extension.data[:size]):
                 other = cluster.nodes.get(raw_id.decode("latin-1"))
                 if other is not None and slot < SLOTS:
-                    yield slot, leaves, other
+                    yield slot, is_migrating, other
 
 
-def resume_imports(cluster: Cluster, source: Node, lost: int) -> None:
+def resume_imports(cluster: Cluster, source: KnownNode, lost: int) -> None:
     """Mark as importing again the ``lost`` slots that ``source`` is still migrating to us.
 
     The source missed the end of the migration, and has taken a newer epoch for another reason. The
     keys here are the only copy, and its ASK redirections lead to them.
     """
-    for slot, leaves, target in _told_by(cluster, source):
-        if leaves and target is cluster.myself and lost >> slot & 1:
+    for slot, is_migrating, target in _announced_by(cluster, source):
+        if is_migrating and target is cluster.myself and lost >> slot & 1:
             cluster.log("warning", f"{source.id} is still migrating slot {slot}: importing again")
             cluster.importing[slot] = source
             cluster.reroute()
 
 
-def inherit(cluster: Cluster, primary: Node) -> None:
+def inherit(cluster: Cluster, primary: KnownNode) -> None:
     """Take over the open slots that ``primary`` last announced, after replacing it."""
     own = cluster.myself.slots
-    for slot, leaves, other in _told_by(cluster, primary):
+    for slot, is_migrating, other in _announced_by(cluster, primary):
         if own >> slot & 1:
-            if leaves:
+            if is_migrating:
                 cluster.migrating[slot] = other
-        elif not leaves or cluster.server.count_keys(slot):
+        elif not is_migrating or cluster.server.count_keys(slot):
             # A slot that was leaving has been claimed early: its remaining keys must stay.
             cluster.importing[slot] = other
     if cluster.migrating or cluster.importing:
         cluster.reroute()
 
 
-def replace(cluster: Cluster, old: Node, new: Node) -> None:
+def replace(cluster: Cluster, old: KnownNode, new: KnownNode) -> None:
     """Point our open slots at ``new``, which has replaced their peer ``old`` in a failover."""
     for moves in (cluster.migrating, cluster.importing):
         for slot in [slot for slot, node in moves.items() if node is old]:

@@ -28,7 +28,7 @@ from pyredis.cluster.model.slots import of, slot_of
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
 
 CROSSSLOT: Final = "CROSSSLOT Keys in request don't hash to the same slot"
@@ -69,8 +69,8 @@ def redirect(
         return Error(CROSSSLOT)
     if not cluster.is_ok and (text := _refusal(cluster, request)):
         return Error(text)
-    target, is_coming = cluster.migrating.get(slot), slot in cluster.importing
-    if target is not None or is_coming:
+    target, is_importing = cluster.migrating.get(slot), slot in cluster.importing
+    if target is not None or is_importing:
         if request.is_migrate:
             return None
         missing = 0 if request.is_sharded else count_missing(keys)
@@ -78,18 +78,20 @@ def redirect(
             # A missing key may have moved already, and new keys must be created on the target. If
             # only some are missing, neither node can run the command until the rest have moved.
             is_mixed = missing < len(keys)
-            return Error(TRYAGAIN) if is_mixed else _point(cluster, "ASK", slot, target, request)
+            return (
+                Error(TRYAGAIN) if is_mixed else _redirection(cluster, "ASK", slot, target, request)
+            )
         # ASKING shows that the source has sent the client here. Without it the key may still be on
         # the source, and a write here would create a second copy.
-        if is_coming and request.is_asking:
+        if is_importing and request.is_asking:
             is_one = all(key == keys[0] for key in keys)  # a transaction may repeat one key
             return Error(TRYAGAIN) if missing and not is_one else None
     if owner is myself or _may_read(cluster, request, owner):
         return None
-    return _point(cluster, "MOVED", slot, owner, request)
+    return _redirection(cluster, "MOVED", slot, owner, request)
 
 
-def settled(cluster: Cluster, for_reads: bool = False) -> int:
+def stable_slots(cluster: Cluster, for_reads: bool = False) -> int:
     """Return the slots in which every single-slot request is served without further checks.
 
     ``for_reads`` considers only reads of READONLY clients. Every change of the result is
@@ -100,7 +102,7 @@ def settled(cluster: Cluster, for_reads: bool = False) -> int:
         return 0
     if myself.is_replica:
         return myself.shard.slots if for_reads and myself.primary is not None else 0
-    return myself.slots & ~of(cluster.migrating) & ~of(cluster.importing) & ~cluster.held
+    return myself.slots & ~of(cluster.migrating) & ~of(cluster.importing) & ~cluster.paused_slots
 
 
 def _refusal(cluster: Cluster, request: Request) -> str:
@@ -113,18 +115,20 @@ def _refusal(cluster: Cluster, request: Request) -> str:
     return READS_ONLY if request.is_write else ""
 
 
-def _may_read(cluster: Cluster, request: Request, owner: Node) -> bool:
+def _may_read(cluster: Cluster, request: Request, owner: KnownNode) -> bool:
     """Return whether this replica serves the request: a READONLY read, or a sharded channel."""
     may_read = request.is_sharded or (request.is_readonly and not request.is_write)
     return may_read and cluster.myself.primary is owner
 
 
-def _point(cluster: Cluster, word: str, slot: int, node: Node, request: Request) -> Error:
+def _redirection(
+    cluster: Cluster, word: str, slot: int, node: KnownNode, request: Request
+) -> Error:
     port = client_port(cluster, node, request.is_tls)
     return Error(f"{word} {slot} {endpoint(cluster, node) or ''}:{port}")
 
 
-def endpoint(cluster: Cluster, node: Node) -> str | None:
+def endpoint(cluster: Cluster, node: KnownNode) -> str | None:
     """Return a node's IP address or host name, by ``cluster-preferred-endpoint-type``.
 
     None (``unknown-endpoint``) tells a client to keep the host that it is connected to.
@@ -136,7 +140,7 @@ def endpoint(cluster: Cluster, node: Node) -> str | None:
     return node.host if kind == "ip" else None
 
 
-def client_port(cluster: Cluster, node: Node, is_tls: bool) -> int:
+def client_port(cluster: Cluster, node: KnownNode, is_tls: bool) -> int:
     """Return a node's TLS or plaintext client port, or its only one."""
     port, other_port = (
         cluster.ports()[:2] if node is cluster.myself else (node.port, node.other_port)
@@ -145,6 +149,6 @@ def client_port(cluster: Cluster, node: Node, is_tls: bool) -> int:
     return (other_port or port) if wants_other else port
 
 
-def data_address(cluster: Cluster, node: Node) -> tuple[str, int]:
+def data_address(cluster: Cluster, node: KnownNode) -> tuple[str, int]:
     """Return the host and port to replicate from ``node``, honoring ``tls-replication``."""
     return node.host, client_port(cluster, node, cluster.settings.tls_replication)

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import roles
 from pyredis.pace import NEVER
 
@@ -28,9 +28,9 @@ if TYPE_CHECKING:
 DELAY_MS: Final = 5000
 
 
-def living_replicas(cluster: Cluster) -> dict[str, list[Node]]:
+def healthy_replicas(cluster: Cluster) -> dict[str, list[KnownNode]]:
     """Return the healthy replicas of each voter, by the voter's ID."""
-    found: dict[str, list[Node]] = {node.id: [] for node in cluster.voters()}
+    found: dict[str, list[KnownNode]] = {node.id: [] for node in cluster.voters()}
     for node in cluster.nodes.values():
         if node.primary is not None and node.health is Health.OK and node.primary.id in found:
             found[node.primary.id].append(node)
@@ -41,33 +41,33 @@ def migrate(cluster: Cluster) -> int:
     """Move to an orphaned primary if this replica's delay is over. Return the next deadline."""
     if cluster.myself.primary is None:
         return NEVER
-    now_ms, living = cluster.now_ms, living_replicas(cluster)
-    place, orphans = rank(cluster, living), []
+    now_ms, replicas = cluster.now_ms, healthy_replicas(cluster)
+    own_rank, orphans = rank(cluster, replicas), []
     for node in cluster.voters():
-        is_orphan = node.had_replicas and node.health is Health.OK and not living[node.id]
-        if not is_orphan or place is None:  # the delay starts only once this node could move
+        is_orphan = node.had_replicas and node.health is Health.OK and not replicas[node.id]
+        if not is_orphan or own_rank is None:  # the delay starts only once this node could move
             node.orphaned_ms = None
             continue
         if node.orphaned_ms is None:
             node.orphaned_ms = now_ms
         # Differs from Redis: each further rank moves five seconds later. In Redis the primary stays
         # orphaned if the first replica may not move, or does not know that it should.
-        orphans.append((node.orphaned_ms + (place + 1) * DELAY_MS, node.id))
+        orphans.append((node.orphaned_ms + (own_rank + 1) * DELAY_MS, node.id))
     at_ms, orphan_id = min(orphans, default=(NEVER, ""))
     if now_ms < at_ms:
         return at_ms
     cluster.log("warning", f"Migrating to orphaned master {orphan_id}")
-    roles.follow(cluster, cluster.nodes[orphan_id])
+    roles.become_replica(cluster, cluster.nodes[orphan_id])
     return NEVER
 
 
-def rank(cluster: Cluster, living: dict[str, list[Node]]) -> int | None:
+def rank(cluster: Cluster, replicas: dict[str, list[KnownNode]]) -> int | None:
     """Return how many replicas rank before this one for migration; None if it may not move."""
     myself, settings = cluster.myself, cluster.settings
     if not cluster.is_ok or not settings.cluster_allow_replica_migration:
         return None
-    count = len(living.get(myself.shard.id, ()))
+    count = len(replicas.get(myself.shard.id, ()))
     if count <= max(1, settings.cluster_migration_barrier):
         return None
     mine = (-count, myself.id)
-    return sum((-len(nodes), node.id) < mine for nodes in living.values() for node in nodes)
+    return sum((-len(nodes), node.id) < mine for nodes in replicas.values() for node in nodes)

@@ -13,30 +13,30 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.cluster.model.actions import DropKeys, Follow, Lead, Switched
-from pyredis.cluster.model.nodes import LONG_AGO, Node
+from pyredis.cluster.model.nodes import LONG_AGO, KnownNode
 from pyredis.cluster.model.slots import of
 from pyredis.cluster.rules.redirects import client_port, data_address
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.messages import Profile
+    from pyredis.cluster.model.messages import Header
     from pyredis.cluster.model.view import Cluster
 
 
-def follow(cluster: Cluster, primary: Node) -> None:
+def become_replica(cluster: Cluster, primary: KnownNode) -> None:
     """Make this node a replica of ``primary``, dropping its slots (``clusterSetMaster``)."""
     myself = cluster.myself
     assert primary is not myself
     cluster.assign(myself.slots, None)
     cluster.migrating.clear()
     cluster.importing.clear()
-    cluster.lost = cluster.unconfirmed = 0
+    cluster.lost_slots = cluster.unconfirmed_slots = 0
     myself.is_replica = True
     set_primary_of(cluster, myself, primary)
     cluster.reroute()
     cluster.actions.append(Follow(*data_address(cluster, primary)))
 
 
-def lead(cluster: Cluster, slots: int, config_epoch: int) -> None:
+def become_primary(cluster: Cluster, slots: int, config_epoch: int) -> None:
     """Make this node a primary that claims ``slots`` with ``config_epoch``."""
     myself = cluster.myself
     set_primary_of(cluster, myself, None)
@@ -49,19 +49,19 @@ def lead(cluster: Cluster, slots: int, config_epoch: int) -> None:
 
 def drop_lost_keys(cluster: Cluster) -> None:
     """After a promotion, delete the keys of lost slots that the old primary has not deleted."""
-    if stale := cluster.lost & ~cluster.myself.slots & ~of(cluster.importing):
+    if stale := cluster.lost_slots & ~cluster.myself.slots & ~of(cluster.importing):
         cluster.actions.append(DropKeys(stale))
-    cluster.lost = 0
+    cluster.lost_slots = 0
 
 
-def tell_switch(cluster: Cluster, old: Node, new: Node) -> None:
+def notify_switch(cluster: Cluster, old: KnownNode, new: KnownNode) -> None:
     """Notify clients that the replica ``new`` has replaced the primary ``old``."""
     is_tls = cluster.settings.tls_cluster
-    places = [(node.host, client_port(cluster, node, is_tls)) for node in (old, new)]
-    cluster.actions.append(Switched(old.shard_id or old.id, *places[0], *places[1]))
+    addresses = [(node.host, client_port(cluster, node, is_tls)) for node in (old, new)]
+    cluster.actions.append(Switched(old.shard_id or old.id, *addresses[0], *addresses[1]))
 
 
-def set_primary_of(cluster: Cluster, node: Node, primary: Node | None) -> None:
+def set_primary_of(cluster: Cluster, node: KnownNode, primary: KnownNode | None) -> None:
     """Record ``node`` as a replica of ``primary``, or as a primary if that is None."""
     if node.is_replica == (primary is not None) and node.primary is primary:
         return
@@ -75,34 +75,34 @@ def set_primary_of(cluster: Cluster, node: Node, primary: Node | None) -> None:
     cluster.changed()
 
 
-def hear(cluster: Cluster, node: Node, profile: Profile) -> bool:
+def apply_role(cluster: Cluster, node: KnownNode, header: Header) -> bool:
     """Apply the role in a node's message header. Return False if the header is ignored."""
-    if not profile.primary_id:
-        node.doubted_ms = None
+    if not header.primary_id:
+        node.demotion_seen_ms = None
         set_primary_of(cluster, node, None)
         return True
     # Differs from Redis: a slot owner does not become a replica on its word alone. It must first
     # lose or release its slots, which other messages report. Two nodes have two links, so this
     # header may predate its promotion. Ping it again, and believe it after half a node timeout.
     if node.claimed:
-        if node.doubted_ms is None:
-            node.doubted_ms = cluster.now_ms
-        if cluster.now_ms - node.doubted_ms < cluster.node_timeout_ms // 2:
+        if node.demotion_seen_ms is None:
+            node.demotion_seen_ms = cluster.now_ms
+        if cluster.now_ms - node.demotion_seen_ms < cluster.node_timeout_ms // 2:
             return False
-    node.doubted_ms = None
+    node.demotion_seen_ms = None
     cluster.assign(node.slots, None)
-    primary = cluster.nodes.get(profile.primary_id)
+    primary = cluster.nodes.get(header.primary_id)
     if primary is not None and primary is not node:
         set_primary_of(cluster, node, primary)
     elif not node.is_replica or node.primary is not None:
         node.is_replica, node.primary = True, None
         cluster.changed()
-    _follow_no_replica(cluster)
+    _avoid_chained_replication(cluster)
     return True
 
 
-def _follow_no_replica(cluster: Cluster) -> None:
+def _avoid_chained_replication(cluster: Cluster) -> None:
     primary = cluster.myself.primary
     if primary is not None and primary.primary not in (None, cluster.myself):
         assert primary.primary is not None
-        follow(cluster, primary.primary)
+        become_replica(cluster, primary.primary)

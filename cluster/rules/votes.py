@@ -31,25 +31,25 @@ from pyredis.cluster.rules import claims
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Message
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
 
 
-def objection(cluster: Cluster, candidate: Node, request: Message) -> str | None:
+def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> str | None:
     """Return why this node refuses to vote for ``candidate``, or None if it grants the vote."""
-    primary, epoch = candidate.primary, request.epoch
+    primary, epoch = candidate.primary, request.current_epoch
     # Rule 1. The majority is counted among the primaries with slots.
     if not cluster.myself.is_voter:
         return "we have no vote"
     # Rule 2. A larger epoch was adopted on receipt, so past this check the two are equal.
-    if epoch < cluster.epoch:
-        return f"reqEpoch ({epoch}) < curEpoch({cluster.epoch})"
-    if cluster.vote_epoch == cluster.epoch and cluster.vote != candidate.id:
-        return f"already voted for epoch {cluster.epoch}"
+    if epoch < cluster.current_epoch:
+        return f"reqEpoch ({epoch}) < curEpoch({cluster.current_epoch})"
+    if cluster.last_vote_epoch == cluster.current_epoch and cluster.voted_for != candidate.id:
+        return f"already voted for epoch {cluster.current_epoch}"
     # Rule 3. A manual failover sets FORCEACK, because it replaces a healthy primary.
     if primary is None:
         return "it is a master node" if not candidate.is_replica else "I don't know its master"
-    if primary.health is not Health.FAIL and not request.marks & messages.FORCEACK:
+    if primary.health is not Health.FAIL and not request.message_flags & messages.FORCEACK:
         return "its master is up"
     # Rule 4. Give the winner time to announce itself before a sibling replaces it in turn.
     # Differs from Redis: the same candidate is exempt. If it asks again it has not won, and
@@ -60,50 +60,50 @@ def objection(cluster: Cluster, candidate: Node, request: Message) -> str | None
             return f"can't vote about this master before {left_ms} milliseconds"
     # Rule 5. The winner gets the largest config epoch. With an outdated slot set, it would take
     # slots back from their newer owner.
-    profile = request.profile
+    header = request.header
     for owner in cluster.voters():
-        if owner.slots & profile.slots and owner.config_epoch > profile.config_epoch:
+        if owner.slots & header.slots and owner.config_epoch > header.config_epoch:
             return f"the slots of {owner.id} are claimed with an old epoch"
     return None
 
 
-def hear(cluster: Cluster, candidate: Node, request: Message) -> None:
+def on_vote_request(cluster: Cluster, candidate: KnownNode, request: Message) -> None:
     """Handle a FAILOVER_AUTH_REQUEST: send the vote once it is on disk, or log the refusal."""
-    reason = objection(cluster, candidate, request)
+    reason = why_refused(cluster, candidate, request)
     if reason is not None:
         # The protocol has no negative reply. An outdated candidate (rule 5) gets an UPDATE.
-        claims.correct(cluster, candidate, request.profile.config_epoch, request.profile.slots)
+        claims.send_updates(cluster, candidate, request.header.config_epoch, request.header.slots)
         _log_refusal(cluster, f"Failover auth denied to {candidate.id}: {reason}")
         return
     primary = candidate.primary
     assert primary is not None
-    if (cluster.vote_epoch, cluster.vote) == (cluster.epoch, candidate.id):
-        _repeat(cluster, candidate)
+    if (cluster.last_vote_epoch, cluster.voted_for) == (cluster.current_epoch, candidate.id):
+        _resend(cluster, candidate)
         return
     # A second vote for the same candidate lifts rule 4 for its siblings. Otherwise two rivals could
     # each hold half of the voters forever.
     is_again = primary.voted_for == candidate.id
     primary.voted_ms = LONG_AGO if is_again else cluster.now_ms
     primary.voted_for = candidate.id
-    cluster.vote_epoch, cluster.vote = cluster.epoch, candidate.id
+    cluster.last_vote_epoch, cluster.voted_for = cluster.current_epoch, candidate.id
     cluster.save(is_urgent=True)
-    text = f"Failover auth granted to {candidate.id} for epoch {cluster.epoch}"
+    text = f"Failover auth granted to {candidate.id} for epoch {cluster.current_epoch}"
     cluster.log("warning", text)
     cluster.record(text)
-    cluster.tell_when_saved(candidate, messages.AUTH_ACK)
+    cluster.send_after_save(candidate, messages.AUTH_ACK)
 
 
-def _repeat(cluster: Cluster, candidate: Node) -> None:
+def _resend(cluster: Cluster, candidate: KnownNode) -> None:
     """Resend this epoch's vote, which the candidate has not received."""
     if cluster.must_sync:  # the vote may not be on disk yet
-        cluster.tell_when_saved(candidate, messages.AUTH_ACK)
+        cluster.send_after_save(candidate, messages.AUTH_ACK)
     else:
-        cluster.tell([candidate], messages.AUTH_ACK)
+        cluster.send([candidate], messages.AUTH_ACK)
 
 
 def _log_refusal(cluster: Cluster, text: str) -> None:
     """Log a refusal unless it equals the previous one: candidates repeat their requests."""
-    if cluster.myself.is_voter and text != cluster.last_denial:
-        cluster.last_denial = text
+    if cluster.myself.is_voter and text != cluster.last_refusal:
+        cluster.last_refusal = text
         cluster.log("warning", text)
         cluster.record(text)

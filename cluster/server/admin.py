@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.actions import Follow
-from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.packets import EPOCH_END
 from pyredis.cluster.rules import (
     claims,
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 PORT_MAX: Final = 65535
 
 
-def find(cluster: Cluster, node_id: bytes, error: str = "ERR Unknown node {}") -> Node:
+def find(cluster: Cluster, node_id: bytes, error: str = "ERR Unknown node {}") -> KnownNode:
     """Return the node with this ID, or raise ``error`` with the ID filled in."""
     node = cluster.nodes.get(node_id.decode("latin-1"))
     if node is None:
@@ -67,7 +67,7 @@ def _slot_ranges(name: str, arguments: tuple[bytes, ...]) -> list[int]:
     return found
 
 
-def _take(cluster: Cluster, chosen: list[int]) -> Reply:
+def _add_slots(cluster: Cluster, chosen: list[int]) -> Reply:
     """Assign the ``chosen`` slots to this node. Raises Error if one has an owner."""
     wanted = 0
     for slot in chosen:
@@ -81,7 +81,7 @@ def _take(cluster: Cluster, chosen: list[int]) -> Reply:
     return OK
 
 
-def _give_up(cluster: Cluster, chosen: list[int]) -> Reply:
+def _delete_slots(cluster: Cluster, chosen: list[int]) -> Reply:
     """Unassign the ``chosen`` slots in this node's view. Raises Error if one has no owner."""
     unwanted = 0
     for slot in chosen:
@@ -100,22 +100,22 @@ def _add_once(found: int, slot: int) -> int:
 
 def addslots(cluster: Cluster, *arguments: bytes) -> Reply:
     """Assign unowned slots to this node: CLUSTER ADDSLOTS slot [slot ...]."""
-    return _take(cluster, _slot_list(arguments))
+    return _add_slots(cluster, _slot_list(arguments))
 
 
 def addslotsrange(cluster: Cluster, *arguments: bytes) -> Reply:
     """Assign ranges of unowned slots to this node: CLUSTER ADDSLOTSRANGE start end [...]."""
-    return _take(cluster, _slot_ranges("addslotsrange", arguments))
+    return _add_slots(cluster, _slot_ranges("addslotsrange", arguments))
 
 
 def delslots(cluster: Cluster, *arguments: bytes) -> Reply:
     """Unassign slots in this node's view: CLUSTER DELSLOTS slot [slot ...]."""
-    return _give_up(cluster, _slot_list(arguments))
+    return _delete_slots(cluster, _slot_list(arguments))
 
 
 def delslotsrange(cluster: Cluster, *arguments: bytes) -> Reply:
     """Unassign slot ranges in this node's view: CLUSTER DELSLOTSRANGE start end [...]."""
-    return _give_up(cluster, _slot_ranges("delslotsrange", arguments))
+    return _delete_slots(cluster, _slot_ranges("delslotsrange", arguments))
 
 
 def flushslots(cluster: Cluster) -> Reply:
@@ -144,11 +144,11 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
         cluster.migrating.pop(slot, None)
         cluster.importing.pop(slot, None)
     elif word == b"MIGRATING" and len(arguments) == 1:
-        cluster.migrating[slot] = _other_end(cluster, slot, arguments[0], is_ours=True)
+        cluster.migrating[slot] = _migration_peer(cluster, slot, arguments[0], is_ours=True)
         # If a power failure lost this mark, clients would recreate the keys that have left.
         cluster.save(is_urgent=cluster.server.count_keys(slot) > 0)
     elif word == b"IMPORTING" and len(arguments) == 1:
-        cluster.importing[slot] = _other_end(cluster, slot, arguments[0], is_ours=False)
+        cluster.importing[slot] = _migration_peer(cluster, slot, arguments[0], is_ours=False)
     elif word == b"NODE" and len(arguments) == 1:
         _set_owner(cluster, slot, _primary(find(cluster, arguments[0])))
     else:
@@ -158,7 +158,7 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
     return OK
 
 
-def _other_end(cluster: Cluster, slot: int, node_id: bytes, is_ours: bool) -> Node:
+def _migration_peer(cluster: Cluster, slot: int, node_id: bytes, is_ours: bool) -> KnownNode:
     is_mine = bool(cluster.myself.slots >> slot & 1)
     if is_ours and not is_mine:
         raise Error(f"ERR I'm not the owner of hash slot {slot}")
@@ -167,13 +167,13 @@ def _other_end(cluster: Cluster, slot: int, node_id: bytes, is_ours: bool) -> No
     return _primary(find(cluster, node_id, "ERR I don't know about node {}"))
 
 
-def _primary(node: Node) -> Node:
+def _primary(node: KnownNode) -> KnownNode:
     if node.is_replica:
         raise Error("ERR Target node is not a master")
     return node
 
 
-def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
+def _set_owner(cluster: Cluster, slot: int, owner: KnownNode) -> None:
     """Assign a slot to ``owner``, which completes or aborts a migration: SETSLOT NODE."""
     myself, was_mine = cluster.myself, bool(cluster.myself.slots >> slot & 1)
     if was_mine and owner is not myself and cluster.server.count_keys(slot):
@@ -182,7 +182,7 @@ def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
             "while I still hold keys for this hash slot."
         )
     if owner is myself and slot in cluster.importing:
-        _require_free_epoch(cluster)
+        _require_unfrozen_epoch(cluster)
     if slot in cluster.migrating and not cluster.server.count_keys(slot):
         del cluster.migrating[slot]
     cluster.assign(1 << slot, owner)
@@ -190,16 +190,16 @@ def _set_owner(cluster: Cluster, slot: int, owner: Node) -> None:
     if owner is myself and (source := cluster.importing.pop(slot, None)) is not None:
         claims.claim_imported(cluster, slot, source)
     # Differs from Redis, which also follows while it is importing keys, and so deletes them.
-    is_empty = was_mine and not myself.slots and not claims.may_have_only_copies(cluster)
+    is_empty = was_mine and not myself.slots and not claims.may_hold_unique_keys(cluster)
     if is_empty and cluster.settings.cluster_allow_replica_migration:
         cluster.log("warning", f"Configuration change detected: following {owner.id} now")
-        roles.follow(cluster, owner)
+        roles.become_replica(cluster, owner)
 
 
 # Epochs and the file
 
 
-def _require_free_epoch(cluster: Cluster) -> None:
+def _require_unfrozen_epoch(cluster: Cluster) -> None:
     # Differs from Redis: there the target picks its epoch, so the source has promised none.
     if epochs.is_frozen(cluster):
         raise Error("TRYAGAIN The config epoch cannot change during a slot migration handoff")
@@ -207,7 +207,7 @@ def _require_free_epoch(cluster: Cluster) -> None:
 
 def bumpepoch(cluster: Cluster) -> Reply:
     """Take a new config epoch without a vote, unless ours is the largest: CLUSTER BUMPEPOCH."""
-    _require_free_epoch(cluster)
+    _require_unfrozen_epoch(cluster)
     word = "BUMPED" if epochs.bump(cluster) else "STILL"
     return Simple(f"{word} {cluster.myself.config_epoch}".encode())
 
@@ -243,22 +243,24 @@ def meet(
     cluster: Cluster, host: bytes, port_text: bytes, bus_port_text: bytes | None = None
 ) -> Reply:
     """Start a handshake with another node: CLUSTER MEET ip port [cluster-bus-port]."""
-    port = integer(port_text, f"ERR Invalid base port specified: {_shown(port_text)}")
+    port = integer(port_text, f"ERR Invalid base port specified: {_printable(port_text)}")
     bus_port = port + members.BUS_PORT_OFFSET
     if bus_port_text is not None:
-        error = f"ERR Invalid bus port specified: {_shown(bus_port_text)}"
+        error = f"ERR Invalid bus port specified: {_printable(bus_port_text)}"
         bus_port = integer(bus_port_text, error)
     try:
         address = str(ipaddress.ip_address(host.decode("latin-1")))
     except ValueError:
         address = ""
     if not address or "%" in address or not 0 < port <= PORT_MAX or not 0 < bus_port <= PORT_MAX:
-        raise Error(f"ERR Invalid node address specified: {_shown(host)}:{_shown(port_text)}")
-    members.shake_hands(cluster, address, port, bus_port, is_invited=True)
+        raise Error(
+            f"ERR Invalid node address specified: {_printable(host)}:{_printable(port_text)}"
+        )
+    members.start_handshake(cluster, address, port, bus_port, sends_meet=True)
     return OK
 
 
-def _shown(text: bytes) -> str:
+def _printable(text: bytes) -> str:
     return c_string(text).decode("utf-8", "surrogateescape")
 
 
@@ -283,12 +285,12 @@ def kill_links(cluster: Cluster, direction: bytes, node_id: bytes) -> None:
     """Close bus links: DEBUG CLUSTERLINK KILL TO|FROM|ALL node-id|ALL."""
     word = direction.upper()
     if word not in (b"TO", b"FROM", b"ALL"):
-        raise Error(f"ERR Unknown direction {_shown(direction)}")
+        raise Error(f"ERR Unknown direction {_printable(direction)}")
     is_all = node_id.upper() == b"ALL"
     for node in cluster.nodes.values() if is_all else [find(cluster, node_id)]:
         for name, link in ((b"TO", node.link), (b"FROM", node.inbound)):
             if link is not None and word in (name, b"ALL"):
-                heartbeats.lost(cluster, link)
+                heartbeats.on_link_lost(cluster, link)
                 cluster.bus.close(link)
 
 
@@ -302,7 +304,7 @@ def replicate(cluster: Cluster, node_id: bytes) -> Reply:
     if not myself.is_replica and (myself.slots or cluster.server.slots_with_keys()):
         raise Error("ERR To set a master the node must be empty and without assigned slots.")
     if myself.primary is not node:
-        roles.follow(cluster, node)
+        roles.become_replica(cluster, node)
     else:  # reconnects a replica that has stopped after an error; no effect otherwise
         cluster.actions.append(Follow(*data_address(cluster, node)))
     return OK
@@ -347,7 +349,7 @@ def failover(cluster: Cluster, *arguments: bytes) -> Reply:
     if word == b"TAKEOVER":
         _take_over(cluster)
     else:
-        manual_failover.ask(cluster, primary, is_forced=word == b"FORCE")
+        manual_failover.request(cluster, primary, is_forced=word == b"FORCE")
     return OK
 
 

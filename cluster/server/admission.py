@@ -26,9 +26,9 @@ from pyredis.cluster.rules.redirects import (
     UNOWNED,
     Request,
     redirect,
-    settled,
+    stable_slots,
 )
-from pyredis.cluster.server.routes import Routes, key_places
+from pyredis.cluster.server.routes import Routes, key_positions
 from pyredis.engine.gates import POSTPONED, flags_of, read_only, requests_of
 from pyredis.protocol.resp import Error, Wire, encode
 from pyredis.specs.keys import find_keys
@@ -43,8 +43,8 @@ if TYPE_CHECKING:
 
 SHARDED: Final = frozenset(("SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH"))
 _WRITING: Final = frozenset(("write", "may_replicate"))
-_FOREIGN: Final = "ERR Script attempted to access a non local key in a cluster node"
-_APART: Final = "ERR Script attempted to access keys that do not hash to the same slot"
+_NON_LOCAL: Final = "ERR Script attempted to access a non local key in a cluster node"
+_CROSS_SLOT: Final = "ERR Script attempted to access keys that do not hash to the same slot"
 _FOR_SCRIPTS: Final = {  # a script cannot be redirected
     DOWN: "ERR Script attempted to execute a command while the cluster is down",
     READS_ONLY: "ERR Script attempted to execute a write command while the cluster is down "
@@ -63,19 +63,19 @@ class Admission:
     def __init__(self, service: Service) -> None:
         self._service = service
         table = service.engine.table
-        self._places = key_places(table)
-        self._places_read = key_places(table, reads_only=True)
+        self._positions = key_positions(table)
+        self._read_positions = key_positions(table, reads_only=True)
         self.update()
         service.engine.screen_for = self._screen_for
 
     def update(self) -> None:
         """Rebuild the fast-path filters of all clients. Call this on every ``RoutesChanged``."""
         cluster = self._service.cluster
-        self._routes = Routes((self.judge,), self._places, settled(cluster))
+        self._routes = Routes((self.check,), self._positions, stable_slots(cluster))
         self._read_routes = self._routes
         if cluster.myself.is_replica:
-            gates = self.judge, read_only  # reads also pass the replica's read-only gate
-            self._read_routes = Routes(gates, self._places_read, settled(cluster, True))
+            gates = self.check, read_only  # reads also pass the replica's read-only gate
+            self._read_routes = Routes(gates, self._read_positions, stable_slots(cluster, True))
         self._service.engine.refresh_all()
 
     def _screen_for(self, session: Session) -> Routes | None:
@@ -86,13 +86,13 @@ class Admission:
 
     # The modes of a client
 
-    def ask(self, session: Session) -> None:
+    def set_asking(self, session: Session) -> None:
         """Handle ASKING: let the client's next command use slots that are being imported."""
         if not session.in_script:  # a script uses the modes of its caller
             session.asking = True
             self._service.engine.refresh(session)
 
-    def read(self, session: Session, wanted: bool) -> None:
+    def set_readonly(self, session: Session, wanted: bool) -> None:
         """Allow (READONLY) or forbid (READWRITE) this client to read from a replica."""
         if not session.in_script:
             session.readonly = wanted
@@ -100,16 +100,16 @@ class Admission:
 
     # The gate
 
-    def judge(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+    def check(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
         """Return None if the command may run here, otherwise its error reply or ``POSTPONED``."""
         if session.blocked is not None:
-            return self.judge_waiting(session, is_woken=True)
+            return self.check_blocked(session, is_woken=True)
         run = self._service.node.scripting.run if session.in_script else None
         if run is None:
-            return self._judge(session, session, entry, argv)
+            return self._check_command(session, session, entry, argv)
         if entry.write and read_only in session.gates:
             return None  # that gate refuses it
-        error = self._judge(session, run.caller, entry, argv)
+        error = self._check_command(session, run.caller, entry, argv)
         if (
             error is None
             and run.one_slot
@@ -118,11 +118,13 @@ class Admission:
             if run.first_key is None:
                 run.first_key = keys[0]
             if slot_of(keys[0]) != slot_of(run.first_key):
-                return Error(_APART)
+                return Error(_CROSS_SLOT)
         return error
 
-    def _judge(self, session: Session, client: Session, entry: Entry, argv: list[bytes]) -> Any:
-        """Check one command, as ``judge`` does, but without a script's one-slot limit.
+    def _check_command(
+        self, session: Session, client: Session, entry: Entry, argv: list[bytes]
+    ) -> Any:
+        """Check one command, as ``check`` does, but without a script's one-slot limit.
 
         ``client`` is the session that sent the command, or that started the script which calls it.
         """
@@ -139,9 +141,9 @@ class Admission:
         requests = requests_of(session, entry, argv)
         stored = [key for each in requests for key in _keys(*each)]
         keys = stored + [channel for each in requests for channel in _channels(*each)]
-        held = self._service.cluster.held
-        if held and _must_wait(keys, held, engine, session, entry, argv):
-            return Error(_FOREIGN) if session.in_script else POSTPONED
+        paused = self._service.cluster.paused_slots
+        if paused and _must_wait(keys, paused, engine, session, entry, argv):
+            return Error(_NON_LOCAL) if session.in_script else POSTPONED
         if not keys or self._routes.serves(keys):
             return None
         request = Request(
@@ -158,7 +160,7 @@ class Admission:
             return None
         if session.in_script:
             return Error(
-                _FOR_SCRIPTS.get(error.text.decode("latin-1"), _FOREIGN).format(name.lower())
+                _FOR_SCRIPTS.get(error.text.decode("latin-1"), _NON_LOCAL).format(name.lower())
             )
         if name == "EXEC":  # the transaction is over, and the client learns where to repeat it
             entry.rejected += 1
@@ -170,17 +172,17 @@ class Admission:
 
     def _use_asking(self, session: Session, name: str) -> bool:
         """Return whether ASKING applies to this command, and consume it unless MULTI is open."""
-        holds = session.asking
-        if holds is None:
+        applies = session.asking
+        if applies is None:
             return False
-        if not holds:  # the previous command has consumed it
+        if not applies:  # the previous command has consumed it
             session.asking = None
             self._service.engine.refresh(session)
         elif name != "MULTI" and (session.multi is None or name in ("EXEC", "DISCARD")):
             session.asking = False
-        return holds
+        return applies
 
-    def judge_waiting(self, session: Session, is_woken: bool = False) -> Error | None:
+    def check_blocked(self, session: Session, is_woken: bool = False) -> Error | None:
         """Return the redirection or error for a blocked client; None if it may stay.
 
         Keys missing from an open slot count only when the client is woken to run its command again.
@@ -219,14 +221,14 @@ def _channels(entry: Entry, argv: list[bytes]) -> list[bytes]:
 
 def _must_wait(
     keys: Sequence[bytes],
-    held: int,
+    paused: int,
     engine: Engine,
     session: Session,
     entry: Entry,
     argv: list[bytes],
 ) -> bool:
-    """Return whether a command may write to ``held``, the slots paused for a handoff."""
+    """Return whether a command may write to ``paused``, the slots paused for a handoff."""
     flags, requests = flags_of(engine, session, entry, argv), requests_of(session, entry, argv)
     if not keys or any(each.write and not each.spec.keys for each, _ in requests):
         return "write" in flags  # a write without keys, such as FLUSHALL, may touch any slot
-    return bool(held >> slot_of(keys[0]) & 1) and not flags.isdisjoint(_WRITING)
+    return bool(paused >> slot_of(keys[0]) & 1) and not flags.isdisjoint(_WRITING)

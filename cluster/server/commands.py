@@ -231,19 +231,19 @@ def why(ctx: ClusterContext) -> Reply:
 
 def asking(ctx: ClusterContext) -> Reply:
     """Lets the next command use a hash slot that is being moved here."""
-    ctx.node.service.admission.ask(ctx.session)
+    ctx.node.service.admission.set_asking(ctx.session)
     return OK
 
 
 def readonly(ctx: ClusterContext) -> Reply:
     """Lets this connection read from a replica."""
-    ctx.node.service.admission.read(ctx.session, True)
+    ctx.node.service.admission.set_readonly(ctx.session, True)
     return OK
 
 
 def readwrite(ctx: ClusterContext) -> Reply:
     """Ends READONLY for this connection."""
-    ctx.node.service.admission.read(ctx.session, False)
+    ctx.node.service.admission.set_readonly(ctx.session, False)
     return OK
 
 
@@ -253,21 +253,21 @@ def readwrite(ctx: ClusterContext) -> Reply:
 def publish(ctx: ClusterContext, channel: bytes, message: bytes) -> Reply:
     """Sends a message to the subscribers at all nodes; returns how many are here."""
 
-    def tell(cluster: Cluster) -> None:
+    def send(cluster: Cluster) -> None:
         publication = Publication(channel, message)
-        cluster.tell(cluster.nodes.values(), messages.PUBLISH, publication)
+        cluster.send(cluster.nodes.values(), messages.PUBLISH, publication)
 
-    _perform(ctx, tell)
+    _perform(ctx, send)
     return ctx.engine.pubsub.publish(channel, message)
 
 
 def spublish(ctx: ClusterContext, channel: bytes, message: bytes) -> Reply:
     """Sends a message to the subscribers at all nodes of this shard; returns how many are here."""
 
-    def tell(cluster: Cluster) -> None:
+    def send(cluster: Cluster) -> None:
         shard = cluster.myself.shard
         nodes = [node for node in cluster.nodes.values() if node.shard is shard]
-        cluster.tell(nodes, messages.PUBLISHSHARD, Publication(channel, message))
+        cluster.send(nodes, messages.PUBLISHSHARD, Publication(channel, message))
 
-    _perform(ctx, tell)
+    _perform(ctx, send)
     return ctx.engine.pubsub.spublish(channel, message)

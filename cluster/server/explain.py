@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import slots
-from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import availability, election, health
 from pyredis.pace import NEVER
 from pyredis.quorum import majority
@@ -32,9 +32,9 @@ def why(cluster: Cluster) -> dict[bytes, object]:
         "state": _state(cluster),
         "failover": _failover(cluster),
         "expected-time": _expected(cluster),
-        "suspects": [_suspect(cluster, node) for node in cluster.suspects],
+        "suspects": [_pfail(cluster, node) for node in cluster.pfail_nodes],
         "replicas": _replicas(cluster),
-        "votes": list(cluster.records),
+        "votes": list(cluster.vote_history),
         "losses": _losses(cluster),
     }
     return {
@@ -45,7 +45,7 @@ def why(cluster: Cluster) -> dict[bytes, object]:
     }
 
 
-def name(node: Node) -> str:
+def name(node: KnownNode) -> str:
     """Return ``host:port`` for display, or "this node" if the node has no port recorded."""
     return f"{node.host}:{node.port}" if node.port else "this node"
 
@@ -59,7 +59,7 @@ def seconds(duration_ms: int) -> str:
 
 
 def _state(cluster: Cluster) -> str:
-    reason = availability.objection(cluster)
+    reason = availability.why_down(cluster)
     if cluster.is_ok:
         return "clients are served"
     if reason is not None:
@@ -72,13 +72,13 @@ def _state(cluster: Cluster) -> str:
 
 def _failover(cluster: Cluster) -> str:
     myself, attempt = cluster.myself, cluster.election
-    reason = election.objection(cluster)
+    reason = election.why_ineligible(cluster)
     if reason is not None:
         return f"none by this node: {reason}"
     if attempt.epoch:
         count, needed = len(attempt.votes[attempt.epoch]), majority(len(cluster.voters()))
         return f"{count} votes of {needed} that are needed, in epoch {attempt.epoch}"
-    wait_ms = max(0, election.turn_ms(cluster) - cluster.now_ms)
+    wait_ms = max(0, election.delay_end_ms(cluster) - cluster.now_ms)
     return (
         f"this node asks for votes in {wait_ms} ms: {election.rank(cluster)} replicas of "
         f"{name(myself.shard)} know more, {election.shard_rank(cluster)} other shards go first"
@@ -94,9 +94,9 @@ def _expected(cluster: Cluster) -> str:
     )
 
 
-def _suspect(cluster: Cluster, node: Node) -> str:
-    count, voters = health.suspecting(cluster, node), cluster.voters()
-    silence = seconds(cluster.now_ms - (node.owes_since_ms or cluster.now_ms))
+def _pfail(cluster: Cluster, node: KnownNode) -> str:
+    count, voters = health.count_failure_votes(cluster, node), cluster.voters()
+    silence = seconds(cluster.now_ms - (node.ping_pending_since_ms or cluster.now_ms))
     line = (
         f"{name(node)} has not answered for {silence}; {count} of {len(voters)} voters suspect it"
     )
@@ -113,29 +113,29 @@ def _replicas(cluster: Cluster) -> list[str]:
     offsets = {node: node.offset for node in nodes} | {cluster.myself: cluster.server.offset()}
     nodes.sort(key=lambda node: (-offsets[node], node.id))
     return [
-        f"{place}. {name(node)}: offset {offsets[node]}, id {node.id}"
-        for place, node in enumerate(nodes, 1)
+        f"{rank}. {name(node)}: offset {offsets[node]}, id {node.id}"
+        for rank, node in enumerate(nodes, 1)
     ]
 
 
 # What would happen
 
 
-def survives(cluster: Cluster, lost: Collection[Node]) -> str | None:
+def survives(cluster: Cluster, lost: Collection[KnownNode]) -> str | None:
     """Describe what would be unavailable without the nodes ``lost``; None if nothing would."""
     voters = cluster.voters()
-    living = [node for node in voters if node.health is Health.OK and node not in lost]
-    orphans = [node for node in voters if node not in living]
+    healthy = [node for node in voters if node.health is Health.OK and node not in lost]
+    orphans = [node for node in voters if node not in healthy]
     if not orphans:
         return None
-    if len(living) < majority(len(voters)):
-        return f"everything: {len(living)} of {len(voters)} voters left, a majority is needed"
+    if len(healthy) < majority(len(voters)):
+        return f"everything: {len(healthy)} of {len(voters)} voters left, a majority is needed"
     gone = 0
     for primary in orphans:
         successors = [
             node
             for node in cluster.replicas(primary)
-            if node.health is Health.OK and node not in lost and not node.never_leads
+            if node.health is Health.OK and node not in lost and not node.no_failover
         ]
         gone |= 0 if successors else primary.slots
     if not gone:
@@ -148,14 +148,14 @@ def survives(cluster: Cluster, lost: Collection[Node]) -> str | None:
 def _losses(cluster: Cluster) -> list[str]:
     """List the single nodes and hosts whose loss would cause an outage."""
     groups = {name(node): [node] for node in cluster.nodes.values()}
-    hosts: dict[str, list[Node]] = {}
+    hosts: dict[str, list[KnownNode]] = {}
     for node in cluster.nodes.values():
         hosts.setdefault(node.host, []).append(node)
     if len(hosts) > 1:
         groups |= {f"host {host}": nodes for host, nodes in hosts.items()}
     lines = []
     for what, nodes in groups.items():
-        damage = survives(cluster, nodes)
-        if damage is not None:
-            lines.append(f"without {what}: {damage}")
+        outage = survives(cluster, nodes)
+        if outage is not None:
+            lines.append(f"without {what}: {outage}")
     return lines or ["any one node or host may be lost"]

@@ -31,23 +31,23 @@ class SlotIndex(KeyIndex):
         super().__init__(keys)
         self.by_slot: dict[int, dict[bytes, None]] = {}
         for key in self.order:
-            self._enter(key)
+            self._add_to_slot(key)
 
     @classmethod
-    def grown_from(cls, index: KeyIndex) -> SlotIndex:
+    def from_index(cls, index: KeyIndex) -> SlotIndex:
         """Convert a plain key index, keeping each key's position so that no SCAN misses one."""
         found = cls()
         found.order, found.stale = index.order, index.stale
         found.place, found.numbers = index.place, index.numbers
         for key in found.order:
             if key not in found.stale:
-                found._enter(key)
+                found._add_to_slot(key)
         return found
 
-    def _enter(self, key: bytes) -> None:
+    def _add_to_slot(self, key: bytes) -> None:
         self.by_slot.setdefault(slot_of(key), {})[key] = None
 
-    def _leave(self, key: bytes) -> None:
+    def _remove_from_slot(self, key: bytes) -> None:
         slot = slot_of(key)
         keys = self.by_slot[slot]
         del keys[key]
@@ -56,19 +56,19 @@ class SlotIndex(KeyIndex):
 
     def add(self, key: bytes) -> None:
         """Add a new key to the index."""
-        self._enter(key)
+        self._add_to_slot(key)
         super().add(key)
 
     def discard(self, key: bytes) -> None:
         """Remove a deleted key from the index."""
-        self._leave(key)
+        self._remove_from_slot(key)
         super().discard(key)
 
     def cut(self, place: int) -> None:
         """Remove the entry at position ``place``, and its key from its slot unless it is stale."""
         key = self.order[place]
         if key not in self.stale:
-            self._leave(key)
+            self._remove_from_slot(key)
         super().cut(place)
 
     def clear(self) -> None:
@@ -142,6 +142,6 @@ def some(db: Database, slot: int, limit: int) -> list[bytes]:
 def _index(db: Database) -> SlotIndex:
     if not isinstance(db.key_index, SlotIndex):
         db.key_index = (
-            SlotIndex(db.data) if db.key_index is None else SlotIndex.grown_from(db.key_index)
+            SlotIndex(db.data) if db.key_index is None else SlotIndex.from_index(db.key_index)
         )
     return db.key_index

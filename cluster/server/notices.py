@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from pyredis.clients.session import Session
     from pyredis.cluster.model.actions import Switched
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
     from pyredis.engine.engine import Engine
 
@@ -45,10 +45,10 @@ class Notices:
         self._engine, self._cluster = engine, cluster
         self._slots = 0  # our slots at the last call of look
         self._lost = 0  # lost slots that have not been reported yet
-        self._told_ms = -PERIOD_MS
+        self._last_push_ms = -PERIOD_MS
         engine.cron_jobs.append(self._cron)
 
-    def look(self) -> None:
+    def on_slots_changed(self) -> None:
         """Record the slots that have left this node since the last call, and report them if due."""
         slots = self._cluster.myself.slots
         self._lost = (self._lost | self._slots) & ~slots
@@ -58,24 +58,24 @@ class Notices:
     def _cron(self) -> None:
         """Push SMIGRATED for the lost slots, at most once per ``PERIOD_MS``."""
         engine = self._engine
-        if self._lost and engine.steady_ms - self._told_ms >= PERIOD_MS:
-            lost, self._lost, self._told_ms = self._lost, 0, engine.steady_ms
+        if self._lost and engine.steady_ms - self._last_push_ms >= PERIOD_MS:
+            lost, self._lost, self._last_push_ms = self._lost, 0, engine.steady_ms
             found = [(node, node.slots & lost) for node in self._cluster.voters()]
             moves = [(node, slots) for node, slots in found if slots]
             if moves:
                 self._push_all(b"SMIGRATED", lambda to: [[self._describe(to, *m) for m in moves]])
 
-    def _describe(self, session: Session, node: Node, slots: int) -> list[bytes]:
-        places = [self._place(session, each) for each in (self._cluster.myself, node)]
-        return [*places, describe(slots).replace(" ", ",").encode()]
+    def _describe(self, session: Session, node: KnownNode, slots: int) -> list[bytes]:
+        addresses = [self._address(session, each) for each in (self._cluster.myself, node)]
+        return [*addresses, describe(slots).replace(" ", ",").encode()]
 
-    def _place(self, session: Session, node: Node) -> bytes:
+    def _address(self, session: Session, node: KnownNode) -> bytes:
         port = client_port(self._cluster, node, session.address.tls)
         return f"{endpoint(self._cluster, node) or ''}:{port}".encode()
 
-    def tell_end(self, successor: Node) -> None:
+    def notify_shutdown(self, successor: KnownNode) -> None:
         """Push MOVING: ``successor`` has taken over, and this node is about to shut down."""
-        self._push_all(b"MOVING", lambda session: [MOVE_S, self._place(session, successor)])
+        self._push_all(b"MOVING", lambda session: [MOVE_S, self._address(session, successor)])
 
     def _push_all(self, name: bytes, words_for: Callable[[Session], list[Any]]) -> None:
         engine = self._engine
@@ -84,6 +84,6 @@ class Notices:
             if session.wants_notices and session.resp3:
                 engine.push(session, encode(PushReply([name, number, *words_for(session)]), True))
 
-    def tell_switch(self, switch: Switched) -> None:
+    def notify_switch(self, switch: Switched) -> None:
         """Publish a failover on the ``+switch-master`` channel."""
         self._engine.pubsub.publish(CHANNEL, " ".join(map(str, switch)).encode())

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from pyredis.clients.session import Gate
     from pyredis.specs.registry import Table
 
-Place = slice | int | Spec
+KeyPosition = slice | int | Spec
 """The position of a command's keys: a slice of the arguments, the index of its ``numkeys``
 argument, or the spec if the position depends on the other arguments.
 """
@@ -40,19 +40,19 @@ _CR: Final = ord("\r")
 _DIGITS_MAX: Final = 9
 
 
-def key_places(table: Table, reads_only: bool = False) -> dict[bytes, Place]:
+def key_positions(table: Table, reads_only: bool = False) -> dict[bytes, KeyPosition]:
     """Return the key positions of the commands that can take the fast path, by command name.
 
     Each name is listed in upper and in lower case. ``reads_only`` omits commands that can write.
     """
     return {
-        spelling: place
+        spelling: position
         for name, entry in table.names()
         if entry.spec.name != "EXEC"  # its keys are those of the queued commands
         and not entry.children  # the keys of XGROUP are those of its subcommands
         and (entry.spec.keys or not entry.write)  # FLUSHALL changes all slots
         and not (reads_only and (entry.write or "scripting" in entry.spec.categories))
-        for spelling, place in zip((name, name.lower()), repeat(_place(entry.spec)))
+        for spelling, position in zip((name, name.lower()), repeat(_position(entry.spec)))
     }
 
 
@@ -67,7 +67,7 @@ def _shared_tag(keys: Sequence[bytes]) -> bytes:
     return b""
 
 
-def _place(spec: Spec) -> Place:
+def _position(spec: Spec) -> KeyPosition:
     if not spec.keys:
         return NOWHERE
     if len(spec.keys) == 1 and spec.keys[0].find == ("keynum", 0, 1, 1):
@@ -93,13 +93,15 @@ def _by_crc(slots: int) -> list[bool]:
 class Routes:
     """An immutable fast-path filter that accepts requests whose keys are in one of ``slots``."""
 
-    __slots__ = ("_is_served", "_places", "gates")
+    __slots__ = ("_is_served", "_positions", "gates")
 
-    def __init__(self, gates: tuple[Gate, ...], places: Mapping[bytes, Place], slots: int) -> None:
+    def __init__(
+        self, gates: tuple[Gate, ...], positions: Mapping[bytes, KeyPosition], slots: int
+    ) -> None:
         self.gates = gates
         if slots == ALL:  # then it does not matter where a single key belongs
-            places = {name: NOWHERE if at is FIRST else at for name, at in places.items()}
-        self._places = places
+            positions = {name: NOWHERE if at is FIRST else at for name, at in positions.items()}
+        self._positions = positions
         self._is_served = _by_crc(slots).__getitem__
 
     def serves(self, keys: Sequence[bytes]) -> bool:
@@ -113,30 +115,30 @@ class Routes:
 
     def passes(self, name: bytes, arguments: Sequence[bytes]) -> bool:
         """Return whether a request can skip the full check."""
-        place = self._places.get(name)
-        if place is None:
+        position = self._positions.get(name)
+        if position is None:
             return False
-        if type(place) is slice:
-            keys = arguments[place]
-        elif isinstance(place, int):
-            count = arguments[place] if len(arguments) > place else b""
+        if type(position) is slice:
+            keys = arguments[position]
+        elif isinstance(position, int):
+            count = arguments[position] if len(arguments) > position else b""
             if not count.isdigit() or len(count) > _DIGITS_MAX:
                 return False
-            keys = arguments[place + 1 : place + 1 + int(count)]
+            keys = arguments[position + 1 : position + 1 + int(count)]
         else:
             argv = (name, *arguments)
-            keys = [argv[key.at] for key in find_keys(place, argv)]
-        return self.serves(keys) if keys else place is NOWHERE  # a script may use any
+            keys = [argv[key.at] for key in find_keys(position, argv)]
+        return self.serves(keys) if keys else position is NOWHERE  # a script may use any
 
     def passes_all(self, name: bytes, columns: Sequence[Sequence[bytes]], data: bytes) -> bool:
         """Return whether a batch of requests for one command can all skip the full check.
 
         ``columns[i]`` holds argument ``i`` of every request, and ``data`` is the raw input.
         """
-        place = self._places.get(name)
-        if type(place) is not slice:
+        position = self._positions.get(name)
+        if type(position) is not slice:
             return False
-        keys = columns[place]
+        keys = columns[position]
         if not keys:
             return True
         column = keys[0]
@@ -161,19 +163,19 @@ class Routes:
         ``parts`` is the client's input, split at CRLF. If all pass, the result is the index after
         them.
         """
-        places, is_served = self._places, self._is_served
+        positions, is_served = self._positions, self._is_served
         try:
             while at < end:
                 after = at + LINES[parts[at]]
                 name = parts[at + 2]
-                place = places.get(name)
-                if place is FIRST:
+                position = positions.get(name)
+                if position is FIRST:
                     key = parts[at + 4]
                     if not is_served(slot_of(key) if _BRACE in key else crc_hqx(key, 0)):
                         break
-                elif place is not NOWHERE:
+                elif position is not NOWHERE:
                     arguments = parts[at + 4 : after : 2]
-                    tag = _shared_tag(arguments[place]) if type(place) is slice else b""
+                    tag = _shared_tag(arguments[position]) if type(position) is slice else b""
                     if not (is_served(crc_hqx(tag, 0)) if tag else self.passes(name, arguments)):
                         break
                 at = after

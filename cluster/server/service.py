@@ -55,7 +55,7 @@ from pyredis.replication.outcomes import Log
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.actions import Action, Event
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
     from pyredis.engine.engine import Engine
 
@@ -99,11 +99,11 @@ class Service(MachinePart):
         self.save_error = ""  # why the last attempt to write nodes.conf has failed
         self._is_complete = False  # on a replica: it has synchronized with its shard at some time
         self._shard_id = ""  # the shard that the dataset belongs to
-        self._primary: Node | None = None  # the node that this replica followed last
+        self._primary: KnownNode | None = None  # the node that this replica followed last
         self._followed_ms = -1  # when this node became a replica in that shard
         self._is_started = False
         engine = self.engine
-        engine.set_gate(Place.REDIRECT, self.admission.judge, True)
+        engine.set_gate(Place.REDIRECT, self.admission.check, True)
         engine.first.append(self.catch_up)
         engine.last.set(Last.CONFIG, self.persist, True)
         engine.cron_jobs.append(self._limit_links)
@@ -123,7 +123,7 @@ class Service(MachinePart):
         self.schedule()
         actions = self.machine.start(engine.steady_ms)
         if not self.cluster.myself.is_replica:
-            self.trimmer.recall(self._wanted_slots())
+            self.trimmer.resume(self._wanted_slots())
         else:
             self._leave_trimming()
         configuration.check_data(self.cluster)
@@ -177,7 +177,7 @@ class Service(MachinePart):
 
     def _carry_out(self, actions: list[Action]) -> None:
         if DropKeys in map(type, actions) and self.engine.role == "master":
-            actions = self._foresee(actions)
+            actions = self._drop_keys_first(actions)
         for action in actions:
             job = _JOBS.get(type(action))
             if job is not None:
@@ -186,7 +186,7 @@ class Service(MachinePart):
                 self.link_actions.append(action)  # type: ignore[arg-type]
         self._due_ms = self.machine.deadline()
 
-    def _foresee(self, actions: list[Action]) -> list[Action]:
+    def _drop_keys_first(self, actions: list[Action]) -> list[Action]:
         """Perform the ``DropKeys`` actions first, and return the other actions.
 
         The slots to trim must be on disk before ``nodes.conf`` assigns them to others. Otherwise a
@@ -239,7 +239,7 @@ class Service(MachinePart):
         self.migration.cancel(None)
         self._leave_trimming()
         if not self.cluster.myself.is_replica:
-            self.trimmer.recall(self._wanted_slots())
+            self.trimmer.resume(self._wanted_slots())
 
     def _wanted_slots(self) -> int:
         """Return the owned and the importing slots, whose keys may be the only copy.
@@ -253,7 +253,7 @@ class Service(MachinePart):
 
     def _lead(self, action: Lead) -> None:
         self.node.replication.unfollow()
-        self.trimmer.recall(self._wanted_slots())
+        self.trimmer.resume(self._wanted_slots())
 
     def _pause(self, action: PauseWrites) -> None:
         engine = self.engine
@@ -271,18 +271,18 @@ class Service(MachinePart):
         else:
             serving.lift_pause(STALL_PAUSE)
 
-    def _tell_switch(self, action: Switched) -> None:
-        self.notices.tell_switch(action)
+    def _notify_switch(self, action: Switched) -> None:
+        self.notices.notify_switch(action)
 
     def _deliver(self, action: Deliver) -> None:
         pubsub = self.engine.pubsub
         publish = pubsub.spublish if action.is_sharded else pubsub.publish
         publish(action.channel, action.message)
 
-    def hold(self, slots: int) -> None:
+    def pause_slots(self, slots: int) -> None:
         """Pause writes to exactly these slots, for a handoff; 0 ends the pause."""
-        is_over = bool(self.cluster.held & ~slots)
-        self.cluster.held = slots
+        is_over = bool(self.cluster.paused_slots & ~slots)
+        self.cluster.paused_slots = slots
         self.admission.update()
         if is_over:
             self.engine.serving.pause_lifted = True
@@ -306,7 +306,7 @@ class Service(MachinePart):
         """Apply a change of the slot owners or of the cluster state."""
         self.trimmer.keep(self._wanted_slots())
         self.admission.update()
-        self.notices.look()
+        self.notices.on_slots_changed()
         if self.engine.ks.unit.depth:
             # The transaction may undo the change: ``--cluster fix`` sends DELSLOTS and ADDSLOTS.
             self.engine.due.set(Due.LINKS, self._redirect_waiters, True)
@@ -318,7 +318,7 @@ class Service(MachinePart):
         engine = self.engine
         engine.due.set(Due.LINKS, self._redirect_waiters, False)
         for session in list(engine.waiters.for_key):
-            error = self.admission.judge_waiting(session)
+            error = self.admission.check_blocked(session)
             if error is not None:
                 engine.serving.unblock(session, error.text.decode("utf-8", "surrogateescape"))
         shard = self.cluster.myself.shard
@@ -334,7 +334,7 @@ class Service(MachinePart):
 
     # Queries of the state machine (``view.Server``)
 
-    def calendar_ms(self) -> int:
+    def wall_ms(self) -> int:
         """Return the wall clock as Unix time in milliseconds."""
         return self.engine.now_ms
 
@@ -372,12 +372,12 @@ class Service(MachinePart):
 
     def slots_with_keys(self) -> int:
         """Return the bitmap of the slots that have visible keys on this node."""
-        return keys.slots_of(self.engine.ks.dbs[0]) & ~self.trimmer.void
+        return keys.slots_of(self.engine.ks.dbs[0]) & ~self.trimmer.hidden_slots
 
     def count_keys(self, slot: int) -> int:
         """Return the number of keys in ``slot``; 0 if its keys are hidden."""
         db = self.engine.ks.dbs[0]
-        if not db.data or self.trimmer.void >> slot & 1:  # an empty node builds no index
+        if not db.data or self.trimmer.hidden_slots >> slot & 1:  # an empty node builds no index
             return 0
         return keys.count(db, slot)
 
@@ -387,8 +387,8 @@ class Service(MachinePart):
 
     def keys_in_slot(self, slot: int, count: int) -> list[bytes]:
         """Return up to ``count`` keys of ``slot``; none if its keys are hidden."""
-        is_gone = self.trimmer.void >> slot & 1
-        return [] if is_gone else keys.some(self.engine.ks.dbs[0], slot, count)
+        is_hidden = self.trimmer.hidden_slots >> slot & 1
+        return [] if is_hidden else keys.some(self.engine.ks.dbs[0], slot, count)
 
     def send_buffer(self, link: int) -> tuple[int, int]:
         """Return the allocated and used bytes of a link's send buffer, which are equal here."""
@@ -407,7 +407,7 @@ _JOBS: Final[dict[type, Callable[..., None]]] = {
     DropKeys: Service._drop_keys,
     DropData: Service._drop_data,
     RoutesChanged: Service._reroute,
-    Switched: Service._tell_switch,
+    Switched: Service._notify_switch,
 }
 
 
@@ -426,9 +426,12 @@ class ClusterNode(DataNode):
     def _may_copy_primary(self) -> str | None:
         """Return None if this replica may accept a full sync, else the reason to postpone it."""
         primary = self.service.cluster.myself.primary
-        if primary is None or primary.owes_since_ms is None:
+        if primary is None or primary.ping_pending_since_ms is None:
             return None
-        if primary.is_connected and self.engine.steady_ms - primary.owes_since_ms < PONG_WAIT_MS:
+        if (
+            primary.is_connected
+            and self.engine.steady_ms - primary.ping_pending_since_ms < PONG_WAIT_MS
+        ):
             return None
         # Differs from Redis: a node of another shard may have the primary's address now, and its
         # data would replace the last copy of ours. Only the bus shows the ID of that node.

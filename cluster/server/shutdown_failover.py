@@ -17,7 +17,7 @@ from pyredis.node.shutdown import PAUSE
 from pyredis.node.successor import Successor
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.server.service import ClusterNode, Service
     from pyredis.replication.downstream import AttachedReplica
 
@@ -46,7 +46,7 @@ class ClusterSuccessor(Successor):
             super().advance()
         elif not self._are_redirected:
             self._are_redirected = True
-            self._service.notices.tell_end(self._cluster.myself.shard)
+            self._service.notices.notify_shutdown(self._cluster.myself.shard)
             self._engine.serving.lift_pause(PAUSE)
 
     def stop(self) -> None:
@@ -57,7 +57,7 @@ class ClusterSuccessor(Successor):
     def _has_taken_over(self) -> bool:
         return self._asked_ms is not None and self._cluster.myself.is_replica
 
-    def _member(self, replica: AttachedReplica) -> Node | None:
+    def _member(self, replica: AttachedReplica) -> KnownNode | None:
         """Return the cluster node behind a replication link; None if unknown or ambiguous."""
         cluster = self._cluster
         found = [
@@ -74,20 +74,20 @@ class ClusterSuccessor(Successor):
 
     def _may_lead(self, replica: AttachedReplica) -> bool:
         node = self._member(replica)
-        if node is None or node.never_leads:
+        if node is None or node.no_failover:
             return False
         return node.health is Health.OK and node.is_connected
 
     def _is_asking(self) -> bool:
         if self._asked_ms is None:
             return False
-        handover = self._cluster.handover
-        is_under_way = handover.is_pausing or handover.next is not None
+        failover = self._cluster.manual_failover
+        is_under_way = failover.is_pausing or failover.postponed is not None
         return is_under_way or self._engine.steady_ms < self._asked_ms + ANSWER_MS
 
     def _ask(self, replica: AttachedReplica) -> None:
         node = self._member(replica)
         assert node is not None
         self._asked_ms = self._engine.steady_ms
-        self._service.machine.at(self._asked_ms).tell([node], messages.MFSTART)
+        self._service.machine.at(self._asked_ms).send([node], messages.MFSTART)
         self._service.finish()

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyredis.cluster.configuration import describe
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.messages import TYPE_NAMES
-from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import redirects
 from pyredis.cluster.rules.health import count_reports
 from pyredis.cluster.server.admin import find, slot_number
@@ -35,8 +35,8 @@ def myshardid(cluster: Cluster) -> Reply:
 
 def nodes(cluster: Cluster, *, is_tls: bool = False) -> Reply:
     """Return one line for each known node and each handshake: CLUSTER NODES."""
-    contacts = [*cluster.nodes.values(), *cluster.handshakes.values()]
-    return Verbatim(b"".join(describe(cluster, each, is_tls).encode() + b"\n" for each in contacts))
+    peers = [*cluster.nodes.values(), *cluster.handshakes.values()]
+    return Verbatim(b"".join(describe(cluster, each, is_tls).encode() + b"\n" for each in peers))
 
 
 def replicas(cluster: Cluster, node_id: bytes, *, is_tls: bool = False) -> Reply:
@@ -61,9 +61,9 @@ def slot_ranges(cluster: Cluster, *, is_tls: bool = False, resp3: bool | None = 
     If ``resp3`` is True or False, the reply is encoded here, each shard only once, because there
     can be 16,384 ranges. None returns plain values, which scripts need.
     """
-    found: dict[Node, list[Reply]] = {
+    found: dict[KnownNode, list[Reply]] = {
         owner: [
-            _where(cluster, node, is_tls)
+            _slots_entry(cluster, node, is_tls)
             for node in (owner, *cluster.replicas(owner))
             if node is owner or (node.health is not Health.FAIL and offset(cluster, node))
         ]
@@ -76,8 +76,8 @@ def slot_ranges(cluster: Cluster, *, is_tls: bool = False, resp3: bool | None = 
         head, tail = b"*%d\r\n" % (2 + len(members)), encode(Replies(members), resp3)
         runs = owner.render_slots(_encoded_runs)
         count += len(runs)
-        for first, edges in runs:
-            by_first[first] = head + edges + tail
+        for first, bounds in runs:
+            by_first[first] = head + bounds + tail
     return Wire([b"*%d\r\n" % count, b"".join(filter(None, by_first))])
 
 
@@ -86,15 +86,15 @@ def _encoded_runs(owned: int) -> list[tuple[int, bytes]]:
     return [(run[0], b":%d\r\n:%d\r\n" % run) for run in slots.ranges(owned)]
 
 
-def _edges(owned: int) -> list[int]:
-    return [edge for run in slots.ranges(owned) for edge in run]
+def _bounds(owned: int) -> list[int]:
+    return [bound for run in slots.ranges(owned) for bound in run]
 
 
-def _encoded_edges(owned: int) -> Wire:
-    return Wire([encode(_edges(owned))])
+def _encoded_bounds(owned: int) -> Wire:
+    return Wire([encode(_bounds(owned))])
 
 
-def _where(cluster: Cluster, node: Node, is_tls: bool) -> Reply:
+def _slots_entry(cluster: Cluster, node: KnownNode, is_tls: bool) -> Reply:
     """Return a node's entry in CLUSTER SLOTS: endpoint, port, ID, and a map of other addresses."""
     kind, more = cluster.settings.cluster_preferred_endpoint_type, {}
     name = hostname(cluster, node)
@@ -107,13 +107,13 @@ def _where(cluster: Cluster, node: Node, is_tls: bool) -> Reply:
     return [None if endpoint is None else endpoint.encode(), port, node.id.encode(), more]
 
 
-def hostname(cluster: Cluster, node: Node) -> str:
+def hostname(cluster: Cluster, node: KnownNode) -> str:
     """Return the host name that a node announces; empty if it has none."""
     is_self = node is cluster.myself
     return cluster.settings.cluster_announce_hostname if is_self else node.hostname
 
 
-def offset(cluster: Cluster, node: Node) -> int:
+def offset(cluster: Cluster, node: KnownNode) -> int:
     """Return a node's replication offset, as last reported if it is another node."""
     return cluster.server.offset() if node is cluster.myself else node.offset
 
@@ -125,7 +125,7 @@ def shards(cluster: Cluster, *, is_encoded: bool = False) -> Reply:
     """
     # A primary without slots is listed with the node that has replaced it: same shard id.
     serving = {node.shard_id: node for node in cluster.voters() if node.shard_id}
-    found: dict[Node, list[Node]] = {}
+    found: dict[KnownNode, list[KnownNode]] = {}
     for node in sorted(cluster.nodes.values(), key=lambda node: (not node.slots, node.is_replica)):
         primary = node.shard
         if not primary.slots and primary.shard_id:
@@ -133,14 +133,16 @@ def shards(cluster: Cluster, *, is_encoded: bool = False) -> Reply:
         found.setdefault(primary, []).append(node)
     return [
         {
-            b"slots": primary.render_slots(_encoded_edges) if is_encoded else _edges(primary.slots),
+            b"slots": primary.render_slots(_encoded_bounds)
+            if is_encoded
+            else _bounds(primary.slots),
             b"nodes": [_shard_member(cluster, node) for node in members],
         }
         for primary, members in found.items()
     ]
 
 
-def _shard_member(cluster: Cluster, node: Node) -> Map:
+def _shard_member(cluster: Cluster, node: KnownNode) -> Map:
     is_tls = cluster.settings.tls_cluster
     port, other_port, _ = cluster.ports() if node is cluster.myself else (*_ports(node), 0)
     port, tls_port = (other_port, port) if is_tls else (port, other_port)
@@ -164,7 +166,7 @@ def _shard_member(cluster: Cluster, node: Node) -> Map:
     return found
 
 
-def _ports(node: Node) -> tuple[int, int]:
+def _ports(node: KnownNode) -> tuple[int, int]:
     return node.port, node.other_port
 
 
@@ -185,7 +187,7 @@ def info(cluster: Cluster) -> Reply:
         f"cluster_slots_fail:{by_health[Health.FAIL]}",
         f"cluster_known_nodes:{len(cluster.nodes) + len(cluster.handshakes)}",
         f"cluster_size:{len(cluster.voters())}",
-        f"cluster_current_epoch:{cluster.epoch}",
+        f"cluster_current_epoch:{cluster.current_epoch}",
         f"cluster_my_epoch:{cluster.myself.shard.config_epoch}",
         *_counts(sent, "sent"),
         *_counts(received, "received"),
@@ -214,12 +216,12 @@ def links(cluster: Cluster) -> Reply:
     return found
 
 
-def _link(cluster: Cluster, direction: bytes, node: Node, link: Link) -> Map:
+def _link(cluster: Cluster, direction: bytes, node: KnownNode, link: Link) -> Map:
     allocated, used = cluster.server.send_buffer(link.number)
     return {
         b"direction": direction,
         b"node": node.id.encode(),
-        b"create-time": link.since_ms + cluster.calendar_shift_ms(),
+        b"create-time": link.since_ms + cluster.wall_clock_offset_ms(),
         b"events": b"rw" if used else b"r",
         b"send-buffer-allocated": allocated,
         b"send-buffer-used": used,

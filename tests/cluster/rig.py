@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyredis.cluster.model.messages import MEET, Body, Heartbeat, Message, Profile
-from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.messages import MEET, Body, Header, Heartbeat, Message
+from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.packets import decode
 from pyredis.cluster.model.slots import ALL, span
 from pyredis.cluster.rules import dispatch, members, roles
@@ -38,18 +38,18 @@ class Rig:
         self.a, self.b, self.c, self.e, self.r, self.s, self.t = map(self._add, "abcerst")
         for epoch, (node, slots) in enumerate(((self.a, A), (self.b, B), (self.c, C)), 1):
             cluster.assign(slots, node)
-            cluster.epoch = node.config_epoch = epoch
+            cluster.current_epoch = node.config_epoch = epoch
         for replica, primary in ((self.r, self.a), (self.s, self.a), (self.t, self.b)):
             roles.set_primary_of(cluster, replica, primary)
         cluster.is_ok, cluster.started_ms, cluster.answered_ms = True, 0, 0
-        cluster.news.clear()
+        cluster.new_members.clear()
         self.clear()
 
-    def _add(self, letter: str) -> Node:
+    def _add(self, letter: str) -> KnownNode:
         cluster = self.cluster
         node = cluster.nodes.get(letter * 40)
         if node is None:
-            node = Node(letter * 40, "10.0.0.9", ord(letter), ord(letter) + 10_000)
+            node = KnownNode(letter * 40, "10.0.0.9", ord(letter), ord(letter) + 10_000)
             members.add(cluster, node)
             cluster.bus.open(self.now, node, node.host, False)
             assert node.link is not None
@@ -64,43 +64,45 @@ class Rig:
         cluster.after_save.clear()
         cluster.is_awake = cluster.must_sync = False
         cluster.save_at_ms = NEVER
-        while cluster.agenda.pop(self.now):
+        while cluster.timers.pop(self.now):
             pass
 
     def wait(self, duration_ms: int) -> None:
         self.now = self.cluster.now_ms = self.now + duration_ms
 
-    def header(self, node: Node, **changes: Any) -> Profile:
+    def header(self, node: KnownNode, **changes: Any) -> Header:
         """Return what a node says of itself if it agrees with our view, but for ``changes``."""
         shard, primary_id = node.shard, node.primary.id if node.primary else ""
         address = (node.host, node.port, 0, node.bus_port)
-        header = Profile(node.id, shard.config_epoch, shard.slots, primary_id, *address, 0, True)
+        header = Header(node.id, shard.config_epoch, shard.slots, primary_id, *address, 0, True)
         return header._replace(**changes)
 
     def receive(
-        self, node: Node, kind: int, body: Body = None, marks: int = 0, **header: Any
+        self, node: KnownNode, kind: int, body: Body = None, message_flags: int = 0, **header: Any
     ) -> None:
         """Deliver a message by our link to its sender. ``epoch`` may be among the keywords."""
-        epoch = header.pop("epoch", self.cluster.epoch)
+        epoch = header.pop("epoch", self.cluster.current_epoch)
         body = Heartbeat() if body is None and kind <= MEET else body
         assert node.link is not None
-        message = Message(kind, self.header(node, **header), epoch, node.offset, marks, body)
+        message = Message(
+            kind, self.header(node, **header), epoch, node.offset, message_flags, body
+        )
         dispatch.receive(self.cluster, node.link, message)
 
     def told(self, kind: int) -> str:
         """Return the letters of the nodes that were sent a message of that type, sorted."""
         links = self.cluster.bus.links
         sends = [each for each in self.did(Send) if decode(each.data).type == kind]
-        contacts = [links[each.link].contact for each in sends]
-        return "".join(sorted(contact.id[0] for contact in contacts if contact))
+        peers = [links[each.link].peer for each in sends]
+        return "".join(sorted(peer.id[0] for peer in peers if peer))
 
     def did(self, kind: type) -> list[Any]:
         """Return the actions of that type."""
         return [action for action in self.cluster.actions if type(action) is kind]
 
-    def is_due(self, node: Node) -> bool:
+    def is_due(self, node: KnownNode) -> bool:
         """Whether the rules for that contact run in this step."""
-        return node in iter(lambda: self.cluster.agenda.pop(self.now), None)
+        return node in iter(lambda: self.cluster.timers.pop(self.now), None)
 
     @property
     def is_saved(self) -> bool:

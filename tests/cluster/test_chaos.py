@@ -47,7 +47,7 @@ def chaos(seed: int, faults: int = 15) -> World:
         elif fault == "disk":
             member.disk_fails = not member.disk_fails
         elif fault == "clock":
-            member.calendar_ms += rng.choice((-3_600_000, 3_600_000, 400))
+            member.wall_ms += rng.choice((-3_600_000, 3_600_000, 400))
         elif fault == "write":
             world.write()
         world.run(rng.choice((5, 50, 500, 1500, 4000)))

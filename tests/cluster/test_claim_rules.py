@@ -78,9 +78,9 @@ def test_only_a_current_header_of_the_claimant_confirms_a_loss() -> None:
     rig.receive(rig.c, UPDATE, Update(rig.b.id, 4, B | 1))
     assert rig.told(PING) == "b"
     rig.receive(rig.b, PONG, config_epoch=2, slots=B)
-    assert (rig.cluster.unconfirmed, rig.did(DropKeys)) == (1, [])
+    assert (rig.cluster.unconfirmed_slots, rig.did(DropKeys)) == (1, [])
     rig.receive(rig.b, PONG)
-    assert (rig.cluster.unconfirmed, rig.did(DropKeys)) == (0, [DropKeys(1)])
+    assert (rig.cluster.unconfirmed_slots, rig.did(DropKeys)) == (0, [DropKeys(1)])
 
 
 @pytest.mark.parametrize(("me", "epoch", "returns"), [("a", 1, 1), ("a", 3, 0), ("r", 0, 0)])
@@ -99,9 +99,9 @@ def test_a_replica_leaves_the_deletion_of_lost_keys_to_its_primary() -> None:
     rig = Rig("r")
     rig.receive(rig.b, PONG, slots=B | 1)
     rig.receive(rig.c, PONG)
-    assert (rig.cluster.lost, rig.did(DropKeys)) == (1, [])
+    assert (rig.cluster.lost_slots, rig.did(DropKeys)) == (1, [])
     rig.receive(rig.a, PONG)
-    assert rig.cluster.lost == 0
+    assert rig.cluster.lost_slots == 0
 
 
 def test_keys_are_kept_only_for_the_migration_target_that_has_claimed_their_slot() -> None:
@@ -146,7 +146,7 @@ def test_a_slot_that_was_just_imported_is_defended_against_its_source(case: str)
     claims.claim_imported(rig.cluster, 0, rig.b)
     assert rig.a.config_epoch == 4
     rig.wait(2001 * (case == "late"))
-    rig.cluster.held = 2 * (case == "frozen")
+    rig.cluster.paused_slots = 2 * (case == "frozen")
     rig.cluster.migrating = {0: rig.b} if case == "leaving" else {}
     rig.receive(rig.b, PONG, epoch=5, config_epoch=3 if case == "older" else 5, slots=B | 1)
     assert rig.a.slots & 1 == (case not in ("late", "leaving"))
@@ -177,10 +177,10 @@ def test_added_slots_are_withheld_while_a_connected_primary_claims_them() -> Non
     assert claims.end_withholding(rig.cluster) == rig.now + claims.WITHHOLD_MIN_MS
     rig.wait(claims.WITHHOLD_MIN_MS)
     assert claims.end_withholding(rig.cluster) == end_ms
-    assert (rig.cluster.profile().slots, rig.is_saved) == (A, False)
+    assert (rig.cluster.header().slots, rig.is_saved) == (A, False)
     rig.b.link = None
     assert claims.end_withholding(rig.cluster) == NEVER
-    assert rig.cluster.profile().slots == A | 1 << 100
+    assert rig.cluster.header().slots == A | 1 << 100
 
 
 def test_no_replica_is_made_of_a_primary_with_unconfirmed_losses() -> None:
@@ -196,7 +196,7 @@ def test_a_successor_inherits_only_valid_open_slots() -> None:
     data = b"".join(struct.pack(">H?x40s", *each) for each in entries)
     other = struct.pack(">H?x40s", 3, True, rig.b.raw_id)
     rig.a.extensions = (Extension(messages.OPEN_SLOTS, data), Extension(messages.HOSTNAME, other))
-    roles.lead(rig.cluster, A, 4)
+    roles.become_primary(rig.cluster, A, 4)
     rig.clear()
     open_slots.inherit(rig.cluster, rig.a)
     assert (rig.cluster.migrating, rig.cluster.importing) == ({1: rig.b}, {})
@@ -227,16 +227,16 @@ def test_a_replica_of_a_stranger_or_of_itself_has_no_primary(letter: str) -> Non
 
 def test_a_change_of_our_role_is_saved_at_once_and_reroutes_clients() -> None:
     rig = Rig("r")
-    roles.follow(rig.cluster, rig.b)
+    roles.become_replica(rig.cluster, rig.b)
     assert (rig.cluster.save_at_ms, len(rig.did(RoutesChanged))) == (rig.now, 1)
     rig.clear()
-    roles.lead(rig.cluster, 0, 4)
+    roles.become_primary(rig.cluster, 0, 4)
     assert (rig.cluster.must_sync, rig.cluster.actions) == (True, [RoutesChanged(), Lead()])
 
 
 def test_a_primary_that_becomes_a_replica_gives_up_its_slots() -> None:
     rig = Rig("a")
-    roles.follow(rig.cluster, rig.b)
+    roles.become_replica(rig.cluster, rig.b)
     assert (rig.a.slots, rig.a.is_voter, rig.cluster.table.owners[0]) == (0, False, None)
 
 
@@ -299,9 +299,9 @@ def test_a_manual_failover_without_its_primary_needs_an_option(trouble: str) -> 
     with pytest.raises(Error, match="FORCE"):
         admin.failover(rig.cluster)
     admin.failover(rig.cluster, b"FORCE")
-    assert (rig.cluster.handover.is_electing, rig.r.is_replica) == (True, True)
+    assert (rig.cluster.manual_failover.is_electing, rig.r.is_replica) == (True, True)
     admin.failover(rig.cluster, b"TAKEOVER")
-    assert (rig.r.slots, rig.r.config_epoch, rig.cluster.epoch) == (A, 4, 4)
+    assert (rig.r.slots, rig.r.config_epoch, rig.cluster.current_epoch) == (A, 4, 4)
 
 
 def test_open_slots_are_saved_announced_to_replicas_and_closed() -> None:
@@ -315,7 +315,7 @@ def test_open_slots_are_saved_announced_to_replicas_and_closed() -> None:
         admin.setslot(cluster, slot, b"NODE", rig.a.raw_id)
     assert (list(cluster.migrating), rig.a.config_epoch) == ([0], 1)
     admin.setslot(cluster, b"100", b"IMPORTING", rig.b.raw_id)
-    cluster.held = 4
+    cluster.paused_slots = 4
     admin.setslot(cluster, b"100", b"NODE", rig.b.raw_id)
     admin.setslot(cluster, b"3", b"NODE", rig.a.raw_id)
     for command in ((admin.setslot, b"100", b"NODE", rig.a.raw_id), (admin.bumpepoch,)):
@@ -347,7 +347,7 @@ def test_a_config_epoch_is_set_only_once() -> None:
     members.reset(rig.cluster, is_hard=True)
     rig.clear()
     admin.set_config_epoch(rig.cluster, b"5")
-    assert (rig.cluster.epoch, rig.cluster.must_sync) == (5, True)
+    assert (rig.cluster.current_epoch, rig.cluster.must_sync) == (5, True)
     with pytest.raises(Error, match="already non-zero"):
         admin.set_config_epoch(rig.cluster, b"6")
 
@@ -394,5 +394,5 @@ def test_meet_starts_a_handshake_and_a_hard_reset_draws_a_new_id() -> None:
 def test_a_switch_names_its_shard_or_else_the_old_primary(shard_id: str) -> None:
     rig = Rig("b")
     rig.a.shard_id = shard_id
-    roles.tell_switch(rig.cluster, rig.a, rig.r)
+    roles.notify_switch(rig.cluster, rig.a, rig.r)
     assert rig.did(Switched)[0][0] == (shard_id or rig.a.id)

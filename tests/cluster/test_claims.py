@@ -7,10 +7,10 @@ import pytest
 from pyredis.cluster import configuration
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Update
-from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import span
 from pyredis.cluster.rules import claims, election
-from pyredis.cluster.rules.redirects import settled
+from pyredis.cluster.rules.redirects import stable_slots
 from tests.cluster.test_commands import run
 from tests.cluster.world import Member, World
 
@@ -23,7 +23,7 @@ def formed() -> World:
     return world
 
 
-def seen_by(member: Member, other: Member) -> Node:
+def seen_by(member: Member, other: Member) -> KnownNode:
     return member.cluster.nodes[other.id]
 
 
@@ -41,7 +41,7 @@ def report(member: Member, claimant: Member, slots: int) -> None:
     run(claimant, "BUMPEPOCH")
     myself = claimant.cluster.myself
     update = Update(myself.id, myself.config_epoch, myself.slots | slots)
-    member.command(lambda: claims.learn(member.cluster, update))
+    member.command(lambda: claims.on_update(member.cluster, update))
 
 
 @pytest.mark.parametrize("slots", [SLOT, span(0, 5460)], ids=["one", "all"])
@@ -50,7 +50,7 @@ def test_a_false_update_deletes_nothing_and_is_undone(slots: int) -> None:
     owner, other = world.members[:2]
     owner.server.keys = SLOT
     report(owner, other, slots)
-    assert not settled(owner.cluster) & SLOT, "it may be true: no more writes"
+    assert not stable_slots(owner.cluster) & SLOT, "it may be true: no more writes"
     assert world.run(100, world.is_settled)
     assert owner.is_primary
     assert owner.server.keys == owner.cluster.myself.slots & SLOT == SLOT
@@ -94,8 +94,8 @@ def test_a_replica_keeps_its_keys_after_a_false_update(slots: int) -> None:
 def test_the_header_of_a_replica_is_no_claim() -> None:
     world = formed()
     owner, other, _, _, replica, _ = world.members
-    profile = replica.cluster.profile()._replace(config_epoch=99, slots=span(0, 10_000))
-    owner.command(lambda: claims.hear(owner.cluster, seen_by(owner, replica), profile))
+    header = replica.cluster.header()._replace(config_epoch=99, slots=span(0, 10_000))
+    owner.command(lambda: claims.on_header(owner.cluster, seen_by(owner, replica), header))
     assert owner.cluster.myself.slots == span(0, 5460)
     assert seen_by(owner, other).config_epoch < 99
 
@@ -123,7 +123,7 @@ def test_a_released_slot_is_neither_passed_on_nor_inherited(restarts: bool) -> N
     if restarts:
         world.kill(replica)
         replica.start()
-    assert not replica.cluster.profile().slots & SLOT
+    assert not replica.cluster.header().slots & SLOT
     run(replica, "FAILOVER", "TAKEOVER")
     world.heal()
     assert world.run(20_000, world.is_settled)
@@ -135,8 +135,8 @@ def test_an_update_names_no_released_slot(monkeypatch: pytest.MonkeyPatch) -> No
     source, target, _, replica = world.members[:4]
     release_behind_the_replica(world)
     sent: list[Update] = []
-    monkeypatch.setattr(replica.cluster, "tell", lambda nodes, kind, body: sent.append(body))
-    claims.correct(replica.cluster, seen_by(replica, target), 0, span(0, 9))
+    monkeypatch.setattr(replica.cluster, "send", lambda nodes, kind, body: sent.append(body))
+    claims.send_updates(replica.cluster, seen_by(replica, target), 0, span(0, 9))
     assert [(each.node_id, each.slots) for each in sent] == [(source.id, span(1, 5460))]
 
 
@@ -170,19 +170,19 @@ def test_a_resumed_claim_leaves_out_the_slots_that_only_the_old_file_lists() -> 
     world.heal()
     assert world.run(10_000, world.is_settled)
     assert target.server.keys == target.cluster.myself.slots & SLOT == SLOT
-    assert settled(forgetful.cluster) >> 12_000 & 1
+    assert stable_slots(forgetful.cluster) >> 12_000 & 1
 
 
 def test_a_slot_that_is_taken_back_at_once_starts_no_race_for_epochs() -> None:
     world = formed()
     source, target = world.members[:2]
     move(world, 0, source, target)
-    epoch = source.cluster.epoch
+    epoch = source.cluster.current_epoch
     run(source, "SETSLOT", 0, "IMPORTING", target.id)
     run(source, "SETSLOT", 0, "NODE", source.id)
     world.run(100)
     assert world.is_settled()
-    assert (source.cluster.myself.slots & SLOT, source.cluster.epoch) == (SLOT, epoch + 1)
+    assert (source.cluster.myself.slots & SLOT, source.cluster.current_epoch) == (SLOT, epoch + 1)
 
 
 def test_a_late_claim_of_the_source_is_outbid_only_for_a_node_timeout() -> None:
@@ -192,7 +192,7 @@ def test_a_late_claim_of_the_source_is_outbid_only_for_a_node_timeout() -> None:
     run(target, "SETSLOT", 0, "IMPORTING", source.id)
     run(target, "SETSLOT", 0, "NODE", target.id)
     world.run(5100)
-    epoch = cluster.epoch + 1
+    epoch = cluster.current_epoch + 1
     target.command(lambda: claims.accept(cluster, seen_by(target, source), epoch, span(0, 5460)))
     assert not cluster.myself.slots & SLOT
 
@@ -349,9 +349,11 @@ def test_the_vote_of_a_node_without_slots_is_not_counted() -> None:
     run(candidate, "FAILOVER", "FORCE")
     cluster = candidate.cluster
     for member in (slotless, voter):
-        vote = messages.Message(messages.AUTH_ACK, member.cluster.profile(), cluster.epoch, 0)
+        vote = messages.Message(
+            messages.AUTH_ACK, member.cluster.header(), cluster.current_epoch, 0
+        )
         candidate.command(
-            lambda m=member, v=vote: election.hear_vote(cluster, seen_by(candidate, m), v)
+            lambda m=member, v=vote: election.on_vote(cluster, seen_by(candidate, m), v)
         )
     assert not candidate.is_primary
-    assert cluster.election.votes[cluster.epoch] == {voter.id}
+    assert cluster.election.votes[cluster.current_epoch] == {voter.id}

@@ -10,7 +10,7 @@ import pytest
 
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.nodes import Health
-from pyredis.cluster.rules.redirects import settled
+from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.cluster.server import admin, status
 from pyredis.protocol.resp import Error, encode
 from tests.cluster.world import Member, World
@@ -169,7 +169,7 @@ def test_failures_are_counted(world: World) -> None:
 def test_a_slot_stays_if_its_new_owner_is_forgotten(world: World) -> None:
     source, target = world.members[:2]
     assert run(source, "SETSLOT", 7, "MIGRATING", target.id) == b"OK"
-    assert not settled(source.cluster) >> 7 & 1
+    assert not stable_slots(source.cluster) >> 7 & 1
     assert run(source, "FORGET", target.id) == b"OK"
     assert not source.cluster.migrating
     assert source.cluster.table.owners[7] is source.cluster.myself
@@ -183,7 +183,7 @@ def test_slots_move_step_by_step(world: World) -> None:
     assert b"[7->-" in run(source, "NODES")
     assert run(source, "SETSLOT", 7, "NODE", target.id).startswith(b"ERR Can't assign hashslot 7")
     source.server.keys = 0
-    epoch = max(member.cluster.epoch for member in world.members)
+    epoch = max(member.cluster.current_epoch for member in world.members)
     assert run(target, "SETSLOT", 7, "NODE", target.id) == b"OK"
     assert target.cluster.myself.config_epoch == epoch + 1
     assert run(source, "SETSLOT", 7, "NODE", target.id) == b"OK"

@@ -46,13 +46,13 @@ def load(text: str) -> Cluster:
 def test_a_file_of_redis_7_0() -> None:
     cluster = load(REDIS_7_0)
     assert cluster.myself.id == A
-    assert (cluster.epoch, cluster.vote_epoch) == (8, 5)
+    assert (cluster.current_epoch, cluster.last_vote_epoch) == (8, 5)
     assert cluster.myself.slots == span(0, 5459) | 1 << 5461
     assert cluster.migrating == {5: cluster.nodes[B]}
     assert cluster.importing == {9000: cluster.nodes[C]}
     assert cluster.nodes[C].health is Health.FAIL
     replica = cluster.nodes[D]
-    assert (replica.host, replica.primary, replica.never_leads) == ("", cluster.nodes[C], True)
+    assert (replica.host, replica.primary, replica.no_failover) == ("", cluster.nodes[C], True)
 
 
 def test_a_file_of_redis_8_6() -> None:
@@ -142,7 +142,7 @@ def test_a_node_starts_from_a_file_that_redis_accepts(name: str) -> None:
     member.start()
     world.run(3000)
     cluster = load(member.file)
-    assert (cluster.myself.id, cluster.epoch) == (A, 8)
+    assert (cluster.myself.id, cluster.current_epoch) == (A, 8)
     assert cluster.table.owners[5460] is cluster.nodes[B]
     assert len(cluster.nodes) == 4 + name.startswith("unlisted")
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyredis.cluster.model.actions import DeferWrites, DropKeys, PauseWrites, ResumeWrites, Switched
-from pyredis.cluster.model.attempts import Stall, State
+from pyredis.cluster.model.failover import ManualState, Stall
 from pyredis.cluster.model.messages import (
     AUTH_ACK,
     AUTH_REQUEST,
@@ -18,7 +18,7 @@ from pyredis.cluster.model.messages import (
     UPDATE,
     Failure,
 )
-from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.slots import tag_of
 from pyredis.cluster.rules import (
     availability,
@@ -31,16 +31,16 @@ from pyredis.cluster.rules import (
     replica_migration,
     roles,
 )
-from pyredis.cluster.rules.redirects import Request, redirect, settled
+from pyredis.cluster.rules.redirects import Request, redirect, stable_slots
 from pyredis.pace import NEVER
 from pyredis.replication.outcomes import Log
 from tests.cluster.rig import A, B, C, Rig
 
 
-def fail(rig: Rig, *nodes: Node, how: Health = Health.FAIL) -> None:
+def fail(rig: Rig, *nodes: KnownNode, how: Health = Health.FAIL) -> None:
     for node in nodes:
-        node.owes_since_ms = rig.now - 2000
-        health.become(rig.cluster, node, how)
+        node.ping_pending_since_ms = rig.now - 2000
+        health.set_health(rig.cluster, node, how)
     rig.clear()
 
 
@@ -58,38 +58,38 @@ def candidate(**options: Any) -> Rig:
 def test_only_a_node_that_we_suspect_is_declared_failed() -> None:
     rig = Rig("a")
     for voter in (rig.b, rig.c):
-        health.report(rig.cluster, rig.t, voter)
-    assert not rig.cluster.failed
-    rig.t.owes_since_ms = rig.now - 1999
-    assert health.judge(rig.cluster, rig.t) == rig.now + 1
+        health.add_report(rig.cluster, rig.t, voter)
+    assert not rig.cluster.fail_nodes
+    rig.t.ping_pending_since_ms = rig.now - 1999
+    assert health.check(rig.cluster, rig.t) == rig.now + 1
     rig.wait(1)
-    health.judge(rig.cluster, rig.t)
-    assert (rig.cluster.failed, rig.told(FAIL), rig.is_saved) == ([rig.t], "bcerst", True)
+    health.check(rig.cluster, rig.t)
+    assert (rig.cluster.fail_nodes, rig.told(FAIL), rig.is_saved) == ([rig.t], "bcerst", True)
 
 
 @pytest.mark.parametrize(("me", "count"), [("a", 2), ("r", 1), ("e", 1)])
 def test_only_voters_count_towards_a_failure(me: str, count: int) -> None:
     rig = Rig(me)
-    health.become(rig.cluster, rig.c, Health.PFAIL)
+    health.set_health(rig.cluster, rig.c, Health.PFAIL)
     assert (rig.cluster.is_awake, rig.is_saved) == (True, False)
     for voter in (rig.b, rig.c, rig.s):
-        health.report(rig.cluster, rig.c, voter)
-    assert health.suspecting(rig.cluster, rig.c) == count
-    assert health.suspecting(rig.cluster, rig.b) == 0
-    health.report(rig.cluster, rig.cluster.myself, rig.b)
-    assert not rig.cluster.myself.reports
+        health.add_report(rig.cluster, rig.c, voter)
+    assert health.count_failure_votes(rig.cluster, rig.c) == count
+    assert health.count_failure_votes(rig.cluster, rig.b) == 0
+    health.add_report(rig.cluster, rig.cluster.myself, rig.b)
+    assert not rig.cluster.myself.failure_reports
 
 
 def test_no_failure_is_declared_for_a_node_timeout_after_a_stop() -> None:
     rig = Rig("a")
     fail(rig, rig.c, how=Health.PFAIL)
-    rig.cluster.unsure_until_ms = rig.now + 2000
-    health.report(rig.cluster, rig.c, rig.b)
-    assert health.judge(rig.cluster, rig.c) == rig.now + 2000
-    assert not rig.cluster.failed
+    rig.cluster.stale_until_ms = rig.now + 2000
+    health.add_report(rig.cluster, rig.c, rig.b)
+    assert health.check(rig.cluster, rig.c) == rig.now + 2000
+    assert not rig.cluster.fail_nodes
     rig.wait(2000)
-    assert health.judge(rig.cluster, rig.c) == NEVER
-    assert rig.cluster.failed == [rig.c]
+    assert health.check(rig.cluster, rig.c) == NEVER
+    assert rig.cluster.fail_nodes == [rig.c]
 
 
 def test_only_a_failed_owner_of_slots_recovers_late() -> None:
@@ -97,12 +97,12 @@ def test_only_a_failed_owner_of_slots_recovers_late() -> None:
     fail(rig, rig.b, rig.t)
     fail(rig, rig.c, how=Health.PFAIL)
     for node in (rig.b, rig.c, rig.t):
-        node.owes_since_ms = None
-        health.judge(rig.cluster, node)
-    assert (rig.cluster.failed, rig.cluster.suspects) == ([rig.b], [])
+        node.ping_pending_since_ms = None
+        health.check(rig.cluster, node)
+    assert (rig.cluster.fail_nodes, rig.cluster.pfail_nodes) == ([rig.b], [])
     rig.wait(4000)
-    health.judge(rig.cluster, rig.b)
-    assert not rig.cluster.failed
+    health.check(rig.cluster, rig.b)
+    assert not rig.cluster.fail_nodes
 
 
 def test_a_fail_message_applies_to_other_known_nodes() -> None:
@@ -113,21 +113,23 @@ def test_a_fail_message_applies_to_other_known_nodes() -> None:
         rig.receive(rig.b, FAIL, Failure(letter * 40))
     assert not rig.cluster.stall.is_failed
     rig.receive(rig.b, FAIL, Failure(rig.a.id))
-    assert (rig.cluster.failed, rig.cluster.stall.is_failed) == ([rig.c], True)
+    assert (rig.cluster.fail_nodes, rig.cluster.stall.is_failed) == ([rig.c], True)
 
 
-@pytest.mark.parametrize(("me", "delay_ms"), [("b", 0), ("r", 0), ("t", inquiry.PATIENCE_MS)])
+@pytest.mark.parametrize(
+    ("me", "delay_ms"), [("b", 0), ("r", 0), ("t", inquiry.BYSTANDER_DELAY_MS)]
+)
 def test_healthy_voters_are_asked_about_a_suspected_voter(me: str, delay_ms: int) -> None:
     rig = Rig(me)
     fail(rig, rig.e, how=Health.PFAIL)
-    assert inquiry.ask_about_suspects(rig.cluster) == NEVER
+    assert inquiry.collect_failure_reports(rig.cluster) == NEVER
     fail(rig, rig.a, how=Health.PFAIL)
-    inquiry.ask_about_suspects(rig.cluster)
+    inquiry.collect_failure_reports(rig.cluster)
     assert bool(rig.told(PING)) == (delay_ms == 0)
     rig.wait(delay_ms)
-    inquiry.ask_about_suspects(rig.cluster)
+    inquiry.collect_failure_reports(rig.cluster)
     assert rig.told(PING) == "bc".replace(me, "")
-    assert rig.cluster.myself.owes_since_ms is None
+    assert rig.cluster.myself.ping_pending_since_ms is None
 
 
 # The candidate
@@ -135,16 +137,16 @@ def test_healthy_voters_are_asked_about_a_suspected_voter(me: str, delay_ms: int
 
 def test_only_votes_of_primaries_with_slots_in_our_epoch_count() -> None:
     rig = candidate()
-    rig.cluster.lost = 1 << 100
+    rig.cluster.lost_slots = 1 << 100
     election.run(rig.cluster)
     assert (rig.told(AUTH_REQUEST), rig.cluster.must_sync) == ("abcest", True)
-    assert (rig.cluster.vote_epoch, rig.cluster.vote) == (4, rig.r.id)
+    assert (rig.cluster.last_vote_epoch, rig.cluster.voted_for) == (4, rig.r.id)
     for voter, epoch in ((rig.e, 4), (rig.t, 4), (rig.c, 3), (rig.b, 4), (rig.b, 4)):
         rig.receive(voter, AUTH_ACK, epoch=epoch)
     rig.clear()
     rig.wait(10)
     election.run(rig.cluster)
-    assert (rig.r.is_replica, len(rig.cluster.records)) == (True, 1)
+    assert (rig.r.is_replica, len(rig.cluster.vote_history)) == (True, 1)
     assert rig.told(AUTH_REQUEST) == "ac", "those that have not voted are asked again"
     rig.receive(rig.c, AUTH_ACK)
     assert rig.cluster.is_awake
@@ -158,11 +160,11 @@ def test_an_election_without_a_majority_is_repeated_in_a_new_epoch() -> None:
     election.run(rig.cluster)
     rig.wait(199)
     election.run(rig.cluster)
-    assert rig.cluster.epoch == 4
+    assert rig.cluster.current_epoch == 4
     rig.wait(201)
     election.run(rig.cluster)
-    assert rig.cluster.epoch == 5
-    health.become(rig.cluster, rig.a, Health.OK)
+    assert rig.cluster.current_epoch == 5
+    health.set_health(rig.cluster, rig.a, Health.OK)
     election.run(rig.cluster)
     assert not rig.cluster.election.votes, "votes do not outlast the failure"
 
@@ -171,7 +173,7 @@ OBSTACLES = {
     "not known": lambda rig: setattr(rig.r, "primary", None),
     "voters are alive": lambda rig: fail(rig, rig.b, how=Health.PFAIL),
     "being loaded": lambda rig: setattr(rig.server, "loads", True),
-    "has not failed": lambda rig: health.become(rig.cluster, rig.a, Health.OK),
+    "has not failed": lambda rig: health.set_health(rig.cluster, rig.a, Health.OK),
     "has no slots": lambda rig: setattr(rig.a, "released", A),
     "no-failover": lambda rig: setattr(rig.cluster.settings, "cluster_replica_no_failover", True),
     "validity-factor": lambda rig: setattr(rig.server, "heard_ms", rig.now - 32_001),
@@ -182,16 +184,16 @@ OBSTACLES = {
 def test_what_keeps_a_replica_from_asking_for_votes(reason: str) -> None:
     rig = candidate()
     rig.server.heard_ms = rig.now - 32_000
-    assert election.objection(rig.cluster) is None
+    assert election.why_ineligible(rig.cluster) is None
     OBSTACLES[reason](rig)
-    assert reason in str(election.objection(rig.cluster))
+    assert reason in str(election.why_ineligible(rig.cluster))
     assert election.run(rig.cluster) == NEVER
 
 
 def test_validity_factor_zero_allows_data_of_any_age() -> None:
     rig = candidate(cluster_replica_validity_factor=0)
     rig.server.heard_ms = 0
-    assert election.objection(rig.cluster) is None
+    assert election.why_ineligible(rig.cluster) is None
 
 
 def test_only_siblings_that_can_win_delay_a_candidate() -> None:
@@ -199,11 +201,11 @@ def test_only_siblings_that_can_win_delay_a_candidate() -> None:
     rig.s.offset = 11
     assert election.run(rig.cluster) >= rig.now + 3 * election.base_ms(rig.cluster)
     assert (rig.told(PING), rig.told(AUTH_REQUEST)) == ("s", "")
-    rig.s.never_leads = True
-    assert election.turn_ms(rig.cluster) == 0
-    rig.s.never_leads = False
+    rig.s.no_failover = True
+    assert election.delay_end_ms(rig.cluster) == 0
+    rig.s.no_failover = False
     fail(rig, rig.s, how=Health.PFAIL)
-    assert election.turn_ms(rig.cluster) == 0
+    assert election.delay_end_ms(rig.cluster) == 0
 
 
 def test_a_candidate_waits_for_fresh_offsets_and_longer_without_data() -> None:
@@ -212,20 +214,20 @@ def test_a_candidate_waits_for_fresh_offsets_and_longer_without_data() -> None:
     at_ms = election.run(rig.cluster)
     assert rig.now < at_ms < rig.now + election.NO_DATA_MS
     rig.server.written = 0
-    assert election.turn_ms(rig.cluster) == at_ms + election.NO_DATA_MS
+    assert election.delay_end_ms(rig.cluster) == at_ms + election.NO_DATA_MS
     rig.receive(rig.t, AUTH_ACK)
     assert not rig.cluster.is_awake
     rig.receive(rig.s, AUTH_ACK)
-    assert (rig.cluster.is_awake, election.turn_ms(rig.cluster)) == (True, 0)
+    assert (rig.cluster.is_awake, election.delay_end_ms(rig.cluster)) == (True, 0)
 
 
 def test_a_silent_shard_with_a_smaller_id_and_a_live_replica_goes_first() -> None:
     rig = Rig("t")
-    rig.a.owes_since_ms = rig.now - 999
+    rig.a.ping_pending_since_ms = rig.now - 999
     assert election.shard_rank(rig.cluster) == 0
     rig.wait(1)
     assert election.shard_rank(rig.cluster) == 1
-    assert election.turn_ms(rig.cluster) > 0
+    assert election.delay_end_ms(rig.cluster) > 0
     fail(rig, rig.r, rig.s)
     assert election.shard_rank(rig.cluster) == 0
 
@@ -236,7 +238,7 @@ def test_a_silent_shard_with_a_smaller_id_and_a_live_replica_goes_first() -> Non
 def test_a_vote_leaves_only_after_it_is_on_disk() -> None:
     rig = Rig("b")
     fail(rig, rig.a)
-    rig.cluster.epoch = rig.r.epoch = 4
+    rig.cluster.current_epoch = rig.r.current_epoch = 4
     for _ in range(2):
         rig.cluster.after_save.clear()
         rig.receive(rig.r, AUTH_REQUEST)
@@ -258,16 +260,16 @@ def test_a_candidate_with_an_old_claim_gets_an_update_and_no_vote(me: str) -> No
     rig.receive(rig.r, AUTH_REQUEST, epoch=4, config_epoch=0)
     assert "r" in rig.told(UPDATE)
     rig.receive(rig.r, AUTH_REQUEST, config_epoch=0)
-    assert (rig.cluster.vote_epoch, len(rig.did(Log))) == (0, me == "b")
+    assert (rig.cluster.last_vote_epoch, len(rig.did(Log))) == (0, me == "b")
 
 
 def test_a_request_itself_shows_that_its_sender_is_a_replica() -> None:
     rig = Rig("b")
     fail(rig, rig.a)
     rig.receive(rig.e, AUTH_REQUEST, epoch=4)
-    assert rig.cluster.vote_epoch == 0
+    assert rig.cluster.last_vote_epoch == 0
     rig.receive(rig.e, AUTH_REQUEST, primary_id=rig.a.id, config_epoch=1, slots=A)
-    assert (rig.cluster.vote_epoch, rig.cluster.vote) == (4, rig.e.id)
+    assert (rig.cluster.last_vote_epoch, rig.cluster.voted_for) == (4, rig.e.id)
 
 
 # Epochs
@@ -276,10 +278,10 @@ def test_a_request_itself_shows_that_its_sender_is_a_replica() -> None:
 def test_only_a_larger_epoch_is_adopted_and_saved() -> None:
     rig = Rig("a")
     epochs.adopt(rig.cluster, 2)
-    assert (rig.cluster.epoch, rig.is_saved) == (3, False)
+    assert (rig.cluster.current_epoch, rig.is_saved) == (3, False)
     epochs.adopt(rig.cluster, 4)
-    assert (rig.cluster.epoch, rig.is_saved) == (4, True)
-    rig.b.epoch, rig.c.epoch, rig.e.epoch = 2, 1, 9
+    assert (rig.cluster.current_epoch, rig.is_saved) == (4, True)
+    rig.b.current_epoch, rig.c.current_epoch, rig.e.current_epoch = 2, 1, 9
     assert epochs.of_majority(rig.cluster) == 2
 
 
@@ -288,7 +290,7 @@ def test_a_new_config_epoch_is_synced_and_waits_for_a_handoff(cause: Any) -> Non
     rig = Rig("a")
     rig.b.config_epoch = 1
     for held, expected in ((1, (1, False)), (0, (4, True))):
-        rig.cluster.held = held
+        rig.cluster.paused_slots = held
         cause(rig.cluster, *[rig.b][: cause is epochs.resolve_collision])
         assert (rig.a.config_epoch, rig.cluster.must_sync) == expected
     assert not epochs.bump(rig.cluster)
@@ -299,7 +301,7 @@ def test_replicas_have_no_epoch_collisions(me: str) -> None:
     rig = Rig(me)
     rig.s.is_replica = me == "e"
     epochs.resolve_collision(rig.cluster, rig.s)
-    assert rig.cluster.epoch == 3
+    assert rig.cluster.current_epoch == 3
 
 
 # Manual failover
@@ -310,10 +312,10 @@ def test_a_primary_pauses_only_for_its_own_replica_and_not_during_a_handoff() ->
     rig.receive(rig.t, MFSTART)
     rig.receive(rig.r, MFSTART, primary_id="")
     manual_failover.resume(rig.cluster)
-    rig.cluster.held = 1
+    rig.cluster.paused_slots = 1
     rig.receive(rig.r, MFSTART)
     assert not rig.cluster.actions
-    rig.cluster.held = 0
+    rig.cluster.paused_slots = 0
     manual_failover.resume(rig.cluster)
     assert (len(rig.did(PauseWrites)), rig.told(PING), rig.cluster.is_awake) == (1, "r", True)
     for duration_ms in (9, 1):
@@ -321,10 +323,10 @@ def test_a_primary_pauses_only_for_its_own_replica_and_not_during_a_handoff() ->
         manual_failover.advance(rig.cluster)
     assert rig.told(PING) == "rr", "the offset is sent again"
     rig.receive(rig.s, MFSTART)
-    assert (rig.cluster.handover.other, len(rig.did(ResumeWrites))) == (rig.s, 1)
+    assert (rig.cluster.manual_failover.peer, len(rig.did(ResumeWrites))) == (rig.s, 1)
     rig.wait(manual_failover.LIMIT_MS)
     manual_failover.advance(rig.cluster)
-    assert (rig.cluster.handover.state, len(rig.did(ResumeWrites))) == (State.IDLE, 2)
+    assert (rig.cluster.manual_failover.state, len(rig.did(ResumeWrites))) == (ManualState.IDLE, 2)
 
 
 def test_a_replica_does_not_pause_for_a_replica_of_its_own() -> None:
@@ -337,30 +339,30 @@ def test_a_replica_does_not_pause_for_a_replica_of_its_own() -> None:
 def test_a_replica_asks_for_votes_at_exactly_the_final_offset_of_its_primary() -> None:
     rig = Rig("r")
 
-    def state_at(offset: int) -> State:
+    def state_at(offset: int) -> ManualState:
         rig.server.written = offset
         manual_failover.advance(rig.cluster)
-        return rig.cluster.handover.state
+        return rig.cluster.manual_failover.state
 
-    manual_failover.ask(rig.cluster, rig.a, is_forced=False)
+    manual_failover.request(rig.cluster, rig.a, is_forced=False)
     rig.a.offset = 7
-    rig.receive(rig.b, AUTH_ACK, marks=PAUSED)
-    rig.receive(rig.a, AUTH_ACK, marks=PAUSED << 1)
-    assert state_at(0) is State.ASKED
-    rig.receive(rig.a, AUTH_ACK, marks=PAUSED)
+    rig.receive(rig.b, AUTH_ACK, message_flags=PAUSED)
+    rig.receive(rig.a, AUTH_ACK, message_flags=PAUSED << 1)
+    assert state_at(0) is ManualState.REQUESTED
+    rig.receive(rig.a, AUTH_ACK, message_flags=PAUSED)
     rig.clear()
-    rig.receive(rig.a, AUTH_ACK, marks=PAUSED)
+    rig.receive(rig.a, AUTH_ACK, message_flags=PAUSED)
     assert rig.cluster.is_awake
     rig.wait(100)
-    assert state_at(6) is state_at(8) is State.CATCHING_UP
+    assert state_at(6) is state_at(8) is ManualState.CATCHING_UP
     assert not rig.told(PING)
     rig.server.heard_ms = 0
-    assert state_at(7) is State.CATCHING_UP, "it is not connected to its primary"
+    assert state_at(7) is ManualState.CATCHING_UP, "it is not connected to its primary"
     rig.server.heard_ms = rig.now
-    assert state_at(7) is State.ELECTION
+    assert state_at(7) is ManualState.ELECTION
     assert manual_failover.advance(rig.cluster) == rig.now - 100 + manual_failover.LIMIT_MS
-    roles.follow(rig.cluster, rig.b)
-    assert state_at(7) is State.IDLE
+    roles.become_replica(rig.cluster, rig.b)
+    assert state_at(7) is ManualState.IDLE
 
 
 @pytest.mark.parametrize("no_failover", [False, True])
@@ -378,12 +380,12 @@ def test_only_our_primary_can_invite_us_to_take_over(no_failover: bool) -> None:
 def test_full_coverage_is_required_only_by_its_setting(needs_all: bool) -> None:
     rig = Rig("a", cluster_require_full_coverage=needs_all)
     fail(rig, rig.t, rig.e)
-    assert availability.objection(rig.cluster) is None
+    assert availability.why_down(rig.cluster) is None
     rig.cluster.assign(1, None)
-    assert bool(availability.objection(rig.cluster)) == needs_all
+    assert bool(availability.why_down(rig.cluster)) == needs_all
     rig.cluster.assign(1, rig.a)
     fail(rig, rig.b)
-    assert bool(availability.objection(rig.cluster)) == needs_all
+    assert bool(availability.why_down(rig.cluster)) == needs_all
 
 
 @pytest.mark.parametrize(("me", "delay_ms"), [("a", 2000), ("r", 0)])
@@ -392,7 +394,7 @@ def test_a_primary_that_rejoins_the_majority_waits_before_it_serves(me: str, del
     fail(rig, rig.b, rig.c, how=Health.PFAIL)
     availability.update(rig.cluster)
     assert (rig.cluster.is_ok, rig.cluster.is_awake) == (False, True)
-    health.become(rig.cluster, rig.b, Health.OK)
+    health.set_health(rig.cluster, rig.b, Health.OK)
     assert availability.update(rig.cluster) == (rig.now + delay_ms if delay_ms else NEVER)
     rig.wait(delay_ms)
     availability.update(rig.cluster)
@@ -416,16 +418,16 @@ def test_a_starting_primary_serves_only_after_a_majority_has_answered() -> None:
 def test_after_a_stop_writes_wait_for_a_majority(me: str, news: str, serves: bool) -> None:
     rig = Rig(me)
     rig.wait(5000)
-    rig.t.health, rig.t.owes_since_ms = Health.FAIL, 1
-    heartbeats.was_suspended(rig.cluster, rig.now - 4000)
+    rig.t.health, rig.t.ping_pending_since_ms = Health.FAIL, 1
+    heartbeats.on_stall(rig.cluster, rig.now - 4000)
     assert (rig.cluster.bus.links, rig.cluster.is_awake, rig.is_due(rig.b)) == ({}, True, True)
-    assert (rig.t.owes_since_ms, rig.cluster.myself.owes_since_ms) == (1, None)
+    assert (rig.t.ping_pending_since_ms, rig.cluster.myself.ping_pending_since_ms) == (1, None)
     availability.end_stall(rig.cluster)
     assert rig.did(DeferWrites) == [DeferWrites(True)]
-    rig.cluster.epoch += news == "epoch"
+    rig.cluster.current_epoch += news == "epoch"
     if news == "FAIL":
-        health.hear_failure(rig.cluster, rig.b, Failure(me * 40))
-    heartbeats.was_suspended(rig.cluster, rig.now)  # a second stop keeps what the first has shown
+        health.on_fail(rig.cluster, rig.b, Failure(me * 40))
+    heartbeats.on_stall(rig.cluster, rig.now)  # a second stop keeps what the first has shown
     rig.b.pong_ms = rig.now
     availability.end_stall(rig.cluster)
     assert (rig.did(DeferWrites)[-1], rig.cluster.is_ok) == (DeferWrites(False), serves)
@@ -473,7 +475,7 @@ def test_a_spare_replica_moves_to_an_orphan(obstacle: str) -> None:
 def test_replicas_of_a_primary_without_slots_are_no_spares() -> None:
     rig = Rig("r")
     rig.cluster.assign(B | C, rig.c)
-    assert replica_migration.living_replicas(rig.cluster) == {
+    assert replica_migration.healthy_replicas(rig.cluster) == {
         rig.a.id: [rig.r, rig.s],
         rig.c.id: [],
     }
@@ -484,9 +486,9 @@ def test_replicas_of_a_primary_without_slots_are_no_spares() -> None:
 
 def test_a_replica_serves_only_reads_of_its_own_shard() -> None:
     rig = Rig("r")
-    assert (settled(rig.cluster), settled(rig.cluster, for_reads=True)) == (0, A)
+    assert (stable_slots(rig.cluster), stable_slots(rig.cluster, for_reads=True)) == (0, A)
     for slot, is_served in ((0, True), (100, False)):
         request = Request([tag_of(slot)], is_readonly=True)
         assert (redirect(rig.cluster, request, len) is None) == is_served
     rig.cluster.is_ok = False
-    assert settled(rig.cluster, for_reads=True) == 0
+    assert stable_slots(rig.cluster, for_reads=True) == 0

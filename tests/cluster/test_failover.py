@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyredis.cluster.model import messages
-from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import (
     dispatch,
@@ -60,7 +60,7 @@ def test_all_ask_about_a_suspect_where_the_voters_do_not(monkeypatch: pytest.Mon
     world = formed(node_timeout_ms=15_000)
     victim = world.members[0]
 
-    def witnesses(cluster: Cluster) -> list[Node]:
+    def witnesses(cluster: Cluster) -> list[KnownNode]:
         myself = cluster.myself
         is_like_redis = myself.is_voter or myself.shard.id == victim.id
         return [] if is_like_redis else rule(cluster)
@@ -175,7 +175,7 @@ def test_a_primary_hands_over() -> None:
     replica.server.written -= 3  # it lags behind
     begin_ms = world.now_ms
     replica.command(
-        lambda: manual_failover.ask(replica.cluster, replica.cluster.myself.shard, False)
+        lambda: manual_failover.request(replica.cluster, replica.cluster.myself.shard, False)
     )
     assert world.run(100, lambda: primary.server.is_paused)
     written = primary.server.written
@@ -195,14 +195,14 @@ def test_a_handover_ends_when_the_primary_does_not_answer() -> None:
     (replica,) = shard(world, primary)
     world.freeze(primary)
     replica.command(
-        lambda: manual_failover.ask(replica.cluster, replica.cluster.myself.shard, False)
+        lambda: manual_failover.request(replica.cluster, replica.cluster.myself.shard, False)
     )
-    assert replica.cluster.handover.state is manual_failover.State.ASKED
+    assert replica.cluster.manual_failover.state is manual_failover.ManualState.REQUESTED
     world.run(5100)
-    assert replica.cluster.handover.state is manual_failover.State.IDLE
+    assert replica.cluster.manual_failover.state is manual_failover.ManualState.IDLE
     assert not replica.is_primary
     replica.command(
-        lambda: manual_failover.ask(replica.cluster, replica.cluster.myself.shard, True)
+        lambda: manual_failover.request(replica.cluster, replica.cluster.myself.shard, True)
     )
     assert world.run(100, lambda: replica.is_primary)
 
@@ -246,7 +246,7 @@ def test_a_replica_that_must_not_lead() -> None:
     world = formed(cluster_replica_no_failover=True)
     world.kill(world.members[0])
     assert not world.run(20_000, world.is_served)
-    assert world.members[1].cluster.nodes[world.members[3].id].never_leads
+    assert world.members[1].cluster.nodes[world.members[3].id].no_failover
 
 
 def test_data_that_are_being_loaded() -> None:
@@ -307,13 +307,13 @@ def test_the_world_notices_if_one_vote_is_enough(monkeypatch: pytest.MonkeyPatch
 
 
 def test_the_world_notices_voters_that_vote_twice(monkeypatch: pytest.MonkeyPatch) -> None:
-    rule = votes.objection
+    rule = votes.why_refused
 
     def forgetful(*arguments: object) -> str | None:
         reason = rule(*arguments)  # type: ignore[arg-type]
         return None if reason is not None and "vote" in reason else reason
 
-    monkeypatch.setattr(votes, "objection", forgetful)
+    monkeypatch.setattr(votes, "why_refused", forgetful)
     with pytest.raises(AssertionError, match="two votes"):
         list(map(rivals, range(20)))
 
@@ -322,10 +322,10 @@ def test_the_suspicion_of_a_voter_ends_with_its_vote() -> None:
     world = formed()
     cluster = world.members[0].cluster
     suspect, voter, heir = (cluster.nodes[world.members[at].id] for at in (1, 2, 5))
-    health.report(cluster, suspect, voter)
+    health.add_report(cluster, suspect, voter)
     cluster.assign(voter.slots, heir)
-    health.report(cluster, suspect, heir)
-    assert health.suspecting(cluster, suspect) == 1
+    health.add_report(cluster, suspect, heir)
+    assert health.count_failure_votes(cluster, suspect) == 1
 
 
 def test_a_newcomer_that_crashes_at_once_is_still_a_member() -> None:
@@ -466,7 +466,7 @@ def test_an_old_fail_flag_of_a_replica_replaces_no_healthy_primary() -> None:
     primary, replica = world.members[0], world.members[3]
     world.part([primary], [replica])
     flagged = replica.cluster.nodes[primary.id]
-    replica.command(lambda: health.become(replica.cluster, flagged, Health.FAIL))
+    replica.command(lambda: health.set_health(replica.cluster, flagged, Health.FAIL))
     assert not world.run(10_000, lambda: replica.is_primary)
     assert replica.cluster.election.attempts > 1
 

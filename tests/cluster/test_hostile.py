@@ -56,12 +56,12 @@ def test_what_others_tell_of_themselves_cannot_spoil_nodes_conf() -> None:
     member, other = world.members[0].cluster, world.members[1].cluster
     node = member.nodes[other.myself.id]
     node.extensions = (text_extension(HOSTNAME, "a b\nc"), text_extension(HUMAN_NAME, "d,e"))
-    heartbeats._learn(member, node, ())
+    heartbeats._apply_extensions(member, node, ())
     assert (node.hostname, node.human_name) == ("", "")
     node.extensions = (text_extension(HOSTNAME, "tls-port=x"),)
-    heartbeats._learn(member, node, ())
-    gossip.hear(member, node, (Gossip(b"x y" * 13 + b"z", 0, 0, b"::1", 1, 2, 1),))
-    gossip.hear(member, node, (Gossip(b"a" * 40, 0, 0, b"1 2", 1, 2, 1),))
+    heartbeats._apply_extensions(member, node, ())
+    gossip.on_gossip(member, node, (Gossip(b"x y" * 13 + b"z", 0, 0, b"::1", 1, 2, 1),))
+    gossip.on_gossip(member, node, (Gossip(b"a" * 40, 0, 0, b"1 2", 1, 2, 1),))
     again = World(1).members[0].cluster
     read(again, write(member))
     assert again.nodes.keys() == member.nodes.keys()

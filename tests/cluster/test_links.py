@@ -56,7 +56,9 @@ def test_a_new_node_learns_a_host_name_together_with_the_slots() -> None:
     new = world.by_port[7100] = Member(world, 7100, {})
     # Only the owner's PINGs get through, so it has never received a message from the new node.
     owner.cluster.bus.dropped_type = messages.PING
-    introducer.command(lambda: members.shake_hands(introducer.cluster, new.host, 7100, 17100, True))
+    introducer.command(
+        lambda: members.start_handshake(introducer.cluster, new.host, 7100, 17100, True)
+    )
     known = new.cluster.nodes
     assert world.run(5000, lambda: owner.id in known and known[owner.id].slots != 0)
     assert known[owner.id].hostname == "name.example"

@@ -87,7 +87,7 @@ def test_a_cluster_that_does_not_serve_again_is_found(monkeypatch: pytest.Monkey
 
 
 def test_an_erased_primary_has_to_be_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(election, "objection", lambda cluster: "never")
+    monkeypatch.setattr(election, "why_ineligible", lambda cluster: "never")
     found = failure(f"config *: cluster-replica-validity-factor 0\n{ERASED}")
     assert found.endswith("no node claims the slots 0-5460")
 

@@ -8,7 +8,7 @@ import pytest
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import Deliver, DropData, Follow, RoutesChanged
-from pyredis.cluster.model.attempts import Stall
+from pyredis.cluster.model.failover import Stall
 from pyredis.cluster.model.messages import (
     FAIL,
     MEET,
@@ -18,10 +18,10 @@ from pyredis.cluster.model.messages import (
     Gossip,
     Heartbeat,
 )
-from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.packets import decode
 from pyredis.cluster.rules import gossip, health, heartbeats, members
-from pyredis.cluster.server import admin as changes
+from pyredis.cluster.server import admin
 from pyredis.pace import NEVER
 from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send
 from tests.cluster.rig import B, Rig
@@ -29,7 +29,7 @@ from tests.cluster.rig import B, Rig
 # Gossip
 
 
-def entry(node: Node, flags: int = 0, **changes: Any) -> Gossip:
+def entry(node: KnownNode, flags: int = 0, **changes: Any) -> Gossip:
     found = Gossip(node.raw_id, 0, 0, node.host.encode(), node.port, node.bus_port, flags)
     return found._replace(**changes)
 
@@ -37,21 +37,21 @@ def entry(node: Node, flags: int = 0, **changes: Any) -> Gossip:
 def test_only_a_voter_reports_a_suspect_and_can_withdraw_its_report() -> None:
     rig = Rig("a")
     for sender in (None, rig.t, rig.b):
-        gossip.hear(rig.cluster, sender, (entry(rig.c, messages.PFAIL),))
-    gossip.hear(rig.cluster, None, (entry(rig.c),))
-    assert list(rig.c.reports) == [rig.b.id]
-    gossip.hear(rig.cluster, rig.b, (entry(rig.c),))
-    assert not rig.c.reports
+        gossip.on_gossip(rig.cluster, sender, (entry(rig.c, messages.PFAIL),))
+    gossip.on_gossip(rig.cluster, None, (entry(rig.c),))
+    assert list(rig.c.failure_reports) == [rig.b.id]
+    gossip.on_gossip(rig.cluster, rig.b, (entry(rig.c),))
+    assert not rig.c.failure_reports
 
 
 @pytest.mark.parametrize("doubt", ["", "older", "future", "pinged", "reported"])
 def test_a_pong_that_another_node_has_seen_saves_a_ping(doubt: str) -> None:
     rig = Rig("a")
     rig.c.pong_ms = rig.now - 2000
-    rig.c.owes_since_ms = rig.now if doubt == "pinged" else None
-    rig.c.reports = {rig.a.id: rig.now} if doubt == "reported" else {}
-    seconds = rig.server.calendar_ms() // 1000 + {"older": -3, "future": 1}.get(doubt, 0)
-    gossip.hear(rig.cluster, rig.b, (entry(rig.c, pong_received_s=seconds),))
+    rig.c.ping_pending_since_ms = rig.now if doubt == "pinged" else None
+    rig.c.failure_reports = {rig.a.id: rig.now} if doubt == "reported" else {}
+    seconds = rig.server.wall_ms() // 1000 + {"older": -3, "future": 1}.get(doubt, 0)
+    gossip.on_gossip(rig.cluster, rig.b, (entry(rig.c, pong_received_s=seconds),))
     assert rig.c.pong_ms == rig.now - 2000 * bool(doubt)
 
 
@@ -60,22 +60,22 @@ def test_a_pong_that_another_node_has_seen_saves_a_ping(doubt: str) -> None:
 )
 def test_gossip_introduces_and_moves_nodes_only_with_a_usable_address(flaw: Any) -> None:
     rig = Rig("a")
-    health.become(rig.cluster, rig.c, Health.PFAIL)
+    health.set_health(rig.cluster, rig.c, Health.PFAIL)
     rig.e.host = ""
-    for node in (rig.b, rig.c, rig.e, Node("f" * 40)):
+    for node in (rig.b, rig.c, rig.e, KnownNode("f" * 40)):
         moved = entry(node, raw_host=b"10.0.0.8", port=1)
-        gossip.hear(rig.cluster, rig.t, (moved._replace(**flaw),))
+        gossip.on_gossip(rig.cluster, rig.t, (moved._replace(**flaw),))
     found = [node.id[0] for node in rig.cluster.nodes.values() if node.port == 1]
     assert found == ([] if flaw else ["c", "e", "f"])
 
 
 def test_gossip_names_all_suspects_and_no_useless_node() -> None:
     rig = Rig("a")
-    health.become(rig.cluster, rig.t, Health.PFAIL)
-    health.become(rig.cluster, rig.s, Health.FAIL)
+    health.set_health(rig.cluster, rig.t, Health.PFAIL)
+    health.set_health(rig.cluster, rig.s, Health.FAIL)
     rig.c.link = rig.e.link = None
     rig.r.host = rig.s.host = ""
-    rig.s.never_leads = rig.c.knows_extensions = True
+    rig.s.no_failover = rig.c.supports_extensions = True
     said = set()
     for _ in range(12):
         about = gossip.collect(rig.cluster, rig.b.id)
@@ -90,11 +90,11 @@ def test_gossip_names_all_suspects_and_no_useless_node() -> None:
 
 def test_gossip_tells_no_pong_time_of_a_node_with_an_unanswered_ping() -> None:
     rig = Rig("a")
-    seconds = rig.server.calendar_ms() // 1000
+    seconds = rig.server.wall_ms() // 1000
     for pinged_ms, times in ((None, (0, seconds)), (rig.now, (seconds, 0))):
-        rig.c.owes_since_ms, rig.cluster.news[rig.c] = pinged_ms, 1
+        rig.c.ping_pending_since_ms, rig.cluster.new_members[rig.c] = pinged_ms, 1
         assert gossip.collect(rig.cluster, "")[0][:3] == (rig.c.raw_id, *times)
-        assert not rig.cluster.news
+        assert not rig.cluster.new_members
 
 
 # Links
@@ -105,23 +105,23 @@ def test_a_silent_link_is_replaced_before_its_node_is_suspected() -> None:
     rig.wait(3000)
     for duration_ms in (0, 999):
         rig.wait(duration_ms)
-        heartbeats.tend(rig.cluster, rig.b)
+        heartbeats.run_rules(rig.cluster, rig.b)
     assert (rig.told(PING), rig.did(Close)) == ("b", [])
     rig.wait(1)
-    heartbeats.tend(rig.cluster, rig.b)
+    heartbeats.run_rules(rig.cluster, rig.b)
     assert (len(rig.did(Close)), len(rig.did(Connect)), rig.b.health) == (1, 1, Health.OK)
-    assert rig.b.lost_ms == rig.now, "a link that has lasted starts a new backoff"
+    assert rig.b.link_lost_ms == rig.now, "a link that has lasted starts a new backoff"
 
 
 def test_a_lost_link_counts_as_an_unanswered_ping() -> None:
     rig = Rig("a")
-    rig.c.owes_since_ms = 1
+    rig.c.ping_pending_since_ms = 1
     for node in (rig.b, rig.c):
         assert node.link is not None
-        heartbeats.lost(rig.cluster, node.link)
+        heartbeats.on_link_lost(rig.cluster, node.link)
         assert rig.is_due(node)
-    assert (rig.b.owes_since_ms, rig.c.owes_since_ms) == (rig.now, 1)
-    assert rig.b.lost_ms < 0, "a link that has not lasted continues the backoff"
+    assert (rig.b.ping_pending_since_ms, rig.c.ping_pending_since_ms) == (rig.now, 1)
+    assert rig.b.link_lost_ms < 0, "a link that has not lasted continues the backoff"
 
 
 def test_only_a_pong_answers_a_ping() -> None:
@@ -130,10 +130,10 @@ def test_only_a_pong_answers_a_ping() -> None:
         heartbeats.ping(rig.cluster, rig.b)
         rig.wait(1)
     rig.receive(rig.b, PING)
-    assert (rig.b.owes_since_ms, rig.told(PONG)) == (rig.now - 2, "b")
+    assert (rig.b.ping_pending_since_ms, rig.told(PONG)) == (rig.now - 2, "b")
     rig.cluster.is_awake = False
     rig.receive(rig.b, PONG)
-    assert (rig.b.owes_since_ms, rig.told(PONG), rig.cluster.is_awake) == (None, "b", False)
+    assert (rig.b.ping_pending_since_ms, rig.told(PONG), rig.cluster.is_awake) == (None, "b", False)
 
 
 @pytest.mark.parametrize("hostname", ["", "name"])
@@ -142,10 +142,10 @@ def test_another_node_at_a_known_address_is_not_followed(hostname: str) -> None:
     rig.a.hostname = hostname
     for node in (rig.a, rig.b):
         rig.receive(node, PONG, node_id="f" * 40)
-        assert (node.link, node.owes_since_ms) == (None, rig.now)
-    assert (bool(rig.a.host), rig.a.is_sought_by_name) == (bool(hostname), bool(hostname))
+        assert (node.link, node.ping_pending_since_ms) == (None, rig.now)
+    assert (bool(rig.a.host), rig.a.uses_hostname) == (bool(hostname), bool(hostname))
     assert (rig.did(Follow), rig.is_saved) == ([] if hostname else [Follow("", 0)], True)
-    heartbeats.tend(rig.cluster, rig.b)
+    heartbeats.run_rules(rig.cluster, rig.b)
     assert not rig.did(Connect)
 
 
@@ -155,9 +155,9 @@ def test_messages_of_strangers_and_our_own_are_ignored(letter: str) -> None:
     rig.receive(rig.b, FAIL, Failure(rig.c.id), node_id=letter * 40, epoch=9)
     rig.cluster.bus.accept(rig.now, -1, "10.0.0.8", "10.0.0.1")
     rig.b.link = rig.cluster.bus.links[-1]
-    news = Heartbeat((entry(Node("d" * 40, "10.0.0.7")),))
+    news = Heartbeat((entry(KnownNode("d" * 40, "10.0.0.7")),))
     rig.receive(rig.b, PONG if letter == "a" else PING, news, node_id=letter * 40, epoch=9)
-    assert (rig.cluster.failed, rig.cluster.epoch, len(rig.cluster.nodes)) == ([], 3, 7)
+    assert (rig.cluster.fail_nodes, rig.cluster.current_epoch, len(rig.cluster.nodes)) == ([], 3, 7)
     assert not rig.cluster.handshakes
     rig.receive(rig.b, MEET, news, node_id="f" * 40)
     assert (len(rig.cluster.handshakes), len(rig.cluster.nodes)) == (1, 8)
@@ -165,7 +165,7 @@ def test_messages_of_strangers_and_our_own_are_ignored(letter: str) -> None:
 
 def test_a_new_inbound_link_replaces_the_old_one_and_hastens_our_own() -> None:
     rig = Rig("a")
-    sender = Node(rig.b.id)
+    sender = KnownNode(rig.b.id)
     rig.b.link = None
     for number in (-1, -2):
         rig.cluster.bus.accept(rig.now, number, "", "")
@@ -182,37 +182,41 @@ def test_a_forgotten_node_leaves_no_trace_and_is_banned_for_a_minute() -> None:
     rig = Rig("a")
     cluster = rig.cluster
     cluster.migrating, cluster.importing = {0: rig.b, 1: rig.c}, {100: rig.b}
-    cluster.news[rig.b], cluster.gossip_queue, rig.c.reports = 1, [rig.b] * 99, {rig.b.id: rig.now}
-    health.become(cluster, rig.b, Health.FAIL)
+    cluster.new_members[rig.b], cluster.gossip_queue, rig.c.failure_reports = (
+        1,
+        [rig.b] * 99,
+        {rig.b.id: rig.now},
+    )
+    health.set_health(cluster, rig.b, Health.FAIL)
     cluster.wake_for(rig.b)
-    changes.forget(cluster, rig.b.raw_id)
+    admin.forget(cluster, rig.b.raw_id)
     assert (cluster.migrating, cluster.importing, cluster.table.owned & B) == ({1: rig.c}, {}, 0)
-    assert not any((cluster.news, cluster.failed, rig.c.reports, rig.b.link))
+    assert not any((cluster.new_members, cluster.fail_nodes, rig.c.failure_reports, rig.b.link))
     assert rig.b not in cluster.gossip_queue
     assert (rig.t.primary, rig.r.primary, rig.is_due(rig.b)) == (None, rig.a, False)
     assert (rig.told(PONG), len(rig.did(RoutesChanged))) == ("cerst", 1)
     for duration_ms in (members.BAN_MS - 1, 1):
         assert rig.b.id not in cluster.nodes
         rig.wait(duration_ms)
-        gossip.hear(cluster, rig.c, (entry(rig.b),))
+        gossip.on_gossip(cluster, rig.c, (entry(rig.b),))
     assert (rig.b.id in cluster.nodes, cluster.forgotten) == (True, {})
 
 
 def test_a_ban_spares_us_and_our_primary_and_is_not_prolonged() -> None:
     rig = Rig("r")
     for letter, ban_ms in zip("raee", (1, 1, 1000, 9000), strict=True):
-        members.hear_ban(rig.cluster, letter * 40, ban_ms)
+        members.on_ban(rig.cluster, letter * 40, ban_ms)
     assert (rig.cluster.forgotten, len(rig.cluster.nodes)) == ({rig.e.id: rig.now + 1000}, 6)
     assert (rig.is_saved, rig.did(RoutesChanged)) == (True, [])
 
 
 def test_a_new_address_closes_the_link_and_redirects_replication() -> None:
     rig = Rig("r")
-    members.move(rig.cluster, rig.a, rig.a.host, rig.a.port, 0, rig.a.bus_port)
+    members.update_address(rig.cluster, rig.a, rig.a.host, rig.a.port, 0, rig.a.bus_port)
     assert not rig.is_saved
-    members.move(rig.cluster, rig.b, rig.b.host, 1, 0, rig.b.bus_port)
+    members.update_address(rig.cluster, rig.b, rig.b.host, 1, 0, rig.b.bus_port)
     assert (rig.cluster.actions, rig.is_saved) == ([], True)
-    members.move(rig.cluster, rig.a, "10.0.0.8", 1, 0, 2)
+    members.update_address(rig.cluster, rig.a, "10.0.0.8", 1, 0, 2)
     assert (rig.a.link, rig.is_due(rig.a), rig.did(Follow)) == (None, True, [Follow("10.0.0.8", 1)])
 
 
@@ -221,15 +225,15 @@ def test_a_handshake_adds_a_stranger_or_finds_a_disconnected_member(letter: str)
     rig = Rig("a")
     rig.c.link, rig.cluster.forgotten["f" * 40] = None, NEVER
     for _ in range(2):
-        members.shake_hands(rig.cluster, "10.0.0.8", 1, 2)
+        members.start_handshake(rig.cluster, "10.0.0.8", 1, 2)
     [handshake] = rig.cluster.handshakes.values()
-    heartbeats.tend(rig.cluster, handshake)
-    sender = Node(letter * 40, "10.0.0.8", 1, 2)
+    heartbeats.run_rules(rig.cluster, handshake)
+    sender = KnownNode(letter * 40, "10.0.0.8", 1, 2)
     sender.link = handshake.link
     rig.receive(sender, PONG, epoch=9 if letter == "f" else 3)
     assert (rig.cluster.nodes[letter * 40].port == 1) == (letter in "fc")
     is_new = letter == "f"
-    assert (rig.cluster.must_sync, rig.cluster.epoch == 9) == (is_new, is_new)
+    assert (rig.cluster.must_sync, rig.cluster.current_epoch == 9) == (is_new, is_new)
     assert (not rig.cluster.forgotten, not rig.did(Close)) == (is_new, is_new)
     assert not rig.cluster.handshakes
 
@@ -238,13 +242,13 @@ def test_a_handshake_adds_a_stranger_or_finds_a_disconnected_member(letter: str)
 def test_a_reset_leaves_a_lone_empty_primary(me: str, word: bytes) -> None:
     rig = Rig(me)
     cluster = rig.cluster
-    members.shake_hands(cluster, "10.0.0.8", 1, 2)
+    members.start_handshake(cluster, "10.0.0.8", 1, 2)
     members.forget(cluster, rig.e)
     rig.server.keys = me == "r"
-    changes.reset(cluster, word)
+    admin.reset(cluster, word)
     assert not any((cluster.handshakes, cluster.forgotten, cluster.table.owned))
     assert (list(cluster.nodes.values()), cluster.must_sync) == ([cluster.myself], True)
-    assert (cluster.epoch, len(rig.did(DropData))) == ((3, 0) if me == "a" else (0, 1))
+    assert (cluster.current_epoch, len(rig.did(DropData))) == ((3, 0) if me == "a" else (0, 1))
     assert rig.did(RoutesChanged)
 
 
@@ -253,9 +257,9 @@ def test_a_reset_leaves_a_lone_empty_primary(me: str, word: bytes) -> None:
 
 def test_a_handshake_repeats_its_meet_until_it_expires() -> None:
     rig = Rig("a")
-    members.shake_hands(rig.cluster, "10.0.0.8", 1, 2, is_invited=True)
+    members.start_handshake(rig.cluster, "10.0.0.8", 1, 2, sends_meet=True)
     [handshake] = rig.cluster.handshakes.values()
-    heartbeats.tend(rig.cluster, handshake)
+    heartbeats.run_rules(rig.cluster, handshake)
     heartbeats.ping(rig.cluster, handshake)
     heartbeats.announce(rig.cluster, [handshake])  # type: ignore[list-item]
     assert not rig.did(Send), "its link is not open yet"
@@ -264,7 +268,7 @@ def test_a_handshake_repeats_its_meet_until_it_expires() -> None:
     for duration_ms, count in ((249, 0), (1, 1), (1750, 0)):
         rig.clear()
         rig.wait(duration_ms)
-        heartbeats.tend(rig.cluster, handshake)
+        heartbeats.run_rules(rig.cluster, handshake)
         assert len(rig.did(Send)) == count
     assert (rig.cluster.handshakes, len(rig.did(Close))) == ({}, 1)
 
@@ -286,7 +290,7 @@ def test_a_node_learns_its_own_address_from_inbound_links(
     for number, local in enumerate(["new", "", "old"][: 2 + is_in_use], 100):
         rig.cluster.bus.accept(rig.now, number, "10.0.0.8", local)
     for number in (100, 101):
-        sender = Node("f" * 40)
+        sender = KnownNode("f" * 40)
         sender.link = rig.cluster.bus.links[number]
         rig.receive(sender, kind)
         assert rig.a.host == host
@@ -301,7 +305,7 @@ def test_announced_ports_replace_the_real_ones() -> None:
 def test_names_and_current_bans_reach_other_nodes() -> None:
     sender = Rig("a", cluster_announce_hostname="host", cluster_announce_human_nodename="name")
     sender.cluster.forgotten = {sender.e.id: sender.now + 1000, sender.t.id: sender.now}
-    sender.b.knows_extensions = True
+    sender.b.supports_extensions = True
     heartbeats.ping(sender.cluster, sender.b)
     body = decode(sender.did(Send)[0].data).body
     rig = Rig("b")
@@ -324,22 +328,22 @@ def test_a_corrupt_stream_closes_its_link() -> None:
     rig = Rig("a")
     assert rig.b.link is not None
     number = rig.b.link.number
-    rig.b.lost_ms = rig.b.tried_ms = rig.now
+    rig.b.link_lost_ms = rig.b.last_attempt_ms = rig.now
     assert Close(number) in rig.machine.step(rig.now, Received(number, b"garbage" * 9))
-    assert rig.b.owes_since_ms == rig.now
+    assert rig.b.ping_pending_since_ms == rig.now
     assert Close(number) not in rig.machine.step(rig.now, Received(number, b"garbage" * 9))
 
 
 def test_extensions_are_sent_only_to_nodes_that_can_use_them() -> None:
     rig = Rig("a")
     rig.cluster.migrating[0] = rig.c
-    for node, marks in ((rig.r, messages.EXT_DATA), (rig.b, messages.EXT_DATA), (rig.s, 0)):
-        rig.receive(node, messages.AUTH_ACK, marks=marks | messages.PYREDIS)
+    for node, message_flags in ((rig.r, messages.EXT_DATA), (rig.b, messages.EXT_DATA), (rig.s, 0)):
+        rig.receive(node, messages.AUTH_ACK, message_flags=message_flags | messages.PYREDIS)
         rig.clear()
         heartbeats.ping(rig.cluster, node)
         body: Any = decode(rig.did(Send)[0].data).body
         kinds = {each.type for each in body.extensions}
-        assert (bool(kinds), messages.OPEN_SLOTS in kinds) == (bool(marks), node is rig.r)
+        assert (bool(kinds), messages.OPEN_SLOTS in kinds) == (bool(message_flags), node is rig.r)
         assert not kinds & {messages.HOSTNAME, messages.HUMAN_NAME}
 
 
@@ -349,8 +353,8 @@ def test_nothing_is_sent_by_a_link_that_is_not_open() -> None:
     rig.b.link.is_open, rig.c.link = False, None
     for node in (rig.b, rig.c):
         heartbeats.ping(rig.cluster, node)
-        rig.cluster.tell([node], FAIL, Failure(rig.e.id))
-        rig.cluster.tell_when_saved(node, messages.AUTH_ACK)
+        rig.cluster.send([node], FAIL, Failure(rig.e.id))
+        rig.cluster.send_after_save(node, messages.AUTH_ACK)
     assert not any((rig.cluster.actions, rig.cluster.after_save, rig.cluster.bus.sent))
     for event in (Connected(99, Address("", "")), Lost(99)):  # of a link that we have closed
         rig.machine.step(rig.now, event)
@@ -374,14 +378,14 @@ def test_an_unreachable_node_is_sought_by_address_and_name_in_turn() -> None:
     for _ in range(6):
         assert rig.b.link is not None
         rig.cluster.bus.close(rig.b.link)
-        heartbeats.tend(rig.cluster, rig.b)
+        heartbeats.run_rules(rig.cluster, rig.b)
         rig.wait(1000)
     assert [each.host == "name" for each in rig.did(Connect)] == [0, 0, 0, 1, 0, 1]
 
 
 def test_a_ping_from_a_new_address_moves_its_sender() -> None:
     rig = Rig("a")
-    sender = Node(rig.b.id, "", 1, 2)
+    sender = KnownNode(rig.b.id, "", 1, 2)
     rig.cluster.bus.accept(rig.now, 100, "10.0.0.8", "10.0.0.1")
     sender.link = rig.cluster.bus.links[100]
     for announced in ("", "10.0.0.7"):
@@ -391,20 +395,20 @@ def test_a_ping_from_a_new_address_moves_its_sender() -> None:
 
 def test_each_second_a_connected_node_without_an_unanswered_ping_is_pinged() -> None:
     rig = Rig("a")
-    rig.b.owes_since_ms, rig.c.link = rig.now, None
+    rig.b.ping_pending_since_ms, rig.c.link = rig.now, None
     rig.b.pong_ms = rig.c.pong_ms = 0
     for _ in range(20):
         for _ in range(2):
             heartbeats.ping_at_random(rig.cluster)
         rig.wait(1000)
         for node in (rig.e, rig.r, rig.s, rig.t):
-            node.owes_since_ms = None
+            node.ping_pending_since_ms = None
     assert 15 <= len(rig.told(PING)) <= 20
     assert "b" not in rig.told(PING)
 
 
 def test_a_pong_schedules_the_next_ping() -> None:
     rig = Rig("a")
-    rig.cluster.agenda.put(rig.now + 5000, rig.b)
+    rig.cluster.timers.put(rig.now + 5000, rig.b)
     rig.receive(rig.b, PONG)
-    assert rig.now + 900 < rig.b.tend_ms <= rig.now + 1000
+    assert rig.now + 900 < rig.b.due_ms <= rig.now + 1000

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import redis
 
-from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import slot_of, span
 from pyredis.cluster.rules import epochs, manual_failover, roles
 from pyredis.cluster.server.migration.component import RETRY_MS
@@ -69,7 +69,7 @@ def test_answers() -> None:
     assert client("CLUSTER", "MIGRATION", "IMPORT", 21, 22) == refusal
 
 
-def importing() -> tuple[ClusterNode, EngineClient, Node]:
+def importing() -> tuple[ClusterNode, EngineClient, KnownNode]:
     """A node in the midst of getting slot 15495, with one key."""
     node, clock = serving()
     other, client, part = know(node, "a"), EngineClient(node, clock), node.service.migration
@@ -118,7 +118,7 @@ def test_what_ends_an_import_leaves_no_key(how: str) -> None:
         client.tick(10)
     assert task.state is (State.FAILED if how == "lost" else State.CANCELED)
     assert b"a" not in node.engine.ks.dbs[0].data
-    assert not node.service.trimmer.void
+    assert not node.service.trimmer.hidden_slots
     assert client("DBSIZE") == (0 if how == "FLUSHALL" else 1)
 
 
@@ -148,7 +148,7 @@ def test_a_primary_that_reloads_its_file_hides_no_slot_for_good() -> None:
     for _ in range(3):
         client.tick(10)
     assert task.state is State.CANCELED
-    assert not node.service.trimmer.void
+    assert not node.service.trimmer.hidden_slots
     assert list(node.engine.ks.dbs[0].data) == [b"b"]
 
 
@@ -200,11 +200,11 @@ def test_a_handover_waits_until_slots_have_changed_hands() -> None:
     service, cluster = node.service, node.service.cluster
     replica = know(node, "b")
     roles.set_primary_of(cluster, replica, cluster.myself)
-    service.hold(1)
-    manual_failover.asked(cluster, replica)
-    assert not cluster.handover.is_pausing
-    service.hold(0)
-    assert cluster.handover.is_pausing
+    service.pause_slots(1)
+    manual_failover.on_replica_request(cluster, replica)
+    assert not cluster.manual_failover.is_pausing
+    service.pause_slots(0)
+    assert cluster.manual_failover.is_pausing
 
 
 def test_the_config_epoch_is_frozen_during_a_handoff() -> None:
@@ -213,23 +213,23 @@ def test_the_config_epoch_is_frozen_during_a_handoff() -> None:
     other = know(node, "f")
     cluster.assign(1 << 9, other)
     assert client("CLUSTER", "SETSLOT", 9, "IMPORTING", other.id) == b"OK"
-    service.hold(1)
+    service.pause_slots(1)
     assert client("CLUSTER", "BUMPEPOCH").startswith(b"TRYAGAIN")
     assert client("CLUSTER", "SETSLOT", 9, "NODE", cluster.myself.id).startswith(b"TRYAGAIN")
     epochs.resolve_collision(cluster, other)
     assert (cluster.myself.config_epoch, list(cluster.importing)) == (0, [9])
     version = cluster.version
-    service.hold(0)
+    service.pause_slots(0)
     assert cluster.version > version, "the collision has to be looked at again"
     epochs.resolve_collision(cluster, other)
     assert cluster.myself.config_epoch == 1
 
 
 @pytest.mark.parametrize(("vote_epoch", "state"), [(6, State.COMPLETED), (7, State.FAILED)])
-def test_no_claim_follows_a_vote_in_the_promised_epoch(vote_epoch: int, state: State) -> None:
+def test_no_claim_follows_a_vote_in_the_promised_epoch(last_vote_epoch: int, state: State) -> None:
     node, client, _ = importing()
     (task,) = node.service.migration.tasks
-    node.service.cluster.vote_epoch = vote_epoch
+    node.service.cluster.last_vote_epoch = last_vote_epoch
     node.service.migration.deliver(Received(1, SNAPSHOT + eof(7, node.engine.steady_ms, 5000)))
     client.tick()
     assert task.state is state

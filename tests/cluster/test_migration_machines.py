@@ -33,9 +33,9 @@ class Source:
         self.owns, self.holds = True, False
         self.sent_bytes = 0
         self.asked_ms: int | None = None
-        self.machine = exporting.Exporter(Config(), lambda: self.epoch, self.may_take_back)
+        self.machine = exporting.Exporter(Config(), lambda: self.epoch, self.may_reclaim)
 
-    def may_take_back(self, node_id: str, since_ms: int) -> bool:
+    def may_reclaim(self, node_id: str, since_ms: int) -> bool:
         """The other node has spoken since; or it stands still, and a majority has noticed."""
         if self.asked_ms is None:
             self.asked_ms = self.world.now_ms
@@ -68,19 +68,19 @@ class Source:
             self.machine.acknowledge(now_ms, *map(int, argv[3:]))
         else:
             assert word == b"GIVEUP"
-            self.do(self.machine.given_up(now_ms))
+            self.do(self.machine.on_giveup(now_ms))
 
-    def do(self, outcomes: Sequence[exporting.Outcome]) -> None:
+    def do(self, outcomes: Sequence[exporting.Action]) -> None:
         for each in outcomes:
-            if isinstance(each, exporting.Tell):
+            if isinstance(each, exporting.SendToTarget):
                 self.world.down.append(each.data)
-            elif isinstance(each, exporting.HoldWrites):
+            elif isinstance(each, exporting.PauseSlots):
                 self.holds = True
                 self.send()
                 self.epoch = max(self.epoch, each.epoch)
             elif isinstance(each, exporting.ResumeWrites):
                 self.holds = False
-            elif isinstance(each, exporting.TakeBack):
+            elif isinstance(each, exporting.Reclaim):
                 self.epoch = self.claimed = self.epoch + 1
                 self.world.claims.append(self)
             elif isinstance(each, exporting.End):
@@ -104,7 +104,7 @@ class Target:
         self.has_copy = True
         self.machine = importing.Importer(self)
 
-    def calendar_ms(self) -> int:
+    def wall_ms(self) -> int:
         return 0
 
     def silence_max_ms(self) -> int:
@@ -129,7 +129,7 @@ class Target:
         self.count += self.owns
         return self.owns
 
-    def do(self, outcomes: Sequence[importing.Outcome]) -> None:
+    def do(self, outcomes: Sequence[importing.Action]) -> None:
         world = self.world
         for each in outcomes:
             if isinstance(each, Connect):
@@ -150,9 +150,9 @@ class Target:
 
     def turn(self) -> None:
         task = self.world.imports
-        if self.machine.task is None and not task.is_over:
+        if self.machine.task is None and not task.is_finished:
             if task.state is State.FAILED:
-                task.become(State.NONE, 0)
+                task.transition(State.NONE, 0)
             self.do(self.machine.begin(self.world.now_ms, task, "s", 1, False))
         self.do(self.machine.step(self.world.now_ms, Tick()))
         self.do(self.machine.advance(self.world.now_ms))
@@ -188,7 +188,7 @@ class World:
         """The link is gone, with all that was on its way."""
         if self.is_open:
             self.is_open = False
-            self.source.do(self.source.machine.lost(self.now_ms))
+            self.source.do(self.source.machine.on_link_lost(self.now_ms))
             self.up.clear()
             self.down.clear()
             self.target.do(self.target.machine.step(self.now_ms, Lost(self.link)))
@@ -205,7 +205,7 @@ class World:
             source, target = self.source, self.target
             if self.claims.popleft() is target and target.claimed > source.claimed:
                 source.owns = False
-                source.do(source.machine.owner_is(self.now_ms, "d"))
+                source.do(source.machine.on_new_owner(self.now_ms, "d"))
             elif source.claimed > target.claimed:
                 target.owns = False
 
@@ -258,7 +258,7 @@ def test_one_owner_remains_with_every_write(events: list[str]) -> None:
                 world.turn()
         elif event == "copy":
             world.target.has_copy = not world.target.has_copy
-        elif not world.imports.is_over:
+        elif not world.imports.is_finished:
             world.target.do(world.target.machine.cancel("Canceled by user"))
     world.is_blocked = world.stands = False
     world.target.has_copy = True

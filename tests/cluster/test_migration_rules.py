@@ -14,11 +14,11 @@ from pyredis.cluster.server.migration import exporting, wire
 from pyredis.cluster.server.migration.copying import Copy
 from pyredis.cluster.server.migration.exporting import (
     End,
-    HoldWrites,
+    PauseSlots,
     Promise,
+    Reclaim,
     ResumeWrites,
-    TakeBack,
-    Tell,
+    SendToTarget,
 )
 from pyredis.cluster.server.migration.importing import Abandon, Claim, Expect, Importer
 from pyredis.cluster.server.migration.tasks import IMPORT, MIGRATE, State, Task
@@ -31,7 +31,9 @@ from tests.support import new_client
 
 SLOTS = 0b11
 PAUSE_MS = Config().cluster_slot_migration_write_pause_timeout
-READY = exporting.Progress(is_whole=True, is_complete=True, sent_bytes=100, majority_epoch=9)
+READY = exporting.Progress(
+    is_snapshot_sent=True, is_complete=True, sent_bytes=100, majority_epoch=9
+)
 
 
 def kinds(outcomes: Sequence[object]) -> list[type]:
@@ -42,13 +44,13 @@ def kinds(outcomes: Sequence[object]) -> list[type]:
 
 
 def export(
-    until: str = "", may_take_back: bool = True, **options: int
+    until: str = "", may_reclaim: bool = True, **options: int
 ) -> tuple[exporting.Exporter, Task]:
     """Begin at time 0 in epoch 5; go on until writes are "held" or the slots are "promised"."""
     config, task = Config(), Task("t", SLOTS, "s", "d", MIGRATE, 0)
     for name, value in options.items():
         setattr(config, f"cluster_slot_migration_{name}", value)
-    source = exporting.Exporter(config, lambda: 5, lambda *_: may_take_back)
+    source = exporting.Exporter(config, lambda: 5, lambda *_: may_reclaim)
     source.begin(0, 0, task)
     source.acknowledge(0, 100, 7, 1)
     if until:
@@ -57,37 +59,42 @@ def export(
 
 
 @pytest.mark.parametrize(
-    "obstacle", [{"is_whole": False}, {"may_end": False}, {"sent_bytes": 1 << 30}, {}], ids=str
+    "obstacle",
+    [{"is_snapshot_sent": False}, {"may_hand_off": False}, {"sent_bytes": 1 << 30}, {}],
+    ids=str,
 )
 def test_writes_are_held_only_when_the_target_is_ready(obstacle: Any) -> None:
     source, _ = export()
-    assert source.advance(0, READY._replace(may_end=False)) == [Tell(wire.SNAPSHOT)]
+    assert source.advance(0, READY._replace(may_hand_off=False)) == [SendToTarget(wire.SNAPSHOT)]
     source.acknowledge(0, 100, 7, 1 if obstacle else 0)  # 0: no replica of the target is online
     assert source.advance(0, READY._replace(**obstacle)) == []
     source.acknowledge(0, 100, 7, 1)
-    assert source.advance(0, READY)[0] == HoldWrites(9)
+    assert source.advance(0, READY)[0] == PauseSlots(9)
 
 
 def test_the_source_waits_a_second_for_a_very_small_lag() -> None:
     source, task = export()
     behind = READY._replace(sent_bytes=101 + exporting.NEAR_BYTES)
-    source.advance(0, behind._replace(is_whole=False))
+    source.advance(0, behind._replace(is_snapshot_sent=False))
     assert task.state is State.SEND_BULK_AND_STREAM
-    assert [HoldWrites in kinds(source.advance(ms, behind)) for ms in (0, 999, 1000)] == [0, 0, 1]
+    assert [PauseSlots in kinds(source.advance(ms, behind)) for ms in (0, 999, 1000)] == [0, 0, 1]
 
 
 @pytest.mark.parametrize(
-    "obstacle", [{"is_complete": False}, {"may_end": False}, {"majority_epoch": 8}], ids=str
+    "obstacle", [{"is_complete": False}, {"may_hand_off": False}, {"majority_epoch": 8}], ids=str
 )
 def test_the_slots_are_promised_only_when_that_is_safe(obstacle: Any) -> None:
     source, _ = export("held")
     assert source.advance(0, READY._replace(**obstacle)) == []
-    assert source.advance(1000, READY) == [Promise(), Tell(wire.eof(8, 1, (PAUSE_MS - 1000) // 2))]
+    assert source.advance(1000, READY) == [
+        Promise(),
+        SendToTarget(wire.eof(8, 1, (PAUSE_MS - 1000) // 2)),
+    ]
 
 
 def test_nothing_is_promised_in_the_second_half_of_the_pause() -> None:
     source, task = export("held")
-    assert kinds(source.advance(PAUSE_MS // 2 + 1, READY)) == [ResumeWrites, Tell, End, Log]
+    assert kinds(source.advance(PAUSE_MS // 2 + 1, READY)) == [ResumeWrites, SendToTarget, End, Log]
     assert task.state is State.FAILED
 
 
@@ -97,31 +104,33 @@ def test_a_slow_or_silent_target_is_pinged_and_then_given_up(end_ms: int, error:
     behind = READY._replace(sent_bytes=1 << 30)
     source.advance(0, behind)
     assert source.deadline() == 1000
-    assert source.advance(end_ms - 1, behind) == [Tell(wire.PING)]
+    assert source.advance(end_ms - 1, behind) == [SendToTarget(wire.PING)]
     outcomes = source.advance(end_ms, behind)
-    assert kinds(outcomes) == [Tell, End, Log]
+    assert kinds(outcomes) == [SendToTarget, End, Log]
     assert error in str(outcomes[0])
 
 
-@pytest.mark.parametrize("may_take_back", [False, True])
-def test_promised_slots_are_taken_back_only_late_and_with_proof(may_take_back: bool) -> None:
-    source, _ = export("promised", may_take_back)
+@pytest.mark.parametrize("may_reclaim", [False, True])
+def test_promised_slots_are_taken_back_only_late_and_with_proof(may_reclaim: bool) -> None:
+    source, _ = export("promised", may_reclaim)
     assert source.deadline() == PAUSE_MS
-    assert source.lost(1) == source.cancel(1, "") == source.advance(PAUSE_MS - 1, READY) == []
-    expected = [TakeBack, ResumeWrites, End, Log] if may_take_back else []
+    assert (
+        source.on_link_lost(1) == source.cancel(1, "") == source.advance(PAUSE_MS - 1, READY) == []
+    )
+    expected = [Reclaim, ResumeWrites, End, Log] if may_reclaim else []
     assert kinds(source.advance(PAUSE_MS, READY)) == expected
-    assert source.deadline() == (None if may_take_back else PAUSE_MS + 1000)
+    assert source.deadline() == (None if may_reclaim else PAUSE_MS + 1000)
 
 
 @pytest.mark.parametrize(
     ("until", "event", "state"),
     [
-        ("promised", ("owner_is", "d"), State.COMPLETED),
-        ("promised", ("owner_is", "other"), State.CANCELED),
-        ("promised", ("given_up",), State.FAILED),
-        ("promised", ("resign", "why"), State.CANCELED),
-        ("held", ("owner_is", "d"), State.CANCELED),
-        ("held", ("lost",), State.FAILED),
+        ("promised", ("on_new_owner", "d"), State.COMPLETED),
+        ("promised", ("on_new_owner", "other"), State.CANCELED),
+        ("promised", ("on_giveup",), State.FAILED),
+        ("promised", ("abort", "why"), State.CANCELED),
+        ("held", ("on_new_owner", "d"), State.CANCELED),
+        ("held", ("on_link_lost",), State.FAILED),
         ("held", ("cancel", "why"), State.CANCELED),
     ],
 )
@@ -134,7 +143,7 @@ def test_every_end_resumes_writes_once(until: str, event: tuple[str, ...], state
 
 def test_a_restarted_source_waits_for_the_claim_again() -> None:
     source, task = exporting.Exporter(Config(), int, max), Task("t", SLOTS, "s", "d", MIGRATE, 0)
-    assert (source.resume(0, 0, task)[0], task.state) == (HoldWrites(0), State.HANDOFF)
+    assert (source.resume(0, 0, task)[0], task.state) == (PauseSlots(0), State.HANDOFF)
     assert source.cancel(1, "") == []
 
 
@@ -145,7 +154,7 @@ REPLIES = [b"+OK\r\n", wire.SNAPSHOT, wire.eof(8, 0, 2000)]
 
 def importer(replies: int, **facts: object) -> tuple[Importer, Task, dict[str, Any]]:
     """Connect at time 0, and receive that many of ``REPLIES``. The facts can be changed later."""
-    known = {"calendar_ms": 0, "silence_max_ms": 3000, "login": (), "is_replicated": True}
+    known = {"wall_ms": 0, "silence_max_ms": 3000, "login": (), "is_replicated": True}
     known |= {"largest_epoch": 5, "used_epoch": 5, "is_copied": True, **facts}
     server: Any = SimpleNamespace(**{name: lambda name=name: known[name] for name in known})
     target, task = Importer(server), Task("t", SLOTS, "s", "d", IMPORT, 0)
@@ -260,8 +269,8 @@ def test_a_promoted_replica_removes_the_marks_of_slots_that_it_owns() -> None:
     client = new_client()
     trimmer, db = Trimmer(client.engine), client.engine.ks.dbs[0]
     trimmer.mirror(b"{%b}%b" % (tag_of(0), MARK), b"0")
-    trimmer.recall(owned=1)
-    assert (db.data, db.hidden, trimmer.void) == ({}, None, 0)
+    trimmer.resume(owned=1)
+    assert (db.data, db.hidden, trimmer.hidden_slots) == ({}, None, 0)
 
 
 def test_a_trimming_step_leaves_slots_that_have_come_back() -> None:
@@ -280,7 +289,7 @@ def test_a_trimming_step_leaves_slots_that_have_come_back() -> None:
 def test_the_target_connects_logs_in_and_asks_for_the_copy(login: tuple[bytes, ...]) -> None:
     target, task, _ = importer(0, login=login)
     target.fail("again")
-    task.become(State.NONE, 0)
+    task.transition(State.NONE, 0)
     assert target.begin(0, task, "host", 1, False) == [Connect(2, "host", 1, False)]
     requests = [encode_command((b"AUTH", *login))] * len(login)
     requests.append(wire.request("COPY", "t", "d", "0-1"))

@@ -60,15 +60,19 @@ def test_what_they_say() -> None:
     assert by_type[messages.PUBLISHSHARD].body == Publication(b"chan", b"shello")
     meet = by_type[messages.MEET]
     assert meet.body == Heartbeat((), (Extension(messages.HOSTNAME, b"host0.example\0\0\0"),))
-    assert (meet.epoch, meet.profile.config_epoch, meet.profile.slots) == (1, 1, span(0, 5460))
-    assert (meet.profile.port, meet.profile.bus_port) == (23100, 34100)
-    assert meet.marks == messages.EXT_DATA
-    assert meet.profile.flags == messages.PRIMARY | messages.MYSELF
-    assert meet.profile.is_ok is False
+    assert (meet.current_epoch, meet.header.config_epoch, meet.header.slots) == (
+        1,
+        1,
+        span(0, 5460),
+    )
+    assert (meet.header.port, meet.header.bus_port) == (23100, 34100)
+    assert meet.message_flags == messages.EXT_DATA
+    assert meet.header.flags == messages.PRIMARY | messages.MYSELF
+    assert meet.header.is_ok is False
     ask = by_type[messages.AUTH_REQUEST]
-    assert ask.marks == messages.FORCEACK
-    assert ask.profile.flags & messages.REPLICA
-    assert ask.profile.primary_id == meet.profile.node_id
+    assert ask.message_flags == messages.FORCEACK
+    assert ask.header.flags & messages.REPLICA
+    assert ask.header.primary_id == meet.header.node_id
     update = by_type[messages.UPDATE].body
     assert isinstance(update, Update)
     assert (update.config_epoch, update.slots) == (6, span(0, 5460))
@@ -94,8 +98,8 @@ def test_any_cut_gives_the_same_packets(stream: bytes) -> None:
 
 
 def test_equal_descriptions_are_the_same_object(stream: bytes) -> None:
-    profiles = [decode(data).profile for data in cut(stream)]
-    assert len(set(map(id, profiles))) == len(set(profiles)) < len(profiles)
+    headers = [decode(data).header for data in cut(stream)]
+    assert len(set(map(id, headers))) == len(set(headers)) < len(headers)
 
 
 def test_damage_is_told_by_packet_errors_alone(stream: bytes) -> None:
@@ -167,13 +171,13 @@ def test_a_large_message() -> None:
 
 def test_a_profile_with_all_slots() -> None:
     packet = decode(cut(CAPTURES["redis-7.0"])[0])
-    profile = packet.profile._replace(slots=ALL, primary_id="a" * 40, host="::1", is_ok=True)
-    assert decode(encode(packet._replace(profile=profile))).profile == profile
+    header = packet.header._replace(slots=ALL, primary_id="a" * 40, host="::1", is_ok=True)
+    assert decode(encode(packet._replace(header=header))).header == header
 
 
 def test_epochs_leave_room_for_more() -> None:
     packet = decode(cut(CAPTURES["redis-7.0"])[0])
-    profile = packet.profile._replace(config_epoch=(1 << 64) - 1)
-    for message in (packet._replace(epoch=1 << 63), packet._replace(profile=profile)):
+    header = packet.header._replace(config_epoch=(1 << 64) - 1)
+    for message in (packet._replace(current_epoch=1 << 63), packet._replace(header=header)):
         with pytest.raises(PacketError):
             decode(encode(message))

@@ -8,7 +8,7 @@ import pytest
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Message
-from pyredis.cluster.model.nodes import Health, Node
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.slots import SLOTS, span
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import (
@@ -31,9 +31,11 @@ def alone(seed: int = 0) -> Cluster:
     return world.members[0].cluster
 
 
-def add(cluster: Cluster, letter: str, slots: int = 0, epoch: int = 0, **facts: object) -> Node:
+def add(
+    cluster: Cluster, letter: str, slots: int = 0, epoch: int = 0, **facts: object
+) -> KnownNode:
     """Know of a node whose id is all of that letter."""
-    node = Node(letter * 40, "10.0.0.9", ord(letter), ord(letter) + 10_000)
+    node = KnownNode(letter * 40, "10.0.0.9", ord(letter), ord(letter) + 10_000)
     for name, value in facts.items():
         setattr(node, name, value)
     node.config_epoch = epoch
@@ -84,12 +86,12 @@ def test_a_replica_goes_on_with_the_slots_that_were_on_their_way() -> None:
     cluster.migrating, cluster.importing = {5: other, 15: other}, {16: other, 6: other}
     replica = add(cluster, "c", 0, 0)
     replica.primary = cluster.myself
-    told = open_slots.tell(cluster, replica)
+    told = open_slots.extension_for(cluster, replica)
     assert told is not None
     cluster.migrating, cluster.importing = {}, {}
-    assert open_slots.tell(cluster, replica) is None
+    assert open_slots.extension_for(cluster, replica) is None
     primary.extensions = (told,)
-    roles.follow(cluster, primary)
+    roles.become_replica(cluster, primary)
     election.take_over(cluster, 3)
     assert (cluster.migrating, cluster.importing) == ({5: other}, {16: other}), "what still fits"
 
@@ -109,12 +111,12 @@ def test_a_slot_that_its_owner_gave_up_is_free() -> None:
 
 def test_equal_epochs_part() -> None:
     cluster = alone()
-    cluster.epoch = cluster.myself.config_epoch = 5
+    cluster.current_epoch = cluster.myself.config_epoch = 5
     smaller, larger = add(cluster, "0", 0, 5), add(cluster, "z", 0, 5)
     epochs.resolve_collision(cluster, smaller)
     assert cluster.myself.config_epoch == 5, "it is the other's turn"
     epochs.resolve_collision(cluster, larger)
-    assert cluster.myself.config_epoch == cluster.epoch == 6
+    assert cluster.myself.config_epoch == cluster.current_epoch == 6
     epochs.resolve_collision(cluster, larger)
     assert cluster.myself.config_epoch == 6
 
@@ -124,7 +126,7 @@ def test_a_chain_of_introductions() -> None:
     world = World(seed=3, primaries=8, replicas=0)
     for one, other in zip(world.members, world.members[1:], strict=False):
         address = (other.host, other.port, other.port + 10_000, True)
-        one.command(lambda c=one.cluster, a=address: members.shake_hands(c, *a))
+        one.command(lambda c=one.cluster, a=address: members.start_handshake(c, *a))
     assert world.run(10_000, world.is_known)
 
     def are_distinct() -> bool:
@@ -139,7 +141,7 @@ def test_introductions_that_are_lost_or_repeated() -> None:
     address = (other.host, other.port, other.port + 10_000, True)
     world.drop = 0.7
     for _ in range(3):
-        one.command(lambda: members.shake_hands(one.cluster, *address))
+        one.command(lambda: members.start_handshake(one.cluster, *address))
         world.run(200)
     world.drop = 0.0
     assert world.run(2000, world.is_known)
@@ -155,15 +157,15 @@ def test_a_majority_of_reports_makes_a_failure() -> None:
     voters = [add(cluster, letter, 1 << ord(letter) + 100, n) for n, letter in enumerate("abcd", 1)]
     suspect, first, second, _ = voters
     empty = add(cluster, "e")
-    health.become(cluster, suspect, Health.PFAIL)
-    health.report(cluster, suspect, first)
+    health.set_health(cluster, suspect, Health.PFAIL)
+    health.add_report(cluster, suspect, first)
     assert suspect.health is Health.PFAIL, "2 of 5"
     cluster.now_ms += 2 * cluster.node_timeout_ms + 1
-    health.report(cluster, suspect, second)
+    health.add_report(cluster, suspect, second)
     assert suspect.health is Health.PFAIL, "the first report is too old"
-    gossip.hear(cluster, empty, gossip.collect(cluster, "")[-1:])
-    assert empty.id not in suspect.reports, "who has no slots has no say"
-    health.report(cluster, suspect, first)
+    gossip.on_gossip(cluster, empty, gossip.collect(cluster, "")[-1:])
+    assert empty.id not in suspect.failure_reports, "who has no slots has no say"
+    health.add_report(cluster, suspect, first)
     assert suspect.health is Health.FAIL
 
 
@@ -173,13 +175,13 @@ def test_health_changes_as_the_table_says() -> None:
         for after in Health:
             node = add(cluster, "a")
             if before is not Health.OK:
-                health.become(cluster, node, before)
+                health.set_health(cluster, node, before)
             if after in health.TRANSITIONS[before]:
-                health.become(cluster, node, after)
-                assert (node in cluster.suspects) == (after is Health.PFAIL)
+                health.set_health(cluster, node, after)
+                assert (node in cluster.pfail_nodes) == (after is Health.PFAIL)
             else:
                 with pytest.raises(AssertionError):
-                    health.become(cluster, node, after)
+                    health.set_health(cluster, node, after)
             members.remove(cluster, node)
 
 
@@ -193,26 +195,30 @@ def test_the_conditions_of_a_vote() -> None:
     candidate, rival = add(cluster, "b"), add(cluster, "c")
     for node in (candidate, rival):
         node.is_replica, node.primary = True, primary
-    profile = cluster.profile()._replace(
+    header = cluster.header()._replace(
         node_id=candidate.id, config_epoch=3, slots=primary.slots, primary_id=primary.id
     )
 
-    def ask(who: Node = candidate, epoch: int = 7, marks: int = 0, claim: int = 3) -> str | None:
+    def ask(
+        who: KnownNode = candidate, epoch: int = 7, message_flags: int = 0, claim: int = 3
+    ) -> str | None:
         epochs.adopt(cluster, epoch)
-        said = profile._replace(config_epoch=claim)
-        return votes.objection(cluster, who, Message(messages.AUTH_REQUEST, said, epoch, 0, marks))
+        said = header._replace(config_epoch=claim)
+        return votes.why_refused(
+            cluster, who, Message(messages.AUTH_REQUEST, said, epoch, 0, message_flags)
+        )
 
     assert ask() == "its master is up"
-    assert ask(marks=messages.FORCEACK) is None
-    health.become(cluster, primary, Health.FAIL)
+    assert ask(message_flags=messages.FORCEACK) is None
+    health.set_health(cluster, primary, Health.FAIL)
     assert ask() is None
     assert "old epoch" in str(ask(claim=2))
     assert "< curEpoch" in str(ask(epoch=6))
-    votes.hear(cluster, candidate, Message(messages.AUTH_REQUEST, profile, 7, 0))
-    assert (cluster.vote_epoch, cluster.vote) == (7, candidate.id)
+    votes.on_vote_request(cluster, candidate, Message(messages.AUTH_REQUEST, header, 7, 0))
+    assert (cluster.last_vote_epoch, cluster.voted_for) == (7, candidate.id)
     assert ask() is None, "the same vote may be given again: it may have been lost"
     cluster.must_sync = False  # it is on disk
-    votes.hear(cluster, candidate, Message(messages.AUTH_REQUEST, profile, 7, 0))
+    votes.on_vote_request(cluster, candidate, Message(messages.AUTH_REQUEST, header, 7, 0))
     assert not cluster.must_sync, "a candidate that asks again waits for the disk again"
     assert "already voted" in str(ask(rival))
     assert "can't vote about this master" in str(ask(rival, epoch=8))

@@ -7,7 +7,7 @@ from enum import Enum
 from pathlib import Path
 
 from pyredis import cluster
-from pyredis.cluster.model import attempts
+from pyredis.cluster.model import failover
 from pyredis.cluster.rules import health
 
 README = Path(cluster.__file__).with_name("README.md").read_text()
@@ -23,7 +23,7 @@ def diagram(name: str, table: dict[Enum, tuple[Enum, ...]]) -> list[str]:
 
 def test_states() -> None:
     lines = diagram("health", dict(health.TRANSITIONS))
-    lines += diagram("handover", dict(attempts.TRANSITIONS))
+    lines += diagram("manual", dict(failover.TRANSITIONS))
     assert "\n".join(lines) in README
 
 

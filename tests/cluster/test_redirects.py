@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from pyredis.cluster.model import slots
-from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules.redirects import Request, redirect
@@ -27,7 +27,7 @@ def cluster() -> Cluster:
     """Ours is the first half of all slots, that of ``b`` at 10.0.0.2:7001 the second."""
     member = World(primaries=1, replicas=0).members[0]
     cluster = member.cluster
-    other = Node("b" * 40, "10.0.0.2", 7001, 17001)
+    other = KnownNode("b" * 40, "10.0.0.2", 7001, 17001)
     other.hostname = "two.example"
     cluster.nodes[other.id] = other
     cluster.table.assign(slots.span(0, 8191), cluster.myself)

@@ -13,12 +13,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import ALL, slot_of
 from pyredis.cluster.rules import roles
 from pyredis.cluster.server.admission import Admission
 from pyredis.cluster.server.commands import command_table
-from pyredis.cluster.server.routes import Routes, key_places
+from pyredis.cluster.server.routes import Routes, key_positions
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
@@ -39,12 +39,12 @@ def start(is_replica: bool = False) -> EngineClient:
     node = ClusterNode(Engine(config, clock, Random(1), command_table()), Shell())
     node.engine.begin_batch()
     service, cluster = node.service, node.service.cluster
-    other = Node(OTHER, "10.0.0.2", 7001, 17001)
+    other = KnownNode(OTHER, "10.0.0.2", 7001, 17001)
     other.shard_id = OTHER
     cluster.nodes[other.id] = other
     cluster.assign(ALL, other if is_replica else cluster.myself)
     if is_replica:
-        roles.follow(cluster, other)
+        roles.become_replica(cluster, other)
     service.start()
     clock.advance(2001)
     node.engine.begin_batch()
@@ -52,11 +52,11 @@ def start(is_replica: bool = False) -> EngineClient:
     return EngineClient(node, clock)
 
 
-class Judging(Admission):
+class FullCheck(Admission):
     """Lets nothing pass without a look."""
 
     def update(self) -> None:
-        self._routes = self._read_routes = Routes((self.judge,), {}, 0)
+        self._routes = self._read_routes = Routes((self.check,), {}, 0)
         self._service.engine.refresh_all()
 
 
@@ -138,7 +138,7 @@ def test_both_ways_say_and_keep_the_same(
         for each in monitors:
             each("MONITOR")
     service = slow.node.service
-    service.admission.__class__ = Judging
+    service.admission.__class__ = FullCheck
     service.admission.update()
     for requests in batches:
         data = b"".join(
@@ -192,7 +192,7 @@ def test_writes_to_held_slots_wait_and_so_does_what_may_write_anywhere() -> None
     others[3]("MULTI")
     others[3]("SET", "foo", 5)
     others[3]("FLUSHALL")
-    client.node.service.hold(1 << ONE)
+    client.node.service.pause_slots(1 << ONE)
     assert client.raw(encode_command((b"GET", b"a")) + encode_command((b"INCR", b"foo"))) == (
         b"$1\r\n1\r\n:2\r\n"
     )
@@ -201,7 +201,7 @@ def test_writes_to_held_slots_wait_and_so_does_what_may_write_anywhere() -> None
     assert others[1].raw(encode_command((b"EVAL", script, b"0"))) == b""
     assert others[2].raw(encode_command((b"FLUSHALL",))) == b""
     assert others[3].raw(encode_command((b"EXEC",))) == b""
-    client.node.service.hold(0)
+    client.node.service.pause_slots(0)
     client.tick()
     assert [other.take() for other in others] == [
         *(b":2\r\n", b":3\r\n", b"+OK\r\n", b"*2\r\n+OK\r\n+OK\r\n")
@@ -211,7 +211,7 @@ def test_writes_to_held_slots_wait_and_so_does_what_may_write_anywhere() -> None
 
 def test_places_of_keys() -> None:
     table = command_table()
-    for name, place in key_places(table).items():
+    for name, place in key_positions(table).items():
         entry = table.find((name,))
         assert entry is not None
         spec = entry.spec

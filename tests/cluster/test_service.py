@@ -8,9 +8,9 @@ from random import Random
 import pytest
 
 from pyredis.cluster.model import slots
-from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import ALL, slot_of
-from pyredis.cluster.model.view import SAVE_AGAIN_MS, SYNC_DELAY_MS
+from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS
 from pyredis.cluster.rules import members, roles
 from pyredis.cluster.server import admin, status
 from pyredis.cluster.server.commands import command_table
@@ -50,8 +50,8 @@ def make() -> tuple[ClusterNode, ManualClock]:
     return node, clock
 
 
-def know(node: ClusterNode, letter: str) -> Node:
-    other = Node(letter * 40, "127.0.0.1", 1 + ord(letter), 1)
+def know(node: ClusterNode, letter: str) -> KnownNode:
+    other = KnownNode(letter * 40, "127.0.0.1", 1 + ord(letter), 1)
     other.shard_id, other.pong_ms = letter * 40, node.engine.steady_ms
     node.service.cluster.nodes[other.id] = other
     return other
@@ -76,7 +76,7 @@ def test_data_of_another_shard_count_for_nothing() -> None:
     service, replication = node.service, node.replication
     service.start()
     first, second = know(node, "a"), know(node, "b")
-    roles.follow(service.cluster, first)
+    roles.become_replica(service.cluster, first)
     service.finish()
     assert (service.offset(), service.silence_ms()) == (0, LONG_MS)
     clock.advance(5)
@@ -84,7 +84,7 @@ def test_data_of_another_shard_count_for_nothing() -> None:
     replication.history.offset = 7
     replication.replica.down_since_ms = service.engine.steady_ms  # a copy has come, and the end
     assert (service.offset(), service.silence_ms()) == (7, 0)
-    roles.follow(service.cluster, second)
+    roles.become_replica(service.cluster, second)
     service.finish()
     assert (service.offset(), service.silence_ms()) == (0, LONG_MS)
 
@@ -93,13 +93,13 @@ def test_a_copy_stays_valid_when_the_shard_id_of_its_primary_is_learned_late() -
     node, clock = make()
     service, primary = node.service, know(node, "a")
     service.start()
-    roles.follow(service.cluster, primary)
+    roles.become_replica(service.cluster, primary)
     service.finish()
     clock.advance(5)
     node.engine.begin_batch()
     node.replication.replica.down_since_ms = service.engine.steady_ms
     service.cluster.myself.shard_id = primary.shard_id = "f" * 40
-    members.move(service.cluster, primary, "127.0.0.2", 1, 0, 2)
+    members.update_address(service.cluster, primary, "127.0.0.2", 1, 0, 2)
     service.finish()
     assert service.silence_ms() == 0  # so the replica can still be elected
 
@@ -110,7 +110,7 @@ def test_a_replica_is_hidden_from_clients_while_it_loads_a_later_snapshot() -> N
     service.start()
     primary = know(node, "a")
     service.cluster.assign(ALL, primary)
-    roles.follow(service.cluster, primary)
+    roles.become_replica(service.cluster, primary)
     service.finish()
     clock.advance(5)
     node.engine.begin_batch()
@@ -173,7 +173,7 @@ def test_a_write_that_failed_is_tried_again() -> None:
     shell.is_full = False
     assert other.id not in shell.text
     assert vote not in service.take_actions()
-    clock.advance(SAVE_AGAIN_MS)
+    clock.advance(SAVE_RETRY_MS)
     node.engine.begin_batch()
     node.engine.end_batch()
     assert other.id in shell.text

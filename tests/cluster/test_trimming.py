@@ -111,7 +111,7 @@ def test_the_mark_is_there_as_long_as_such_keys_are() -> None:
     for key, value in rest.items():
         db.store(key, value, "set")
     later = Trimmer(node.engine)
-    later.recall(owned=1 << 16383 | 1 << 1)
+    later.resume(owned=1 << 16383 | 1 << 1)
     assert later.dropped == lost & ~(1 << 1)
     while later.dropped:
         turn(node)
@@ -124,7 +124,7 @@ def test_a_key_that_looks_like_the_mark_is_left_alone() -> None:
     db = node.engine.ks.dbs[0]
     for name, value in ((b"a", b"0-9"), (b"{1}", b"x"), (b"{b}", b""), (b"c", 5)):
         db.store(name + MARK, value, "set")
-    node.service.trimmer.recall(0)
+    node.service.trimmer.resume(0)
     assert len(db.data) == 4
 
 
@@ -161,7 +161,7 @@ def test_a_replica_deletes_what_its_primary_has_not_lived_to_delete() -> None:
     old.config_epoch = 2
     lose(node, ALL >> 1)
     assert len(node.engine.ks.dbs[0].data) == 100  # that is up to the primary
-    roles.lead(cluster, old.slots, 9)
+    roles.become_primary(cluster, old.slots, 9)
     roles.drop_lost_keys(cluster)
     node.service.finish()
     run(node)

@@ -32,7 +32,7 @@ from pyredis.cluster.model.actions import (
 )
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import members, roles
-from pyredis.cluster.rules.redirects import settled
+from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.cluster.server.admin import set_config_epoch
 from pyredis.config.config import Config
 from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send, Tick
@@ -53,8 +53,8 @@ class Server:
         self.is_paused = self.is_deferring = False
         self.loads = False
 
-    def calendar_ms(self) -> int:
-        return self.member.world.now_ms + self.member.calendar_ms
+    def wall_ms(self) -> int:
+        return self.member.world.now_ms + self.member.wall_ms
 
     def offset(self) -> int:
         return self.written
@@ -105,7 +105,7 @@ class Member:
         self.file = ""
         self.disk_fails = False
         self.is_up = self.is_frozen = False
-        self.calendar_ms = 1_700_000_000_000
+        self.wall_ms = 1_700_000_000_000
         self.server = Server(self)
         self.log: list[str] = []
         self.start()
@@ -146,10 +146,10 @@ class Member:
         assert self.routes == self.served(), "clients are sent by an old table"
         if was_replica and not self.cluster.myself.is_replica:
             self.world.promoted(self)
-        if self.cluster.epoch != self.top_epoch or self.id != self.known_as:
-            is_later = self.cluster.epoch > self.top_epoch or self.id != self.known_as
+        if self.cluster.current_epoch != self.top_epoch or self.id != self.known_as:
+            is_later = self.cluster.current_epoch > self.top_epoch or self.id != self.known_as
             assert is_later, "the current epoch goes back"
-            self.top_epoch, self.known_as = self.cluster.epoch, self.id
+            self.top_epoch, self.known_as = self.cluster.current_epoch, self.id
 
     def command(self, job: Callable[[], Any]) -> Any:
         """Run what a client asks for."""
@@ -162,7 +162,7 @@ class Member:
 
     def served(self) -> tuple[int, int]:
         """The slots for any client, and for those that read from a replica."""
-        return settled(self.cluster), settled(self.cluster, for_reads=True)
+        return stable_slots(self.cluster), stable_slots(self.cluster, for_reads=True)
 
     def persist(self) -> None:
         action = self.machine.take_persist()
@@ -382,7 +382,7 @@ class World:
 
     def voted(self, voter: Member, candidate: Member) -> None:
         """One vote of a voter in an epoch, also over restarts."""
-        key = (voter.id, voter.cluster.vote_epoch)
+        key = (voter.id, voter.cluster.last_vote_epoch)
         assert self.votes.setdefault(key, candidate.id) == candidate.id, f"two votes: {key}"
 
     def promoted(self, member: Member) -> None:
@@ -404,12 +404,12 @@ class World:
             member.command(lambda m=member, n=number: set_config_epoch(m.cluster, b"%d" % n))
         for member in self.members[1:]:
             address = (member.host, member.port, member.port + 10_000, True)
-            first.command(lambda a=address: members.shake_hands(first.cluster, *a))
+            first.command(lambda a=address: members.start_handshake(first.cluster, *a))
         assert self.run(limit_ms, self.is_known), "not everybody knows everybody"
         for number, member in enumerate(self.members[self.shards :]):
             cluster = member.cluster
             primary = cluster.nodes[self.members[number % self.shards].id]
-            member.command(lambda c=cluster, p=primary: roles.follow(c, p))
+            member.command(lambda c=cluster, p=primary: roles.become_replica(c, p))
         assert self.run(limit_ms, self.is_settled), "the cluster does not settle"
 
     def is_known(self) -> bool:
@@ -463,5 +463,7 @@ class World:
         assert len(set(epochs)) == len(epochs), f"equal config epochs: {epochs}"
         for member in living:
             cluster = member.cluster
-            assert cluster.epoch >= max(node.config_epoch for node in cluster.nodes.values())
+            assert cluster.current_epoch >= max(
+                node.config_epoch for node in cluster.nodes.values()
+            )
             assert all(node.slots & ~slots.ALL == 0 for node in cluster.nodes.values())

@@ -20,7 +20,7 @@ from pyredis.specs.registry import CommandGroup, Table
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
     from pyredis.cluster.server.service import ClusterContext
 
@@ -45,7 +45,7 @@ def _wrong_number(name: str) -> NoReturn:
 )
 def migration(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
     """Imports whole slots from another node, or cancels or reports such migrations."""
-    part = ctx.node.service.migration
+    component = ctx.node.service.migration
     name = word.upper()
     if name == b"IMPORT":
         if len(arguments) % 2:
@@ -53,16 +53,16 @@ def migration(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
         ctx.node.service.machine.at(ctx.engine.steady_ms)
         cluster = ctx.node.service.cluster
         slots = _slots(arguments)
-        return part.add(slots, _source(cluster, slots)).id.encode()
+        return component.add(slots, _source(cluster, slots)).id.encode()
     if name not in (b"CANCEL", b"STATUS"):
         raise Error("ERR unknown argument")
-    task_id = _chosen(arguments)
+    task_id = _task_id(arguments)
     if name == b"CANCEL":
-        return part.cancel(task_id)
-    return [task.status() for task in part.tasks if task_id in (None, task.id)]
+        return component.cancel(task_id)
+    return [task.status() for task in component.tasks if task_id in (None, task.id)]
 
 
-def _chosen(arguments: tuple[bytes, ...]) -> str | None:
+def _task_id(arguments: tuple[bytes, ...]) -> str | None:
     """Parse ``ID task-id`` or ``ALL``; return the task ID, or None for ALL."""
     kind = arguments[0].upper()
     if kind not in (b"ID", b"ALL"):
@@ -72,10 +72,10 @@ def _chosen(arguments: tuple[bytes, ...]) -> str | None:
     return arguments[1].decode("latin-1") if kind == b"ID" else None
 
 
-def _slots(edges: tuple[bytes, ...]) -> int:
+def _slots(bounds: tuple[bytes, ...]) -> int:
     """Parse ``start end`` pairs into a slot bitmap. Raises Error."""
     found = 0
-    for first, last in zip(*[map(slot_number, edges)] * 2, strict=True):
+    for first, last in zip(*[map(slot_number, bounds)] * 2, strict=True):
         if first > last:
             raise Error(f"ERR start slot number {first} is greater than end slot number {last}")
         more = span(first, last)
@@ -86,7 +86,7 @@ def _slots(edges: tuple[bytes, ...]) -> int:
     return found
 
 
-def _source(cluster: Cluster, slots: int) -> Node:
+def _source(cluster: Cluster, slots: int) -> KnownNode:
     """Return the owner of ``slots``. Raises Error if this node cannot import them."""
     if cluster.myself.is_replica:
         raise Error("ERR slot migration not allowed on replica.")
@@ -117,7 +117,7 @@ def _source(cluster: Cluster, slots: int) -> Node:
 )
 def syncslots(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
     """Sends slots to another node: for use between nodes."""
-    part, session = ctx.node.service.migration, ctx.session
+    component, session = ctx.node.service.migration, ctx.session
     if not internal.is_internal(session):
         raise Error("ERR CLUSTER SYNCSLOTS subcommands are only allowed for internal clients")
     try:
@@ -125,13 +125,13 @@ def syncslots(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
             task_id, node_id, slots = (each.decode() for each in arguments)
             if not is_id(task_id):
                 raise ValueError(task_id)
-            part.give(session, task_id, node_id, parse(slots))
+            component.start_export(session, task_id, node_id, parse(slots))
         elif word.upper() == b"CONF" and session.from_primary:
             _note_redis_task(ctx, *arguments)
         elif word == b"ACK":
-            part.departure.acknowledge(session, *map(wire.number, arguments))
+            component.export_driver.acknowledge(session, *map(wire.number, arguments))
         elif word == b"GIVEUP":
-            part.departure.given_up(session)
+            component.export_driver.on_giveup(session)
         else:
             raise ValueError(word)
     except (TypeError, ValueError):
@@ -164,13 +164,13 @@ def _note_redis_task(ctx: ClusterContext, option: bytes, task: bytes) -> None:
     complexity="O(N) where N is the number of keys.",
     usage="RANGES numranges startslot endslot [startslot endslot ...]",
 )
-def trimslots(ctx: ClusterContext, word: bytes, count: bytes, *edges: bytes) -> Reply:
+def trimslots(ctx: ClusterContext, word: bytes, count: bytes, *bounds: bytes) -> Reply:
     """Deletes the keys of slots that this node does not serve."""
     if word.upper() != b"RANGES":
         raise Error("ERR missing ranges argument")
-    if 2 * integer(count) != len(edges):
+    if 2 * integer(count) != len(bounds):
         raise Error("ERR invalid number of ranges")
-    service, slots = ctx.node.service, _slots(edges)
+    service, slots = ctx.node.service, _slots(bounds)
     if ctx.session.trusted:
         # The keys must be gone before the next command of the stream, which may create them again.
         for key in keys.within(ctx.db, slots):

@@ -14,15 +14,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.nodes import Health
-from pyredis.cluster.server.migration.source import Departure
-from pyredis.cluster.server.migration.target import Arrival
+from pyredis.cluster.server.migration.source import ExportDriver
+from pyredis.cluster.server.migration.target import ImportDriver
 from pyredis.cluster.server.migration.tasks import IMPORT, MIGRATE, State, Task, Tasks
 from pyredis.engine.machine_part import MachinePart
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
     from pyredis.clients.session import Session
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.server.service import Service
     from pyredis.ports.machine import Event
 
@@ -41,8 +41,8 @@ class Migration(MachinePart):
         self._cluster = service.cluster
         self._trimmer = service.trimmer
         self.tasks = Tasks()
-        self.arrival = Arrival(service, lambda action: self.link_actions.append(action))
-        self.departure = Departure(service)
+        self.import_driver = ImportDriver(service, lambda action: self.link_actions.append(action))
+        self.export_driver = ExportDriver(service)
         self._shards: dict[str, str] = {}  # import task ID -> the source's shard ID
         self._retry_ms: int | None = None  # when the failed import is tried again
         self._failures = 0  # attempts of the pending import that count towards FAILURES_MAX
@@ -52,30 +52,30 @@ class Migration(MachinePart):
     def resume(self) -> None:
         """At startup: pause writes to slots that the last run has promised to another node."""
         cluster = self._cluster
-        node_id, slots = cluster.promise or ("", 0)
+        node_id, slots = cluster.handoff or ("", 0)
         slots &= cluster.myself.slots
         if not slots:
-            cluster.promise = None
+            cluster.handoff = None
             return
         task = Task(
             cluster.new_id(), slots, cluster.myself.id, node_id, MIGRATE, self.engine.now_ms
         )
         self._remember(task)
-        self.departure.resume(task)
+        self.export_driver.resume(task)
         self.schedule()
 
     def _end(self) -> None:
         """At shutdown: cancel all tasks. A handoff that has sent EOF stays in ``nodes.conf``."""
         for task in list(self.tasks):
-            if not task.is_over:
+            if not task.is_finished:
                 self._cancel(task, "Canceled due to server shutdown")
 
     # Commands
 
-    def add(self, slots: int, source: Node) -> Task:
+    def add(self, slots: int, source: KnownNode) -> Task:
         """Start importing slots from a node. Raises Error while another migration is running."""
         cluster = self._cluster
-        waiting = self.tasks.going_on(IMPORT)
+        waiting = self.tasks.active(IMPORT)
         if self.is_busy(IMPORT) or any(task.state is not State.FAILED for task in waiting):
             raise Error("ERR another ASM task is already in progress")
         for task in waiting:
@@ -91,13 +91,13 @@ class Migration(MachinePart):
 
     def is_busy(self, operation: str) -> bool:
         """Return whether an import or export attempt is running, which rules out another."""
-        return self.arrival.task is not None or self.departure.task is not None
+        return self.import_driver.task is not None or self.export_driver.task is not None
 
     def cancel(self, task_id: str | None) -> int:
         """Cancel one task, or all if ``task_id`` is None. Return how many were canceled."""
         found = 0
         for task in list(self.tasks):
-            if task_id in (None, task.id) and not task.is_over:
+            if task_id in (None, task.id) and not task.is_finished:
                 self._cancel(task, "Canceled by user")
                 found += task.state is State.CANCELED
         return found
@@ -105,29 +105,29 @@ class Migration(MachinePart):
     def stop(self, reason: str) -> None:
         """Cancel all tasks, even after EOF, because this node has become a replica."""
         for task in list(self.tasks):
-            if task is self.departure.task:
-                self.departure.resign(reason)
-            elif not task.is_over:
+            if task is self.export_driver.task:
+                self.export_driver.abort(reason)
+            elif not task.is_finished:
                 self._cancel(task, reason)
 
-    def give(self, session: Session, task_id: str, node_id: str, slots: int) -> None:
+    def start_export(self, session: Session, task_id: str, node_id: str, slots: int) -> None:
         """Start exporting slots to the node that asks on that session. Raises Error."""
         if self.is_busy(MIGRATE):
             raise Error("NOTREADY Another ASM task is already in progress")
-        self.departure.check(node_id, slots)
+        self.export_driver.check(node_id, slots)
         myself = self._cluster.myself
         task = Task(task_id, slots, myself.id, node_id, MIGRATE, self.engine.now_ms)
         self._remember(task)
-        self.departure.begin(session, task)
+        self.export_driver.begin(session, task)
         self.schedule()
 
     def _cancel(self, task: Task, reason: str) -> None:
-        if task is self.arrival.task:
-            self.arrival.cancel(reason)
-        elif task is self.departure.task:
-            self.departure.cancel(reason)
+        if task is self.import_driver.task:
+            self.import_driver.cancel(reason)
+        elif task is self.export_driver.task:
+            self.export_driver.cancel(reason)
         else:
-            task.become(State.CANCELED, self.engine.now_ms, reason)
+            task.transition(State.CANCELED, self.engine.now_ms, reason)
             self.engine.log(*task.report())
 
     def _remember(self, task: Task) -> None:
@@ -138,56 +138,56 @@ class Migration(MachinePart):
 
     def deliver(self, event: Event) -> None:
         """Handle an event of the link to the source of the current import."""
-        self.arrival.deliver(event)
+        self.import_driver.deliver(event)
 
     def deadline(self) -> int | None:
         """Return when the next timeout or retry is due; None if no task is active."""
-        times = [self.arrival.deadline(), self.departure.deadline()]
-        if self.arrival.task is None and self.tasks.going_on(IMPORT):
+        times = [self.import_driver.deadline(), self.export_driver.deadline()]
+        if self.import_driver.task is None and self.tasks.active(IMPORT):
             now_ms = self.engine.steady_ms
             times.append(max(now_ms + 100, self._retry_ms or 0))
         return min((each for each in times if each is not None), default=None)
 
     def catch_up(self) -> None:
         """Advance all tasks. Called at the end of each batch while a task is active."""
-        self.look()
+        self._on_view_changed()
         self._begin_next()
         super().catch_up()
-        self.arrival.advance()
-        self.departure.advance()
+        self.import_driver.advance()
+        self.export_driver.advance()
         if self.deadline() is None:
             self.schedule(False)
 
-    def look(self) -> None:
+    def _on_view_changed(self) -> None:
         """Complete, redirect or cancel tasks whose slots have changed owner since the last call."""
         cluster = self._cluster
         if cluster.version == self._version:
             return
         self._version = cluster.version
-        leaving = self.departure.task
+        leaving = self.export_driver.task
         if leaving is not None and leaving.slots & ~cluster.myself.slots:
             owner = self._owner(leaving.slots)
-            self.departure.owner_is("" if owner is None else owner.id)
+            self.export_driver.on_new_owner("" if owner is None else owner.id)
         if cluster.myself.is_replica:
             self.stop("Canceled due to failover")
             return
-        for task in self.tasks.going_on(IMPORT):
+        for task in self.tasks.active(IMPORT):
             owner = self._owner(task.slots)
             if owner is None or owner.shard_id != self._shards[task.id]:
                 self._cancel(task, "Canceled due to slots configuration updated")
             elif owner.id != task.source_id:
                 task.source_id = owner.id
-                if task is self.arrival.task:
-                    self.arrival.fail("Another node serves the slots now")
+                if task is self.import_driver.task:
+                    self.import_driver.fail("Another node serves the slots now")
 
-    def _owner(self, slots: int) -> Node | None:
+    def _owner(self, slots: int) -> KnownNode | None:
         """Return the node that owns all of ``slots``, or None."""
         return next((node for node in self._cluster.voters() if not slots & ~node.slots), None)
 
     def _begin_next(self) -> None:
         """Start the next attempt of the pending import, if nothing prevents it."""
-        engine, task = self.engine, next(iter(self.tasks.going_on(IMPORT)), None)
-        if task is None or task is self.arrival.task:
+        engine, task = self.engine, next(iter(self.tasks.active(IMPORT)), None)
+        if task is None or task is self.import_driver.task:
             return
         source = self._cluster.nodes[task.source_id]
         if task.state is State.FAILED and self._retry_ms is None:
@@ -195,7 +195,7 @@ class Migration(MachinePart):
             # go first next time.
             self._retry_ms = engine.steady_ms + engine.rng.randrange(RETRY_MS // 2, RETRY_MS)
             is_reachable = source.health is Health.OK and source.is_connected
-            self._failures += is_reachable and not self.arrival.is_postponed
+            self._failures += is_reachable and not self.import_driver.is_postponed
         # Differs from Redis, which repeats an import that cannot succeed until it is canceled.
         if source.is_pyredis is False:
             self._cancel(task, f"Canceled since {FOREIGN}")
@@ -204,8 +204,8 @@ class Migration(MachinePart):
         elif self._may_begin():
             self._retry_ms = None
             if task.state is State.FAILED:
-                task.become(State.NONE, engine.now_ms)
-            self.arrival.begin(task)
+                task.transition(State.NONE, engine.now_ms)
+            self.import_driver.begin(task)
 
     def _may_begin(self) -> bool:
         engine = self.engine

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster.model.slots import SLOTS, slot_of
 from pyredis.cluster.server import keys
 from pyredis.cluster.server.migration.wire import CHUNK_MAX_BYTES, chunk
-from pyredis.cluster.server.routes import FIRST, key_places
+from pyredis.cluster.server.routes import FIRST, key_positions
 from pyredis.engine.hotpath import LENGTHS, LINES
 from pyredis.keyspace.database import STRING_TYPES
 from pyredis.memory.ledger import value_bytes
@@ -60,7 +60,7 @@ class Copy:
         """Start a copy whose frames go to ``send``. O(keys), but only to copy references."""
         self._engine = engine
         self._moves = bytes(slots >> slot & 1 for slot in range(SLOTS))
-        self._places = key_places(engine.table)
+        self._positions = key_positions(engine.table)
         self._send = send
         self._unsent = keys.candidates(engine.ks.dbs[0], slots)  # the rest of this round
         self._stale: dict[bytes, None] = {}  # the keys of the next round
@@ -89,17 +89,19 @@ class Copy:
 
     def take(self, db_index: int, wire: bytes, head: bytes = b"") -> None:
         """Forward those of the propagated commands in ``wire`` that the target has to run."""
-        commands = b"".join([encode_command(argv) for argv in _requests(wire) if self._judge(argv)])
+        commands = b"".join(
+            [encode_command(argv) for argv in _requests(wire) if self._should_forward(argv)]
+        )
         if self._large is None:
             self._emit(commands)
         elif commands:
             self._backlog.append(commands)
             self.backlog_bytes += len(commands)
 
-    def _judge(self, argv: list[bytes]) -> bool:
+    def _should_forward(self, argv: list[bytes]) -> bool:
         """Return whether to forward a command. If not, mark the keys that it wrote as stale."""
         is_repeatable = True
-        if self._places.get(argv[0]) is FIRST:  # most commands
+        if self._positions.get(argv[0]) is FIRST:  # most commands
             names = written = argv[1:2]
         else:
             entry = self._engine.table.find(argv)

@@ -68,13 +68,13 @@ class Abandon(NamedTuple):
     slots: int
 
 
-Outcome = Connect | Send | Close | Expect | Run | Claim | Abandon | Log
+Action = Connect | Send | Close | Expect | Run | Claim | Abandon | Log
 
 
-class Facts(Protocol):
+class ServerQueries(Protocol):
     """The queries that the ``Importer`` makes of its server."""
 
-    def calendar_ms(self) -> int:
+    def wall_ms(self) -> int:
         """Return the wall clock as Unix time in milliseconds."""
 
     def silence_max_ms(self) -> int:
@@ -99,38 +99,38 @@ class Facts(Protocol):
 class Importer:
     """The target's state machine. Its event methods return the actions to perform, in order."""
 
-    def __init__(self, facts: Facts) -> None:
-        self._facts = facts
+    def __init__(self, server: ServerQueries) -> None:
+        self._server = server
         self.task: Task | None = None  # the active task
         self.is_postponed = False  # the source refused the last attempt for a temporary reason
         self._link = 0
         self._frames = wire.Frames()
         self._run_bytes = 0
-        self._heard_ms = self._told_ms = 0
-        self._owes_ack = False
+        self._last_received_ms = self._last_sent_ms = 0
+        self._is_ack_due = False
         self._epoch = self._end_ms = 0  # the lease from EOF: its config epoch and deadline
-        self._out: list[Outcome] = []
+        self._out: list[Action] = []
 
-    def begin(self, now_ms: int, task: Task, host: str, port: int, tls: bool) -> list[Outcome]:
+    def begin(self, now_ms: int, task: Task, host: str, port: int, tls: bool) -> list[Action]:
         """Start an attempt: connect to the source at this address."""
         assert self.task is None
         self.task = task
         self.is_postponed = False
         self._link += 1
         self._frames, self._run_bytes = wire.Frames(), 0
-        self._heard_ms = self._told_ms = now_ms
-        self._become(State.CONNECTING)
+        self._last_received_ms = self._last_sent_ms = now_ms
+        self._transition(State.CONNECTING)
         self._out.append(Connect(self._link, host, port, tls))
-        return self._take()
+        return self._take_actions()
 
     def deadline(self) -> int | None:
         """Return when the next ``Tick`` is due; None if idle."""
         if self.task is None:
             return None
-        silence_ms = self._heard_ms + self._facts.silence_max_ms()
-        return min(self._told_ms + PERIOD_MS, silence_ms)
+        silence_ms = self._last_received_ms + self._server.silence_max_ms()
+        return min(self._last_sent_ms + PERIOD_MS, silence_ms)
 
-    def step(self, now_ms: int, event: Event) -> list[Outcome]:
+    def step(self, now_ms: int, event: Event) -> list[Action]:
         """Handle an event of the link to the source, or a ``Tick``."""
         task, kind = self.task, type(event)
         if task is None or (
@@ -142,16 +142,16 @@ class Importer:
                 State.FAILED, f"Connection lost: {event.reason or 'closed by the other node'}"
             )
         elif isinstance(event, Connected):
-            self._heard_ms = now_ms
-            self._introduce(task)
+            self._last_received_ms = now_ms
+            self._request_copy(task)
         elif isinstance(event, Received):
-            self._heard_ms, self._owes_ack = now_ms, True
+            self._last_received_ms, self._is_ack_due = now_ms, True
             self._receive(event.data)
-        elif now_ms - self._heard_ms >= self._facts.silence_max_ms():
+        elif now_ms - self._last_received_ms >= self._server.silence_max_ms():
             self._end(State.FAILED, "Connection timeout")
-        return self._take()
+        return self._take_actions()
 
-    def advance(self, now_ms: int) -> list[Outcome]:
+    def advance(self, now_ms: int) -> list[Action]:
         """Claim the slots if that is possible now, or send an ACK if one is due.
 
         Call this after performing the actions of ``step``: an ACK counts their commands as applied.
@@ -163,41 +163,41 @@ class Importer:
             # The lease has expired, so the source may be about to serve writes again.
             if now_ms >= self._end_ms:
                 self._end(State.FAILED, "No replica of this node has confirmed the keys in time")
-            elif self._facts.used_epoch() >= self._epoch:
+            elif self._server.used_epoch() >= self._epoch:
                 # The vote may have gone to a replica of the source, which would outbid the claim.
                 self._end(State.FAILED, "This node has used the promised epoch meanwhile")
-            elif self._facts.is_copied():
+            elif self._server.is_copied():
                 self._out.append(Claim(task.slots, self._epoch))
                 self._end(State.COMPLETED)
         elif task.state in (State.STREAMING_BUFFER, State.WAIT_STREAM_EOF) and (
-            self._owes_ack or now_ms - self._told_ms >= PERIOD_MS
+            self._is_ack_due or now_ms - self._last_sent_ms >= PERIOD_MS
         ):
-            self._told_ms, self._owes_ack = now_ms, False
+            self._last_sent_ms, self._is_ack_due = now_ms, False
             # Time 0 delays the write pause while no replica could acknowledge the keys.
-            stamp_ms = now_ms if self._facts.is_replicated() else 0
-            self._say("ACK", self._run_bytes, self._facts.largest_epoch(), stamp_ms)
-        return self._take()
+            stamp_ms = now_ms if self._server.is_replicated() else 0
+            self._send("ACK", self._run_bytes, self._server.largest_epoch(), stamp_ms)
+        return self._take_actions()
 
-    def fail(self, reason: str) -> list[Outcome]:
+    def fail(self, reason: str) -> list[Action]:
         """End the current attempt as failed; the task will be retried."""
         if self.task is not None:
             self._end(State.FAILED, reason)
-        return self._take()
+        return self._take_actions()
 
-    def cancel(self, reason: str) -> list[Outcome]:
+    def cancel(self, reason: str) -> list[Action]:
         """Cancel the current task for good."""
         if self.task is not None:
             self._end(State.CANCELED, reason)
-        return self._take()
+        return self._take_actions()
 
     # Internals
 
-    def _introduce(self, task: Task) -> None:
-        login = self._facts.login()
+    def _request_copy(self, task: Task) -> None:
+        login = self._server.login()
         if login:
             self._out.append(Send(self._link, encode_command((b"AUTH", *login))))
-        self._say("COPY", task.id, task.dest_id, describe(task.slots))
-        self._become(State.AUTH_REPLY if login else State.SYNCSLOTS_REPLY)
+        self._send("COPY", task.id, task.dest_id, describe(task.slots))
+        self._transition(State.AUTH_REPLY if login else State.SYNCSLOTS_REPLY)
 
     def _receive(self, data: bytes) -> None:
         try:
@@ -208,7 +208,7 @@ class Importer:
                     self._run_bytes += len(content)
                     self._out.append(Run(content))
                 elif content.startswith(b"+"):
-                    self._hear(self.task, content[1:].split())
+                    self._on_status_line(self.task, content[1:].split())
                 else:
                     text = content[1:].decode("utf-8", "backslashreplace")
                     self.is_postponed = text.startswith(_TEMPORARY)
@@ -216,30 +216,30 @@ class Importer:
         except (ValueError, IndexError):
             self._end(State.FAILED, "The other node is not understood")
 
-    def _hear(self, task: Task, words: list[bytes]) -> None:
+    def _on_status_line(self, task: Task, words: list[bytes]) -> None:
         """Handle a status line. Raises ValueError or IndexError if it is invalid in this state."""
         if words[0] == b"PING":
             return
         if words[0] != _WORDS.get(task.state):
             raise ValueError(words)
         if task.state is State.AUTH_REPLY:
-            self._become(State.SYNCSLOTS_REPLY)
+            self._transition(State.SYNCSLOTS_REPLY)
         elif task.state is State.SYNCSLOTS_REPLY:
             self._out += [Expect(task.slots), task.report()]
-            self._become(State.STREAMING_BUFFER)
+            self._transition(State.STREAMING_BUFFER)
         elif task.state is State.STREAMING_BUFFER:
-            self._become(State.WAIT_STREAM_EOF)
+            self._transition(State.WAIT_STREAM_EOF)
         else:
             self._epoch, stamp_ms, window_ms = map(wire.number, words[1:4])
             self._end_ms = stamp_ms + window_ms
-            self._become(State.TAKEOVER)
+            self._transition(State.TAKEOVER)
 
-    def _say(self, *words: bytes | str | int) -> None:
+    def _send(self, *words: bytes | str | int) -> None:
         self._out.append(Send(self._link, wire.request(*words)))
 
-    def _become(self, state: State, error: str = "") -> None:
+    def _transition(self, state: State, error: str = "") -> None:
         assert self.task is not None
-        self.task.become(state, self._facts.calendar_ms(), error)
+        self.task.transition(state, self._server.wall_ms(), error)
 
     def _end(self, state: State, error: str = "") -> None:
         task = self.task
@@ -247,14 +247,14 @@ class Importer:
         has_keys = task.state in (State.STREAMING_BUFFER, State.WAIT_STREAM_EOF, State.TAKEOVER)
         if state is not State.COMPLETED:
             if task.state is State.TAKEOVER:
-                self._say("GIVEUP")
+                self._send("GIVEUP")
             if has_keys:
                 self._out.append(Abandon(task.slots))
         self._out.append(Close(self._link))
-        self._become(state, error)
+        self._transition(state, error)
         self._out.append(task.report())
         self.task = None
 
-    def _take(self) -> list[Outcome]:
+    def _take_actions(self) -> list[Action]:
         out, self._out = self._out, []
         return out

@@ -27,7 +27,7 @@ SLICE_MIN_NS: Final = 2_000_000
 SLICE_MAX_NS: Final = 25_000_000
 
 
-class Taker:
+class TargetReplica:
     """A stand-in replica record for the target's session, so that replica output limits apply."""
 
     held_bytes = 0
@@ -38,7 +38,7 @@ class Taker:
         self.acked_ms = steady_ms
 
 
-class Departure:
+class ExportDriver:
     """The driver of one export (outgoing migration) at a time."""
 
     def __init__(self, service: Service) -> None:
@@ -46,14 +46,14 @@ class Departure:
         self._engine = service.engine
         self._cluster = service.cluster
         self._machine = exporting.Exporter(
-            self._engine.config, lambda: epochs.largest(self._cluster), self._may_take_back
+            self._engine.config, lambda: epochs.largest(self._cluster), self._may_reclaim
         )
-        self._taker: Session | None = None  # the target's connection
+        self._target: Session | None = None  # the target's connection
         self._copy: Copy | None = None
         self._sent_ns = 0  # when the last slice of the copy ended
         # only a PONG after this time shows that the target made no claim
         self._asked_ms: int | None = None
-        self._engine.partings.append(self._parted)
+        self._engine.partings.append(self._on_disconnect)
 
     @property
     def task(self) -> Task | None:
@@ -77,44 +77,44 @@ class Departure:
     def begin(self, session: Session, task: Task) -> None:
         """Start sending the slots of ``task`` to the target, which is connected on ``session``."""
         engine = self._engine
-        self._taker = session
-        session.replica = Taker(engine.steady_ms)
+        self._target = session
+        session.replica = TargetReplica(engine.steady_ms)
         engine.refresh(session)
-        self._copy = Copy(engine, task.slots, self._tell)
+        self._copy = Copy(engine, task.slots, self._send)
         engine.feeds.append(self._copy)
         engine.observe()
-        self._do(self._machine.begin(engine.steady_ms, engine.now_ms, task))
+        self._perform(self._machine.begin(engine.steady_ms, engine.now_ms, task))
 
     def resume(self, task: Task) -> None:
         """Continue the handoff that ``nodes.conf`` records."""
-        self._do(self._machine.resume(self._engine.steady_ms, self._engine.now_ms, task))
+        self._perform(self._machine.resume(self._engine.steady_ms, self._engine.now_ms, task))
 
     def acknowledge(self, session: Session, run_bytes: int, epoch: int, stamp_ms: int) -> None:
         """Handle SYNCSLOTS ACK, if it comes from the current target."""
-        if session is self._taker:
+        if session is self._target:
             self._machine.acknowledge(self._engine.steady_ms, run_bytes, epoch, stamp_ms)
 
-    def given_up(self, session: Session) -> None:
+    def on_giveup(self, session: Session) -> None:
         """Handle SYNCSLOTS GIVEUP: the target will not claim the slots."""
-        if session is self._taker:
-            self._do(self._machine.given_up(self._engine.steady_ms))
+        if session is self._target:
+            self._perform(self._machine.on_giveup(self._engine.steady_ms))
 
-    def owner_is(self, node_id: str) -> None:
+    def on_new_owner(self, node_id: str) -> None:
         """End the task because ``node_id`` now owns its slots; empty for several owners."""
-        self._do(self._machine.owner_is(self._engine.steady_ms, node_id))
+        self._perform(self._machine.on_new_owner(self._engine.steady_ms, node_id))
 
     def cancel(self, reason: str) -> None:
         """Cancel the export, unless EOF has been sent."""
-        self._do(self._machine.cancel(self._engine.steady_ms, reason))
+        self._perform(self._machine.cancel(self._engine.steady_ms, reason))
 
-    def resign(self, reason: str) -> None:
+    def abort(self, reason: str) -> None:
         """Cancel the export even after EOF, because this node no longer serves the slots."""
-        self._do(self._machine.resign(self._engine.steady_ms, reason))
+        self._perform(self._machine.abort(self._engine.steady_ms, reason))
 
-    def _parted(self, session: Session) -> None:
-        if session is self._taker:
-            self._taker = None
-            self._do(self._machine.lost(self._engine.steady_ms))
+    def _on_disconnect(self, session: Session) -> None:
+        if session is self._target:
+            self._target = None
+            self._perform(self._machine.on_link_lost(self._engine.steady_ms))
 
     def advance(self) -> None:
         """Send more keys, and report the progress to the state machine."""
@@ -126,18 +126,20 @@ class Departure:
             if copy.is_flushed:
                 self.cancel("Canceled due to flush")
                 return
-            may_end = not (self._cluster.handover.is_pausing or self._engine.ks.unit.depth)
-            epoch = epochs.of_majority(self._cluster) if self._cluster.held else 0
-            progress = exporting.Progress(
-                not copy.has_work, copy.is_complete, copy.sent_bytes, epoch, may_end
+            may_hand_off = not (
+                self._cluster.manual_failover.is_pausing or self._engine.ks.unit.depth
             )
-        was_held = self._cluster.held
-        self._do(self._machine.advance(self._engine.steady_ms, progress))
-        if self._cluster.held and not was_held:
+            epoch = epochs.of_majority(self._cluster) if self._cluster.paused_slots else 0
+            progress = exporting.Progress(
+                not copy.has_work, copy.is_complete, copy.sent_bytes, epoch, may_hand_off
+            )
+        was_paused = self._cluster.paused_slots
+        self._perform(self._machine.advance(self._engine.steady_ms, progress))
+        if self._cluster.paused_slots and not was_paused:
             self.advance()  # the only voter has no answer to wait for
 
-    def _tell(self, data: bytes) -> None:
-        session = self._taker
+    def _send(self, data: bytes) -> None:
+        session = self._target
         if session is not None and not session.closing:
             session.out.append(data)
             self._engine.queue_output(session)
@@ -145,13 +147,13 @@ class Departure:
 
     def _can_send(self) -> bool:
         """Return whether keys are waiting and the socket has accepted all earlier output."""
-        copy, session = self._copy, self._taker
+        copy, session = self._copy, self._target
         if copy is None or session is None or session.closing or self._engine.ks.unit.depth:
             return False  # the effects of a running script have not been reported yet
         return copy.has_work and not session.unsent_bytes
 
     def _send_keys(self) -> None:
-        engine, copy, session = self._engine, self._copy, self._taker
+        engine, copy, session = self._engine, self._copy, self._target
         if copy is None or session is None:
             return
         if engine.ks.work_pending and not engine.ks.unit.depth:
@@ -161,47 +163,49 @@ class Departure:
             others_ns = engine.clock_ns() - self._sent_ns
             copy.send_some(min(max(others_ns, SLICE_MIN_NS), SLICE_MAX_NS))
             self._sent_ns = engine.clock_ns()
-        if isinstance(session.replica, Taker):
+        if isinstance(session.replica, TargetReplica):
             session.replica.held_bytes = copy.backlog_bytes
             check_output(engine, session)
 
-    def _do(self, outcomes: Iterable[exporting.Outcome]) -> None:
+    def _perform(self, actions: Iterable[exporting.Action]) -> None:
         cluster = self._cluster
-        for each in outcomes:
-            if isinstance(each, exporting.Tell):
-                self._tell(each.data)
+        for each in actions:
+            if isinstance(each, exporting.SendToTarget):
+                self._send(each.data)
             elif isinstance(each, Log):
                 self._engine.log(each.level, each.text)
-            elif isinstance(each, exporting.HoldWrites):
-                self._hold_writes(each.epoch)
+            elif isinstance(each, exporting.PauseSlots):
+                self._pause_slots(each.epoch)
             elif isinstance(each, exporting.Promise):
                 assert self.task is not None
                 self._save_promise((self.task.dest_id, self.task.slots))
                 self._service.node.flush()
                 if error := self._service.save_error:
                     # A restart would forget the promise, so the EOF that follows is dropped.
-                    self._do(self._machine.not_saved(self._engine.steady_ms, error))
+                    self._perform(self._machine.not_saved(self._engine.steady_ms, error))
                     return
                 self._end_copy()
-            elif isinstance(each, exporting.TakeBack):
+            elif isinstance(each, exporting.Reclaim):
                 cluster.now_ms = self._engine.steady_ms
-                self._service.hold(0)  # the promise has expired; no client runs before the bump
+                self._service.pause_slots(
+                    0
+                )  # the promise has expired; no client runs before the bump
                 epochs.bump(cluster)
                 self._service.finish()
             elif isinstance(each, exporting.ResumeWrites):
-                self._service.hold(0)
+                self._service.pause_slots(0)
             else:
                 self._save_promise(None)
                 self._end_copy()
                 self._asked_ms = None
-                session, self._taker = self._taker, None
+                session, self._target = self._target, None
                 if session is not None:
                     self._engine.close(session)
 
-    def _hold_writes(self, epoch: int) -> None:
+    def _pause_slots(self, epoch: int) -> None:
         cluster = self._cluster
         assert self.task is not None
-        self._service.hold(self.task.slots)
+        self._service.pause_slots(self.task.slots)
         if self._copy is not None:
             self._copy.finish()
             cluster.now_ms = self._engine.steady_ms
@@ -214,8 +218,8 @@ class Departure:
     def _save_promise(self, promise: tuple[str, int] | None) -> None:
         """Record or clear the handoff in ``nodes.conf``; a new one is synced before EOF is sent."""
         cluster = self._cluster
-        if promise != cluster.promise:
-            cluster.now_ms, cluster.promise = self._engine.steady_ms, promise
+        if promise != cluster.handoff:
+            cluster.now_ms, cluster.handoff = self._engine.steady_ms, promise
             cluster.save(is_urgent=promise is not None)
             self._service.finish()
 
@@ -225,7 +229,7 @@ class Departure:
             self._engine.feeds.remove(copy)
             self._engine.observe()
 
-    def _may_take_back(self, node_id: str, since_ms: int) -> bool:
+    def _may_reclaim(self, node_id: str, since_ms: int) -> bool:
         """Return whether the slots can be reclaimed: the target made no claim, or has failed."""
         cluster = self._cluster
         node, now_ms = cluster.nodes.get(node_id), self._engine.steady_ms
@@ -234,7 +238,7 @@ class Departure:
         # A fresh PONG would have carried the claim. In a minority partition we decide nothing.
         if node is None or node.health is Health.FAIL or node.pong_ms > self._asked_ms:
             return cluster.is_ok
-        if node.owes_since_ms is None:  # also after a PONG within the same millisecond
+        if node.ping_pending_since_ms is None:  # also after a PONG within the same millisecond
             cluster.now_ms = now_ms
             heartbeats.ping(cluster, node)
             self._service.finish()

@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 _FEED_BYTES: Final = 32768
 
 
-class Arrival:
-    """The driver of one import at a time. It also implements ``importing.Facts``."""
+class ImportDriver:
+    """The driver of one import at a time. It also implements ``importing.ServerQueries``."""
 
     def __init__(self, service: Service, perform: Callable[[Action], None]) -> None:
         """Create the driver. It passes each action on the link to the source to ``perform``."""
@@ -42,9 +42,9 @@ class Arrival:
         self._run_offset = 0  # our replication offset after the last of them
         self._slots = 0  # of the last attempt, until its keys are ours or deleted
         self._weight_bytes = 0  # the memory that these keys take
-        self._perform = perform
+        self._perform_on_link = perform
         service.node.evictor.exempt_bytes = self._exempt_bytes
-        self._engine.partings.append(self._parted)
+        self._engine.partings.append(self._on_disconnect)
 
     @property
     def task(self) -> Task | None:
@@ -63,11 +63,11 @@ class Arrival:
     def begin(self, task: Task) -> None:
         """Start an attempt: connect to the source and request the slots of ``task``."""
         address = internal.address(self._cluster, self._cluster.nodes[task.source_id])
-        self._do(self._machine.begin(self._engine.steady_ms, task, *address))
+        self._perform(self._machine.begin(self._engine.steady_ms, task, *address))
 
     def deliver(self, event: Event) -> None:
         """Handle an event of the link to the source, and sync the append-only file after EOF."""
-        self._do(self._machine.step(self._engine.steady_ms, event))
+        self._perform(self._machine.step(self._engine.steady_ms, event))
         if self.task is not None and self.task.state is State.TAKEOVER:
             # The source deletes its keys when it sees the claim. Under ``appendfsync everysec``, a
             # power cut here would then lose data of any age.
@@ -78,26 +78,26 @@ class Arrival:
 
     def advance(self) -> None:
         """Cancel the import, claim the slots or send an ACK, whichever is due."""
-        if self._runner is not None and (objection := self._objection()):
-            self.cancel(objection)
-        self._do(self._machine.advance(self._engine.steady_ms))
+        if self._runner is not None and (reason := self._why_cancel()):
+            self.cancel(reason)
+        self._perform(self._machine.advance(self._engine.steady_ms))
         if self._runner is not None:
             self.is_copied()  # request replica ACKs early, to shorten the handoff
 
     def fail(self, reason: str) -> None:
         """End the current attempt as failed; the task will be retried."""
-        self._do(self._machine.fail(reason))
+        self._perform(self._machine.fail(reason))
 
     def cancel(self, reason: str) -> None:
         """Cancel the current task for good."""
-        self._do(self._machine.cancel(reason))
+        self._perform(self._machine.cancel(reason))
 
-    def _parted(self, session: Session) -> None:
+    def _on_disconnect(self, session: Session) -> None:
         if session is self._runner:
             self._runner = None
             self.fail("The session that runs the commands was ended")
 
-    def _objection(self) -> str:
+    def _why_cancel(self) -> str:
         """Return why the import must be canceled; empty if it can continue."""
         if self._engine.pause.pauses_writes:
             return "Canceled due to client pause"
@@ -108,14 +108,14 @@ class Arrival:
 
     def _exempt_bytes(self) -> int:
         """Return the memory of imported keys, which causes no eviction before the claim."""
-        if not self._trimmer.void & self._slots:
+        if not self._trimmer.hidden_slots & self._slots:
             self._slots = self._weight_bytes = 0
         return self._weight_bytes + (0 if self._runner is None else self._runner.reader.held_bytes)
 
-    def _do(self, outcomes: Iterable[importing.Outcome]) -> None:
-        for each in outcomes:
+    def _perform(self, actions: Iterable[importing.Action]) -> None:
+        for each in actions:
             if isinstance(each, Connect | Send | Close):
-                self._perform(each)
+                self._perform_on_link(each)
             elif isinstance(each, Log):
                 self._engine.log(each.level, each.text)
             elif isinstance(each, importing.Run):
@@ -147,8 +147,8 @@ class Arrival:
         session, engine, ks = self._runner, self._engine, self._engine.ks
         if session is None:
             return  # an earlier action has ended the attempt
-        if objection := self._objection():
-            self.cancel(objection)
+        if reason := self._why_cancel():
+            self.cancel(reason)
             return
         errors, may_expire = engine.stats.total_errors, ks.may_expire
 
@@ -183,9 +183,9 @@ class Arrival:
         cluster.assign(claim.slots, cluster.myself)
         self._service.finish()
 
-    # Queries of the state machine (``importing.Facts``)
+    # Queries of the state machine (``importing.ServerQueries``)
 
-    def calendar_ms(self) -> int:
+    def wall_ms(self) -> int:
         """Return the wall clock as Unix time in milliseconds."""
         return self._engine.now_ms
 
@@ -204,7 +204,7 @@ class Arrival:
 
     def used_epoch(self) -> int:
         """Return the largest epoch in which this node has claimed slots or voted."""
-        return max(self._cluster.myself.config_epoch, self._cluster.vote_epoch)
+        return max(self._cluster.myself.config_epoch, self._cluster.last_vote_epoch)
 
     def _needs_replica(self) -> bool:
         """Return whether a replica could take over, and so must have the keys before the claim."""

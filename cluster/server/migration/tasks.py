@@ -80,12 +80,12 @@ class Task:
         self.write_pause_ms = 0
 
     @property
-    def is_over(self) -> bool:
+    def is_finished(self) -> bool:
         """Whether the task has ended. A failed import has not, because it is retried."""
         is_failed_migrate = self.state is State.FAILED and self.operation == MIGRATE
         return self.state in (State.COMPLETED, State.CANCELED) or is_failed_migrate
 
-    def become(self, state: State, now_ms: int, error: str = "") -> None:
+    def transition(self, state: State, now_ms: int, error: str = "") -> None:
         """Change the state, and update the times, the retry count and the last error."""
         assert state in TRANSITIONS[self.state], (self.state, state)
         if self.state is State.NONE:
@@ -94,7 +94,7 @@ class Task:
             self.retries += 1
         self.state = state
         self.last_error = error or self.last_error
-        self.end_ms = now_ms if self.is_over else 0
+        self.end_ms = now_ms if self.is_finished else 0
 
     def report(self) -> Log:
         """Return the log line that says that the task has begun, or how it has ended."""
@@ -102,7 +102,7 @@ class Task:
         what = f"{verb} slots {describe(self.slots)} (task {self.id})"
         if self.state in (State.FAILED, State.CANCELED):
             return Log("warning", f"{what} {self.state.value}: {self.last_error}")
-        return Log("notice", f"{what} {'completed' if self.is_over else 'has begun'}")
+        return Log("notice", f"{what} {'completed' if self.is_finished else 'has begun'}")
 
     def status(self) -> dict[bytes, Any]:
         """Return the task's entry in the reply of CLUSTER MIGRATION STATUS."""
@@ -138,16 +138,16 @@ class Tasks:
     def add(self, task: Task, archived_max: int) -> None:
         """Add a task, replacing one with the same ID. Keep ``archived_max`` finished tasks."""
         self._tasks = [task, *(each for each in self._tasks if each.id != task.id)]
-        over = [each for each in self._tasks if each.is_over]
+        over = [each for each in self._tasks if each.is_finished]
         for each in over[archived_max:]:
             self._tasks.remove(each)
 
-    def going_on(self, operation: str) -> list[Task]:
+    def active(self, operation: str) -> list[Task]:
         """Return the active tasks of one operation (``IMPORT`` or ``MIGRATE``), oldest first."""
         return [
             each
             for each in reversed(self._tasks)
-            if each.operation == operation and not each.is_over
+            if each.operation == operation and not each.is_finished
         ]
 
     @property
@@ -155,5 +155,5 @@ class Tasks:
         """The bitmap of the slots of all active tasks."""
         found = 0
         for each in self._tasks:
-            found |= 0 if each.is_over else each.slots
+            found |= 0 if each.is_finished else each.slots
         return found

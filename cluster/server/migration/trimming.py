@@ -48,30 +48,30 @@ class Trimmer:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.dropped = 0  # the slots whose keys are being deleted
-        self.arriving = 0  # the slots whose keys are being imported
+        self.importing = 0  # the slots whose keys are being imported
         self._mirrored: dict[bytes, int] = {}  # on a replica: the slots of each mark
         self._mark = b""
         self._was_flushed = False  # the mark was missing when it was written again
         self._pages: Iterator[list[bytes]] = iter(())
 
     @property
-    def void(self) -> int:
+    def hidden_slots(self) -> int:
         """The bitmap of all slots whose keys are hidden."""
-        return reduce(or_, self._mirrored.values(), self.dropped | self.arriving)
+        return reduce(or_, self._mirrored.values(), self.dropped | self.importing)
 
     @property
     def is_marked(self) -> bool:
         """Whether the mark has existed ever since ``expect``; a flush deletes it."""
         return not self._was_flushed and self._mark in self._engine.ks.dbs[0].data
 
-    def recall(self, owned: int) -> None:
+    def resume(self, owned: int) -> None:
         """Resume trimming from the marks in the dataset, after a restart or promotion. O(keys)."""
-        marks, void = self._find_marks(), self.void
+        marks, hidden_slots = self._find_marks(), self.hidden_slots
         self._mirrored = {}
         self._hide()
-        void = reduce(or_, marks.values(), void)
-        if void & ~owned:
-            self.drop(void & ~owned)
+        hidden_slots = reduce(or_, marks.values(), hidden_slots)
+        if hidden_slots & ~owned:
+            self.drop(hidden_slots & ~owned)
         for key in marks:
             if key != self._mark:
                 self._delete_mark(key)
@@ -85,9 +85,9 @@ class Trimmer:
         """Start deleting the keys of these slots. Does nothing on a replica."""
         if self._engine.role != "master":
             return
-        if not self.arriving & unwanted and not keys.may_have(self._engine.ks.dbs[0], unwanted):
+        if not self.importing & unwanted and not keys.may_have(self._engine.ks.dbs[0], unwanted):
             return
-        self.arriving &= ~unwanted
+        self.importing &= ~unwanted
         self.dropped |= unwanted
         self._write_mark()
         self._pages = keys.pages(self._engine.ks.dbs[0], self.dropped, PAGE_KEYS)
@@ -98,21 +98,21 @@ class Trimmer:
         stale = self.dropped & wanted
         if stale:
             self._delete(keys.within(self._engine.ks.dbs[0], stale))
-        if (self.dropped | self.arriving) & wanted:
+        if (self.dropped | self.importing) & wanted:
             self.dropped &= ~wanted
-            self.arriving &= ~wanted
+            self.importing &= ~wanted
             self._write_mark()
 
-    def expect(self, arriving: int) -> None:
+    def expect(self, importing: int) -> None:
         """Hide slots whose keys are about to be imported, until ``keep`` is called for them."""
-        self.keep(arriving)
-        self.arriving |= arriving
+        self.keep(importing)
+        self.importing |= importing
         self._write_mark()
         self._was_flushed = False
 
     def follow(self, owned: int) -> None:
         """Leave trimming to our primary, which has the slots ``owned``; obey its marks. O(keys)."""
-        self.dropped = self.arriving = 0
+        self.dropped = self.importing = 0
         self._mark, self._pages = b"", iter(())
         self._mirrored = {key: slots & ~owned for key, slots in self._find_marks().items()}
         self._hide()
@@ -141,8 +141,8 @@ class Trimmer:
         self._hide()
 
     def _hide(self) -> None:
-        db, void = self._engine.ks.dbs[0], self.void
-        db.hidden = HiddenSlots(db, void) if void else None
+        db, hidden_slots = self._engine.ks.dbs[0], self.hidden_slots
+        db.hidden = HiddenSlots(db, hidden_slots) if hidden_slots else None
 
     def _set_jobs(self, wanted: bool) -> None:
         self._engine.due.set(Due.LINKS, self.step, wanted)
@@ -173,14 +173,14 @@ class Trimmer:
 
     def _write_mark(self) -> None:
         """Update the hidden slots and the mark. A new mark is written before the old is deleted."""
-        db, void = self._engine.ks.dbs[0], self.dropped | self.arriving
+        db, hidden_slots = self._engine.ks.dbs[0], self.dropped | self.importing
         self._hide()
         self._was_flushed = not self.is_marked
         old, self._mark = self._mark, b""
-        if void:
-            self._mark, value = _mark_for(void), describe(void).encode()
+        if hidden_slots:
+            self._mark, value = _mark_for(hidden_slots), describe(hidden_slots).encode()
             db.store(self._mark, value, "set")
-            self._tell((b"GETSET", self._mark, value))
+            self._propagate((b"GETSET", self._mark, value))
         if old and old != self._mark:
             self._delete_mark(old)
 
@@ -189,7 +189,7 @@ class Trimmer:
         db = self._engine.ks.dbs[0]
         db.remove(key)
         db.changed_unseen(key)
-        self._tell((b"GETDEL", key))
+        self._propagate((b"GETDEL", key))
 
     def _delete(self, names: Iterable[bytes]) -> None:
         ks = self._engine.ks
@@ -198,9 +198,9 @@ class Trimmer:
             if key in db.data:
                 ks.free(db.remove(key))
                 db.changed(key, "trimslot")  # for WATCH and tracking; no notification
-                self._tell((b"UNLINK", key))
+                self._propagate((b"UNLINK", key))
 
-    def _tell(self, argv: tuple[bytes, ...]) -> None:
+    def _propagate(self, argv: tuple[bytes, ...]) -> None:
         """Propagate a write of the trimmer's own, separately from any running command."""
         ks = self._engine.ks
         ks.unit.mark += 1

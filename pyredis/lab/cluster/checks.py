@@ -43,7 +43,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.quorum import majority
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import Node as Member
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.lab.run.simulation import Simulation
 
 _PERIOD_US: Final = 200 * US_PER_MS
@@ -93,7 +93,7 @@ class ClusterChecks:
             r"Migrating slots (.* \(task \w+\)) (?!has begun)": self._on_exported,
         }
         for node in self._nodes.values():
-            node.on_news = self._on_news
+            node.on_change = self._on_change
         for client in run.clients.values():
             cast(SimClusterClient, client).on_served = self._on_served
         for time_us in sorted({step.time_us for step in run.scenario.steps}):
@@ -102,7 +102,7 @@ class ClusterChecks:
 
     # Log lines and view changes
 
-    def _on_news(self, node: SimClusterNode) -> None:
+    def _on_change(self, node: SimClusterNode) -> None:
         """Run the checks for a node that has logged a line or changed its view in this batch."""
         known = self._read.get(node.name, 0)
         self._read[node.name] = len(node.lines)
@@ -120,9 +120,9 @@ class ClusterChecks:
     def _check_vote(self, node: SimClusterNode) -> None:
         epoch, candidate = node.vote
         own_id = node.cluster.myself.id
-        if node.cluster.vote_epoch < (last := self._voted.get(own_id, 0)):
+        if node.cluster.last_vote_epoch < (last := self._voted.get(own_id, 0)):
             self._fail("vote", f"{node.name} has forgotten its vote in epoch {last}")
-        if not candidate or epoch > node.cluster.vote_epoch:
+        if not candidate or epoch > node.cluster.last_vote_epoch:
             return
         self._voted[own_id] = epoch
         key = own_id, epoch
@@ -139,7 +139,7 @@ class ClusterChecks:
 
     def _check_epoch(self, node: SimClusterNode) -> None:
         cluster = node.cluster
-        myself, epoch = cluster.myself, cluster.epoch
+        myself, epoch = cluster.myself, cluster.current_epoch
         life, before = self._epochs.get(myself.id, (0, 0))
         self._epochs[myself.id] = node.life, epoch
         self._looked["epoch"] += 1
@@ -408,7 +408,7 @@ class ClusterChecks:
             return
         self._liveness.check()
 
-    def _name_of(self, member: Member) -> str:
+    def _name_of(self, member: KnownNode) -> str:
         return self._run.node_at(member.host, str(member.port))
 
 

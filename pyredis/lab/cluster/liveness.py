@@ -47,7 +47,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.quorum import majority
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import Node as Member
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.config.config import Config
     from pyredis.lab.checks.fault_history import FaultHistory
     from pyredis.lab.cluster.process import SimClusterNode
@@ -289,7 +289,7 @@ class _Survey:
         return ""
 
 
-def _role(node: Member) -> str:
+def _role(node: KnownNode) -> str:
     """Return the ID of a replica's primary, "?" if that is unknown, and "" for a primary."""
     return node.primary.id if node.primary is not None else "?" * node.is_replica
 
@@ -305,6 +305,6 @@ def _is_electable(node: SimClusterNode) -> bool:
 
 def _pause_ms(node: SimClusterNode) -> int:
     """Return the longest possible duration of a node's current write pause; 0 if none."""
-    if node.cluster.held:
+    if node.cluster.paused_slots:
         return node.engine.config.cluster_slot_migration_write_pause_timeout
     return PAUSE_MS if node.engine.pause.pauses_writes else 0

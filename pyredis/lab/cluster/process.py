@@ -15,7 +15,7 @@ from pyredis.cluster import configuration
 from pyredis.cluster.rules.members import BUS_PORT_OFFSET
 from pyredis.cluster.rules.redirects import data_address
 from pyredis.cluster.server.commands import command_table
-from pyredis.cluster.server.service import ClusterNode as Parts
+from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.kinds import decode, encode
 from pyredis.lab.nodes.program import Tables
 from pyredis.lab.nodes.server import DataProgram, SimDataNode
@@ -33,11 +33,11 @@ class SimClusterNode(SimDataNode):
     """A simulated host that runs a cluster node."""
 
     server: ClusterProgram
-    on_news: Callable[[SimClusterNode], None] | None = (
+    on_change: Callable[[SimClusterNode], None] | None = (
         None  # called after a log line or view change
     )
     on_command: Callable[[SimClusterNode, list[bytes]], None] | None = None  # of the operator
-    is_watched = False  # ``on_news`` is called after every batch
+    is_watched = False  # ``on_change`` is called after every batch
     vote: tuple[int, str] = (0, "")  # the epoch of the last vote that is on disk, and for whom
 
     def make_server(self, tables: Tables) -> ClusterProgram:
@@ -58,7 +58,7 @@ class SimClusterNode(SimDataNode):
 class ClusterProgram(DataProgram):
     """One run of a simulated cluster node's process. It also implements ``service.Shell``."""
 
-    parts: Parts
+    parts: ClusterNode
 
     def __init__(self, node: SimClusterNode, tables: Tables) -> None:
         """Start the server. Raises FatalConfigError, or ConfigurationError (``nodes.conf``)."""
@@ -74,9 +74,9 @@ class ClusterProgram(DataProgram):
         if primary is not None and primary.host:
             self.parts.replication.begin_as_replica(*data_address(service.cluster, primary))
 
-    def make_parts(self) -> Parts:
+    def make_parts(self) -> ClusterNode:
         """Create the data node with its cluster service."""
-        return Parts(self.engine, self)
+        return ClusterNode(self.engine, self)
 
     def _ready(self) -> None:
         """Join the cluster, now that the dataset is loaded."""
@@ -107,14 +107,14 @@ class ClusterProgram(DataProgram):
         super().command(argv, on_reply, connection)
 
     def report(self) -> None:
-        """Call the ``on_news`` hook if the log or the view has changed, or the node is watched."""
+        """Call the ``on_change`` hook if the log or the view has changed, or the node is watched."""
         super().report()
         node = self._host_node
         news = len(node.lines), self.parts.service.cluster.version
         if node.is_watched or news != (self._lines_seen, self._version_seen):
             self._lines_seen, self._version_seen = news
-            if node.on_news is not None:
-                node.on_news(node)
+            if node.on_change is not None:
+                node.on_change(node)
 
     # The shell of the service
 
@@ -123,7 +123,7 @@ class ClusterProgram(DataProgram):
         self._host_node.files.replace(NODES_CONF, encode(text), is_synced)
         if is_synced:
             cluster = self.parts.service.cluster
-            self._host_node.vote = cluster.vote_epoch, cluster.vote
+            self._host_node.vote = cluster.last_vote_epoch, cluster.voted_for
 
     def unsent_bytes(self, link: int) -> int:
         """Return the number of bytes in a bus link's send buffer."""

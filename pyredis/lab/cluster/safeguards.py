@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster import configuration
 from pyredis.cluster.model.actions import PauseWrites
 from pyredis.cluster.model.messages import Update
-from pyredis.cluster.model.nodes import Node
+from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.rules import (
     availability,
     claims,
@@ -33,11 +33,11 @@ from pyredis.cluster.server.shutdown_failover import ClusterSuccessor
 from pyredis.lab.run.safeguards import Safeguard
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.messages import Message, Profile
+    from pyredis.cluster.model.messages import Header, Message
     from pyredis.cluster.model.view import Cluster
 
-_write, _no_vote, _no_candidate = configuration.write, votes.objection, election.objection
-_accept, _hear, _learn = claims.accept, claims.hear, claims.learn
+_write, _no_vote, _no_candidate = configuration.write, votes.why_refused, election.why_ineligible
+_accept, _hear, _learn = claims.accept, claims.on_header, claims.on_update
 
 
 def without_votes(cluster: Cluster) -> str:
@@ -51,7 +51,7 @@ def without_epochs(cluster: Cluster) -> str:
     return re.sub(r"(?m)^(\w{40}(?: \S+){5}) \d+", r"\1 0", text)
 
 
-def whoever_asks(cluster: Cluster, candidate: Node, request: Message) -> str | None:
+def whoever_asks(cluster: Cluster, candidate: KnownNode, request: Message) -> str | None:
     """Check a vote request without the limits of one vote per epoch and per failed primary."""
     reason = _no_vote(cluster, candidate, request)
     if reason is not None and reason.startswith(("already voted", "can't vote about this master")):
@@ -64,7 +64,7 @@ def one_is_enough(voters: int) -> int:
     return 1
 
 
-def by_one_opinion(cluster: Cluster, node: Node) -> int:
+def by_one_opinion(cluster: Cluster, node: KnownNode) -> int:
     """Count all voters as reporting the node, so that one PFAIL becomes FAIL."""
     return len(cluster.voters())
 
@@ -99,25 +99,29 @@ def even_if_never(cluster: Cluster) -> str | None:
     return None if reason == "cluster-replica-no-failover is set" else reason
 
 
-def side_by_side(cluster: Cluster, other: Node) -> None:
+def side_by_side(cluster: Cluster, other: KnownNode) -> None:
     """Ignore a config epoch collision, so that two primaries keep equal epochs."""
 
 
-def whoever_speaks_last(cluster: Cluster, claimant: Node, config_epoch: int, claimed: int) -> None:
+def whoever_speaks_last(
+    cluster: Cluster, claimant: KnownNode, config_epoch: int, claimed: int
+) -> None:
     """Accept every slot claim, even one with an older config epoch than the owner's."""
     _accept(cluster, claimant, 1 << 62, claimed)
 
 
-def nobody_is_corrected(cluster: Cluster, sender: Node, config_epoch: int, claimed: int) -> bool:
+def nobody_is_corrected(
+    cluster: Cluster, sender: KnownNode, config_epoch: int, claimed: int
+) -> bool:
     """Send no UPDATE, so that a node with an outdated claim is not corrected."""
     return False
 
 
-def replicas_claim_too(cluster: Cluster, sender: Node, profile: Profile) -> bool:
+def replicas_claim_too(cluster: Cluster, sender: KnownNode, header: Header) -> bool:
     """Treat a replica's header as its primary's claim, including released slots."""
-    if profile.primary_id:
-        claims.learn(cluster, Update(profile.primary_id, profile.config_epoch, profile.slots))
-    return _hear(cluster, sender, profile)
+    if header.primary_id:
+        claims.on_update(cluster, Update(header.primary_id, header.config_epoch, header.slots))
+    return _hear(cluster, sender, header)
 
 
 def without_confirmation(cluster: Cluster, update: Update) -> None:
@@ -137,13 +141,13 @@ def for_no_time(duration_ms: int) -> PauseWrites:
     return PauseWrites(0)
 
 
-def forget_them(cluster: Cluster, primary: Node) -> None:
+def forget_them(cluster: Cluster, primary: KnownNode) -> None:
     """Inherit no open slots, so that a failover forgets a migration in progress."""
 
 
 def one_in_each_direction(migration: Migration, operation: str) -> bool:
     """Report busy per direction only, so that a node can import and export at once."""
-    end = migration.arrival if operation == IMPORT else migration.departure
+    end = migration.import_driver if operation == IMPORT else migration.export_driver
     return end.task is not None
 
 
@@ -166,7 +170,7 @@ SAFEGUARDS: Final = (
     Safeguard(
         "one-vote",
         "A voter has one vote in an epoch, so there are never two majorities.",
-        *(votes, "objection", whoever_asks),
+        *(votes, "why_refused", whoever_asks),
     ),
     Safeguard(
         "majority",
@@ -176,7 +180,7 @@ SAFEGUARDS: Final = (
     Safeguard(
         "quorum",
         "A majority has to see a primary down, since one node may be cut off itself.",
-        *(health, "suspecting", by_one_opinion),
+        *(health, "count_failure_votes", by_one_opinion),
     ),
     Safeguard(
         "minority-stops",
@@ -191,7 +195,7 @@ SAFEGUARDS: Final = (
     Safeguard(
         "suspension",
         "A process that was stopped asks for a majority before it serves anybody.",
-        *(heartbeats, "was_suspended", as_if_awake),
+        *(heartbeats, "on_stall", as_if_awake),
     ),
     Safeguard(
         "best-offset",
@@ -201,12 +205,12 @@ SAFEGUARDS: Final = (
     Safeguard(
         "validity",
         "A replica that was cut off for long does not take over with its old data.",
-        *(election, "oldest_data_ms", however_old),
+        *(election, "max_data_age_ms", however_old),
     ),
     Safeguard(
         "never-leads",
         "A replica with cluster-replica-no-failover is never elected.",
-        *(election, "objection", even_if_never),
+        *(election, "why_ineligible", even_if_never),
     ),
     Safeguard(
         "collisions",
@@ -221,15 +225,15 @@ SAFEGUARDS: Final = (
     Safeguard(
         "updates",
         "Whoever claims slots that he has lost is told who has them.",
-        *(claims, "correct", nobody_is_corrected),
+        *(claims, "send_updates", nobody_is_corrected),
     ),
     Safeguard(
         "first-hand-claims",
         "Keys are deleted only on the new owner's own claim: other nodes may be out of date.",
-        *(claims, "hear", replicas_claim_too),
+        *(claims, "on_header", replicas_claim_too),
         also=(
-            (claims, "learn", without_confirmation),
-            (Node, "claimed", property(lambda node: node.slots)),
+            (claims, "on_update", without_confirmation),
+            (KnownNode, "claimed", property(lambda node: node.slots)),
         ),
     ),
     Safeguard(

@@ -32,7 +32,7 @@ PATHS = [f"{folder}/{name}.py" for folder, names in RULES.items() for name in na
 NAMED = [
     ("sentinel/rules/failover.py", None, "max(0, group.settings.parallel_syncs - syncing)", "None"),
     ("sentinel/machine.py", "is_master_down", "not self.shared.in_tilt", "True"),
-    ("cluster/rules/election.py", "hear_vote", "voter.is_voter", "True"),
+    ("cluster/rules/election.py", "on_vote", "voter.is_voter", "True"),
 ]
 LOGGING = {"log", "record"}
 PROBE = "__probe__"  # the global function that instrumented code calls

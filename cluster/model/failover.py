@@ -1,6 +1,6 @@
 """The state of a failover in progress.
 
-The rules for an ``Election`` are in ``election.py``, and those for a ``Handover`` (a manual
+The rules for an ``Election`` are in ``election.py``, and those for a ``ManualFailover`` (a manual
 failover) in ``manual_failover.py``.
 """
 
@@ -12,68 +12,70 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from pyredis.cluster.model.actions import ResumeWrites
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import Node
+    from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
 
 
 class Election:
     """A replica's attempts to be elected, kept until its primary recovers or is replaced."""
 
-    def __init__(self, primary: Node | None = None) -> None:
+    def __init__(self, primary: KnownNode | None = None) -> None:
         self.primary = primary  # the primary to replace; None if there is no election
-        self.since_ms = 0
-        self.random_part = 0.0  # jitter, from 0 to 1
+        self.started_ms = 0
+        self.jitter = 0.0  # jitter, from 0 to 1
         self.epoch = 0  # the epoch of the current vote request; 0 before the first
-        self.asked_ms = 0
-        self.again_ms = 0  # when the request was last repeated to silent voters
+        self.requested_ms = 0
+        self.resent_ms = 0  # when the request was last repeated to silent voters
         self.attempts = 0
         self.votes: dict[int, set[str]] = {}  # epoch -> voter IDs; late votes still count
 
 
-class State(Enum):
+class ManualState(Enum):
     """The state of a manual failover; ``manual_failover.py`` has the diagram."""
 
     IDLE = "idle"
-    ASKED = "asked"
+    REQUESTED = "requested"
     CATCHING_UP = "catching_up"
     ELECTION = "election"
     PAUSING = "pausing"
 
 
 TRANSITIONS: Final = {
-    State.IDLE: (State.ASKED, State.ELECTION, State.PAUSING),
-    State.ASKED: (State.CATCHING_UP, State.IDLE),
-    State.CATCHING_UP: (State.ELECTION, State.IDLE),
-    State.ELECTION: (State.IDLE,),
-    State.PAUSING: (State.IDLE,),
+    ManualState.IDLE: (ManualState.REQUESTED, ManualState.ELECTION, ManualState.PAUSING),
+    ManualState.REQUESTED: (ManualState.CATCHING_UP, ManualState.IDLE),
+    ManualState.CATCHING_UP: (ManualState.ELECTION, ManualState.IDLE),
+    ManualState.ELECTION: (ManualState.IDLE,),
+    ManualState.PAUSING: (ManualState.IDLE,),
 }
 
 
-class Handover:
+class ManualFailover:
     """The manual failover that this node takes part in, as the primary or as the replica."""
 
     def __init__(self) -> None:
-        self.state = State.IDLE
-        self.other: Node | None = None  # our primary or our replica
+        self.state = ManualState.IDLE
+        self.peer: KnownNode | None = None  # our primary or our replica
         self.since_ms = 0
-        self.tried_ms = 0
+        self.last_attempt_ms = 0
         self.offset = -1  # the paused primary's final replication offset
-        self.next: Node | None = None  # a replica whose request waits for a slot handoff to end
+        self.postponed: KnownNode | None = (
+            None  # a replica whose request waits for a slot handoff to end
+        )
 
     @property
     def is_electing(self) -> bool:
         """Whether this replica requests votes even if its primary is not flagged FAIL."""
-        return self.state is State.ELECTION
+        return self.state is ManualState.ELECTION
 
     @property
     def is_pausing(self) -> bool:
         """Whether this primary has paused writes for a manual failover."""
-        return self.state is State.PAUSING
+        return self.state is ManualState.PAUSING
 
-    def become(self, cluster: Cluster, state: State) -> None:
+    def transition(self, cluster: Cluster, state: ManualState) -> None:
         """Change the state, and resume writes when leaving PAUSING."""
         assert state in TRANSITIONS[self.state], (self.state, state)
-        if self.state is State.PAUSING:
+        if self.state is ManualState.PAUSING:
             cluster.actions.append(ResumeWrites())
         self.state = state
         cluster.wake()
@@ -85,5 +87,5 @@ class Stall(NamedTuple):
     """
 
     resumed_ms: int
-    epoch: int  # the current epoch before the stall
+    current_epoch: int  # before the stall
     is_failed: bool = False  # another node has declared us failed

@@ -1,6 +1,6 @@
 """A timer heap with the next deadline of each peer.
 
-A contact has at most one valid entry: the one that equals its ``tend_ms``. Superseded entries stay
+A contact has at most one valid entry: the one that equals its ``due_ms``. Superseded entries stay
 in the heap, and are dropped when they reach the top.
 """
 
@@ -12,49 +12,49 @@ from typing import TYPE_CHECKING, Final
 from pyredis.pace import NEVER
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import Contact
+    from pyredis.cluster.model.nodes import Peer
 
 _GONE: Final = -1
 
 
-class Agenda:
+class TimerHeap:
     """A priority queue of contacts, ordered by the time at which their rules must run."""
 
     def __init__(self) -> None:
-        self._heap: list[tuple[int, int, Contact]] = []
+        self._heap: list[tuple[int, int, Peer]] = []
         self._count = 0
 
-    def add(self, contact: Contact) -> None:
+    def add(self, peer: Peer) -> None:
         """Schedule a new contact to run immediately."""
-        self.move(0, contact)
+        self.move(0, peer)
 
-    def move(self, at_ms: int, contact: Contact) -> None:
+    def move(self, at_ms: int, peer: Peer) -> None:
         """Set a contact's deadline to ``at_ms``, even if it had an earlier one."""
-        contact.tend_ms = NEVER
-        self.put(at_ms, contact)
+        peer.due_ms = NEVER
+        self.put(at_ms, peer)
 
-    def remove(self, contact: Contact) -> None:
+    def remove(self, peer: Peer) -> None:
         """Cancel a contact's deadline, and ignore later calls of ``put`` for it."""
-        contact.tend_ms = _GONE
+        peer.due_ms = _GONE
 
-    def put(self, at_ms: int, contact: Contact) -> None:
+    def put(self, at_ms: int, peer: Peer) -> None:
         """Set a contact's deadline to ``at_ms``, unless it has an earlier one."""
-        if at_ms < contact.tend_ms:
-            contact.tend_ms = at_ms
+        if at_ms < peer.due_ms:
+            peer.due_ms = at_ms
             self._count += 1
-            heapq.heappush(self._heap, (at_ms, self._count, contact))
+            heapq.heappush(self._heap, (at_ms, self._count, peer))
 
     def next_ms(self) -> int:
         """Return the earliest deadline, or ``NEVER``."""
         heap = self._heap
-        while heap and heap[0][2].tend_ms != heap[0][0]:
+        while heap and heap[0][2].due_ms != heap[0][0]:
             heapq.heappop(heap)
         return heap[0][0] if heap else NEVER
 
-    def pop(self, now_ms: int) -> Contact | None:
+    def pop(self, now_ms: int) -> Peer | None:
         """Remove and return a contact whose deadline has passed, or return None."""
         if self.next_ms() > now_ms:
             return None
-        contact = heapq.heappop(self._heap)[2]
-        contact.tend_ms = NEVER
-        return contact
+        peer = heapq.heappop(self._heap)[2]
+        peer.due_ms = NEVER
+        return peer
