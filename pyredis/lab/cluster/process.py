@@ -107,7 +107,7 @@ class ClusterProgram(DataProgram):
         super().command(argv, on_reply, connection)
 
     def report(self) -> None:
-        """Call the ``on_change`` hook if the log or the view has changed, or the node is watched."""
+        """Call ``on_change`` if the log or the view has changed, or the node is watched."""
         super().report()
         node = self._host_node
         news = len(node.lines), self.parts.service.cluster.version
