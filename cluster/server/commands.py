@@ -7,7 +7,6 @@ a command causes are performed before its reply is sent.
 
 from __future__ import annotations
 
-import importlib
 import sys
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -21,7 +20,7 @@ from pyredis.cluster.server import admin, explain, status
 from pyredis.cluster.server.migration import commands as migration_commands
 from pyredis.commands.args import subcommand_error
 from pyredis.commands.help import help_reply
-from pyredis.commands.table import module_names
+from pyredis.commands.table import command_modules
 from pyredis.config.config import encode
 from pyredis.protocol.resp import OK, Error, Reply
 from pyredis.specs.registry import CommandGroup, Table
@@ -64,8 +63,7 @@ _WITH_PORTS: Final[dict[str, Callable[..., Reply]]] = {
 
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     """Build a cluster node's command table, with its own statistics. Raises ValueError."""
-    modules = [importlib.import_module(name) for name in module_names()]
-    table = Table.of(*modules, sys.modules[__name__], migration_commands)
+    table = Table.of(*command_modules(), sys.modules[__name__], migration_commands)
     subcommands = table.entries["CLUSTER"].children
     for name, function in _SUBCOMMANDS.items():
         subcommands[name.encode()].handler = _handler(function)

@@ -22,6 +22,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Sequence
+from functools import cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.protocol.glob import compile_glob
@@ -29,7 +30,7 @@ from pyredis.protocol.quoting import quote
 from pyredis.specs.keys import KeyArg, find_keys
 
 if TYPE_CHECKING:
-    from pyredis.specs.registry import Entry, Table
+    from pyredis.specs.registry import Catalog, Entry, Table
 
 CATEGORIES: Final = (
     *("keyspace", "read", "write"),
@@ -88,39 +89,30 @@ def quoted_word(word: bytes) -> bytes:
 
 
 class Vocabulary:
-    """The command names and categories that ACL rules can refer to, built from a command table."""
+    """The command names and categories that ACL rules can refer to.
 
-    def __init__(self, table: Table) -> None:
-        self.by_name: dict[bytes, Entry] = {e.name.encode(): e for e in table.all()}
-        self.all = frozenset(entry.spec.name for entry in table.all())
-        self.categories: dict[bytes, frozenset[str]] = {
-            category.encode(): self._covered(table, category) for category in CATEGORIES
-        }
+    ``by_name`` maps a name as rules spell it (``config``, ``config|get``) to the spec names that it
+    covers: that of the command itself, then those of its subcommands.
+    """
+
+    def __init__(self, catalog: Catalog) -> None:
+        self.by_name: dict[bytes, tuple[str, ...]] = {}
+        covered: dict[str, set[str]] = {category: set() for category in CATEGORIES}
+        for spec in catalog.specs():
+            names = tuple(each.name for each in catalog.families.get(spec.name, (spec,)))
+            self.by_name[spec.wire_name.encode()] = names
+            for category in spec.categories & covered.keys():
+                covered[category].update(names)
+        self.all = frozenset(names[0] for names in self.by_name.values())
+        self.categories = {name.encode(): frozenset(names) for name, names in covered.items()}
 
     @staticmethod
-    def _covered(table: Table, category: str) -> frozenset[str]:
-        """Return the names of the commands in a category, including all their subcommands."""
-        return frozenset(
-            name
-            for entry in table.all()
-            if category in entry.spec.categories
-            for name in family(entry)
-        )
-
-    @classmethod
-    def of(cls, table: Table) -> Vocabulary:
-        """Return the vocabulary of a command table, cached in the table."""
-        memo = table.memo
-        if "acl" not in memo:
-            memo["acl"] = cls(table)
-        found = memo["acl"]
-        assert isinstance(found, cls)
-        return found
+    def of(table: Table) -> Vocabulary:
+        """Return the vocabulary of a command table, which all servers of one kind share."""
+        return _vocabulary(table.catalog)
 
 
-def family(entry: Entry) -> list[str]:
-    """Return the name of a command and the names of its subcommands."""
-    return [entry.spec.name, *(child.spec.name for child in entry.children.values())]
+_vocabulary: Final = cache(Vocabulary)
 
 
 class KeyPattern(NamedTuple):
@@ -170,7 +162,7 @@ class Selector:
 
     def __init__(self, vocabulary: Vocabulary, all_channels: bool = False) -> None:
         self._vocabulary = vocabulary
-        self.commands: set[str] = set()
+        self.commands: frozenset[str] = frozenset()
         self.first_args: dict[str, dict[bytes, None]] = {}  # from rules like +select|0
         self.future = False  # the command rules start from +@all, not -@all
         self.rules: dict[bytes, bytes] = {}  # later command rules: name -> "+" or "-"
@@ -183,7 +175,7 @@ class Selector:
     def copy(self) -> Selector:
         """Return an independent copy of the selector."""
         twin = Selector(self._vocabulary, self.all_channels)
-        twin.commands = set(self.commands)
+        twin.commands = self.commands
         twin.first_args = {name: dict(args) for name, args in self.first_args.items()}
         twin.future = self.future
         twin.rules = dict(self.rules)
@@ -206,7 +198,7 @@ class Selector:
             self.channels.clear()
         elif word in (b"allcommands", b"+@all", b"nocommands", b"-@all"):
             self.future = word in (b"allcommands", b"+@all")
-            self.commands = set(self._vocabulary.all) if self.future else set()
+            self.commands = self._vocabulary.all if self.future else frozenset()
             self.rules.clear()
             self._parts.clear()
             self.first_args.clear()
@@ -251,7 +243,7 @@ class Selector:
                 raise RuleError(UNKNOWN_COMMAND)
             self._set(allow, names)
         elif name in self._vocabulary.by_name:
-            self._set(allow, family(self._vocabulary.by_name[name]))
+            self._set(allow, self._vocabulary.by_name[name])
         elif allow and b"|" in name:
             self._allow_first_arg(name)
         else:
@@ -259,26 +251,23 @@ class Selector:
         self._note(b"+" if allow else b"-", name)
 
     def _set(self, allow: bool, names: Iterable[str]) -> None:
-        if allow:
-            self.commands.update(names)
-        else:
-            self.commands.difference_update(names)
+        self.commands = self.commands.union(names) if allow else self.commands.difference(names)
         for name in names:
             self.first_args.pop(name, None)
 
     def _allow_first_arg(self, rule: bytes) -> None:
         """Apply a rule like ``+select|0``: allow a command only with this first argument."""
         name, _, argument = rule.rpartition(b"|")
-        entry = self._vocabulary.by_name.get(name)
-        if entry is None:
+        if name not in self._vocabulary.by_name:
             raise RuleError(UNKNOWN_COMMAND)
-        if " " in entry.spec.name:
+        command, *subcommands = self._vocabulary.by_name[name]
+        if " " in command:
             raise RuleError(_FIRST_ARG_OF_SUBCOMMAND)
         if not argument:
             raise RuleError(SYNTAX)
-        if entry.children:
+        if subcommands:
             raise RuleError(UNKNOWN_COMMAND)
-        self.first_args.setdefault(entry.spec.name, {})[argument] = None
+        self.first_args.setdefault(command, {})[argument] = None
 
     def _note(self, sign: bytes, name: bytes) -> None:
         """Record a command rule for printing, and drop earlier rules that it fully overrides."""

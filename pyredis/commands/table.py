@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Iterable
+from functools import cache
+from types import ModuleType
 
 from pyredis.config.config import encode
 from pyredis.specs.registry import Table
@@ -27,12 +29,18 @@ def module_names() -> list[str]:
     ]
 
 
+@cache
+def command_modules() -> tuple[ModuleType, ...]:
+    """Import and return the modules that define a data node's commands."""
+    return tuple(importlib.import_module(name) for name in module_names())
+
+
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     """Build a new command table. Each server needs its own, because it holds call statistics.
 
     ``renamed`` has the (old, new) pairs of ``rename-command``; an invalid pair raises ValueError.
     """
-    table = Table.of(*(importlib.import_module(name) for name in module_names()))
+    table = Table.of(*command_modules())
     for old, new in renamed:
         table.rename(encode(old), encode(new))
     return table

@@ -49,6 +49,8 @@ __all__ = [
 
 Callback = Callable[[], None]
 
+_DEFAULTS = {row.attribute: row.default for row in TABLE}
+
 
 class ConfigLoadingError(ConfigError):
     """The directive cannot be set while the data set is being loaded (reply -LOADING)."""
@@ -88,7 +90,7 @@ class Config(Settings):
         resolve_dir: Callable[[str, str], str] = _join,
         warn: Callable[[str], None] | None = None,
     ) -> None:
-        self.__dict__.update((row.attribute, row.default) for row in TABLE)
+        self.__dict__.update(_DEFAULTS)
         self.dir = self.home = directory  # home: the working directory at startup
         # Repeatable directives that are not in the table:
         self.users: list[tuple[str, ...]] = []  # name, rules ...

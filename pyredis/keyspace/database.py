@@ -12,7 +12,8 @@ Redis stores the last access time or the LFU counter in each object's header. A 
 no such field, so these are kept in an array of 32-bit words indexed by the key's hash, with at
 least one word per key. Two keys that share a word both appear as recently used as the more recent
 one, never less. The array grows by repetition (``words + words``), so every key finds its word
-under the larger mask too.
+under the larger mask too. The smallest array takes 256 KB, so a database that has seen only a few
+hundred keys uses a dict instead.
 
 LFU counters must be more accurate, because a key that inherited the counter of a hot key would
 escape eviction for a long time. They are stored in two such arrays at different positions, and the
@@ -29,6 +30,7 @@ RANDOMKEY, SCAN and sampling use a ``KeyIndex``, which is built on first use.
 from __future__ import annotations
 
 from array import array
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
@@ -65,6 +67,8 @@ TOUCH_LRU, TOUCH_LFU, TOUCH_NOT = 0, 1, 2
 
 LFU_INIT: Final = 5
 _WORDS_MIN: Final = 65536
+_DICT_WORDS_MAX: Final = 512
+_WHOLE_HASH: Final = -1  # the mask that keeps all bits
 _LFU_WORDS: Final = 4  # words per key in each array; 1 would raise the miss rate by 1.7 points
 _CONTENTS: Final = (
     *("data", "expires", "key_index", "expires_index", "expires_cursor", "ttl_mean_ms"),
@@ -667,14 +671,20 @@ class Database:
             ks.unit.changes.append((self, key, "new"))
             ks.work_pending = True
 
-    def _reset_words(self) -> None:
-        self._words = array("I", (0,))
-        self._more_words = array("I", (0,))  # as large under an LFU policy
-        self._mask = 0
+    def _reset_words(self, initial: int = 0) -> None:
+        """Give all keys the access word ``initial``, in dicts indexed by the whole hash."""
+        self._words: Any = defaultdict(lambda: initial)
+        self._more_words: Any = defaultdict(lambda: initial)  # used only under an LFU policy
+        self._mask = _WHOLE_HASH
         self._words_limit = 0
 
     def _grow_words(self, keys: int) -> None:
         """Grow the access data arrays to fit ``keys`` keys, preserving every key's value."""
+        if self._mask == _WHOLE_HASH:
+            if max(keys, len(self._words)) <= _DICT_WORDS_MAX:
+                return
+            self._words = _as_array(self._words, _WORDS_MIN)
+            self._more_words = _as_array(self._more_words, _WORDS_MIN if self.ks.lfu else 1)
         words_a_key = _LFU_WORDS if self.ks.lfu else 1
         size = max(_WORDS_MIN, 1 << (keys * words_a_key - 1).bit_length())
         self._words *= size // len(self._words)
@@ -685,11 +695,8 @@ class Database:
 
     def forget_use(self) -> None:
         """Reset all keys to "just accessed", as is needed after a switch between LRU and LFU."""
-        self._reset_words()
-        if self.data:
-            word = self.ks.minutes << 8 | LFU_INIT if self.ks.lfu else self.ks.lru_clock
-            self._words[0] = self._more_words[0] = word
-            self._grow_words(len(self.data))
+        self._reset_words(self.ks.minutes << 8 | LFU_INIT if self.ks.lfu else self.ks.lru_clock)
+        self._grow_words(len(self.data))
 
     def _check(self) -> None:
         """Assert the invariants that every method keeps."""
@@ -707,6 +714,14 @@ class Database:
                 next_ms = value.deadlines.next_ms()
                 assert next_ms is not None
                 assert self.field_deadlines.when[key] <= next_ms, "fields that nobody will expire"
+
+
+def _as_array(words: Any, size: int) -> array[int]:
+    """Convert a ``defaultdict`` of access words to an array. In a collision the higher wins."""
+    converted = array("I", (words.default_factory(),)) * size
+    for word, number in sorted([(word, number) for number, word in words.items()]):
+        converted[number & (size - 1)] = word
+    return converted
 
 
 def _as_bytes(value: Value | None) -> bytes | bytearray | None:

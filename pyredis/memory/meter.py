@@ -25,9 +25,11 @@ after deletions the process figure falls later than the tracked one.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.memory.ledger import EXPIRY_BYTES, KEY_BYTES, Account, counted_bytes, object_bytes
+from pyredis.specs.registry import Catalog, Table
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -49,6 +51,13 @@ class Reading(NamedTuple):
     held: int
     resident: int
     clients: int
+
+
+@cache
+def _table_bytes(catalog: Catalog) -> int:
+    """Return the size of a command table in which every entry has been created."""
+    parts = [(each, each.latency, each.children) for each in Table(catalog).all()]
+    return sum(object_bytes(part) for entry in parts for part in entry)
 
 
 class MemoryMeter:
@@ -83,8 +92,7 @@ class MemoryMeter:
     def begin(self) -> None:
         """Take the baseline again and compute ``startup_bytes``, just before data is loaded."""
         self._program_bytes = self._private_bytes = self._engine.host.memory().private_bytes
-        parts = [(each, each.latency, each.children) for each in self._engine.table.all()]
-        self.startup_bytes = sum(object_bytes(part) for entry in parts for part in entry)
+        self.startup_bytes = _table_bytes(self._engine.table.catalog)
         self.peak_bytes = max(self.peak_bytes, self.startup_bytes)
 
     def used_bytes(self) -> int:

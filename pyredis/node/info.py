@@ -434,7 +434,7 @@ def _cpu(node: Node) -> Pairs:
 
 def _commandstats(node: Node) -> Pairs:
     engine = node.engine
-    for entry in engine.table.all():
+    for entry in engine.table.created():
         calls = entry.calls
         if not (calls or entry.rejected or entry.failed):
             continue
@@ -457,7 +457,7 @@ def _latencystats(node: Node) -> Pairs:
     config = engine.config
     if not config.latency_tracking:
         return
-    for entry in engine.table.all():
+    for entry in engine.table.created():
         if any(entry.latency):
             values = ",".join(
                 f"p{_plain(each)}={percentile_us(entry, each):.3f}"

@@ -76,7 +76,7 @@ class Node:
         engine.lazyfree.reset_stats()
         self.metrics.reset()
         ks.hits = ks.misses = ks.expired = ks.expired_fields = 0
-        for entry in engine.table.all():
+        for entry in engine.table.created():
             entry.reset()
 
     def flush(self) -> None:

@@ -14,6 +14,7 @@ memory and fetches it.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cache
 from importlib.resources import files
 from itertools import islice
 from typing import Any, Final, NoReturn
@@ -24,11 +25,23 @@ from pyredis.scripting.run import FAILED, HOOK_INTERVAL, NO_MEMORY, WAITING
 MEMORY_MAX_BYTES: Final = 1 << 30
 RESERVE_BYTES: Final = 32 << 20
 _FEW: Final = 1000  # up to this many keys and arguments are passed directly
-_CHUNKS: Final = ("sandbox", "redis", "cjson", "cmsgpack", "struct", "bit", "functions")
+_CHUNKS: Final = ("boot", "sandbox", "redis", "cjson", "cmsgpack", "struct", "bit", "functions")
 
 
 def _no_attributes(target: object, name: object, setting: bool) -> NoReturn:
     raise AttributeError("scripts cannot look into objects of the server")
+
+
+@cache
+def _compiled_chunks() -> dict[bytes, bytes]:
+    """Return the bytecode of the files in ``lua/`` by name, compiled once for the process."""
+    from lupa.lua51 import LuaRuntime
+
+    compile_ = LuaRuntime(encoding=None).execute(
+        b'return function(text) return string.dump(assert(loadstring(text, "=(redis)"))) end'
+    )
+    folder = files(__package__) / "lua"
+    return {name.encode(): compile_((folder / f"{name}.lua").read_bytes()) for name in _CHUNKS}
 
 
 class Sandbox:
@@ -51,8 +64,7 @@ class Sandbox:
             max_memory=MEMORY_MAX_BYTES,
         )
         self.errors = LuaError
-        folder = files(__package__) / "lua"
-        sources = {name.encode(): (folder / f"{name}.lua").read_bytes() for name in _CHUNKS}
+        chunks = _compiled_chunks()
         table = self.table_from = self.lua.table_from
         self.used_bytes: Callable[[], int] = self.lua.get_memory_used
         self._waiting: Any = None  # a value that Lua is to fetch, or what is left of a list
@@ -62,8 +74,8 @@ class Sandbox:
         callables |= {"adapt": self._adapt, "take": self._take, "slice": self._slice}
         callables["is_interrupt"] = self._is_interrupt
         self._compile, self._script, self._function, self._library = self.lua.execute(
-            (folder / "boot.lua").read_bytes(),
-            table(sources),
+            chunks[b"boot"],
+            table(chunks),
             table({name.encode(): work for name, work in callables.items()}),
             HOOK_INTERVAL,
             (MEMORY_MAX_BYTES - RESERVE_BYTES) // 1024,

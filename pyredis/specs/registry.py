@@ -19,6 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 from types import ModuleType
 from typing import Any, Final
 
@@ -267,8 +268,63 @@ NO_ENTRY: Final = Entry(
 """The placeholder for an unknown command. Its header matches no line of any request."""
 
 
+class Catalog:
+    """The constant part of a command table: the specs, which all servers of one kind share.
+
+    ``families`` maps each top-level name to its spec, followed by the specs of its subcommands. Of
+    two subcommands with the same name, the later one wins. Raises ValueError for a command that is
+    defined twice, and for a subcommand without a container.
+    """
+
+    def __init__(self, specs: Iterable[Spec]) -> None:
+        families: dict[str, dict[str, Spec]] = {}
+        for spec in sorted(specs, key=lambda spec: " " in spec.name):
+            parent, _, child = spec.name.partition(" ")
+            if child and parent not in families:
+                raise ValueError(f"{spec.name}: no container {parent}")
+            if not child and parent in families:
+                raise ValueError(f"{parent} is defined twice")
+            families.setdefault(parent, {})[spec.name] = spec
+        self.families = {name: tuple(each.values()) for name, each in families.items()}
+        self.names = {name.encode(): name for name in families}
+        self.positions = {name: at for at, name in enumerate(families)}
+
+    def specs(self) -> list[Spec]:
+        """Return every spec, each container before its subcommands."""
+        return [spec for family in self.families.values() for spec in family]
+
+
+@cache
+def catalog_of(*modules: ModuleType) -> Catalog:
+    """Return the catalog of all command handlers that these modules define, built only once."""
+    return Catalog(
+        spec
+        for module in modules
+        for group in vars(module).values()
+        if isinstance(group, CommandGroup)
+        for spec in group.specs
+    )
+
+
+class Entries:
+    """The top-level entries of one table by name. Each is created when it is first needed."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._families = catalog.families
+        self.created: dict[str, Entry] = {}
+
+    def __getitem__(self, name: str) -> Entry:
+        entry = self.created.get(name)
+        if entry is None:
+            family = self._families[name]
+            entry = self.created[name] = _entry(family[0])
+            for spec in family[1:]:
+                entry.children[spec.name.partition(" ")[2].encode()] = _entry(spec)
+        return entry
+
+
 class Table:
-    """The command table of one server.
+    """The command table of one server. Creating one takes microseconds, as it starts empty.
 
     The first time ``find`` looks a command up, it adds the command to ``in_use``, so that
     statistics need to visit only those. It also adds the upper-case and lower-case spellings to the
@@ -276,20 +332,10 @@ class Table:
     only the commands that accept a request of that many words.
     """
 
-    def __init__(self, entries: Iterable[Entry]) -> None:
-        self.entries: dict[str, Entry] = {}
-        self._by_name: dict[bytes, Entry] = {}  # as clients call them, in capitals
-        for entry in entries:
-            name = entry.spec.name
-            if " " in name:
-                parent, child = name.split(" ", 1)
-                if parent not in self.entries:
-                    raise ValueError(f"{name}: no container {parent}")
-                self.entries[parent].children[child.encode()] = entry
-            else:
-                if name in self.entries:
-                    raise ValueError(f"{name} is defined twice")
-                self.entries[name] = self._by_name[name.encode()] = entry
+    def __init__(self, catalog: Catalog) -> None:
+        self.catalog = catalog
+        self.entries = Entries(catalog)
+        self._names = catalog.names  # what clients send, in upper case -> the original name
         self.memo: dict[str, Any] = {}  # a cache of data derived from the entries
         self.in_use: list[Entry] = []
         self.by_token: dict[bytes, Entry] = {}
@@ -311,35 +357,31 @@ class Table:
         name, which ACL rules and statistics use. Raises ValueError with Redis' message, and changes
         nothing, if the command does not exist or the new name is taken.
         """
-        if old.upper() not in self._by_name:
+        if old.upper() not in self._names:
             raise ValueError("No such command in rename-command")
-        if new.upper() in self._by_name:
+        if new.upper() in self._names:
             raise ValueError("Target command name already exists")
-        entry = self._by_name.pop(old.upper())
+        self._names = dict(self._names)  # the catalog's own is shared with other servers
+        name = self._names.pop(old.upper())
         if new:
-            self._by_name[new.upper()] = entry
+            self._names[new.upper()] = name
 
     def names(self) -> Iterator[tuple[bytes, Entry]]:
         """Iterate over (upper-case name, entry) for each command name that clients can call."""
-        return iter(self._by_name.items())
+        for called, name in self._names.items():
+            yield called, self.entries[name]
 
     def served(self) -> Iterator[Entry]:
         """Iterate over the top-level entries that ``rename-command`` has not disabled."""
-        reachable = {id(entry) for entry in self._by_name.values()}
-        return (entry for entry in self.entries.values() if id(entry) in reachable)
+        reachable = set(self._names.values())
+        for name in self.catalog.families:
+            if name in reachable:
+                yield self.entries[name]
 
     @classmethod
     def of(cls, *modules: ModuleType) -> Table:
         """Build a table from all command handlers that these modules define."""
-        found = [
-            spec
-            for module in modules
-            for group in vars(module).values()
-            if isinstance(group, CommandGroup)
-            for spec in group.specs
-        ]
-        found.sort(key=lambda spec: spec.name.count(" "))
-        return cls(map(_entry, found))
+        return cls(catalog_of(*modules))
 
     def find(self, argv: Sequence[bytes]) -> Entry | None:
         """Return the entry for a request's command or subcommand, or None if it is unknown.
@@ -350,9 +392,10 @@ class Table:
         entry = self.by_token.get(argv[0])
         if entry is None:
             name = argv[0].upper()
-            entry = self._by_name.get(name)
-            if entry is None:
+            original = self._names.get(name)
+            if original is None:
                 return None
+            entry = self.entries[original]
             if name not in self.by_token:
                 self._introduce(name, entry)
         if entry.children and len(argv) > 1:
@@ -371,6 +414,15 @@ class Table:
 
     def all(self) -> Iterator[Entry]:
         """Yield every entry, each container before its subcommands."""
-        for entry in self.entries.values():
+        return self._with_children(self.catalog.families)
+
+    def created(self) -> Iterator[Entry]:
+        """Yield the entries that exist so far, in the order of ``all``. No others were called."""
+        positions = self.catalog.positions
+        return self._with_children(sorted(self.entries.created, key=lambda name: positions[name]))
+
+    def _with_children(self, names: Iterable[str]) -> Iterator[Entry]:
+        for name in names:
+            entry = self.entries[name]
             yield entry
             yield from entry.children.values()

@@ -308,10 +308,10 @@ def _describe(name: str) -> str:
     """Return the help text for a command."""
     from pyredis.commands.table import command_table
 
-    entries = command_table().entries
-    spec = entries[name.upper()].spec if name.upper() in entries else None
-    if spec is None:
+    family = command_table().catalog.families.get(name.upper())
+    if family is None:
         return f"There is no command {name!r}.\n"
+    spec = family[0]
     return f"{spec.name} {spec.usage}\n  {spec.summary}\n  Since {spec.since}.\n"
 
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterable
+from functools import cache
 from typing import Final
 
 from pyredis.clients.session import Block
@@ -24,7 +25,7 @@ from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.links import HELLO_CHANNEL
 from pyredis.sentinel.server import admin, explain, status
 from pyredis.sentinel.server.service import SentinelContext, Service
-from pyredis.specs.registry import CommandGroup, Table
+from pyredis.specs.registry import Catalog, CommandGroup, Table, catalog_of
 from pyredis.specs.secrets import after_words
 
 command = CommandGroup("sentinel")
@@ -36,15 +37,19 @@ _SHARED: Final = frozenset(
 )
 
 
+@cache
+def _catalog() -> Catalog:
+    shared = catalog_of(acl, clients, connection, pubsub, tracking, introspection, server)
+    chosen = [spec for spec in shared.specs() if spec.name.split(" ")[0] in _SHARED]
+    return Catalog([*chosen, *catalog_of(sys.modules[__name__]).specs()])
+
+
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     """Return a new command table for a Sentinel, with its own call counters.
 
     ``renamed`` holds ``(old, new)`` command names. Raise ValueError if one cannot be applied.
     """
-    shared = Table.of(acl, clients, connection, pubsub, tracking, introspection, server)
-    own = Table.of(sys.modules[__name__])
-    chosen = [entry for entry in shared.all() if entry.spec.name.split(" ")[0] in _SHARED]
-    table = Table([*chosen, *own.all()])
+    table = Table(_catalog())
     for old, new in renamed:
         table.rename(encode(old), encode(new))
     return table

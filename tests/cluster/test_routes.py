@@ -147,7 +147,7 @@ def test_both_ways_say_and_keep_the_same(
         assert fast.raw(data) == slow.raw(data), requests
         assert monitors[0].take() == monitors[1].take()
         assert data_digest(fast.engine.ks.dbs) == data_digest(slow.engine.ks.dbs)
-    for name, entry in fast.engine.table.entries.items():
+    for name, entry in ((each.spec.name, each) for each in fast.engine.table.served()):
         other = slow.engine.table.entries[name]
         assert (entry.calls, entry.failed, entry.rejected) == (
             other.calls,

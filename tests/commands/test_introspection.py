@@ -47,7 +47,7 @@ def test_shapes(twin: Twin, protocol: int) -> None:
 
 
 def test_all_commands(client: EngineClient) -> None:
-    tops = list(command_table().entries.values())
+    tops = list(command_table().served())
     assert client("COMMAND", "COUNT") == len(tops)
     assert [entry[0].decode() for entry in client("COMMAND")] == [entry.name for entry in tops]
     assert client("COMMAND", "INFO") == client("COMMAND")

@@ -316,3 +316,26 @@ def test_marks_survive_growth_and_only_lfu_takes_four_words_a_key() -> None:
     ks.lfu = False
     db.forget_use()
     assert (len(db._words), len(db._more_words)) == (2**17, 1)
+
+
+@pytest.mark.parametrize("lfu", [False, True])
+def test_access_data_of_a_small_database_survives_the_change_to_arrays(lfu: bool) -> None:
+    ks = Keyspace(1, random.Random(1))
+    ks.set_time(1_700_000_000_000, 1_000_000)
+    ks.lfu = lfu
+    db = ks.dbs[0]
+    db.store_all([b"key"], [b"value"], "set")
+    mark = db.use_mark(b"key") + 100
+    db.set_use_mark(b"key", mark)
+    assert isinstance(db._words, dict)
+    db._grow_words(1000)
+    assert len(db._words) == 2**16
+    assert db.use_mark(b"key") == mark
+
+
+def test_deleted_keys_do_not_accumulate_in_the_access_data() -> None:
+    db = Keyspace(1, random.Random(1)).dbs[0]
+    for number in range(1000):
+        db.store_all([b"%d" % number], [b"value"], "set")
+        db.remove(b"%d" % number)
+    assert not isinstance(db._words, dict)

@@ -130,3 +130,12 @@ def test_a_bad_manifest_is_fatal_even_with_the_log_off() -> None:
     put(disk, FOLDER + "appendonly.aof.manifest", b"nonsense\n")
     with pytest.raises(LoadError, match="FATAL AOF MANIFEST FILE ERROR"):
         SimServer(disk, appendonly="no")
+
+
+def test_replayed_commands_are_not_counted_in_the_statistics() -> None:
+    made = SimServer(SimDisk())
+    made("RPUSH", "list", "value")
+    made.tick()
+    restarted = again(made)
+    assert restarted("LLEN", "list") == 1
+    assert restarted.engine.table.entries["RPUSH"].calls == 0

@@ -418,3 +418,13 @@ def test_spec(name: str, reference: WireClient) -> None:
         assert theirs.get(field) != value, f"{field}: no difference any more"
         theirs[field] = value
     assert ours == theirs
+
+
+def test_tables_share_their_specs_but_neither_statistics_nor_renames() -> None:
+    one, other = command_table([("GET", "FETCH")]), command_table()
+    assert one.catalog is other.catalog
+    assert list(other.created()) == []
+    one.entries["SET"].failed += 1
+    assert other.entries["SET"].failed == 0
+    assert (one.find([b"get"]), other.find([b"fetch"])) == (None, None)
+    assert other.find([b"get"]) is other.entries["GET"]

@@ -418,14 +418,7 @@ class _Part:
 
 def _failures(engine: Engine) -> dict[str, int]:
     """Return the number of failed calls of each command, by command name."""
-    return {entry.name: entry.failed for entry in _entries(engine)}
-
-
-def _entries(engine: Engine) -> Iterator[Entry]:
-    """Yield the command table entry of every command and subcommand."""
-    for entry in engine.table.entries.values():
-        yield entry
-        yield from entry.children.values()
+    return {entry.name: entry.failed for entry in engine.table.created()}
 
 
 @contextlib.contextmanager
@@ -436,7 +429,7 @@ def _quiet(engine: Engine) -> Iterator[None]:
     slow_ns, engine.slow_ns = engine.slow_ns, _NEVER_NS
     counts: _Counters = [
         (entry, entry.latency[:], entry.duration_ns, entry.failed, entry.rejected)
-        for entry in _entries(engine)
+        for entry in engine.table.created()
     ]
     errors, total = stats.errors.copy(), stats.total_errors
     ctx, running = engine.ctx, engine.running
@@ -454,6 +447,8 @@ def _quiet(engine: Engine) -> Iterator[None]:
         if outer is not None:
             ctx.session, ctx.db, ctx.argv = outer
         stats.errors, stats.total_errors = errors, total
+        for entry in engine.table.created():  # including those that the replay has created
+            entry.reset()
         for entry, latency, duration_ns, failed, rejected in counts:
             entry.latency[:] = latency
             entry.duration_ns, entry.failed, entry.rejected = duration_ns, failed, rejected

@@ -3,13 +3,13 @@
 -- Returns the server's four entry points: compile source, run a script, run a library function,
 -- and load a library.
 
-local sources, callables, hook_interval, memory_limit_kb, deprecated_api, for_functions = ...
+local chunks, callables, hook_interval, memory_limit_kb, deprecated_api, for_functions = ...
 
 local host = {}
 for name, callable in pairs(callables) do host[name] = python.as_function(callable) end
 
 local function include(name, ...)
-  return assert(loadstring(sources[name], "=(redis)"))(...)
+  return assert(loadstring(chunks[name]))(...)
 end
 
 local box = include("sandbox", host, hook_interval, memory_limit_kb, deprecated_api)
