@@ -10,7 +10,7 @@ only where necessary, as older versions of Redis read quotes but write none. The
 are specific to pyredis, and are written only if they differ from the defaults.
 
 Every file that is written can be read again. Without ``resolve-hostnames`` it holds IP addresses
-only, even for servers that have announced a name (``identity.admits``).
+only, even for servers that have announced a name (``identity.is_usable``).
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from pyredis.config.config import ConfigError, LineError, SentinelLine
 from pyredis.config.kinds import quoted
 from pyredis.sentinel.model.instances import Instance, node_name
-from pyredis.sentinel.model.names import is_ip, normal_ip
+from pyredis.sentinel.model.names import canonical_ip, is_ip
 from pyredis.sentinel.model.settings import PORT_MAX, GroupSettings, Periods
-from pyredis.sentinel.model.votes import Ballot
+from pyredis.sentinel.model.votes import Vote
 
 if TYPE_CHECKING:
     from pyredis.sentinel.machine import Sentinel
@@ -37,7 +37,7 @@ _FLOAT: Final = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?[eE]\+?0?[0-9]")
 _UNKNOWN: Final = "Unrecognized sentinel configuration statement."
 
 
-class _Reading(NamedTuple):
+class _Context(NamedTuple):
     """The context passed to each directive's reader."""
 
     now_ms: int
@@ -53,7 +53,7 @@ class _Reading(NamedTuple):
 # Value parsers. They raise ConfigError for an invalid value.
 
 
-def _number(reading: _Reading, text: str) -> int:
+def _number(context: _Context, text: str) -> int:
     """Read an integer as leniently as Redis, whose files are often made by templates.
 
     The leading digits count (``5000ms``, ``60000.0``), and no digits mean 0.
@@ -64,13 +64,13 @@ def _number(reading: _Reading, text: str) -> int:
     digits = _INTEGER.match(text)
     number = int(digits[0]) if digits else 0
     if text and not _INTEGER.fullmatch(text):
-        reading.sentinel.shared.log("warning", f"'{text}' in the configuration is read as {number}")
+        context.sentinel.shared.log("warning", f"'{text}' in the configuration is read as {number}")
     return number
 
 
-def _period(reading: _Reading, text: str) -> int:
+def _period(context: _Context, text: str) -> int:
     """Read a time of at least one millisecond."""
-    period_ms = _number(reading, text)
+    period_ms = _number(context, text)
     if period_ms <= 0:
         if not _INTEGER.match(text):
             raise ConfigError(f"'{text}' is not a number.")
@@ -78,161 +78,161 @@ def _period(reading: _Reading, text: str) -> int:
     return period_ms
 
 
-def _yes(option: str, text: str, tail: str = "option") -> bool:
+def _boolean(option: str, text: str, tail: str = "option") -> bool:
     if text.lower() not in ("yes", "no"):
         raise ConfigError(f"Please specify yes or no for the {option} {tail}.")
     return text.lower() == "yes"
 
 
-def _port(reading: _Reading, text: str) -> int:
-    port = _number(reading, text)
+def _port(context: _Context, text: str) -> int:
+    port = _number(context, text)
     if not 0 <= port <= PORT_MAX:
         raise ConfigError("Invalid port number.")
     return port
 
 
-def _host(reading: _Reading, text: str) -> str:
-    if not is_ip(text) and not reading.sentinel.settings.resolve_hostnames:
+def _host(context: _Context, text: str) -> str:
+    if not is_ip(text) and not context.sentinel.settings.resolve_hostnames:
         raise ConfigError("Can't resolve instance hostname.")
-    return normal_ip(text) or text
+    return canonical_ip(text) or text
 
 
 # Global settings
 
 
-def _my_id(reading: _Reading, text: str) -> None:
+def _my_id(context: _Context, text: str) -> None:
     if len(text) != 40 or not _PLAIN.fullmatch(text):
         raise ConfigError("Malformed Sentinel id in myid option.")
-    reading.sentinel.settings.my_id = text
+    context.sentinel.settings.my_id = text
 
 
-def _current_epoch(reading: _Reading, text: str) -> None:
-    reading.sentinel.shared.adopt_epoch(_number(reading, text))
+def _current_epoch(context: _Context, text: str) -> None:
+    context.sentinel.shared.adopt_epoch(_number(context, text))
 
 
-def _announce_ip(reading: _Reading, text: str) -> None:
-    reading.sentinel.settings.announce_ip = text
+def _announce_ip(context: _Context, text: str) -> None:
+    context.sentinel.settings.announce_ip = text
 
 
-def _announce_port(reading: _Reading, text: str) -> None:
-    reading.sentinel.settings.announce_port = _port(reading, text)
+def _announce_port(context: _Context, text: str) -> None:
+    context.sentinel.settings.announce_port = _port(context, text)
 
 
-def _sentinel_user(reading: _Reading, text: str) -> None:
-    reading.sentinel.settings.sentinel_user = text
+def _sentinel_user(context: _Context, text: str) -> None:
+    context.sentinel.settings.sentinel_user = text
 
 
-def _sentinel_pass(reading: _Reading, text: str) -> None:
-    reading.sentinel.settings.sentinel_pass = text
+def _sentinel_pass(context: _Context, text: str) -> None:
+    context.sentinel.settings.sentinel_pass = text
 
 
-def _deny_scripts_reconfig(reading: _Reading, text: str) -> None:
-    value = _yes("deny-scripts-reconfig", text, "options")
-    reading.sentinel.settings.deny_scripts_reconfig = value
+def _deny_scripts_reconfig(context: _Context, text: str) -> None:
+    value = _boolean("deny-scripts-reconfig", text, "options")
+    context.sentinel.settings.deny_scripts_reconfig = value
 
 
-def _resolve_hostnames(reading: _Reading, text: str) -> None:
-    reading.sentinel.settings.resolve_hostnames = _yes("resolve-hostnames", text)
+def _resolve_hostnames(context: _Context, text: str) -> None:
+    context.sentinel.settings.resolve_hostnames = _boolean("resolve-hostnames", text)
 
 
-def _announce_hostnames(reading: _Reading, text: str) -> None:
-    reading.sentinel.settings.announce_hostnames = _yes("announce-hostnames", text)
+def _announce_hostnames(context: _Context, text: str) -> None:
+    context.sentinel.settings.announce_hostnames = _boolean("announce-hostnames", text)
 
 
 # Groups
 
 
-def _monitor(reading: _Reading, name: str, host: str, port: str, quorum: str) -> None:
-    if _number(reading, quorum) <= 0:
+def _monitor(context: _Context, name: str, host: str, port: str, quorum: str) -> None:
+    if _number(context, quorum) <= 0:
         raise ConfigError("Quorum must be 1 or greater.")
-    if name in reading.sentinel.groups:
+    if name in context.sentinel.groups:
         raise ConfigError("Duplicate master name.")
-    reading.sentinel.add_group(
-        reading.now_ms, name, _host(reading, host), _port(reading, port), _number(reading, quorum)
+    context.sentinel.add_group(
+        context.now_ms, name, _host(context, host), _port(context, port), _number(context, quorum)
     )
 
 
 # Per-group settings and state
 
 
-def _down_after(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).settings.down_after_ms = _period(reading, text)
+def _down_after(context: _Context, name: str, text: str) -> None:
+    context.group(name).settings.down_after_ms = _period(context, text)
 
 
-def _failover_timeout(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).settings.failover_timeout_ms = _period(reading, text)
+def _failover_timeout(context: _Context, name: str, text: str) -> None:
+    context.group(name).settings.failover_timeout_ms = _period(context, text)
 
 
-def _parallel_syncs(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).settings.parallel_syncs = _number(reading, text)
+def _parallel_syncs(context: _Context, name: str, text: str) -> None:
+    context.group(name).settings.parallel_syncs = _number(context, text)
 
 
-def _notification_script(reading: _Reading, name: str, path: str) -> None:
-    group = reading.group(name)
-    if not group.shared.around.can_run(path):
+def _notification_script(context: _Context, name: str, path: str) -> None:
+    group = context.group(name)
+    if not group.shared.environment.can_run(path):
         raise ConfigError("Notification script seems non existing or non executable.")
     group.settings.notification_script = path
 
 
-def _client_reconfig_script(reading: _Reading, name: str, path: str) -> None:
-    group = reading.group(name)
-    if not group.shared.around.can_run(path):
+def _client_reconfig_script(context: _Context, name: str, path: str) -> None:
+    group = context.group(name)
+    if not group.shared.environment.can_run(path):
         raise ConfigError("Client reconfiguration script seems non existing or non executable.")
     group.settings.client_reconfig_script = path
 
 
-def _auth_pass(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).settings.auth_pass = text
+def _auth_pass(context: _Context, name: str, text: str) -> None:
+    context.group(name).settings.auth_pass = text
 
 
-def _auth_user(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).settings.auth_user = text
+def _auth_user(context: _Context, name: str, text: str) -> None:
+    context.group(name).settings.auth_user = text
 
 
-def _reboot_down_after(reading: _Reading, name: str, text: str) -> None:
-    group = reading.group(name)
-    if _number(reading, text) < 0:
+def _reboot_down_after(context: _Context, name: str, text: str) -> None:
+    group = context.group(name)
+    if _number(context, text) < 0:
         raise ConfigError("negative time parameter.")
-    group.settings.reboot_down_after_ms = _number(reading, text)
+    group.settings.reboot_down_after_ms = _number(context, text)
 
 
-def _fast_fail(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).settings.fast_fail = _yes("fast-fail", text)
+def _fast_fail(context: _Context, name: str, text: str) -> None:
+    context.group(name).settings.fast_fail = _boolean("fast-fail", text)
 
 
-def _fast_fail_grace(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).settings.fast_fail_grace_ms = _period(reading, text)
+def _fast_fail_grace(context: _Context, name: str, text: str) -> None:
+    context.group(name).settings.fast_fail_grace_ms = _period(context, text)
 
 
-def _config_epoch(reading: _Reading, name: str, text: str) -> None:
-    reading.group(name).config_epoch = _number(reading, text)
-    reading.sentinel.shared.adopt_epoch(_number(reading, text))
+def _config_epoch(context: _Context, name: str, text: str) -> None:
+    context.group(name).config_epoch = _number(context, text)
+    context.sentinel.shared.adopt_epoch(_number(context, text))
 
 
-def _leader_epoch(reading: _Reading, name: str, text: str) -> None:
+def _leader_epoch(context: _Context, name: str, text: str) -> None:
     # As in Redis, only the vote's epoch is saved. That is enough to prevent a second vote in it.
-    reading.group(name).ballot = Ballot("", _number(reading, text))
-    reading.sentinel.shared.adopt_epoch(_number(reading, text))
+    context.group(name).vote = Vote("", _number(context, text))
+    context.sentinel.shared.adopt_epoch(_number(context, text))
 
 
-def _known_replica(reading: _Reading, name: str, host: str, port: str) -> None:
-    group, address = reading.group(name), (_host(reading, host), _port(reading, port))
+def _known_replica(context: _Context, name: str, host: str, port: str) -> None:
+    group, address = context.group(name), (_host(context, host), _port(context, port))
     if node_name(*address) in group.replicas:
         raise ConfigError("Duplicate hostname and port for replica.")
-    group.add_replica(reading.now_ms, *address)
+    group.add_replica(context.now_ms, *address)
 
 
-def _known_sentinel(reading: _Reading, name: str, host: str, port: str, run_id: str = "") -> None:
-    group = reading.group(name)
+def _known_sentinel(context: _Context, name: str, host: str, port: str, run_id: str = "") -> None:
+    group = context.group(name)
     if not run_id:
         return  # an old format without the ID; a hello message will add that Sentinel again
     if run_id in group.peers:
         raise ConfigError("Duplicate runid for sentinel.")
-    group.add_peer(reading.now_ms, run_id, _host(reading, host), _port(reading, port))
+    group.add_peer(context.now_ms, run_id, _host(context, host), _port(context, port))
 
 
-def _rename_command(reading: _Reading, name: str, command: str, new: str) -> None:
-    renamed = reading.group(name).settings.renamed
+def _rename_command(context: _Context, name: str, command: str, new: str) -> None:
+    renamed = context.group(name).settings.renamed
     if command.upper() in renamed:
         raise ConfigError("Same command renamed multiple times with rename-command.")
     renamed[command.upper()] = new
@@ -243,7 +243,7 @@ class Directive(NamedTuple):
 
     read: Callable[..., None]
     counts: tuple[int, ...]  # the allowed numbers of arguments
-    round: int = 2
+    phase: int = 2
 
 
 DIRECTIVES: Final = {
@@ -279,16 +279,16 @@ DIRECTIVES: Final = {
 
 def read(sentinel: Sentinel, now_ms: int, lines: Iterable[SentinelLine]) -> None:
     """Apply the ``sentinel`` lines of a file. Raise LineError at the first invalid line found."""
-    reading = _Reading(now_ms, sentinel)
-    rounds: tuple[list[SentinelLine], ...] = ([], [], [])
+    context = _Context(now_ms, sentinel)
+    phases: tuple[list[SentinelLine], ...] = ([], [], [])
     for line in lines:
         directive = DIRECTIVES.get(line.words[0].lower())
         if directive is None or len(line.words) - 1 not in directive.counts:
             raise LineError(line, _UNKNOWN)
-        rounds[directive.round].append(line)
-    for line in (line for each in rounds for line in each):
+        phases[directive.phase].append(line)
+    for line in (line for each in phases for line in each):
         try:
-            DIRECTIVES[line.words[0].lower()].read(reading, *line.words[1:])
+            DIRECTIVES[line.words[0].lower()].read(context, *line.words[1:])
         except ConfigError as error:
             raise LineError(line, str(error)) from error
 
@@ -315,7 +315,7 @@ def write(sentinel: Sentinel) -> list[tuple[str, str]]:
         if state != group.saved_lines[0]:
             group.saved_lines = (state, _prefixed(_group_lines(group)))
         head += group.saved_lines[1]
-    lines = [("current-epoch", str(sentinel.shared.epoch))]
+    lines = [("current-epoch", str(sentinel.shared.current_epoch))]
     if settings.announce_ip:
         lines.append(("announce-ip", quoted(settings.announce_ip)))
     if settings.announce_port:
@@ -333,7 +333,7 @@ def _saved_state(group: Group) -> object:
     return (
         group.shared.settings.resolve_hostnames,
         group.config_epoch,
-        group.ballot.epoch,
+        group.vote.epoch,
         [*vars(settings).values(), *settings.renamed.items()],
         [(each.name, each.link.host, each.link.ip, each.link.port) for each in group.members()],
     )
@@ -350,7 +350,7 @@ def _group_lines(group: Group) -> Iterable[tuple[str, str]]:
         if value != default:
             yield option, f"{name} {word(str(value))}"
     yield "config-epoch", f"{name} {group.config_epoch}"
-    yield "leader-epoch", f"{name} {group.ballot.epoch}"
+    yield "leader-epoch", f"{name} {group.vote.epoch}"
     for address in dict.fromkeys(_address(group, each) for each in group.replicas.values()):
         yield "known-replica", f"{name} {address}"
     for peer in group.peers.values():

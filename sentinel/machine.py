@@ -2,7 +2,7 @@
 
 A driver (``service.py`` in a real process, or the simulator) runs it like this:
 
-    sentinel = Sentinel(Settings(port=26379), clock, rng, surroundings)
+    sentinel = Sentinel(Settings(port=26379), clock, rng, environment)
     sentinel.load(now_ms, config.sentinel_lines)
     perform(sentinel.start(now_ms))
     while True:
@@ -31,10 +31,10 @@ from pyredis.sentinel.model.actions import Action, Persist, Resolved, ScriptEnde
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.names import RETRY_MS
 from pyredis.sentinel.model.settings import GroupSettings, Settings
-from pyredis.sentinel.model.shared import Shared, Surroundings
+from pyredis.sentinel.model.shared import Environment, Shared
 from pyredis.sentinel.rules import election, hello
 from pyredis.sentinel.rules.tilt import Tilt
-from pyredis.sentinel.rules.timer import tend
+from pyredis.sentinel.rules.timer import run_rules
 
 if TYPE_CHECKING:
     from pyredis.config.config import SentinelLine
@@ -50,22 +50,26 @@ Event = LinkEvent | Resolved | ScriptStarted | ScriptEnded
 class Sentinel:
     """The state machine of one Sentinel, with all the groups that it monitors."""
 
-    def __init__(self, settings: Settings, clock: Clock, rng: Rng, around: Surroundings) -> None:
+    def __init__(
+        self, settings: Settings, clock: Clock, rng: Rng, environment: Environment
+    ) -> None:
         """Create the state machine. ``clock`` is read only to detect wall clock jumps."""
         self.settings = settings
         if not settings.my_id:
             settings.my_id = f"{rng.getrandbits(160):040x}"
-        self.shared = Shared(self, settings, rng, around)
+        self.shared = Shared(self, settings, rng, environment)
         self.groups: dict[str, Group] = {}
         self._clock = clock
         self.tilt = Tilt(self.shared)
-        self._agenda: list[tuple[int, int, Group]] = []  # heap of (deadline, sequence, group)
-        self._turns = 0
+        self._timers: list[tuple[int, int, Group]] = []  # heap of (deadline, sequence, group)
+        self._sequence = 0
         self._save_ms = 0  # the earliest time for a write that ``save_soon`` has asked for
-        self._tended_ms = 0  # the time of the last call of ``tend``
-        self._turn_ms = NEVER  # when the event loop should next complete a turn; see ``polled``
+        self._last_run_ms = 0  # the time of the last call of ``run_rules``
+        self._iteration_ms = (
+            NEVER  # when the event loop should next complete a turn; see ``on_loop_iteration``
+        )
         self._read_ms = NEVER  # when all links should next have been read
-        self._forgiven_ms = 0  # time up to this instant has been taken off the links' silence
+        self._discounted_ms = 0  # time up to this instant has been taken off the links' silence
         self._due_ms: int | None = None  # the last result of ``deadline``
 
     # Driver interface
@@ -85,7 +89,7 @@ class Sentinel:
 
     def step(self, now_ms: int, event: Event) -> list[Action]:
         """Process one event. Return the actions to perform, in order."""
-        self.hear(now_ms, event)
+        self.handle(now_ms, event)
         return self.take()
 
     def begin(self, now_ms: int) -> None:
@@ -95,11 +99,11 @@ class Sentinel:
         for group in self.groups.values():
             tail = f"quorum {group.settings.quorum}"
             group.event("warning", "+monitor", group.primary, tail)
-        self.tend(now_ms)
+        self.run_rules(now_ms)
 
-    def hear(self, now_ms: int, event: Event) -> None:
+    def handle(self, now_ms: int, event: Event) -> None:
         """Process one event, and leave the resulting actions queued for ``take``."""
-        self.look_at_clock(now_ms)
+        self.check_clocks(now_ms)
         if isinstance(event, (Received, Connected, Lost)):
             connection = self.shared.outbox.connections.get(event.link)
             if connection is None:
@@ -119,16 +123,16 @@ class Sentinel:
             self.shared.scripts.started(event)
         else:
             assert type(event) is Tick
-        self.tend(now_ms)
+        self.run_rules(now_ms)
 
     def deadline(self) -> int | None:
         """Return when the driver must deliver the next ``Tick``, or None if no timer is pending."""
-        agenda = self._agenda
-        while agenda and not self._is_valid(agenda[0]):
-            heapq.heappop(agenda)
-        due_ms = self.shared.scripts.tend_ms
-        if agenda and (due_ms is None or agenda[0][0] < due_ms):
-            due_ms = agenda[0][0]
+        timers = self._timers
+        while timers and not self._is_valid(timers[0]):
+            heapq.heappop(timers)
+        due_ms = self.shared.scripts.deadline_ms
+        if timers and (due_ms is None or timers[0][0] < due_ms):
+            due_ms = timers[0][0]
         if self.shared.has_unsaved and (due_ms is None or self._save_ms < due_ms):
             due_ms = self._save_ms
         self._due_ms = due_ms
@@ -153,7 +157,7 @@ class Sentinel:
         groups, shared.unsaved_votes = shared.unsaved_votes, []
         shared.save_error = error
         if error:  # Differs from Redis: it tries again only at the next change.
-            self._save_ms = self._tended_ms + SAVE_RETRY_MS
+            self._save_ms = self._last_run_ms + SAVE_RETRY_MS
             shared.save_soon()
         for group in groups if error else ():
             election.withdraw_vote(group)
@@ -169,7 +173,7 @@ class Sentinel:
         group.wake()
         return group
 
-    def polled(self, now_ms: int, period_ms: int, has_read_all: bool) -> None:
+    def on_loop_iteration(self, now_ms: int, period_ms: int, has_read_all: bool) -> None:
         """Record an iteration of the event loop; the next one is due in ``period_ms``.
 
         An overloaded process can meet its deadlines while replies wait unread in its sockets
@@ -177,12 +181,12 @@ class Sentinel:
         long iteration also causes TILT. A backlog over many iterations does not, because the
         simultaneous failure of many primaries produces one.
         """
-        self.look_at_clock(now_ms)
-        self._turn_ms = now_ms + period_ms
+        self.check_clocks(now_ms)
+        self._iteration_ms = now_ms + period_ms
         if has_read_all:
-            self._read_ms = self._turn_ms
+            self._read_ms = self._iteration_ms
 
-    def look_at_clock(self, now_ms: int) -> None:
+    def check_clocks(self, now_ms: int) -> None:
         """Detect time in which this process did not run, or did not read its links.
 
         Call this before checking any timeout. A long gap starts TILT mode (``tilt.py``).
@@ -192,49 +196,51 @@ class Sentinel:
         """
         due_ms = self._due_ms if self.groups else None
         if due_ms is not None:
-            due_ms = min(due_ms, self._turn_ms)
-        if self.tilt.watch(now_ms, self._clock.now_ms(), due_ms):
+            due_ms = min(due_ms, self._iteration_ms)
+        if self.tilt.check(now_ms, self._clock.now_ms(), due_ms):
             for group in self.groups.values():
                 if self.shared.in_tilt:
                     group.failover.interrupt(now_ms)
                 group.wake()
-        new_ms = now_ms - self._forgiven_ms  # each interval is forgiven once
-        late_ms = min(self.tilt.lost_ms, new_ms)
+        new_ms = now_ms - self._discounted_ms  # each interval is forgiven once
+        late_ms = min(self.tilt.stalled_ms, new_ms)
         unread_ms = min(now_ms - self._read_ms, new_ms)
         if max(late_ms, unread_ms) > LATE_MS:
-            self._due_ms = self._forgiven_ms = now_ms
+            self._due_ms = self._discounted_ms = now_ms
             # A server that is already down stays down: only a reply shows that it is back.
             members = (each for group in self.groups.values() for each in group.members())
             for link in dict.fromkeys(each.link for each in members if not each.is_down):
                 # A refused connection is an answer, so a backlog does not explain that silence.
-                link.forgive_silence(now_ms, late_ms if link.refusals else max(late_ms, unread_ms))
+                link.discount_stall(
+                    now_ms, late_ms if link.refused_connects else max(late_ms, unread_ms)
+                )
 
-    def tend(self, now_ms: int) -> None:
+    def run_rules(self, now_ms: int) -> None:
         """Run the rules of every group that was woken or is due, then scripts and delayed saves."""
-        agenda, awake = self._agenda, self.shared.awake
-        self._tended_ms = now_ms
-        while agenda and agenda[0][0] <= now_ms:
-            entry = heapq.heappop(agenda)
+        timers, awake = self._timers, self.shared.awake
+        self._last_run_ms = now_ms
+        while timers and timers[0][0] <= now_ms:
+            entry = heapq.heappop(timers)
             if self._is_valid(entry):
                 entry[2].wake()
         while awake:
             group = awake.pop()
             if group.is_awake and self.groups.get(group.name) is group:
-                tend(group, now_ms)
-                self._turns += 1
-                heapq.heappush(agenda, (group.tend_ms, self._turns, group))
-        self.shared.scripts.tend(now_ms)
+                run_rules(group, now_ms)
+                self._sequence += 1
+                heapq.heappush(timers, (group.deadline_ms, self._sequence, group))
+        self.shared.scripts.run_due(now_ms)
         if self.shared.has_unsaved and now_ms >= self._save_ms:
             self._save_ms = now_ms + SAVE_DELAY_MS
             self.shared.save()
 
     def _is_valid(self, entry: tuple[int, int, Group]) -> bool:
         at_ms, _, group = entry
-        return group.tend_ms == at_ms and self.groups.get(group.name) is group
+        return group.deadline_ms == at_ms and self.groups.get(group.name) is group
 
     # Messages from other Sentinels
 
-    def hello(self, now_ms: int, payload: bytes) -> None:
+    def on_hello(self, now_ms: int, payload: bytes) -> None:
         """Process a hello message, from a peer directly or from a server's hello channel.
 
         The channel also delivers our own messages. Malformed messages and unknown groups are
@@ -244,7 +250,7 @@ class Sentinel:
         if message is None or (group := self.groups.get(message.group)) is None:
             return
         if message.run_id == self.settings.my_id:
-            hello.check_own(self.shared, message)
+            hello.check_duplicate_id(self.shared, message)
         else:
             hello.receive(group, now_ms, message)
 
@@ -255,10 +261,10 @@ class Sentinel:
 
         ``is_down`` says whether the primary at that address is SDOWN. If ``candidate`` is an ID
         rather than "*", the call is also a vote request, and the other two values are our latest
-        vote (``election.vote``). Otherwise they are "" and 0.
+        vote (``election.on_vote_request``). Otherwise they are "" and 0.
         """
-        self.look_at_clock(now_ms)
-        self.tend(now_ms)  # include an SDOWN that is due in this very millisecond
+        self.check_clocks(now_ms)
+        self.run_rules(now_ms)  # include an SDOWN that is due in this very millisecond
         for group in self.groups.values():
             if group.primary.is_at(host, port):
                 break
@@ -267,10 +273,10 @@ class Sentinel:
             return False, "", 0
         # In TILT our timers are unreliable, so we confirm no failure. As in Redis, we still vote.
         is_down = group.primary.is_down and not self.shared.in_tilt
-        ballot = ("", 0)
+        vote = ("", 0)
         # A request with our own ID has come from ourselves, through an entry with a stale address.
         if candidate not in ("*", self.settings.my_id):
-            ballot = election.vote(group, now_ms, epoch, candidate)
+            vote = election.on_vote_request(group, now_ms, epoch, candidate)
         election.ask_again(group, now_ms)
-        self.tend(now_ms)
-        return is_down, *ballot
+        self.run_rules(now_ms)
+        return is_down, *vote

@@ -3,11 +3,11 @@
 Redis calls this a *master* and identifies it by the master name. ``Group`` holds the state; the
 decisions are made by the rules in other modules, each a function of the group and the time:
 
-    upkeep.py       keep the links open; send PING, INFO and hello messages
-    health.py       detect SDOWN and ODOWN
+    monitoring.py       keep the links open; send PING, INFO and hello messages
+    detection.py       detect SDOWN and ODOWN
     election.py     query the peers, start a failover, count the votes
     failover.py     promote a replica and reconfigure the others
-    corrections.py  reconfigure servers that have the wrong role or follow the wrong primary
+    reconfigure.py  reconfigure servers that have the wrong role or follow the wrong primary
 
 ``timer.py`` runs them until no work is due.
 """
@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.sentinel.model.instances import Instance, Node, Peer, node_name
 from pyredis.sentinel.model.links import Link
-from pyredis.sentinel.model.votes import Ballot, Record, Turn
+from pyredis.sentinel.model.votes import ElectionSchedule, Vote, VoteRecord
 from pyredis.sentinel.rules.failover import Failover
 from pyredis.sentinel.rules.lineage import carries_hellos
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.shared import Shared
     from pyredis.sentinel.rules.hello import Hello
 
-RECORDS_MAX = 64
+VOTE_HISTORY_MAX = 64
 HELLO_DELAY_MS = 200
 """Delay before a new primary is announced to Redis' Sentinels; ``hello.py`` gives the reason."""
 
@@ -59,18 +59,18 @@ class Group:
         self.names_version = shared.names.version  # the lookups that the members reflect
         self.saved_lines: tuple[object, list[tuple[str, str]]] = (None, [])  # see configuration.py
         self.config_epoch = 0  # epoch of the election that produced the current primary
-        self.former: Node | None = None  # the previous primary, if we saw the switch
+        self.old_primary: Node | None = None  # the previous primary, if we saw the switch
         self.switched_ms = 0  # when we learned of the current primary
-        self.hello_waits_until_ms = 0  # end of ``HELLO_DELAY_MS`` after a switch
+        self.hello_delay_end_ms = 0  # end of ``HELLO_DELAY_MS`` after a switch
         self.odown_since_ms: int | None = None  # None unless the primary is ODOWN
-        self.ballot = Ballot()  # our own last vote
-        self.turn = Turn()  # when we may start a failover
+        self.vote = Vote()  # our own last vote
+        self.schedule = ElectionSchedule()  # when we may start a failover
         self.replids: list[str] = []  # replication IDs of its primaries, the latest last
         self.failover = Failover(self)
-        self.records: list[Record] = []  # the last votes, for SENTINEL WHY
+        self.vote_history: list[VoteRecord] = []  # the last votes, for SENTINEL WHY
         self.next_ping_ms = 0
         self.is_awake = False  # the rules must run in this step
-        self.tend_ms = 0  # the next deadline of the rules
+        self.deadline_ms = 0  # the next deadline of the rules
 
     # Members
 
@@ -88,7 +88,7 @@ class Group:
         return self.replicas.get(node_name(host, port)) or next(found, None)
 
     @property
-    def successor(self) -> Node | None:
+    def followed_primary(self) -> Node | None:
         """The replica that our primary now follows, if it reports the primary role; else None."""
         report = self.primary.report
         found = None if report.is_primary else self.find(*report.primary)
@@ -110,7 +110,7 @@ class Group:
     def _node(self, now_ms: int, host: str, port: int) -> Node:
         def on_message(now_ms: int, payload: bytes) -> None:
             if carries_hellos(self, node):
-                self.shared.hear(now_ms, payload)
+                self.shared.on_hello(now_ms, payload)
 
         link = self.new_link(now_ms, host, port, on_message)
         node = Node(now_ms, node_name(link.host, port), link)
@@ -155,9 +155,9 @@ class Group:
             instance.link.close()
             self.shared.peer_links.pop((instance.name, instance.host, instance.port), None)
 
-    def forget(self, now_ms: int) -> None:
+    def close(self, now_ms: int) -> None:
         """Stop monitoring the group: abandon any failover and release all links."""
-        self.failover.give_up(now_ms)
+        self.failover.abandon(now_ms)
         for instance in self.members():
             self.drop(instance)
         for link, _ in self.probes.values():
@@ -178,63 +178,67 @@ class Group:
         self.replicas.pop(new.name, None)
         self.primary, self.replicas[old.name] = new, old
         self.config_epoch = config_epoch
-        self.former, self.switched_ms = old, now_ms
-        if old.is_down and not all(peer.link.is_ours for peer in self.peers.values()):
-            self.hello_waits_until_ms = now_ms + HELLO_DELAY_MS
+        self.old_primary, self.switched_ms = old, now_ms
+        if old.is_down and not all(peer.link.is_pyredis for peer in self.peers.values()):
+            self.hello_delay_end_ms = now_ms + HELLO_DELAY_MS
         # The new primary gets a full down-after-milliseconds before it can be SDOWN.
-        if new.link.silent_since_ms is not None:
-            new.link.silent_since_ms = now_ms
+        if new.link.ping_pending_since_ms is not None:
+            new.link.ping_pending_since_ms = now_ms
         for node in (old, new):  # failure detection starts afresh in the new roles
             node.down_since_ms = node.rebooted_ms = None
             node.role_since_ms = node.follows_since_ms = now_ms
-            node.was_primary = node.is_deposed = node is old
+            node.was_primary = node.awaits_demotion = node is old
             node.report = node.report._replace(is_primary=node is new)
         for node in self.nodes():
             node.expect_change(now_ms)
-            node.has_risen = False
+            node.promoted_while_down = False
         for peer in self.peers.values():  # their SDOWN reports were about the old primary
-            peer.says_down = False
+            peer.reports_sdown = False
             peer.asked_ms = 0
         self.odown_since_ms = None
-        self.turn = Turn()
+        self.schedule = ElectionSchedule()
         self.shared.save()
-        self.tell("warning", "+switch-master", f"{self.name} {self.where(old)} {self.where(new)}")
+        self.publish(
+            "warning",
+            "+switch-master",
+            f"{self.name} {self.format_address(old)} {self.format_address(new)}",
+        )
         for node in self.replicas.values():
             self.event("notice", "+slave", node)
-        self.greet()
+        self.send_hello_now()
 
-    def greet(self) -> None:
+    def send_hello_now(self) -> None:
         """Schedule an immediate hello message to every member.
 
         Redis: ``sentinelForceHelloUpdateForMaster``.
         """
         for instance in self.members():
-            instance.greeted_ms = 0
+            instance.hello_sent_ms = 0
         self.wake()
 
     def reset(self, now_ms: int) -> None:
         """Handle SENTINEL RESET: forget replicas, peers and any failover, and reconnect."""
-        self.failover.give_up(now_ms)
+        self.failover.abandon(now_ms)
         for instance in [*self.replicas.values(), *self.peers.values()]:
             self.drop(instance)
         self.failover = Failover(self)
-        self.former = None
+        self.old_primary = None
         self.odown_since_ms = None
-        self.turn = Turn()
+        self.schedule = ElectionSchedule()
         primary = self.primary
-        primary.link.renew(now_ms)
-        primary.link.silent_since_ms = now_ms
+        primary.link.reconnect(now_ms)
+        primary.link.ping_pending_since_ms = now_ms
         primary.down_since_ms = None
         primary.run_id = ""
         primary.aliases.clear()
         primary.report = primary.report._replace(replicas=())
-        primary.asked_ms = 0
+        primary.info_requested_ms = 0
         self.event("warning", "+reset-master", primary)
         self.wake()
 
     # Events and addresses
 
-    def where(self, instance: Instance) -> str:
+    def format_address(self, instance: Instance) -> str:
         """Return ``"host port"`` for an instance, as it appears in events."""
         return f"{self.host_of(instance)} {instance.port}"
 
@@ -249,18 +253,18 @@ class Group:
         primary.
         """
         under = under or self.primary
-        primary = f"{self.name} {self.where(under)}"
+        primary = f"{self.name} {self.format_address(under)}"
         if instance is under:
             return f"master {primary}"
         kind = "sentinel" if isinstance(instance, Peer) else "slave"
-        return f"{kind} {instance.name} {self.where(instance)} @ {primary}"
+        return f"{kind} {instance.name} {self.format_address(instance)} @ {primary}"
 
     def event(self, level: str, name: str, instance: Instance, tail: str = "") -> None:
-        """Log and publish the event ``name`` about a member, followed by ``tail``; see ``tell``."""
+        """Log and publish the event ``name`` about a member, followed by ``tail``."""
         text = self.describe(instance) + (f" {tail}" if tail else "")
-        self.tell(level, name, text)
+        self.publish(level, name, text)
 
-    def tell(self, level: str, name: str, text: str) -> None:
+    def publish(self, level: str, name: str, text: str) -> None:
         """Log and publish the event ``name`` with the payload ``text`` (Redis: ``sentinelEvent``).
 
         An event of level "warning" also runs the group's notification script.
@@ -272,17 +276,17 @@ class Group:
     def run_reconfig_script(self, role: str, old: Node, new: Node) -> None:
         """Schedule the ``client-reconfig-script``, if any. ``role`` is "leader" or "observer"."""
         if self.settings.client_reconfig_script:
-            addresses = f"{self.where(old)} {self.where(new)}".split(" ")
+            addresses = f"{self.format_address(old)} {self.format_address(new)}".split(" ")
             self.shared.scripts.schedule(
                 self.settings.client_reconfig_script, self.name, role, "start", *addresses
             )
 
-    def record(self, record: Record) -> None:
+    def record_vote(self, record: VoteRecord) -> None:
         """Add a vote to the history for SENTINEL WHY, unless an identical record is there."""
-        if record in self.records:
+        if record in self.vote_history:
             return
-        self.records.append(record)
-        del self.records[:-RECORDS_MAX]
+        self.vote_history.append(record)
+        del self.vote_history[:-VOTE_HISTORY_MAX]
 
     # Time
 

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from pyredis.config.config import decode
 from pyredis.sentinel.model.settings import PORT_MAX
 
-_FACT: Final = re.compile(
+_FIELD: Final = re.compile(
     rb"\n(run_id|role|slave\d+|slave_priority|slave_repl_offset|replica_announced|master_(?:host|port"
     rb"|link_status|link_down_since_seconds|repl_offset|failover_state|replid2?)|second_repl_offset"
     rb"|startup_guard|uptime_in_seconds|master_sync_last_io_seconds_ago):([^\r\n]*)"
@@ -39,7 +39,10 @@ class Report(NamedTuple):
     offset: int = 0  # the replication offset
     is_announced: bool = True
     failover: str = ""  # master_failover_state; empty if the server has no FAILOVER command
-    copied: tuple[str, int] = ("", 0)  # replication ID and offset that it reached as a replica
+    replica_position: tuple[str, int] = (
+        "",
+        0,
+    )  # replication ID and offset that it reached as a replica
     replids: tuple[str, ...] = ()  # its current replication ID, then the previous one, if any
     has_never_synced: bool = False  # a replica that has not been connected since it became one
     is_empty: bool = False  # it had no keys at the last INFO with a keyspace section
@@ -64,44 +67,47 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
     Some facts are kept from ``last`` if the reply omits them: the priority, which a primary does
     not report, and the uptime and the number of keys, which ``INFO replication`` does not show.
     """
-    facts = {name.decode(): decode(value) for name, value in _FACT.findall(b"\n" + text)}
-    is_primary = facts.get("role") == "master"
-    replids = (facts.get("master_replid", ""), facts.get("master_replid2", ""))
+    fields = {name.decode(): decode(value) for name, value in _FIELD.findall(b"\n" + text)}
+    is_primary = fields.get("role") == "master"
+    replids = (fields.get("master_replid", ""), fields.get("master_replid2", ""))
     _, has_keyspace, keyspace = text.partition(b"# Keyspace")
     common = Report(
-        run_id=facts.get("run_id", "")[:40],
+        run_id=fields.get("run_id", "")[:40],
         is_primary=is_primary,
-        link_down_ms=1000 * _number(facts, "master_link_down_since_seconds"),
-        failover=facts.get("master_failover_state", ""),
+        link_down_ms=1000 * _number(fields, "master_link_down_since_seconds"),
+        failover=fields.get("master_failover_state", ""),
         priority=last.priority,
         replids=tuple(each for each in replids if each.strip("0")),
         is_empty=b":keys=" not in keyspace if has_keyspace else last.is_empty,
         key_count=sum(map(int, _KEYS.findall(keyspace))) if has_keyspace else last.key_count,
-        uptime_ms=1000 * _number(facts, "uptime_in_seconds", last.uptime_ms // 1000),
+        uptime_ms=1000 * _number(fields, "uptime_in_seconds", last.uptime_ms // 1000),
     )
     if is_primary:
-        attached = [_replica(facts[name]) for name in facts if _SLAVE.match(name)]
+        attached = [_replica(fields[name]) for name in fields if _SLAVE.match(name)]
         return common._replace(
             replicas=tuple(replica for replica in attached if replica is not None),
-            offset=_number(facts, "master_repl_offset"),
-            copied=(facts.get("master_replid2", ""), _number(facts, "second_repl_offset", 1) - 1),
-            is_guarded=facts.get("startup_guard") == "holding",
+            offset=_number(fields, "master_repl_offset"),
+            replica_position=(
+                fields.get("master_replid2", ""),
+                _number(fields, "second_repl_offset", 1) - 1,
+            ),
+            is_guarded=fields.get("startup_guard") == "holding",
         )
-    host = facts.get("master_host", "")
+    host = fields.get("master_host", "")
     return common._replace(
-        primary=_address(host, facts.get("master_port", "")) or (host and _NO_HOST, 0),
-        is_synced=facts.get("master_link_status", "").lower() == "up",
-        priority=_number(facts, "slave_priority", 100),
-        offset=_number(facts, "slave_repl_offset"),
-        copied=(facts.get("master_replid", ""), _number(facts, "slave_repl_offset")),
-        is_announced=facts.get("replica_announced", "1") != "0",
-        has_never_synced=facts.get("master_link_down_since_seconds") == "-1",
-        is_receiving=_number(facts, "master_sync_last_io_seconds_ago", _IDLE_S) < _IDLE_S,
+        primary=_address(host, fields.get("master_port", "")) or (host and _NO_HOST, 0),
+        is_synced=fields.get("master_link_status", "").lower() == "up",
+        priority=_number(fields, "slave_priority", 100),
+        offset=_number(fields, "slave_repl_offset"),
+        replica_position=(fields.get("master_replid", ""), _number(fields, "slave_repl_offset")),
+        is_announced=fields.get("replica_announced", "1") != "0",
+        has_never_synced=fields.get("master_link_down_since_seconds") == "-1",
+        is_receiving=_number(fields, "master_sync_last_io_seconds_ago", _IDLE_S) < _IDLE_S,
     )
 
 
-def _number(facts: dict[str, str], name: str, default: int = 0) -> int:
-    found = _NUMBER.match(facts.get(name, ""))
+def _number(fields: dict[str, str], name: str, default: int = 0) -> int:
+    found = _NUMBER.match(fields.get(name, ""))
     return int(found[0]) if found else default
 
 

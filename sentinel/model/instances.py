@@ -15,7 +15,7 @@ from enum import Enum
 from typing import TYPE_CHECKING
 
 from pyredis.sentinel.model.info import Report
-from pyredis.sentinel.model.votes import Ballot
+from pyredis.sentinel.model.votes import Vote
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.links import Link
@@ -40,7 +40,7 @@ class Instance:
         self.aliases: set[tuple[str, int]] = set()  # other IP addresses with the same run ID
         self.down_since_ms: int | None = None
         self.up_since_ms = now_ms  # when it was added, or last left SDOWN
-        self.greeted_ms = 0  # when we last sent it a hello message; 0: one is due now
+        self.hello_sent_ms = 0  # when we last sent it a hello message; 0: one is due now
 
     @property
     def host(self) -> str:
@@ -93,24 +93,26 @@ class Node(Instance):
         super().__init__(now_ms, name, link)
         self.report = Report()
         self.info = b""  # the text of the last INFO with all sections
-        self.whole_info_ms = 0  # when ``info`` arrived
+        self.full_info_ms = 0  # when ``info`` arrived
         self.info_ms: int | None = None  # when ``report`` arrived
-        self.asked_ms = 0  # when INFO was last requested; 0: a request is due now
+        self.info_requested_ms = 0  # when INFO was last requested; 0: a request is due now
         self.change_since_ms: int | None = None  # set by ``expect_change``: poll INFO frequently
         self.role_since_ms = now_ms  # since when it has reported its present role
         self.follows_since_ms = now_ms  # since when it has followed its present primary
         self.rebooted_ms: int | None = None  # when its last restart as the primary was seen
-        self.has_risen = False  # it has become a primary while ours was down
+        self.promoted_while_down = False  # it has become a primary while ours was down
         self.is_member = False  # this process has had one of the group's replication IDs
         self.is_promoted = False  # chosen to be the next primary
         self.reconf = Reconf.NONE
         self.reconf_ms = 0  # when SLAVEOF was sent
-        self.holds_writes = False  # we have sent CLIENT PAUSE WRITE, which also blocks PUBLISH
+        self.writes_paused = False  # we have sent CLIENT PAUSE WRITE, which also blocks PUBLISH
         self.was_primary = False  # it is a former primary of the group
-        self.is_deposed = False  # a former primary that has not reported the replica role since
-        self.corrected_ms = 0  # when SLAVEOF was last sent outside a failover
+        self.awaits_demotion = (
+            False  # a former primary that has not reported the replica role since
+        )
+        self.reconfigured_ms = 0  # when SLAVEOF was last sent outside a failover
         self.is_killing_script = False
-        self.refusal = ""  # its error reply to our last order; empty if it accepted the order
+        self.order_error = ""  # its error reply to our last order; empty if it accepted the order
 
     def address_of(self, replica: Node) -> tuple[str, int]:
         """Return the address under which this primary lists a replica; FAILOVER TO needs it."""
@@ -124,7 +126,7 @@ class Node(Instance):
 
     def expect_change(self, now_ms: int) -> None:
         """Request INFO now and then at short intervals, because a change is expected."""
-        self.asked_ms = 0
+        self.info_requested_ms = 0
         self.change_since_ms = now_ms
 
 
@@ -134,13 +136,13 @@ class Peer(Instance):
     def __init__(self, now_ms: int, run_id: str, link: Link) -> None:
         super().__init__(now_ms, run_id, link)
         self.run_id = run_id
-        self.heard_ms = now_ms  # when its last hello came
+        self.last_hello_ms = now_ms  # when its last hello came
         self.announced_ms = now_ms  # the last hello with the address that we use
         self.acknowledged_epoch = 0  # the config epoch of the last hello that it has confirmed
         self.asked_ms = 0  # when we last sent IS-MASTER-DOWN-BY-ADDR; 0: a request is due now
         self.answered_ms = now_ms
-        self.says_down = False  # its last reply reported the primary as SDOWN
-        self.ballot = Ballot()  # the last vote that we know of
+        self.reports_sdown = False  # its last reply reported the primary as SDOWN
+        self.vote = Vote()  # the last vote that we know of
         self.answered_epoch = 0  # the latest epoch in which it has answered our vote request
 
 

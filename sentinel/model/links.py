@@ -7,9 +7,9 @@ monitor.
     connected --> AUTH (if there is a password), CLIENT SETNAME, then PING or SUBSCRIBE
     every ping period --> PING
 
-**Silence.** ``silent_since_ms`` is the time of the oldest PING without a valid reply, or of the
-loss of the connection if that came first; it is None while nothing is outstanding. As in Redis, a
-valid reply is PONG, or the error LOADING or MASTERDOWN. A server that replies anything else is of
+**Silence.** ``ping_pending_since_ms`` is the time of the oldest PING without a valid reply, or of
+the loss of the connection if that came first; it is None while nothing is outstanding. As in Redis,
+a valid reply is PONG, or the error LOADING or MASTERDOWN. A server that replies anything else is of
 no use to clients, so it counts as silent.
 
 **Reconnecting.** A lost connection is reopened at once, then with backoff (``pyredis/pace.py``). At
@@ -38,7 +38,7 @@ from pyredis.client.replies import Failure, Reply, ReplyReader, Status
 from pyredis.config.config import decode, encode
 from pyredis.pace import NEVER, SHORTEST_MS, next_try
 from pyredis.protocol.resp import encode_command
-from pyredis.sentinel.model.names import REFRESH_MS, RETRY_MS, normal_ip
+from pyredis.sentinel.model.names import REFRESH_MS, RETRY_MS, canonical_ip
 
 if TYPE_CHECKING:
     from pyredis.ports.machine import Address
@@ -50,8 +50,8 @@ HELLO_CHANNEL: Final = b"__sentinel__:hello"
 PENDING_MAX: Final = 100  # limit of unanswered requests, per group that uses the link
 REPLY_MAX_BYTES: Final = 16 << 20
 ERROR_MAX: Final = 200  # error replies are truncated to this many characters
-ATTEMPT_MS: Final = 3000  # connect timeout
-_GOOD_ERRORS: Final = ("LOADING", "MASTERDOWN")
+CONNECT_TIMEOUT_MS: Final = 3000  # connect timeout
+_VALID_ERRORS: Final = ("LOADING", "MASTERDOWN")
 
 OnReply = Callable[[int, Reply], None]
 """A callback for ``(now_ms, reply)``. Not called if the connection is lost first."""
@@ -68,7 +68,7 @@ class Connection:
         self.link = link
         self.is_open = False
         self.since_ms = 0  # when the attempt began; once open, when it was established
-        self.heard_ms = 0
+        self.received_ms = 0
         self.pending: deque[OnReply | None] = deque()
         self._outbox = outbox
         self._number: int | None = None
@@ -77,7 +77,7 @@ class Connection:
         self._unread_bytes = 0
 
     @property
-    def is_wanted(self) -> bool:
+    def is_in_use(self) -> bool:
         """Whether the connection is open or being opened."""
         return self._number is not None
 
@@ -107,7 +107,7 @@ class Connection:
 
         Raise ValueError if a reply is malformed, too large or nested too deeply.
         """
-        self.heard_ms = now_ms
+        self.received_ms = now_ms
         self._unread_bytes += len(data)
         self._reader.receive(data)
         try:
@@ -141,13 +141,13 @@ class Link:
         on_message: Callable[[int, bytes], None] | None = None,
         sentinel_id: str = "",
     ) -> None:
-        """Create a link; ``tend`` connects it.
+        """Create a link; ``maintain`` connects it.
 
         ``on_message`` receives the messages of the hello channel; without it, the link does not
         subscribe. ``sentinel_id`` is the ID that the other end must have, if it is a Sentinel.
         ``renamed`` maps command names to the names that the server uses.
         """
-        self.host, self.port = normal_ip(host) or host, port
+        self.host, self.port = canonical_ip(host) or host, port
         self.names = names
         self.ip = next(
             iter(names.addresses(host)), ""
@@ -157,23 +157,25 @@ class Link:
         self.local_ip = ""  # the local address of the command connection
         self.users: list[Waiter] = []
         self.commands = Connection(outbox, self)
-        self.messages = None if on_message is None else Connection(outbox, self, self._published)
+        self.messages = (
+            None if on_message is None else Connection(outbox, self, self._on_pubsub_message)
+        )
         if self.messages is not None:
             self.messages.since_ms = now_ms - periods.ping_ms
-        self.silent_since_ms: int | None = now_ms  # a new link is silent until it replies
+        self.ping_pending_since_ms: int | None = now_ms  # a new link is silent until it replies
         self.ping_sent_ms = now_ms
-        self.good_ms = now_ms  # the last valid reply to PING
-        self.answer_ms = now_ms  # the last reply to PING, valid or not
+        self.valid_reply_ms = now_ms  # the last valid reply to PING
+        self.ping_reply_ms = now_ms  # the last reply to PING, valid or not
         self.pong_ms = now_ms  # the last PONG
-        self.refusals = 0  # consecutive refused connection attempts
+        self.refused_connects = 0  # consecutive refused connection attempts
         self.refused_since_ms = 0
         self.ping_error = ""  # the last reply to PING, if it was not valid
-        self.is_ours = False  # the other end is a pyredis Sentinel, according to its INFO
+        self.is_pyredis = False  # the other end is a pyredis Sentinel, according to its INFO
         self._sentinel_id = sentinel_id
-        self._has_name = normal_ip(host) is None
+        self._has_name = canonical_ip(host) is None
         self._awaits_lookup = self._has_name and not self.ip  # for the first lookup of the name
         if self._awaits_lookup:
-            self.silent_since_ms = None  # the server has not been asked anything yet
+            self.ping_pending_since_ms = None  # the server has not been asked anything yet
         self._attempts = 0  # failed since the last connection; selects the next address
         self._attempt_ip = ""
         self._periods = periods
@@ -184,7 +186,7 @@ class Link:
         self._login_error = ""
         self._lost_ms = now_ms
         self._tried_ms = now_ms - SHORTEST_MS
-        self._patience_ms = NEVER  # the shortest down-after of its users
+        self._down_after_ms = NEVER  # the shortest down-after of its users
 
     @property
     def is_open(self) -> bool:
@@ -203,12 +205,12 @@ class Link:
 
     def silence_ms(self, now_ms: int) -> int:
         """Return how long a valid reply to PING has been outstanding, or 0 if none is."""
-        return 0 if self.silent_since_ms is None else now_ms - self.silent_since_ms
+        return 0 if self.ping_pending_since_ms is None else now_ms - self.ping_pending_since_ms
 
-    def forgive_silence(self, now_ms: int, lost_ms: int) -> None:
-        """Subtract ``lost_ms``, in which this Sentinel was not reading, from the silence."""
-        if self.silent_since_ms is not None:
-            self.silent_since_ms = min(now_ms, self.silent_since_ms + lost_ms)
+    def discount_stall(self, now_ms: int, stalled_ms: int) -> None:
+        """Subtract ``stalled_ms``, in which this Sentinel was not reading, from the silence."""
+        if self.ping_pending_since_ms is not None:
+            self.ping_pending_since_ms = min(now_ms, self.ping_pending_since_ms + stalled_ms)
 
     def request(self, name: str, *args: bytes | str, on_reply: OnReply | None = None) -> None:
         """Send a command, applying ``rename-command``. Do nothing while disconnected."""
@@ -219,73 +221,73 @@ class Link:
         """Send PING, unless the link is disconnected or overloaded."""
         if not self.is_open or self.is_overloaded:
             return
-        self.commands.request(self._command("PING"), self._ponged)
+        self.commands.request(self._command("PING"), self._on_ping_reply)
         self.ping_sent_ms = now_ms
-        if self.silent_since_ms is None:
-            self.silent_since_ms = now_ms
+        if self.ping_pending_since_ms is None:
+            self.ping_pending_since_ms = now_ms
 
     def close(self) -> None:
-        """Close both connections. A later call of ``tend`` reopens them."""
+        """Close both connections. A later call of ``maintain`` reopens them."""
         self.commands.close()
         if self.messages is not None:
             self.messages.close()
 
-    def renew(self, now_ms: int) -> None:
+    def reconnect(self, now_ms: int) -> None:
         """Close the connections and reconnect without backoff, as after a change of password."""
         self.close()
         self._lost_ms, self._tried_ms = now_ms, now_ms - SHORTEST_MS
-        self._miss(now_ms)
+        self._start_silence(now_ms)
 
     # Time
 
-    def tend(self, now_ms: int, down_after_ms: int) -> int:
+    def maintain(self, now_ms: int, down_after_ms: int) -> int:
         """Reopen closed connections and replace silent ones. Return the next deadline."""
-        if down_after_ms < self._patience_ms:
-            self._patience_ms = down_after_ms
-        if self._has_name and not self._follow_name(now_ms):
+        if down_after_ms < self._down_after_ms:
+            self._down_after_ms = down_after_ms
+        if self._has_name and not self._apply_lookup(now_ms):
             return NEVER if self._awaits_lookup else now_ms + RETRY_MS
-        at_ms = self._tend_commands(now_ms, down_after_ms)
-        return min(at_ms, self._tend_messages(now_ms)) if self.messages is not None else at_ms
+        at_ms = self._maintain_commands(now_ms, down_after_ms)
+        return min(at_ms, self._maintain_messages(now_ms)) if self.messages is not None else at_ms
 
-    def _follow_name(self, now_ms: int) -> bool:
+    def _apply_lookup(self, now_ms: int) -> bool:
         """Refresh the DNS lookup and apply its result. Return whether the link is usable."""
         age_ms = REFRESH_MS if self.is_open else RETRY_MS
         if not self.names.request(now_ms, self.host, self.users, age_ms):
             self._awaits_lookup = True
-            self.silent_since_ms = None
+            self.ping_pending_since_ms = None
             return False
         if self._awaits_lookup:
             self._awaits_lookup = False
-            self.silent_since_ms = self._lost_ms = now_ms
+            self.ping_pending_since_ms = self._lost_ms = now_ms
             self._wake()
         addresses = self.names.addresses(self.host)
-        if not addresses and self.is_open and self.silence_ms(now_ms) < self._patience_ms // 2:
+        if not addresses and self.is_open and self.silence_ms(now_ms) < self._down_after_ms // 2:
             return True  # the name is gone, but this connection still leads to the same process
         if addresses and self.ip not in addresses:
             self.ip = addresses[0]
-        if self.commands.is_wanted and self._attempt_ip not in addresses:
-            self.renew(now_ms)
+        if self.commands.is_in_use and self._attempt_ip not in addresses:
+            self.reconnect(now_ms)
             self._wake()
         return bool(addresses)
 
-    def _tend_commands(self, now_ms: int, down_after_ms: int) -> int:
+    def _maintain_commands(self, now_ms: int, down_after_ms: int) -> int:
         commands = self.commands
         if commands.is_open:
-            if self.silent_since_ms is None:
+            if self.ping_pending_since_ms is None:
                 return NEVER
-            silent_from_ms = max(self.silent_since_ms, self.answer_ms)
+            silent_from_ms = max(self.ping_pending_since_ms, self.ping_reply_ms)
             at_ms = max(
                 commands.since_ms + self._periods.link_age_ms, silent_from_ms + down_after_ms // 2
             )
             if now_ms < at_ms:
                 return at_ms
-            self.renew(now_ms)
-        elif commands.is_wanted:
-            at_ms = commands.since_ms + ATTEMPT_MS
+            self.reconnect(now_ms)
+        elif commands.is_in_use:
+            at_ms = commands.since_ms + CONNECT_TIMEOUT_MS
             if now_ms < at_ms:
                 return at_ms
             commands.close()
-            self.refusals = 0
+            self.refused_connects = 0
         longest_ms = self._periods.ping_ms
         if self.silence_ms(now_ms) < down_after_ms:  # do not miss a server that returns in time
             longest_ms = min(longest_ms, down_after_ms // 10)
@@ -297,20 +299,20 @@ class Link:
         self._attempt_ip = addresses[self._attempts % len(addresses)]
         self._attempts += 1
         commands.open(now_ms, self._attempt_ip, self.port)
-        return now_ms + ATTEMPT_MS
+        return now_ms + CONNECT_TIMEOUT_MS
 
-    def _tend_messages(self, now_ms: int) -> int:
+    def _maintain_messages(self, now_ms: int) -> int:
         messages = self.messages
         assert messages is not None
         if messages.is_open:
             at_ms = max(
                 messages.since_ms + self._periods.link_age_ms,
-                messages.heard_ms + 3 * self._periods.hello_ms,
+                messages.received_ms + 3 * self._periods.hello_ms,
             )
             if now_ms < at_ms:
                 return at_ms
             messages.close()
-        if messages.is_wanted or not self.is_open:
+        if messages.is_in_use or not self.is_open:
             return NEVER
         at_ms = messages.since_ms + self._periods.ping_ms  # at most one attempt per ping period
         if now_ms < at_ms:
@@ -323,25 +325,25 @@ class Link:
     def connected(self, now_ms: int, connection: Connection, address: Address | None) -> None:
         """Handle a newly established connection: authenticate, name it, then PING or SUBSCRIBE."""
         connection.is_open = True
-        connection.since_ms = connection.heard_ms = now_ms
+        connection.since_ms = connection.received_ms = now_ms
         user, password = self._credentials()
         if password:
             login = self._command("AUTH", *([user] if user else []), password)
-            connection.request(login, self._logged_in)
+            connection.request(login, self._on_auth_reply)
         if connection is self.messages:
             connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-pubsub"))
-            connection.request(self._command("SUBSCRIBE", HELLO_CHANNEL), self._subscribed)
+            connection.request(self._command("SUBSCRIBE", HELLO_CHANNEL), self._on_subscribe_reply)
         else:
             if address is not None:
                 self.local_ip = _host_of(address.local)
             self.ip = self._attempt_ip
-            self.refusals = self._attempts = 0
+            self.refused_connects = self._attempts = 0
             connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-cmd"))
             if self._sentinel_id:  # first, so that no vote or PONG of another Sentinel is counted
-                self.request("SENTINEL", "MYID", on_reply=self._identified)
+                self.request("SENTINEL", "MYID", on_reply=self._on_myid_reply)
             self.ping(now_ms)
             if self._sentinel_id:
-                self.request("INFO", "server", on_reply=self._introduced)
+                self.request("INFO", "server", on_reply=self._on_info_reply)
             if self.on_open is not None:
                 self.on_open()
         self._wake()
@@ -355,23 +357,23 @@ class Link:
 
     def lost(self, now_ms: int, connection: Connection, is_refused: bool = False) -> None:
         """Handle a closed connection or a failed attempt. ``is_refused``: the port is closed."""
-        has_lasted = connection.is_open and now_ms - connection.since_ms >= self._periods.ping_ms
+        was_stable = connection.is_open and now_ms - connection.since_ms >= self._periods.ping_ms
         connection.close()
         if connection is self.commands:
             if is_refused:
-                self.refused_since_ms = self.refused_since_ms if self.refusals else now_ms
-                self.refusals += 1
+                self.refused_since_ms = self.refused_since_ms if self.refused_connects else now_ms
+                self.refused_connects += 1
             else:
-                self.refusals = 0
-            if has_lasted:  # a short-lived connection does not reset the backoff
+                self.refused_connects = 0
+            if was_stable:  # a short-lived connection does not reset the backoff
                 self._lost_ms = now_ms
-            self._miss(now_ms)
+            self._start_silence(now_ms)
         self._wake()
 
-    def _miss(self, now_ms: int) -> None:
+    def _start_silence(self, now_ms: int) -> None:
         self.ping_error = self._login_error = ""
-        if self.silent_since_ms is None:
-            self.silent_since_ms = now_ms
+        if self.ping_pending_since_ms is None:
+            self.ping_pending_since_ms = now_ms
 
     def _wake(self) -> None:
         for user in self.users:
@@ -380,42 +382,42 @@ class Link:
     def _command(self, name: str, *args: bytes | str) -> bytes:
         return _encoded(self._renamed.get(name, name), args)
 
-    def _ponged(self, now_ms: int, reply: Reply) -> None:
-        self.answer_ms = now_ms
+    def _on_ping_reply(self, now_ms: int, reply: Reply) -> None:
+        self.ping_reply_ms = now_ms
         is_pong = isinstance(reply, Status) and reply == "PONG"
         if is_pong:
             self.pong_ms = now_ms
-        is_good = is_pong or (isinstance(reply, Failure) and reply.startswith(_GOOD_ERRORS))
-        self.ping_error = "" if is_good else str(reply)[:ERROR_MAX]
+        is_valid = is_pong or (isinstance(reply, Failure) and reply.startswith(_VALID_ERRORS))
+        self.ping_error = "" if is_valid else str(reply)[:ERROR_MAX]
         if self._login_error and self.ping_error.startswith("NOAUTH"):
             self.ping_error = self._login_error  # the reply to AUTH is more specific
-        if is_good:
-            silent_ms, self.silent_since_ms = self.silence_ms(now_ms), None
-            self.good_ms = now_ms
-            if silent_ms < self._patience_ms // 2:
+        if is_valid:
+            silent_ms, self.ping_pending_since_ms = self.silence_ms(now_ms), None
+            self.valid_reply_ms = now_ms
+            if silent_ms < self._down_after_ms // 2:
                 return  # too short a silence to have affected any rule
         self._wake()
 
-    def _subscribed(self, now_ms: int, reply: Reply) -> None:
+    def _on_subscribe_reply(self, now_ms: int, reply: Reply) -> None:
         assert self.messages is not None
         # After NOAUTH or NOPERM no hello can arrive. A new connection retries a ping period later.
         if isinstance(reply, Failure):
             self.lost(now_ms, self.messages)
 
-    def _logged_in(self, now_ms: int, reply: Reply) -> None:
+    def _on_auth_reply(self, now_ms: int, reply: Reply) -> None:
         if isinstance(reply, Failure):
             self._login_error = str(reply)[:ERROR_MAX]
 
-    def _identified(self, now_ms: int, reply: Reply) -> None:
+    def _on_myid_reply(self, now_ms: int, reply: Reply) -> None:
         # An error proves nothing: Redis before 6.2 lacks the command, and an ACL may deny it.
         self.reported_id = decode(reply[:ERROR_MAX]) if isinstance(reply, bytes) else ""
         if self.reported_id not in ("", self._sentinel_id):
             self.lost(now_ms, self.commands)
 
-    def _introduced(self, now_ms: int, reply: Reply) -> None:
-        self.is_ours = isinstance(reply, bytes) and b"\r\npyredis_version:" in reply
+    def _on_info_reply(self, now_ms: int, reply: Reply) -> None:
+        self.is_pyredis = isinstance(reply, bytes) and b"\r\npyredis_version:" in reply
 
-    def _published(self, now_ms: int, reply: Any) -> None:
+    def _on_pubsub_message(self, now_ms: int, reply: Any) -> None:
         is_message = isinstance(reply, list) and len(reply) == 3 and reply[0] == b"message"
         if is_message and isinstance(reply[2], bytes):
             assert self._on_message is not None

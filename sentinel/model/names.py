@@ -40,7 +40,7 @@ class Waiter(Protocol):
 
 
 @lru_cache(maxsize=4096)
-def normal_ip(host: str) -> str | None:
+def canonical_ip(host: str) -> str | None:
     """Return the canonical text of an IP address (``0::1`` is ``::1``), or None for a name."""
     try:
         address = ipaddress.ip_address(host)
@@ -51,7 +51,7 @@ def normal_ip(host: str) -> str | None:
 
 def is_ip(host: str) -> bool:
     """Return whether ``host`` is an IP address rather than a name."""
-    return normal_ip(host) is not None
+    return canonical_ip(host) is not None
 
 
 @dataclass(slots=True)
@@ -77,7 +77,7 @@ class Names:
 
     def addresses(self, host: str) -> tuple[str, ...]:
         """Return the last known addresses of a host in canonical form; empty if there are none."""
-        if (ip := normal_ip(host)) is not None:
+        if (ip := canonical_ip(host)) is not None:
             return (ip,)
         lookup = self._lookups.get(host.lower())
         return () if lookup is None else lookup.addresses
@@ -92,7 +92,7 @@ class Names:
         lookup = self._lookups.get(host.lower())
         return lookup is not None and lookup.has_failed
 
-    def is_current(self, host: str) -> bool:
+    def is_confirmed(self, host: str) -> bool:
         """Return whether the addresses are confirmed: no lookup has failed or is in progress."""
         return not (self.is_pending(host) or self.has_failed(host))
 
@@ -109,7 +109,7 @@ class Names:
         name = host.lower()
         lookup = self._lookups.get(name)
         if lookup is None:
-            if not self._has_room(now_ms):
+            if not self._has_capacity(now_ms):
                 return True
             lookup = self._lookups[name] = Lookup()
         lookup.requested_ms = now_ms
@@ -126,7 +126,7 @@ class Names:
     def resolved(self, now_ms: int, name: str, answer: Iterable[str]) -> None:
         """Store the result of a lookup (empty if it failed), and wake its waiters."""
         lookup = self._lookups[name]
-        addresses = tuple(dict.fromkeys(filter(None, map(normal_ip, answer))))
+        addresses = tuple(dict.fromkeys(filter(None, map(canonical_ip, answer))))
         before = (lookup.answered_ms is None, lookup.has_failed, set(lookup.addresses))
         if gained := set(addresses).difference(lookup.addresses):
             for other in self._lookups.values():
@@ -140,7 +140,7 @@ class Names:
             waiter.wake()
         lookup.waiters.clear()
 
-    def _has_room(self, now_ms: int) -> bool:
+    def _has_capacity(self, now_ms: int) -> bool:
         if len(self._lookups) >= NAMES_MAX and now_ms - self._evicted_ms >= RETRY_MS:
             self._evicted_ms = now_ms
             self._lookups = {

@@ -45,7 +45,7 @@ class Scripts:
         self, outbox: Outbox, periods: Periods, publish: Callable[[str, str, str], None]
     ) -> None:
         self.jobs: list[Job] = []
-        self.tend_ms: int | None = None
+        self.deadline_ms: int | None = None
         self._outbox = outbox
         self._periods = periods
         self._publish = publish
@@ -57,7 +57,7 @@ class Scripts:
         return sum(job.is_running for job in self.jobs)
 
     def schedule(self, *argv: str) -> None:
-        """Queue a script with its arguments. ``tend`` starts it."""
+        """Queue a script with its arguments. ``run_due`` starts it."""
         if len(self.jobs) >= QUEUE_MAX:
             oldest = next((job for job in self.jobs if not job.is_running), None)
             if oldest is not None:
@@ -65,14 +65,14 @@ class Scripts:
         self._count += 1
         self.jobs.append(Job(self._count, argv))
 
-    def tend(self, now_ms: int) -> None:
-        """Start due jobs, kill those that have timed out, and set the deadline ``tend_ms``."""
-        self.tend_ms = None
+    def run_due(self, now_ms: int) -> None:
+        """Start due jobs, kill those that have timed out, and set the deadline ``deadline_ms``."""
+        self.deadline_ms = None
         if self.jobs:
-            at_ms = self._tend(now_ms)
-            self.tend_ms = at_ms if at_ms < NEVER else None
+            at_ms = self._run_due(now_ms)
+            self.deadline_ms = at_ms if at_ms < NEVER else None
 
-    def _tend(self, now_ms: int) -> int:
+    def _run_due(self, now_ms: int) -> int:
         at_ms = NEVER
         free = RUNNING_MAX - self.running
         for job in self.jobs:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from pyredis.sentinel.model.actions import Log, Outbox, Publish
 from pyredis.sentinel.model.links import Link
-from pyredis.sentinel.model.names import Names, normal_ip
+from pyredis.sentinel.model.names import Names, canonical_ip
 from pyredis.sentinel.model.scripts import Scripts
 from pyredis.sentinel.model.settings import Periods, Settings
 from pyredis.sentinel.model.votes import epoch_limit
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
 
 
-class Surroundings(Protocol):
+class Environment(Protocol):
     """The queries about the host that the driver answers, because the state machine does no I/O."""
 
     def can_run(self, path: str) -> bool:
@@ -34,24 +34,28 @@ class Owner(Protocol):
 
     groups: dict[str, Group]
 
-    def hello(self, now_ms: int, payload: bytes) -> object:
+    def on_hello(self, now_ms: int, payload: bytes) -> object:
         """Process a hello message for any group."""
 
 
 class Shared:
     """The settings, current epoch, outbox and peer links that all groups of a Sentinel share."""
 
-    def __init__(self, sentinel: Owner, settings: Settings, rng: Rng, around: Surroundings) -> None:
+    def __init__(
+        self, sentinel: Owner, settings: Settings, rng: Rng, environment: Environment
+    ) -> None:
         self.settings = settings
         self.periods = Periods()
         self.rng = rng
-        self.around = around
-        self.epoch = 0  # the current epoch
+        self.environment = environment
+        self.current_epoch = 0  # the current epoch
         self.in_tilt = False  # see tilt.py
         self.outbox = Outbox(settings.tls)
         self.names = Names(self.outbox)
         self.announced: set[tuple[str, int]] = set()  # our own addresses, as sent in hello messages
-        self.twin = ""  # the address of another Sentinel that uses our ID, if one was seen
+        self.duplicate_id_address = (
+            ""  # the address of another Sentinel that uses our ID, if one was seen
+        )
         self.save_at: int | None = None  # index in ``outbox.actions`` before which to save the file
         self.has_unsaved = False  # a change waits for the next save
         self.scripts = Scripts(self.outbox, self.periods, self.publish)
@@ -85,9 +89,9 @@ class Shared:
 
     def adopt_epoch(self, epoch: int) -> bool:
         """Raise the current epoch to ``epoch``; return whether it changed. The caller saves it."""
-        if epoch <= self.epoch:
+        if epoch <= self.current_epoch:
             return False
-        self.epoch = epoch
+        self.current_epoch = epoch
         return True
 
     def admits_epoch(self, epoch: int) -> bool:
@@ -95,9 +99,9 @@ class Shared:
 
         A Sentinel that only ignored such messages would never catch up with peers that are ahead.
         """
-        limit = epoch_limit(self.epoch)
+        limit = epoch_limit(self.current_epoch)
         if epoch > limit:
-            self.epoch = limit
+            self.current_epoch = limit
         return epoch <= limit
 
     def save(self) -> None:
@@ -112,13 +116,13 @@ class Shared:
         """Write the configuration within ``SAVE_DELAY_MS``: for facts that can be learned again."""
         self.has_unsaved = True
 
-    def hear(self, now_ms: int, payload: bytes) -> None:
+    def on_hello(self, now_ms: int, payload: bytes) -> None:
         """Pass a message from a hello channel to the state machine."""
-        self._sentinel.hello(now_ms, payload)
+        self._sentinel.on_hello(now_ms, payload)
 
     def peer_link(self, now_ms: int, run_id: str, host: str, port: int) -> Link:
         """Return the link to another Sentinel, creating it if necessary. All groups share it."""
-        key = (run_id, normal_ip(host) or host, port)
+        key = (run_id, canonical_ip(host) or host, port)
         link = self.peer_links.get(key)
         if link is None:
             link = self.peer_links[key] = Link(

@@ -40,10 +40,18 @@ REFUSALS_MIN: Final = 3
 def down_at_ms(group: Group, instance: Instance) -> int:
     """Return the time at which an instance is SDOWN unless its state changes, or ``NEVER``."""
     settings, link = group.settings, instance.link
-    at_ms = NEVER if link.silent_since_ms is None else link.silent_since_ms + settings.down_after_ms
+    at_ms = (
+        NEVER
+        if link.ping_pending_since_ms is None
+        else link.ping_pending_since_ms + settings.down_after_ms
+    )
     if isinstance(instance, Node):
         # Differs from Redis: with fast-fail, a closed port shows that the process is gone.
-        if settings.fast_fail and link.refusals >= REFUSALS_MIN and instance.info_ms is not None:
+        if (
+            settings.fast_fail
+            and link.refused_connects >= REFUSALS_MIN
+            and instance.info_ms is not None
+        ):
             at_ms = min(at_ms, link.refused_since_ms + settings.fast_fail_grace_ms)
         if instance is group.primary:
             if not instance.report.is_primary:
@@ -66,11 +74,11 @@ def _demoted_at_ms(group: Group) -> int:
         return since_ms if followed and followed.is_down else since_ms + down_after_ms
     # Redis' limit. It leaves time to learn of a failover that another Sentinel has led.
     at_ms = since_ms + down_after_ms + 2 * periods.info_ms
-    if group.successor is not None:
+    if group.followed_primary is not None:
         at_ms = min(at_ms, since_ms + 4 * periods.hello_ms)
         # The leader of this switch has stopped without announcing it.
-        if since_ms <= group.turn.free_ms + periods.ping_ms:
-            at_ms = min(at_ms, group.turn.free_ms)
+        if since_ms <= group.schedule.wait_end_ms + periods.ping_ms:
+            at_ms = min(at_ms, group.schedule.wait_end_ms)
     return at_ms
 
 
@@ -92,7 +100,7 @@ def has_lost_data(group: Group) -> bool:
     )
 
 
-def responds(group: Group, now_ms: int, instance: Instance) -> bool:
+def is_responsive(group: Group, now_ms: int, instance: Instance) -> bool:
     """Return whether an instance is responsive, so that a reply can be expected.
 
     It must be connected, and silent for no more than half of ``down-after-milliseconds``.
@@ -101,7 +109,7 @@ def responds(group: Group, now_ms: int, instance: Instance) -> bool:
     return link.is_open and link.silence_ms(now_ms) <= group.settings.down_after_ms // 2
 
 
-def judge(group: Group, now_ms: int) -> int:
+def detect_failures(group: Group, now_ms: int) -> int:
     """Update the SDOWN state of every member, then the primary's ODOWN state.
 
     Return the next time at which either may change without a new event.
@@ -118,7 +126,7 @@ def judge(group: Group, now_ms: int) -> int:
             _mark_down(group, now_ms, instance)
         if isinstance(instance, Node):
             _kill_script(instance)
-    return min(next_ms, agree(group, now_ms))
+    return min(next_ms, check_odown(group, now_ms))
 
 
 def _mark_down(group: Group, now_ms: int, instance: Instance) -> None:
@@ -141,7 +149,9 @@ def _mark_up(group: Group, now_ms: int, instance: Instance) -> None:
         instance.expect_change(now_ms)
     if instance is group.primary:
         for replica in group.replicas.values():
-            replica.has_risen = False  # clients write to the primary again, not to this server
+            replica.promoted_while_down = (
+                False  # clients write to the primary again, not to this server
+            )
     group.wake()
 
 
@@ -158,19 +168,19 @@ def _kill_script(node: Node) -> None:
         node.link.request(kind, "KILL")
 
 
-def agrees(group: Group, now_ms: int, peer: Peer) -> bool:
+def confirms_sdown(group: Group, now_ms: int, peer: Peer) -> bool:
     """Return whether a peer has recently replied that it sees the primary as SDOWN.
 
     As in Redis, a reply expires after five ask periods (5 s by default).
     """
-    return peer.says_down and now_ms < _expiry_ms(group, peer)
+    return peer.reports_sdown and now_ms < _expiry_ms(group, peer)
 
 
 def _expiry_ms(group: Group, peer: Peer) -> int:
     return peer.answered_ms + 5 * group.shared.periods.ask_ms
 
 
-def agree(group: Group, now_ms: int) -> int:
+def check_odown(group: Group, now_ms: int) -> int:
     """Set or clear ODOWN by counting the Sentinels that see the primary as SDOWN.
 
     Return when the first of the counted replies expires. Redis: ``sentinelCheckObjectivelyDown``.
@@ -179,7 +189,7 @@ def agree(group: Group, now_ms: int) -> int:
     if group.primary.is_down:  # the peers' opinions count only if we share them
         votes = 1
         for peer in group.peers.values():
-            if agrees(group, now_ms, peer):
+            if confirms_sdown(group, now_ms, peer):
                 votes += 1
                 next_ms = min(next_ms, _expiry_ms(group, peer))
     is_odown = votes >= group.settings.quorum

@@ -35,27 +35,27 @@ from pyredis.client.replies import Failure, Reply
 from pyredis.pace import NEVER, next_try
 from pyredis.quorum import is_split, majority, winner
 from pyredis.sentinel.model.instances import Peer
-from pyredis.sentinel.model.votes import Ballot, Record, may_grant
+from pyredis.sentinel.model.votes import Vote, VoteRecord, may_grant
 from pyredis.sentinel.rules import orders
-from pyredis.sentinel.rules.detection import responds
+from pyredis.sentinel.rules.detection import is_responsive
 from pyredis.sentinel.rules.selection import candidates
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
 
-TURN_MS: Final = 50  # election delay per rank: enough to save a vote and send the request
+RANK_DELAY_MS: Final = 50  # election delay per rank: enough to save a vote and send the request
 SPLITS_MAX: Final = 5  # doublings of the random backoff after split votes
 FAILURES_MAX: Final = 20  # doublings of the backoff after failed promotions
 PROBE_DELAY_MS: Final = 50  # most failovers end before their leader is asked about them
 SETTLE_MS: Final = 200  # lets a primary answer again after a failed switch has paused it
 FORCED_STEPS: Final = 1000  # a forced failover without a majority skips at least this many epochs
-TWIN_STEPS: Final = 1 << 20  # range of the random epoch increment; see ``epoch_step``
+DUPLICATE_ID_STEPS: Final = 1 << 20  # range of the random epoch increment; see ``epoch_step``
 DESYNC_MS: Final = 1000  # jitter on the wait for a leader (Redis: SENTINEL_MAX_DESYNC)
 
 
-def living(group: Group, now_ms: int) -> list[Peer]:
+def responsive_peers(group: Group, now_ms: int) -> list[Peer]:
     """Return the peers that are responsive, and so can be expected to vote."""
-    return [peer for peer in group.peers.values() if responds(group, now_ms, peer)]
+    return [peer for peer in group.peers.values() if is_responsive(group, now_ms, peer)]
 
 
 def votes_needed(group: Group) -> int:
@@ -71,24 +71,24 @@ def votes_needed(group: Group) -> int:
     return max(majority(len(group.peers) + 1), group.settings.quorum)
 
 
-def epoch_of(group: Group) -> int:
+def election_epoch(group: Group) -> int:
     """Return the epoch of this group's latest known election; while we are a candidate, our own.
 
     Differs from Redis: it uses the current epoch, which the elections of all other groups advance,
     to request, grant and count votes. Simultaneous elections then invalidate each other's votes.
     """
-    return max(group.ballot.epoch, group.config_epoch)
+    return max(group.vote.epoch, group.config_epoch)
 
 
-def place(group: Group, now_ms: int) -> int:
+def rank(group: Group, now_ms: int) -> int:
     """Return this Sentinel's rank for the next election; rank 0 starts first.
 
     Only responsive pyredis Sentinels are ranked. The order is by ID, rotated by the epoch.
     """
     my_id = group.shared.settings.my_id
-    others = [peer.run_id for peer in living(group, now_ms) if peer.link.is_ours]
-    row = sorted([my_id, *others])
-    return (row.index(my_id) - epoch_of(group)) % len(row)
+    others = [peer.run_id for peer in responsive_peers(group, now_ms) if peer.link.is_pyredis]
+    ranked = sorted([my_id, *others])
+    return (ranked.index(my_id) - election_epoch(group)) % len(ranked)
 
 
 # Waiting for another leader
@@ -99,10 +99,10 @@ def wait_for(group: Group, now_ms: int, leader: str) -> None:
 
     The wait is limited to twice ``failover-timeout`` plus jitter, which is how long Redis waits.
     """
-    turn = group.turn
-    turn.leader, turn.voted_ms, turn.probed_ms = leader, now_ms, now_ms + PROBE_DELAY_MS
-    turn.free_ms = now_ms + 2 * group.settings.failover_timeout_ms
-    turn.free_ms += group.shared.rng.randrange(DESYNC_MS)
+    schedule = group.schedule
+    schedule.leader, schedule.voted_ms, schedule.probed_ms = leader, now_ms, now_ms + PROBE_DELAY_MS
+    schedule.wait_end_ms = now_ms + 2 * group.settings.failover_timeout_ms
+    schedule.wait_end_ms += group.shared.rng.randrange(DESYNC_MS)
 
 
 def watch_leader(group: Group, now_ms: int) -> int:
@@ -110,14 +110,14 @@ def watch_leader(group: Group, now_ms: int) -> int:
 
     Differs from Redis: its voters wait for the full time, whatever happens to the leader.
     """
-    turn, periods = group.turn, group.shared.periods
-    if not turn.leader:
+    schedule, periods = group.schedule, group.shared.periods
+    if not schedule.leader:
         return NEVER
-    peer = group.peers.get(turn.leader)
+    peer = group.peers.get(schedule.leader)
     if peer is None:  # a live Sentinel would introduce itself within this time
-        end_ms = min(turn.free_ms, turn.voted_ms + 2 * periods.hello_ms)
+        end_ms = min(schedule.wait_end_ms, schedule.voted_ms + 2 * periods.hello_ms)
     else:
-        end_ms = now_ms if peer.is_down else turn.free_ms
+        end_ms = now_ms if peer.is_down else schedule.wait_end_ms
     if end_ms <= now_ms:
         if peer is not None and peer.is_down:  # it cannot lift its own CLIENT PAUSE any more
             orders.resume_writes(group.primary)
@@ -126,16 +126,16 @@ def watch_leader(group: Group, now_ms: int) -> int:
     if peer is None or not peer.link.is_open:
         return end_ms
     longest_ms = min(periods.ask_ms, group.settings.down_after_ms // 4)
-    if next_try(turn.voted_ms, turn.probed_ms, longest_ms) <= now_ms:
-        turn.probed_ms = now_ms
+    if next_try(schedule.voted_ms, schedule.probed_ms, longest_ms) <= now_ms:
+        schedule.probed_ms = now_ms
         if not peer.link.is_overloaded:
-            on_reply = partial(_probed, group, turn.voted_ms)
+            on_reply = partial(_on_leader_status, group, schedule.voted_ms)
             peer.link.request("SENTINEL", "MASTER", group.name, on_reply=on_reply)
-    return min(end_ms, next_try(turn.voted_ms, turn.probed_ms, longest_ms))
+    return min(end_ms, next_try(schedule.voted_ms, schedule.probed_ms, longest_ms))
 
 
-def _probed(group: Group, voted_ms: int, now_ms: int, reply: Reply) -> None:
-    if group.turn.leader and group.turn.voted_ms == voted_ms and is_idle(group, reply):
+def _on_leader_status(group: Group, voted_ms: int, now_ms: int, reply: Reply) -> None:
+    if group.schedule.leader and group.schedule.voted_ms == voted_ms and is_idle(group, reply):
         _stop_waiting(group, now_ms, now_ms + SETTLE_MS)
 
 
@@ -155,8 +155,8 @@ def is_idle(group: Group, reply: Any) -> bool:
     return is_known and b"failover_in_progress" not in fields.get(b"flags", b"")
 
 
-def _stop_waiting(group: Group, now_ms: int, free_ms: int) -> None:
-    group.turn.leader, group.turn.free_ms = "", free_ms
+def _stop_waiting(group: Group, now_ms: int, wait_end_ms: int) -> None:
+    group.schedule.leader, group.schedule.wait_end_ms = "", wait_end_ms
     for node in group.nodes():  # the leader may have changed roles before it stopped
         node.expect_change(now_ms)
     group.wake()
@@ -165,19 +165,19 @@ def _stop_waiting(group: Group, now_ms: int, free_ms: int) -> None:
 # Starting
 
 
-def draw_turn(group: Group, now_ms: int) -> None:
-    """Set our election delay: ``TURN_MS`` per rank, plus a random backoff after split votes."""
-    splits = group.turn.splits
-    delay_ms = group.shared.rng.randrange(TURN_MS << min(splits, SPLITS_MAX)) if splits else 0
-    group.turn.start_ms = now_ms + place(group, now_ms) * TURN_MS + delay_ms
+def set_election_delay(group: Group, now_ms: int) -> None:
+    """Set our election delay: ``RANK_DELAY_MS`` per rank, plus a backoff after split votes."""
+    splits = group.schedule.splits
+    delay_ms = group.shared.rng.randrange(RANK_DELAY_MS << min(splits, SPLITS_MAX)) if splits else 0
+    group.schedule.start_ms = now_ms + rank(group, now_ms) * RANK_DELAY_MS + delay_ms
 
 
 def back_off(group: Group, now_ms: int) -> None:
     """Delay our next attempt after a failed promotion: one ping period, doubled each time."""
-    turn = group.turn
-    delay_ms = group.shared.periods.ping_ms << min(turn.failures, FAILURES_MAX)
-    turn.retry_ms = now_ms + min(delay_ms, 2 * group.settings.failover_timeout_ms)
-    turn.failures += 1
+    schedule = group.schedule
+    delay_ms = group.shared.periods.ping_ms << min(schedule.failures, FAILURES_MAX)
+    schedule.retry_ms = now_ms + min(delay_ms, 2 * group.settings.failover_timeout_ms)
+    schedule.failures += 1
 
 
 def start_failover(group: Group, now_ms: int) -> int:
@@ -185,35 +185,35 @@ def start_failover(group: Group, now_ms: int) -> int:
 
     Return the next deadline. Redis: ``sentinelStartFailoverIfNeeded``.
     """
-    turn = group.turn
+    schedule = group.schedule
     if not group.primary.is_down:
-        turn.forget_outage()
+        schedule.reset_backoff()
     if group.odown_since_ms is None or group.failover.is_active:
         return NEVER
     # Differs from Redis: an election that cannot be won is not started. It would only use up
     # epochs.
-    if 1 + len(living(group, now_ms)) < votes_needed(group):
+    if 1 + len(responsive_peers(group, now_ms)) < votes_needed(group):
         return NEVER  # a peer that returns wakes the group
     # The last attempt found no replica to promote; another would end the same way.
-    if turn.waits_for_replica and not candidates(group, now_ms):
-        turn.start_ms = 0
+    if schedule.waits_for_replica and not candidates(group, now_ms):
+        schedule.start_ms = 0
         return NEVER  # an INFO that changes this wakes the group
-    free_ms = max(group.odown_since_ms, turn.free_ms, turn.retry_ms)
-    if free_ms > now_ms:
-        _log_delay(group, now_ms, free_ms)
-        return free_ms
-    if turn.start_ms < free_ms:  # no election delay has been set for this attempt yet
-        draw_turn(group, now_ms)
-    if turn.start_ms > now_ms:
-        return turn.start_ms
+    wait_end_ms = max(group.odown_since_ms, schedule.wait_end_ms, schedule.retry_ms)
+    if wait_end_ms > now_ms:
+        _log_delay(group, now_ms, wait_end_ms)
+        return wait_end_ms
+    if schedule.start_ms < wait_end_ms:  # no election delay has been set for this attempt yet
+        set_election_delay(group, now_ms)
+    if schedule.start_ms > now_ms:
+        return schedule.start_ms
     group.failover.start(now_ms)
     return NEVER
 
 
-def _log_delay(group: Group, now_ms: int, free_ms: int) -> None:
-    if group.turn.logged_ms != free_ms:
-        group.turn.logged_ms = free_ms
-        wait_s = (free_ms - now_ms) / 1000
+def _log_delay(group: Group, now_ms: int, wait_end_ms: int) -> None:
+    if group.schedule.logged_ms != wait_end_ms:
+        group.schedule.logged_ms = wait_end_ms
+        wait_s = (wait_end_ms - now_ms) / 1000
         text = f"Next failover delay: I will not start a failover for {wait_s:.1f} seconds"
         group.shared.log("warning", text)
 
@@ -234,7 +234,7 @@ def epoch_step(group: Group) -> int:
     A Sentinel that has seen its ID elsewhere takes a random epoch, which the other will not take.
     """
     shared = group.shared
-    return 1 + shared.rng.randrange(TWIN_STEPS) if shared.twin else 1
+    return 1 + shared.rng.randrange(DUPLICATE_ID_STEPS) if shared.duplicate_id_address else 1
 
 
 def forced_epoch(group: Group) -> int:
@@ -248,14 +248,14 @@ def forced_epoch(group: Group) -> int:
     """
     shared = group.shared
     ids = sorted([shared.settings.my_id, *group.peers])
-    epoch = shared.epoch + FORCED_STEPS + shared.rng.randrange(FORCED_STEPS)
+    epoch = shared.current_epoch + FORCED_STEPS + shared.rng.randrange(FORCED_STEPS)
     return epoch + (ids.index(shared.settings.my_id) - epoch) % len(ids)
 
 
 # Requesting opinions and votes
 
 
-def ask(group: Group, now_ms: int) -> int:
+def ask_peers(group: Group, now_ms: int) -> int:
     """Send SENTINEL IS-MASTER-DOWN-BY-ADDR to the peers that are due. Return the next deadline.
 
     The command asks whether the peer sees the primary as SDOWN. During our own failover it also
@@ -288,20 +288,20 @@ def _ask(group: Group, now_ms: int, peer: Peer) -> None:
     if peer.link.is_overloaded:
         return
     shared, primary = group.shared, group.primary
-    is_request, epoch = group.failover.is_active, epoch_of(group)
+    is_request, epoch = group.failover.is_active, election_epoch(group)
     peer.link.request(
         "SENTINEL",
         "is-master-down-by-addr",
         group.host_of(primary),
         str(primary.port),
-        str(epoch if is_request else shared.epoch),
+        str(epoch if is_request else shared.current_epoch),
         # An ID requests a vote; "*" asks only whether the primary is down.
         shared.settings.my_id if is_request else "*",
-        on_reply=partial(_answered, group, peer, primary, epoch if is_request else 0),
+        on_reply=partial(_on_down_reply, group, peer, primary, epoch if is_request else 0),
     )
 
 
-def _answered(
+def _on_down_reply(
     group: Group, peer: Peer, primary: object, epoch: int, now_ms: int, reply: Any
 ) -> None:
     """Record a peer's reply: ``[is_down, ID that it last voted for or "*", epoch of that vote]``.
@@ -309,31 +309,31 @@ def _answered(
     ``epoch`` is the epoch in which we requested a vote, or 0 if we requested none. Redis:
     ``sentinelReceiveIsMasterDownReply``.
     """
-    if primary is not group.primary or not _is_answer(reply):
+    if primary is not group.primary or not _is_down_reply(reply):
         return  # the reply is about a former primary, or is malformed
     is_down, leader, leader_epoch = reply
     peer.answered_ms = now_ms
-    peer.says_down = is_down == 1
+    peer.reports_sdown = is_down == 1
     peer.answered_epoch = max(peer.answered_epoch, epoch)
     if group.shared.admits_epoch(leader_epoch):
         group.shared.adopt_epoch(leader_epoch)  # our next attempt must exceed it, and saves it
     if leader != b"*":
-        ballot = Ballot(leader.decode("latin-1"), leader_epoch)
-        if ballot != peer.ballot:
-            peer.ballot = ballot
-            group.shared.log("warning", f"{peer.run_id} voted for {ballot.leader} {ballot.epoch}")
-            group.record(Record(peer.run_id, group.shared.settings.my_id, epoch, ballot))
+        vote = Vote(leader.decode("latin-1"), leader_epoch)
+        if vote != peer.vote:
+            peer.vote = vote
+            group.shared.log("warning", f"{peer.run_id} voted for {vote.leader} {vote.epoch}")
+            group.record_vote(VoteRecord(peer.run_id, group.shared.settings.my_id, epoch, vote))
     group.wake()
 
 
-def _is_answer(reply: Reply) -> bool:
+def _is_down_reply(reply: Reply) -> bool:
     return isinstance(reply, list) and list(map(type, reply)) == [int, bytes, int]
 
 
 # Answering requests
 
 
-def vote(group: Group, now_ms: int, epoch: int, candidate: str) -> Ballot:
+def on_vote_request(group: Group, now_ms: int, epoch: int, candidate: str) -> Vote:
     """Handle a vote request. Return the new vote if it is granted, otherwise the previous one.
 
     ``votes.py`` lists the reasons for a refusal. Redis: ``sentinelVoteLeader``.
@@ -341,32 +341,34 @@ def vote(group: Group, now_ms: int, epoch: int, candidate: str) -> Ballot:
     shared = group.shared
     # Differs from Redis: a huge epoch is refused, because it would leave none for later elections.
     if not shared.admits_epoch(epoch):
-        return group.ballot
+        return group.vote
     # As with a term in Raft, a greater epoch is adopted whether or not the vote is granted.
-    is_news = shared.adopt_epoch(epoch)
+    is_new_epoch = shared.adopt_epoch(epoch)
     # One vote per epoch, first come, first served.
     # Differs from Redis: an active leader grants no vote; a second leader could undo its work.
-    is_granted = may_grant(group.ballot, epoch_of(group), epoch) and not group.failover.is_leading
+    is_granted = (
+        may_grant(group.vote, election_epoch(group), epoch) and not group.failover.is_leading
+    )
     if is_granted:
         cast_vote(group, candidate, epoch)
         # A failover of our own would now only compete with the candidate's.
         wait_for(group, now_ms, candidate)
-    if is_news:
+    if is_new_epoch:
         shared.save()
-        group.tell("warning", "+new-epoch", str(epoch))
+        group.publish("warning", "+new-epoch", str(epoch))
     if is_granted:
-        group.tell("warning", "+vote-for-leader", f"{candidate} {epoch}")
+        group.publish("warning", "+vote-for-leader", f"{candidate} {epoch}")
         if group.failover.is_active:
             # We were a candidate in an earlier epoch, which this election supersedes.
             group.failover.not_elected(now_ms)
-    group.record(Record(shared.settings.my_id, candidate, epoch, group.ballot))
+    group.record_vote(VoteRecord(shared.settings.my_id, candidate, epoch, group.vote))
     group.wake()
-    return group.ballot
+    return group.vote
 
 
 def cast_vote(group: Group, candidate: str, epoch: int) -> None:
     """Record our vote, and have it saved before it is sent."""
-    group.ballot = Ballot(candidate, epoch)
+    group.vote = Vote(candidate, epoch)
     group.shared.unsaved_votes.append(group)
     group.shared.save()
 
@@ -376,8 +378,8 @@ def withdraw_vote(group: Group) -> None:
 
     Differs from Redis: it sends such a vote, and may vote again in that epoch after a restart.
     """
-    epoch = group.ballot.epoch
-    group.ballot = Ballot("", epoch)
+    epoch = group.vote.epoch
+    group.vote = Vote("", epoch)
     text = f"The vote for {group.name} in epoch {epoch} is withdrawn: it could not be saved"
     group.shared.log("warning", text)
     group.wake()
@@ -404,11 +406,11 @@ def ask_again(group: Group, now_ms: int) -> None:
 
 def _votes(group: Group) -> list[str]:
     """Return the candidate of each known vote in the epoch of our failover."""
-    ballots = (group.ballot, *(peer.ballot for peer in group.peers.values()))
-    return [each.leader for each in ballots if each.leader and each.epoch == group.failover.epoch]
+    votes = (group.vote, *(peer.vote for peer in group.peers.values()))
+    return [each.leader for each in votes if each.leader and each.epoch == group.failover.epoch]
 
 
-def count(group: Group, now_ms: int) -> str | None:
+def tally(group: Group, now_ms: int) -> str | None:
     """Count the votes in the epoch of our failover (Redis: ``sentinelGetLeader``).
 
     Return the winner's ID, None while the election is undecided, or "" for a split vote, in which
@@ -418,6 +420,6 @@ def count(group: Group, now_ms: int) -> str | None:
     leader = winner(votes, needed)
     if leader is None:
         # Differs from Redis: a split is detected from the replies, not by the election timeout.
-        outstanding = sum(peer.answered_epoch < epoch for peer in living(group, now_ms))
+        outstanding = sum(peer.answered_epoch < epoch for peer in responsive_peers(group, now_ms))
         return "" if is_split(votes, outstanding, needed) else None
     return leader

@@ -5,7 +5,7 @@
 ``sentinelFailoverStateMachine``.
 
     wait_start            request votes until one candidate has a majority (election.py)
-    select_slave          wait for a fresh INFO from the replicas, then select one (choice.py)
+    select_slave          wait for a fresh INFO from the replicas, then select one (selection.py)
     send_slaveof_noone    send SLAVEOF NO ONE to the selected replica, the *target*
     wait_promotion        poll the target with INFO until it reports the primary role
     reconf_slaves         point the other replicas at it, ``parallel-syncs`` at a time
@@ -47,7 +47,13 @@ from pyredis.sentinel.model.info import Report, read
 from pyredis.sentinel.model.instances import Node, Reconf
 from pyredis.sentinel.rules import election, orders
 from pyredis.sentinel.rules.lineage import is_own_replica
-from pyredis.sentinel.rules.selection import INFO_WAIT_MS, candidates, is_informed, is_lost, ranking
+from pyredis.sentinel.rules.selection import (
+    INFO_WAIT_MS,
+    candidates,
+    has_fresh_info,
+    is_lost,
+    ranking,
+)
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
@@ -152,7 +158,7 @@ class Failover:
             self._send_clients(now_ms)
             self.is_forced = self.is_coordinated = False
             for node in self._group.nodes():
-                if node.holds_writes:
+                if node.writes_paused:
                     orders.resume_writes(node)
             self._forget_target()
             for node in self._group.nodes():
@@ -162,14 +168,14 @@ class Failover:
     def _send_clients(self, now_ms: int) -> None:
         """Disconnect the old primary's clients, so that they ask Sentinel for the new address."""
         group = self._group
-        if not self._has_clients_to_send or group.former is None:
+        if not self._has_clients_to_send or group.old_primary is None:
             return
         self._has_clients_to_send = False
         if self.is_coordinated:  # its FAILOVER command has already made it a replica
-            orders.send_clients_away(group.former)
+            orders.finish_handover(group.old_primary)
             orders.rewrite_config(group.primary)
         else:
-            self._redirect(now_ms, group.former, "+convert-to-slave")
+            self._redirect(now_ms, group.old_primary, "+convert-to-slave")
 
     def _forget_target(self) -> None:
         if self.target is not None:
@@ -189,8 +195,8 @@ class Failover:
         self._end_offset = None
         self._rejected = {}
         self._move(now_ms, "started")
-        group.turn.leader, group.turn.free_ms = "", 0
-        group.turn.waits_for_replica = False
+        group.schedule.leader, group.schedule.wait_end_ms = "", 0
+        group.schedule.waits_for_replica = False
         self._advance_epoch(election.epoch_step(group))
         group.event("warning", "+try-failover", group.primary)
         self._tell_vote()
@@ -200,20 +206,20 @@ class Failover:
     def _advance_epoch(self, steps: int) -> None:
         """Advance the current epoch by ``steps``, and vote for ourselves in the new epoch."""
         group, shared = self._group, self._group.shared
-        shared.epoch += steps
-        self.epoch = shared.epoch
+        shared.current_epoch += steps
+        self.epoch = shared.current_epoch
         election.cast_vote(group, shared.settings.my_id, self.epoch)
-        group.tell("warning", "+new-epoch", str(self.epoch))
+        group.publish("warning", "+new-epoch", str(self.epoch))
 
     def _tell_vote(self) -> None:
         group = self._group
-        group.tell("warning", "+vote-for-leader", f"{group.ballot.leader} {group.ballot.epoch}")
+        group.publish("warning", "+vote-for-leader", f"{group.vote.leader} {group.vote.epoch}")
 
     def not_elected(self, now_ms: int) -> None:
         """Abort the attempt, because another candidate has won or the election has no winner."""
         self._abort(now_ms, "not elected", "not-elected", "this Sentinel was not elected")
 
-    def give_up(self, now_ms: int) -> None:
+    def abandon(self, now_ms: int) -> None:
         """Abandon any attempt in progress, because a later election or a reset supersedes it."""
         if self.is_active:
             if self.state is not State.RECONF_SLAVES:
@@ -243,14 +249,16 @@ class Failover:
     def _report_target(self, level: str, name: str, target: Node) -> None:
         """Publish an event about the target in a replica's format, even for a stranded primary."""
         group = self._group
-        primary = f"{group.name} {group.where(group.primary)}"
-        group.tell(level, name, f"slave {target.name} {group.where(target)} @ {primary}")
+        primary = f"{group.name} {group.format_address(group.primary)}"
+        group.publish(
+            level, name, f"slave {target.name} {group.format_address(target)} @ {primary}"
+        )
 
     def report(self, level: str, name: str, node: Node | None = None) -> None:
         """Publish an event of ``reconf_slaves``. As in Redis, it names the old primary."""
         group = self._group
-        old = group.former or group.primary
-        group.tell(level, name, group.describe(node or old, under=old))
+        old = group.old_primary or group.primary
+        group.publish(level, name, group.describe(node or old, under=old))
 
     # One method per state. Each returns its next deadline, or NEVER.
 
@@ -260,7 +268,7 @@ class Failover:
         Redis: ``sentinelFailoverWaitStart``.
         """
         group, shared = self._group, self._group.shared
-        leader = election.count(group, now_ms)
+        leader = election.tally(group, now_ms)
         limit_ms = min(shared.periods.election_ms, group.settings.failover_timeout_ms)
         end_ms = self.started_ms + (FORCED_MS if self.is_forced else limit_ms)
         if leader is None and now_ms < end_ms:
@@ -269,7 +277,7 @@ class Failover:
             self._elected(now_ms)
         elif self.is_forced and not leader and election.is_first_candidate(group):
             # The operator's command needs no majority, but it needs an epoch of its own.
-            self._advance_epoch(election.forced_epoch(group) - shared.epoch)
+            self._advance_epoch(election.forced_epoch(group) - shared.current_epoch)
             self._tell_vote()
             self._elected(now_ms)
         else:
@@ -277,13 +285,13 @@ class Failover:
             if leader:
                 election.wait_for(group, now_ms, leader)
             else:  # a split vote or a timeout: no leader is known, so try again soon
-                group.turn.splits += 1
-                election.draw_turn(group, now_ms)
+                group.schedule.splits += 1
+                election.set_election_delay(group, now_ms)
         return NEVER
 
     def _elected(self, now_ms: int) -> None:
         group, primary = self._group, self._group.primary
-        group.turn.splits = 0
+        group.schedule.splits = 0
         self._move(now_ms, "elected")
         group.event("warning", "+elected-leader", primary)
         if group.shared.crash_after_election:
@@ -292,7 +300,7 @@ class Failover:
         if not primary.is_down:  # otherwise INFO was requested when it became SDOWN
             # Differs from Redis: pause writes, which would be lost from the promotion on.
             if self.is_forced and primary.link.is_open:
-                orders.hold_writes(primary, HOLD_MS, self._held)
+                orders.pause_writes(primary, HOLD_MS, self._held)
             for node in group.nodes():
                 node.expect_change(now_ms)
 
@@ -304,14 +312,14 @@ class Failover:
             since_ms = self.started_ms
         end_ms = self.state_ms + INFO_WAIT_MS
         # Offsets from before the failure do not show which replica has the most data.
-        if now_ms < end_ms and not is_informed(group, now_ms, since_ms):
+        if now_ms < end_ms and not has_fresh_info(group, now_ms, since_ms):
             return end_ms
         if group.odown_since_ms is not None:
             self.is_coordinated = False
         # An ODOWN primary cannot hand over, so in that case this is now an ordinary failover.
         eligible = candidates(group, now_ms, self.is_coordinated, self.is_forced)
         eligible = [node for node in eligible if node not in self._rejected]
-        if group.primary.holds_writes and eligible and now_ms < end_ms:
+        if group.primary.writes_paused and eligible and now_ms < end_ms:
             end_offset = self._end_offset
             if end_offset is None or eligible[0].report.offset < end_offset:
                 return end_ms  # the best replica is still catching up with the paused primary
@@ -326,7 +334,7 @@ class Failover:
             reasons = [f"{node.name} {why}" for node, why in self._rejected.items()]
             return self._fail(now_ms, "no good replica", "; ".join(reasons))
         if not eligible:
-            group.turn.waits_for_replica = True
+            group.schedule.waits_for_replica = True
             self._abort(now_ms, "no good replica", "no-good-slave", "no replica can be promoted")
             return NEVER
         self.target = eligible[0]
@@ -359,7 +367,7 @@ class Failover:
         on_done = partial(self._replied, self._order, asked)
         if self.is_coordinated:
             self._order.is_hand_over = True
-            orders.hand_over(asked, target, self._hand_over_ms(), on_done)
+            orders.start_handover(asked, target, self._hand_over_ms(), on_done)
             for node in (asked, target):
                 node.expect_change(now_ms)
         else:
@@ -389,7 +397,7 @@ class Failover:
         if self._is_gone(now_ms, target):
             return self._choose_again(now_ms, "replica lost")
         if order.has_result(target):  # it has processed the command, and is still a replica
-            why = f"replied: {target.refusal}" if target.refusal else "is still a replica"
+            why = f"replied: {target.order_error}" if target.order_error else "is still a replica"
             self._rejected[target] = why
             return self._choose_again(now_ms, "replica lost")
         timeout_ms, connected_ms = group.settings.failover_timeout_ms, target.link.commands.since_ms
@@ -410,11 +418,11 @@ class Failover:
         primary, ping_ms = group.primary, group.shared.periods.ping_ms
         if group.odown_since_ms is not None:
             return self._choose_again(now_ms, "old primary lost")
-        if primary.refusal:
+        if primary.order_error:
             order.is_hand_over = False
-            if "already in progress" in primary.refusal:  # the other hand-over needs the pause
-                primary.holds_writes = False
-            return self._fail(now_ms, "too late", f"the primary replied: {primary.refusal}")
+            if "already in progress" in primary.order_error:  # the other hand-over needs the pause
+                primary.writes_paused = False
+            return self._fail(now_ms, "too late", f"the primary replied: {primary.order_error}")
         is_over = order.has_result(primary) and not primary.report.is_failing_over
         if not is_over and order.aborted_ms is None:
             end_ms = self.state_ms + self._hand_over_ms() + ping_ms
@@ -422,7 +430,7 @@ class Failover:
                 return end_ms
             # The hand-over may finish before the abort arrives: only a later INFO can tell.
             order = self._order = replace(order, aborted_ms=now_ms, report=None)
-            orders.abort_hand_over(primary, lambda now_ms, reply: self._replied(order, primary))
+            orders.abort_handover(primary, lambda now_ms, reply: self._replied(order, primary))
         if not is_over and order.aborted_ms is not None and now_ms < order.aborted_ms + ping_ms:
             return order.aborted_ms + ping_ms
         order.is_hand_over = False
@@ -446,12 +454,12 @@ class Failover:
             # Disconnected clients may ask any Sentinel, so the peers must know the new address
             # first.
             late_ms = self.state_ms + HELLO_MS
-            others = election.living(group, now_ms)
+            others = election.responsive_peers(group, now_ms)
             if now_ms < late_ms and any(peer.acknowledged_epoch < self.epoch for peer in others):
                 return late_ms
             self._send_clients(now_ms)
         end_ms = self.state_ms + group.settings.failover_timeout_ms
-        replicas = [node for node in group.replicas.values() if node is not group.former]
+        replicas = [node for node in group.replicas.values() if node is not group.old_primary]
         left = [node for node in replicas if node.reconf is not Reconf.DONE and not node.is_down]
         left = [node for node in left if is_own_replica(group, node)]
         if not left:
@@ -465,7 +473,7 @@ class Failover:
         for node in left:
             if node.reconf is Reconf.SENT:
                 late_ms = node.reconf_ms + periods.reconf_timeout_ms
-                if late_ms <= now_ms:  # free its place; corrections.py reconfigures it later
+                if late_ms <= now_ms:  # free its place; reconfigure.py reconfigures it later
                     node.reconf = Reconf.DONE
                     self.report("notice", "-slave-reconf-sent-timeout", node)
                     group.wake()
@@ -489,7 +497,7 @@ class Failover:
 
     def _replied(self, order: _Order, node: Node) -> None:
         order.report = node.report
-        node.asked_ms = 0
+        node.info_requested_ms = 0
         self._group.wake()
 
     def _is_gone(self, now_ms: int, target: Node) -> bool:
@@ -506,12 +514,12 @@ class Failover:
         """Abort our own FAILOVER command, if the old primary may still be executing it."""
         if self._order.is_hand_over:
             self._order.is_hand_over = False
-            orders.abort_hand_over(self._group.primary)
+            orders.abort_handover(self._group.primary)
 
     def _choose_again(self, now_ms: int, move: str) -> int:
         primary = self._group.primary
         self._abort_hand_over()
-        if self.is_coordinated and primary.holds_writes:
+        if self.is_coordinated and primary.writes_paused:
             orders.resume_writes(primary)
         self._forget_target()
         self._move(now_ms, move)
@@ -535,7 +543,7 @@ class Failover:
             self._move(now_ms, "old primary restored")
             group.config_epoch = self.epoch
             group.shared.save()
-            group.greet()
+            group.send_hello_now()
             group.event("warning", "+failover-end", old)
             return
         self._move(now_ms, "it is a primary")
@@ -547,7 +555,7 @@ class Failover:
             group.shared.outbox.actions.append(Exit(CRASH_STATUS))
         group.run_reconfig_script("leader", old, target)
         self._has_clients_to_send = True
-        if not old.holds_writes:
+        if not old.writes_paused:
             self._send_clients(now_ms)
 
     def _redirect(self, now_ms: int, node: Node, event: str) -> None:
@@ -555,8 +563,8 @@ class Failover:
         group = self._group
         if not node.link.is_open or not is_own_replica(group, node):
             return
-        orders.follow(now_ms, node, group.host_of(group.primary), group.primary.port)
-        if node is group.former:
+        orders.replicate_from(now_ms, node, group.host_of(group.primary), group.primary.port)
+        if node is group.old_primary:
             group.event("notice", event, node)
         else:
             node.reconf, node.reconf_ms = Reconf.SENT, now_ms

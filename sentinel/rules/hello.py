@@ -31,7 +31,7 @@ from pyredis.config.config import decode, encode
 from pyredis.sentinel.model.instances import node_name
 from pyredis.sentinel.model.settings import PORT_MAX
 from pyredis.sentinel.rules import identity
-from pyredis.sentinel.rules.detection import responds
+from pyredis.sentinel.rules.detection import is_responsive
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
@@ -85,7 +85,7 @@ def parse(payload: bytes) -> Hello | None:
     )
 
 
-def greeting(group: Group, link: Link) -> bytes:
+def build_payload(group: Group, link: Link) -> bytes:
     """Return the payload of our hello message for ``link`` (Redis: ``sentinelSendHello``).
 
     Without ``announce-ip``, the announced address is the local address of that link.
@@ -95,7 +95,7 @@ def greeting(group: Group, link: Link) -> bytes:
         settings.announce_ip or link.local_ip,
         settings.announce_port or settings.port,
         settings.my_id,
-        shared.epoch,
+        shared.current_epoch,
         group.name,
         group.host_of(group.primary),
         group.primary.port,
@@ -105,14 +105,15 @@ def greeting(group: Group, link: Link) -> bytes:
     return encode(_SEPARATOR.join(map(str, message)))
 
 
-def check_own(shared: Shared, hello: Hello) -> None:
+def check_duplicate_id(shared: Shared, hello: Hello) -> None:
     """Warn if a message with our ID comes from an address that we have never announced."""
-    if not shared.twin and (hello.host, hello.port) not in shared.announced:
-        shared.twin = node_name(hello.host, hello.port)
+    if not shared.duplicate_id_address and (hello.host, hello.port) not in shared.announced:
+        shared.duplicate_id_address = node_name(hello.host, hello.port)
         shared.log(
             "warning",
-            f"WARNING: the Sentinel at {shared.twin} uses the same ID as this one. They count as "
-            "one voter. Remove the line 'sentinel myid' from one of the files and restart it.",
+            f"WARNING: the Sentinel at {shared.duplicate_id_address} uses the same ID as this one. "
+            "They count as one voter. Remove the line 'sentinel myid' from one of the files and "
+            "restart it.",
         )
 
 
@@ -124,9 +125,9 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
     """
     if not group.shared.admits_epoch(max(hello.epoch, hello.config_epoch)):
         return
-    is_primary_admitted = identity.admits(group, now_ms, hello.primary_host)
-    if not identity.admits(group, now_ms, hello.host) or (
-        is_newer(group, hello) and not is_primary_admitted
+    is_primary_usable = identity.is_usable(group, now_ms, hello.primary_host)
+    if not identity.is_usable(group, now_ms, hello.host) or (
+        is_newer(group, hello) and not is_primary_usable
     ):
         if len(group.deferred) < DEFERRED_MAX:
             group.deferred[hello.run_id] = hello
@@ -136,23 +137,23 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
     if peer is not None and peer.is_at(hello.host, hello.port):
         peer.announced_ms = now_ms
     elif peer is None or _has_moved(group, now_ms, peer):
-        peer = _meet(group, now_ms, hello, peer)
+        peer = _add_sender(group, now_ms, hello, peer)
     if group.shared.adopt_epoch(max(hello.epoch, hello.config_epoch)):
         group.shared.save()
-        group.tell("warning", "+new-epoch", str(group.shared.epoch))
+        group.publish("warning", "+new-epoch", str(group.shared.current_epoch))
     if is_newer(group, hello):
         # No agreement is needed here: the election in that epoch has already provided it.
         _adopt(group, now_ms, hello, peer)
-    elif is_primary_admitted and hello.config_epoch == group.config_epoch:
+    elif is_primary_usable and hello.config_epoch == group.config_epoch:
         # Differs from Redis: one config epoch has one primary, so an unknown address may be an
         # alias of ours, or its new address. A probe finds out.
         address = hello.primary_host, hello.primary_port
         if group.find(*address) is None:
-            if group.primary.is_down and not identity.is_dialed(group, *address):
+            if group.primary.is_down and not identity.is_primary_address(group, *address):
                 identity.probe(group, now_ms, *address, group.config_epoch)
             elif not group.primary.is_at(*address):
                 identity.probe(group, now_ms, *address)
-    peer.heard_ms = now_ms
+    peer.last_hello_ms = now_ms
 
 
 def is_newer(group: Group, hello: Hello) -> bool:
@@ -167,15 +168,15 @@ def _has_moved(group: Group, now_ms: int, peer: Peer) -> bool:
     the one of that link; switching at every hello message would drop the requests in flight.
     """
     is_announced = now_ms - peer.announced_ms < 2 * group.shared.periods.hello_ms
-    return not (is_announced and responds(group, now_ms, peer))
+    return not (is_announced and is_responsive(group, now_ms, peer))
 
 
-def _meet(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> Peer:
+def _add_sender(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> Peer:
     """Add and return the sender of a hello message. ``known`` is its old entry if it has moved."""
     if known is not None:
         group.drop(known)
-        where = f"ip {hello.host} port {hello.port} for {hello.run_id}"
-        group.event("notice", "+sentinel-address-switch", group.primary, where)
+        address = f"ip {hello.host} port {hello.port} for {hello.run_id}"
+        group.event("notice", "+sentinel-address-switch", group.primary, address)
     for peer in list(group.peers.values()):
         if peer.is_at(hello.host, hello.port):
             group.event("notice", "+sentinel-invalid-addr", peer)
@@ -189,7 +190,7 @@ def _meet(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> Peer:
     if known is None:
         group.event("notice", "+sentinel", peer)
     else:
-        peer.ballot, peer.heard_ms = known.ballot, known.heard_ms
+        peer.vote, peer.last_hello_ms = known.vote, known.last_hello_ms
     group.wake()
     return peer
 
@@ -202,10 +203,10 @@ def _adopt(group: Group, now_ms: int, hello: Hello, peer: Peer) -> None:
         group.wake()
         group.shared.save()
         if group.failover.epoch <= hello.config_epoch:  # our result would not be newer
-            group.failover.give_up(now_ms)
+            group.failover.abandon(now_ms)
         return
     group.event("warning", "+config-update-from", peer)
-    group.failover.give_up(now_ms)
+    group.failover.abandon(now_ms)
     old = group.primary
     group.switch(now_ms, hello.primary_host, hello.primary_port, hello.config_epoch)
     group.run_reconfig_script("observer", old, group.primary)

@@ -6,7 +6,7 @@ it, which leaves the group without a primary. A Sentinel that is listed twice wo
 
 Duplicates are prevented where possible and merged otherwise:
 
-- A name that another server announces is admitted only after its lookup (``admits``).
+- A name that another server announces is admitted only after its lookup (``is_usable``).
 - Two entries of a data node are merged when a lookup or an INFO shows that they are one server.
   The entry that remains keeps the other address as an alias, and is replaced if only that works.
 - A peer or a replica may know the primary by an address that no lookup connects with ours, for
@@ -40,7 +40,7 @@ PROBES_MAX: Final = 8  # for each group
 PROBE_MS: Final = 10_000  # lifetime of a probe, and so the time between two probes of one address
 
 
-def admits(group: Group, now_ms: int, host: str) -> bool:
+def is_usable(group: Group, now_ms: int, host: str) -> bool:
     """Return whether a host that another server has announced can be used now.
 
     Starts the lookup of a name; the group is woken when it ends. Without ``resolve-hostnames`` the
@@ -58,7 +58,7 @@ def discover(group: Group, now_ms: int) -> None:
     for host, port in group.primary.report.replicas:
         if (known := group.find(host, port)) is not None and known.is_down:
             known.aliases.clear()  # it may still be reachable at the address that is listed
-        if admits(group, now_ms, host) and (replica := group.add_replica(now_ms, host, port)):
+        if is_usable(group, now_ms, host) and (replica := group.add_replica(now_ms, host, port)):
             group.shared.save_soon()
             group.event("notice", "+slave", replica)
             group.wake()
@@ -69,15 +69,15 @@ def merge(group: Group) -> None:
     for first, second in combinations(group.nodes(), 2):
         # A last known address may belong to another server by now, so it proves nothing.
         if first.is_same(second) and all(
-            group.shared.names.is_current(each.host) for each in (first, second)
+            group.shared.names.is_confirmed(each.host) for each in (first, second)
         ):
             kept, duplicate = sorted((first, second), key=partial(_rank, group))
             if duplicate is group.failover.target or _may_be_stale(group, kept, duplicate):
                 continue
             group.event("notice", "-dup-slave", duplicate, f"#same server as {kept.name}")
             kept.aliases |= {(duplicate.ip, duplicate.port), *duplicate.aliases}
-            if group.former is duplicate:
-                group.former = None if kept is group.primary else kept
+            if group.old_primary is duplicate:
+                group.old_primary = None if kept is group.primary else kept
             group.drop(duplicate)
             group.shared.save_soon()
             group.wake()
@@ -102,7 +102,7 @@ def _rank(group: Group, node: Node) -> tuple[bool, ...]:
     return (
         node is not group.primary,
         node is not group.failover.target,
-        not node.holds_writes,
+        not node.writes_paused,
         node.is_down or not node.link.is_open,
         not node.was_primary,  # clients have been using this address
         (node.host, node.port) not in group.primary.report.replicas,  # it announces this one
@@ -118,7 +118,7 @@ def probe(group: Group, now_ms: int, host: str, port: int, epoch: int | None = N
         link = group.new_link(now_ms, host, port)
         sections = ("server",) if epoch is None else ()
         link.on_open = lambda: link.request(
-            "INFO", *sections, on_reply=partial(_probed, group, link, epoch)
+            "INFO", *sections, on_reply=partial(_on_probe_reply, group, link, epoch)
         )
         group.probes[host, port] = (link, now_ms + PROBE_MS)
         group.wake()
@@ -132,11 +132,11 @@ def run_probes(group: Group, now_ms: int) -> int:
             link.close()
             del group.probes[address]
         elif link.users:  # not answered yet
-            at_ms = min(at_ms, link.tend(now_ms, PROBE_MS))
+            at_ms = min(at_ms, link.maintain(now_ms, PROBE_MS))
     return at_ms
 
 
-def _probed(group: Group, link: Link, epoch: int | None, now_ms: int, reply: Reply) -> None:
+def _on_probe_reply(group: Group, link: Link, epoch: int | None, now_ms: int, reply: Reply) -> None:
     link.close()
     link.users.clear()
     if not isinstance(reply, bytes):
@@ -168,7 +168,7 @@ def _has_moved(group: Group, report: Report) -> bool:
     return is_followed or (bool(report.run_id) and report.run_id == old.run_id)
 
 
-def is_dialed(group: Group, host: str, port: int) -> bool:
+def is_primary_address(group: Group, host: str, port: int) -> bool:
     """Return whether this is the address at which we connect to the primary, not an alias."""
     addresses, primary = group.shared.names.addresses, group.primary
     is_host = host == primary.host or any(ip in addresses(primary.host) for ip in addresses(host))

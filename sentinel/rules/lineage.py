@@ -3,7 +3,7 @@
 Promoting a server replaces the data of all others with its own. An offset alone does not show what
 that costs, because offsets are comparable only within one replication history. So the group
 remembers the replication IDs that its primaries have reported, and each server is classified by
-them (``Standing``). The IDs are not saved: after a restart of Sentinel, the server's role, link
+them (``DataEvidence``). The IDs are not saved: after a restart of Sentinel, the server's role, link
 status and keyspace decide alone.
 
 Differs from Redis: its Sentinel reads neither replication IDs nor the keyspace, and promotes an
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 REPLIDS_MAX: Final = 16
 
 
-class Standing(IntEnum):
+class DataEvidence(IntEnum):
     """The evidence that a server has the group's data; smaller is better."""
 
     PROVEN = 0  # it has a replication ID of one of the group's primaries
@@ -33,30 +33,32 @@ class Standing(IntEnum):
     FOREIGN = 4  # it has copied a server outside the group
 
 
-def remember(group: Group, report: Report) -> None:
+def record_replids(group: Group, report: Report) -> None:
     """Record the replication IDs in an INFO of the group's primary."""
     if report.is_primary and not report.is_guarded:
         known = [each for each in group.replids if each not in report.replids]
         group.replids = [*known, *report.replids][-REPLIDS_MAX:]
 
 
-def standing(group: Group, node: Node) -> Standing:
+def data_evidence(group: Group, node: Node) -> DataEvidence:
     """Classify a server by its last INFO. A server that has sent none is ``LIKELY``."""
     report = node.report
     is_unconnected = report.is_primary or report.has_never_synced
-    if is_stranger(group, node):
-        return Standing.FOREIGN
-    if node.has_risen or (group.primary.report.is_synced and node is group.successor):
-        return Standing.PROVEN
+    if is_unrelated(group, node):
+        return DataEvidence.FOREIGN
+    if node.promoted_while_down or (
+        group.primary.report.is_synced and node is group.followed_primary
+    ):
+        return DataEvidence.PROVEN
     # The snapshot of a first full sync has the group's replication ID, and often no keys.
-    if is_unconnected and report.is_empty and node not in (group.primary, group.successor):
-        return Standing.EMPTY
-    if is_descendant(group, node):
-        return Standing.PROVEN
+    if is_unconnected and report.is_empty and node not in (group.primary, group.followed_primary):
+        return DataEvidence.EMPTY
+    if shares_history(group, node):
+        return DataEvidence.PROVEN
     if is_unconnected:
-        return Standing.EMPTY if report.is_empty else Standing.UNKNOWN
-    is_foreign = follows_outsider(group, node) and not _has_sibling(group, node)
-    return Standing.FOREIGN if is_foreign else Standing.LIKELY
+        return DataEvidence.EMPTY if report.is_empty else DataEvidence.UNKNOWN
+    is_foreign = follows_external(group, node) and not _has_sibling(group, node)
+    return DataEvidence.FOREIGN if is_foreign else DataEvidence.LIKELY
 
 
 def _has_sibling(group: Group, node: Node) -> bool:
@@ -72,18 +74,18 @@ def _has_sibling(group: Group, node: Node) -> bool:
     )
 
 
-def is_descendant(group: Group, node: Node) -> bool:
+def shares_history(group: Group, node: Node) -> bool:
     """Return whether a server has a replication ID of one of the group's primaries."""
     return any(each in group.replids for each in node.report.replids)
 
 
-def is_current(group: Group, node: Node) -> bool:
+def has_latest_history(group: Group, node: Node) -> bool:
     """Return whether a server shares a replication ID with the primary's last INFO."""
     report = group.primary.report
     return report.is_primary and any(each in report.replids for each in node.report.replids)
 
 
-def is_stranger(group: Group, node: Node) -> bool:
+def is_unrelated(group: Group, node: Node) -> bool:
     """Return whether an unrelated server seems to have taken over a replica's address.
 
     Nothing links such a *stranger* to this group, and either the host name that led to its address
@@ -94,10 +96,10 @@ def is_stranger(group: Group, node: Node) -> bool:
     report = node.report
     if node is group.primary or node.is_member or not (report.replids and group.replids):
         return False
-    if is_descendant(group, node) or (report.primary[0] and not follows_outsider(group, node)):
+    if shares_history(group, node) or (report.primary[0] and not follows_external(group, node)):
         return False
     return group.shared.names.has_failed(node.host) or any(
-        is_descendant(other, node) and set(other.replids).isdisjoint(group.replids)
+        shares_history(other, node) and set(other.replids).isdisjoint(group.replids)
         for other in group.shared.groups
     )
 
@@ -108,23 +110,23 @@ def carries_hellos(group: Group, node: Node) -> bool:
     An unrelated server's Sentinels may use the same group name. If hello messages were exchanged
     with them, both groups would adopt one primary, and the other's data would be erased.
     """
-    is_unchecked = node.whole_info_ms < node.link.commands.since_ms
+    is_unchecked = node.full_info_ms < node.link.commands.since_ms
     if is_unchecked and group.shared.names.has_failed(node.host):
         return False
-    return not is_stranger(group, node)
+    return not is_unrelated(group, node)
 
 
 def is_own_replica(group: Group, node: Node) -> bool:
     """Return whether a server may be told to follow the primary."""
-    return not node.is_same(group.primary) and not is_stranger(group, node)
+    return not node.is_same(group.primary) and not is_unrelated(group, node)
 
 
 def has_data(group: Group, node: Node) -> bool:
     """Return whether a server is neither empty nor foreign."""
-    return standing(group, node) < Standing.EMPTY
+    return data_evidence(group, node) < DataEvidence.EMPTY
 
 
-def follows_outsider(group: Group, node: Node) -> bool:
+def follows_external(group: Group, node: Node) -> bool:
     """Return whether a server replicates from an address outside the group."""
     host, port = node.report.primary
     return bool(host) and not group.primary.is_at(host, port) and group.find(host, port) is None
@@ -136,7 +138,7 @@ def useful_offset(group: Group, node: Node) -> int:
     A server that is still on the primary's previous replication ID is credited only up to the
     offset at which the primary was promoted.
     """
-    replid, fork = group.primary.report.copied
+    replid, fork = group.primary.report.replica_position
     report = node.report
     if group.primary.report.is_primary and report.replids[:1] == (replid,):
         return min(report.offset, fork)

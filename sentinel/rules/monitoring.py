@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
 
 
-def keep_identities(group: Group, now_ms: int) -> int:
+def update_identities(group: Group, now_ms: int) -> int:
     """Apply what lookups and ID checks have shown about the members (``identity.py``)."""
     if group.names_version != group.shared.names.version:
         group.names_version = group.shared.names.version
@@ -45,10 +45,10 @@ def keep_identities(group: Group, now_ms: int) -> int:
     return identity.run_probes(group, now_ms) if group.probes else NEVER
 
 
-def keep_links(group: Group, now_ms: int) -> int:
+def maintain_links(group: Group, now_ms: int) -> int:
     """Reconnect the links, and send a round of PINGs if one is due. Return the next deadline."""
     down_after_ms = group.settings.down_after_ms
-    at_ms = min([member.link.tend(now_ms, down_after_ms) for member in group.members()])
+    at_ms = min([member.link.maintain(now_ms, down_after_ms) for member in group.members()])
     if group.next_ping_ms <= now_ms:
         period_ms = _round_ms(group)
         group.next_ping_ms = now_ms + period_ms
@@ -63,7 +63,7 @@ def _round_ms(group: Group) -> int:
     return max(1, min(group.shared.periods.ping_ms, group.settings.down_after_ms // 2))
 
 
-def listen(group: Group, now_ms: int) -> int:
+def send_info_and_hello(group: Group, now_ms: int) -> int:
     """Send the INFO requests and hello messages that are due. Return the next deadline."""
     periods, round_ms = group.shared.periods, _round_ms(group)
     has_pinged = group.next_ping_ms == now_ms + round_ms
@@ -76,8 +76,8 @@ def listen(group: Group, now_ms: int) -> int:
             due_ms = _info_due_ms(node, periods.info_ms, longest_ms)
             if due_ms <= (soon_ms if node.change_since_ms is None else now_ms):
                 if not node.link.is_overloaded:
-                    _ask_info(group, now_ms, node)
-                node.asked_ms = now_ms
+                    _request_info(group, now_ms, node)
+                node.info_requested_ms = now_ms
                 due_ms = _info_due_ms(node, periods.info_ms, longest_ms)
             if due_ms < at_ms:
                 at_ms = due_ms
@@ -86,64 +86,69 @@ def listen(group: Group, now_ms: int) -> int:
             _would_block(group, member) or not lineage.carries_hellos(group, member)
         ):
             continue
-        if group.hello_waits_until_ms > now_ms and not member.link.is_ours:
-            at_ms = min(at_ms, group.hello_waits_until_ms)
+        if group.hello_delay_end_ms > now_ms and not member.link.is_pyredis:
+            at_ms = min(at_ms, group.hello_delay_end_ms)
         elif member.link.is_open:
-            if member.greeted_ms == 0 or member.greeted_ms + periods.hello_ms <= soon_ms:
-                member.greeted_ms = now_ms
+            if member.hello_sent_ms == 0 or member.hello_sent_ms + periods.hello_ms <= soon_ms:
+                member.hello_sent_ms = now_ms
                 if not member.link.is_overloaded:
-                    _greet(group, member)
-            if member.greeted_ms + periods.hello_ms < at_ms:
-                at_ms = member.greeted_ms + periods.hello_ms
+                    _send_hello(group, member)
+            if member.hello_sent_ms + periods.hello_ms < at_ms:
+                at_ms = member.hello_sent_ms + periods.hello_ms
     return at_ms
 
 
 def _would_block(group: Group, node: Node) -> bool:
     """Return whether a PUBLISH may wait for paused writes, and hold up the orders behind it."""
-    if node.holds_writes:
+    if node.writes_paused:
         return True
     if node is group.primary:
         # A leader may have paused it. Otherwise a blocked hello is how an endless pause shows.
-        return bool(group.turn.leader)
+        return bool(group.schedule.leader)
     return node.report.is_failing_over
 
 
-def _greet(group: Group, member: Instance) -> None:
+def _send_hello(group: Group, member: Instance) -> None:
     epoch = group.config_epoch
 
-    def taken(now_ms: int, reply: Reply) -> None:
+    def on_reply(now_ms: int, reply: Reply) -> None:
         if isinstance(member, Peer) and epoch > member.acknowledged_epoch:
             member.acknowledged_epoch = epoch
             group.wake()
 
     member.link.request(
-        "PUBLISH", HELLO_CHANNEL, hello.greeting(group, member.link), on_reply=taken
+        "PUBLISH", HELLO_CHANNEL, hello.build_payload(group, member.link), on_reply=on_reply
     )
 
 
 def _info_due_ms(node: Node, period_ms: int, longest_ms: int) -> int:
-    if node.asked_ms < node.link.commands.since_ms:
+    if node.info_requested_ms < node.link.commands.since_ms:
         return 0  # a new connection: earlier requests are lost, and the server may have restarted
     if node.change_since_ms is None:
-        return node.asked_ms + period_ms
-    return next_try(node.change_since_ms, node.asked_ms, longest_ms)
+        return node.info_requested_ms + period_ms
+    return next_try(node.change_since_ms, node.info_requested_ms, longest_ms)
 
 
-def _ask_info(group: Group, now_ms: int, node: Node) -> None:
+def _request_info(group: Group, now_ms: int, node: Node) -> None:
     since_ms = max(node.link.commands.since_ms, now_ms - group.shared.periods.info_ms)
-    is_whole = node.change_since_ms is None or not node.info or node.whole_info_ms <= since_ms
+    is_full = node.change_since_ms is None or not node.info or node.full_info_ms <= since_ms
     # Only a full INFO shows whether an empty server has received keys.
-    if node.report.is_empty and not is_whole:  # the choice of a replica depends on the keyspace
-        is_whole = group.primary.is_down or lineage.standing(group, node) is lineage.Standing.EMPTY
-    # Replicas with different histories are compared by their keys (``choice._is_superseded``).
-    if group.primary.is_down and group.primary.report.replids and not is_whole:
-        is_whole = not all(lineage.is_current(group, each) for each in group.replicas.values())
-    sections = () if is_whole else ("replication",)
-    node.link.request("INFO", *sections, on_reply=partial(_informed, group, node, is_whole))
+    if node.report.is_empty and not is_full:  # the choice of a replica depends on the keyspace
+        is_full = (
+            group.primary.is_down
+            or lineage.data_evidence(group, node) is lineage.DataEvidence.EMPTY
+        )
+    # Replicas with different histories are compared by their keys (``selection._is_superseded``).
+    if group.primary.is_down and group.primary.report.replids and not is_full:
+        is_full = not all(
+            lineage.has_latest_history(group, each) for each in group.replicas.values()
+        )
+    sections = () if is_full else ("replication",)
+    node.link.request("INFO", *sections, on_reply=partial(_on_info, group, node, is_full))
 
 
-def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Reply) -> None:
-    """Process a reply to INFO, or to INFO replication if ``is_whole`` is false.
+def _on_info(group: Group, node: Node, is_full: bool, now_ms: int, reply: Reply) -> None:
+    """Process a reply to INFO, or to INFO replication if ``is_full`` is false.
 
     Record the report, detect restarts and role changes, and discover a primary's replicas. Redis:
     ``sentinelRefreshInstanceInfo``.
@@ -151,14 +156,14 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
     if not isinstance(reply, bytes):
         return
     old, new = node.report, read(reply, node.report)
-    has_restarted = is_whole and new.run_id != node.run_id
+    has_restarted = is_full and new.run_id != node.run_id
     if new.is_primary != old.is_primary or has_restarted:
-        node.has_risen = is_promotion(group, node, new, has_restarted)
+        node.promoted_while_down = is_promotion(group, node, new, has_restarted)
     node.report, node.info_ms = new, now_ms
-    if is_whole:
-        node.info, node.whole_info_ms = reply, now_ms
+    if is_full:
+        node.info, node.full_info_ms = reply, now_ms
     if not new.is_primary:
-        node.is_deposed = False
+        node.awaits_demotion = False
     if has_restarted:
         if node.run_id:
             group.event("notice", "+reboot", node)
@@ -170,14 +175,14 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
     group.shared.names.request(now_ms, new.primary[0], (group,))
     if node is group.primary:
         identity.discover(group, now_ms)
-        lineage.remember(group, new)
-    elif not group.primary.is_down and lineage.follows_outsider(group, node):
+        lineage.record_replids(group, new)
+    elif not group.primary.is_down and lineage.follows_external(group, node):
         # That may be a second address of the primary. While the primary is down, the probe is left
         # to the hello messages, which can also show that it has moved.
-        is_ours = lineage.is_descendant(group, node)
-        if is_ours:
+        is_related = lineage.shares_history(group, node)
+        if is_related:
             identity.probe(group, now_ms, *new.primary)
-    node.is_member = node.is_member or lineage.is_descendant(group, node)
+    node.is_member = node.is_member or lineage.shares_history(group, node)
     if new.is_primary != old.is_primary:
         node.role_since_ms = node.follows_since_ms = now_ms
         sign = "+" if new.is_primary is (node is group.primary) else "-"
@@ -185,8 +190,8 @@ def _informed(group: Group, node: Node, is_whole: bool, now_ms: int, reply: Repl
         group.event("verbose", f"{sign}role-change", node, f"new reported role is {role}")
     if new.primary != old.primary:
         node.follows_since_ms = now_ms
-    _track(group, node)
-    if is_whole:
+    _track_reconf(group, node)
+    if is_full:
         identity.merge(group)
     group.wake()
 
@@ -201,7 +206,7 @@ def is_promotion(group: Group, node: Node, new: Report, has_restarted: bool) -> 
     return is_role_change and group.primary.is_down and lineage.has_data(group, node)
 
 
-def _track(group: Group, node: Node) -> None:
+def _track_reconf(group: Group, node: Node) -> None:
     """Advance a replica's ``Reconf`` state, and poll INFO often until the server has settled."""
     report = node.report
     if node is group.primary:  # more replicas may still connect to it

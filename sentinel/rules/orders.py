@@ -3,7 +3,7 @@
 A role change is one MULTI/EXEC transaction, as in Redis' ``sentinelSendSlaveOf``: SLAVEOF, then
 CONFIG REWRITE so that the role survives a restart, then CLIENT KILL so that clients ask Sentinel
 for the primary again. A reply can be lost, so the result is read from the INFO that is requested
-right afterwards. An error reply is kept in ``Node.refusal``.
+right afterwards. An error reply is kept in ``Node.order_error``.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ OnDone = Callable[[], None]
 """Called when a server has replied to an order. Not called if the connection is lost first."""
 
 
-def follow(now_ms: int, node: Node, host: str, port: int) -> None:
+def replicate_from(now_ms: int, node: Node, host: str, port: int) -> None:
     """Make a server a replica of ``host:port``, and lift our pause of its writes, if any."""
     _change_role(node, ("SLAVEOF", host, str(port)))
-    if node.holds_writes:
+    if node.writes_paused:
         resume_writes(node)
     node.expect_change(now_ms)
 
@@ -35,7 +35,7 @@ def promote(now_ms: int, node: Node, on_done: OnDone) -> None:
     node.expect_change(now_ms)
 
 
-def hold_writes(primary: Node, limit_ms: int, on_info: OnReply) -> None:
+def pause_writes(primary: Node, limit_ms: int, on_info: OnReply) -> None:
     """Pause writes on the primary, so that its replicas can catch up.
 
     The pause lasts until ``resume_writes``, or ``limit_ms`` at most. ``on_info`` receives the reply
@@ -43,19 +43,19 @@ def hold_writes(primary: Node, limit_ms: int, on_info: OnReply) -> None:
     """
     primary.link.request("CLIENT", "PAUSE", str(limit_ms), "WRITE")
     primary.link.request("INFO", "replication", on_reply=on_info)
-    primary.holds_writes = True
+    primary.writes_paused = True
 
 
 def resume_writes(node: Node) -> None:
     """Lift a pause of writes with CLIENT UNPAUSE."""
     node.link.request("CLIENT", "UNPAUSE")
-    node.holds_writes = False
+    node.writes_paused = False
 
 
-def hand_over(primary: Node, target: Node, timeout_ms: int, on_done: OnDone) -> None:
+def start_handover(primary: Node, target: Node, timeout_ms: int, on_done: OnDone) -> None:
     """Tell a primary to hand its role over to ``target`` with FAILOVER TO.
 
-    Writes are paused from now until ``send_clients_away``, beyond the end of the hand-over.
+    Writes are paused from now until ``finish_handover``, beyond the end of the hand-over.
     Otherwise the waiting writes would run on what is by then a replica, and fail with READONLY.
     """
     host, port = primary.address_of(target)
@@ -65,11 +65,11 @@ def hand_over(primary: Node, target: Node, timeout_ms: int, on_done: OnDone) -> 
         ("FAILOVER", "TO", host, str(port), "TIMEOUT", str(timeout_ms)),
         on_done=on_done,
     )
-    primary.holds_writes = True
+    primary.writes_paused = True
 
 
-def send_clients_away(node: Node) -> None:
-    """Finish a ``hand_over``: disconnect the old primary's clients, and lift the pause.
+def finish_handover(node: Node) -> None:
+    """Finish a ``start_handover``: disconnect the old primary's clients, and lift the pause.
 
     The clients then ask Sentinel for the new primary. CONFIG REWRITE comes afterwards, so that they
     do not wait for the disk.
@@ -83,13 +83,13 @@ def rewrite_config(node: Node) -> None:
     node.link.request("CONFIG", "REWRITE")
 
 
-def abort_hand_over(primary: Node, on_reply: OnReply | None = None) -> None:
+def abort_handover(primary: Node, on_reply: OnReply | None = None) -> None:
     """Send FAILOVER ABORT to a primary. Writes stay paused until ``resume_writes``."""
     primary.link.request("FAILOVER", "ABORT", on_reply=on_reply)
 
 
 _MARGIN_MS: Final = 1000
-_REFUSAL_MAX: Final = 400  # characters
+_ERROR_MAX: Final = 400  # characters
 _DISCONNECT: Final = (
     ("CLIENT", "KILL", "TYPE", "normal"),
     ("CLIENT", "KILL", "TYPE", "pubsub"),
@@ -117,11 +117,11 @@ def _transaction(node: Node, *commands: tuple[str, ...], on_done: OnDone | None 
         for command, result in zip(commands, reply if type(reply) is list else (), strict=False):
             if command[0] == "SLAVEOF" or command[:2] == ("FAILOVER", "TO"):
                 queued(now_ms, result)
-        node.refusal = " / ".join(dict.fromkeys(errors[:1] + errors[-1:]))[:_REFUSAL_MAX]
+        node.order_error = " / ".join(dict.fromkeys(errors[:1] + errors[-1:]))[:_ERROR_MAX]
         if on_done is not None:
             on_done()
 
-    node.refusal = ""
+    node.order_error = ""
     for command in (("MULTI",), *commands):
         node.link.request(*command, on_reply=queued)
     node.link.request("EXEC", on_reply=executed)

@@ -6,16 +6,16 @@
 Our own configuration may be the stale one: a later election may have changed it, and its hello
 message may be on the way. So the mismatch must persist: for four hello periods in the first case,
 and for ``failover-timeout`` in the second, because another leader may still be reconfiguring
-replicas. Our primary must also look healthy (``is_sane``). Redis applies these rules in
+replicas. Our primary must also look healthy (``primary_looks_sane``). Redis applies these rules in
 ``sentinelRefreshInstanceInfo``; see "Sentinel reconfiguration of instances outside the failover
 procedure" in the Sentinel documentation.
 
 Differs from Redis: there is no wait for a server whose state predates the last failover
 (``is_outdated``), provided that we are in contact with a majority of the Sentinels
-(``is_current``). That is a former primary that has not been a replica since, or a returning replica
-that still follows a former primary. Every write that such a primary accepts is lost, and Redis lets
-that go on for about ten seconds. Each SLAVEOF disconnects clients, so only the first-ranked
-Sentinel (``election.place``) acts at once; the others check again shortly after.
+(``is_in_majority``). That is a former primary that has not been a replica since, or a returning
+replica that still follows a former primary. Every write that such a primary accepts is lost, and
+Redis lets that go on for about ten seconds. Each SLAVEOF disconnects clients, so only the
+first-ranked Sentinel (``election.rank``) acts at once; the others check again shortly after.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING
 from pyredis.pace import NEVER
 from pyredis.quorum import majority
 from pyredis.sentinel.rules import orders
-from pyredis.sentinel.rules.election import TURN_MS, place
+from pyredis.sentinel.rules.election import RANK_DELAY_MS, rank
 from pyredis.sentinel.rules.lineage import is_own_replica
 
 if TYPE_CHECKING:
@@ -33,26 +33,28 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.instances import Node
 
 
-def correct(group: Group, now_ms: int) -> int:
+def fix_servers(group: Group, now_ms: int) -> int:
     """Send SLAVEOF to each server that has been misconfigured for long enough.
 
     Return the next deadline.
     """
     # Never point servers at a primary that is being replaced, or that may have been.
-    if group.failover.is_active or not is_sane(group, now_ms):
+    if group.failover.is_active or not primary_looks_sane(group, now_ms):
         return NEVER
     next_ms = NEVER
     for node in group.replicas.values():
         if not node.link.is_open:
             continue
-        is_blocked = node.report.is_failing_over and node.link.silent_since_ms is not None
+        is_blocked = node.report.is_failing_over and node.link.ping_pending_since_ms is not None
         if is_blocked and node.link.commands.since_ms < group.switched_ms:
-            node.link.renew(now_ms)  # an order would wait behind a hello that its FAILOVER blocks
+            node.link.reconnect(
+                now_ms
+            )  # an order would wait behind a hello that its FAILOVER blocks
             group.wake()
             continue
         if not is_own_replica(group, node) or _awaits_lookup(group, node):
             continue
-        known_ms = max(group.switched_ms, node.corrected_ms, node.link.commands.since_ms)
+        known_ms = max(group.switched_ms, node.reconfigured_ms, node.link.commands.since_ms)
         if node.is_down or node.info_ms is None or node.info_ms <= known_ms:
             continue  # its last INFO may be out of date
         if node.report.is_primary:
@@ -64,16 +66,16 @@ def correct(group: Group, now_ms: int) -> int:
         else:
             continue
         # Differs from Redis: we know the failover that explains the mismatch, so we need not wait.
-        if is_outdated(group, node) and is_current(group, now_ms):
-            wait_ms = TURN_MS * place(group, now_ms)
+        if is_outdated(group, node) and is_in_majority(group, now_ms):
+            wait_ms = RANK_DELAY_MS * rank(group, now_ms)
         at_ms = max(since_ms, node.up_since_ms) + wait_ms
-        if node.corrected_ms:
-            at_ms = max(at_ms, node.corrected_ms + group.shared.periods.ping_ms)
+        if node.reconfigured_ms:
+            at_ms = max(at_ms, node.reconfigured_ms + group.shared.periods.ping_ms)
         if at_ms > now_ms:
             next_ms = min(next_ms, at_ms)
             continue
-        orders.follow(now_ms, node, group.host_of(group.primary), group.primary.port)
-        node.corrected_ms = now_ms
+        orders.replicate_from(now_ms, node, group.host_of(group.primary), group.primary.port)
+        node.reconfigured_ms = now_ms
         group.event("notice", event, node)
         group.wake()
     return next_ms
@@ -85,7 +87,7 @@ def _awaits_lookup(group: Group, node: Node) -> bool:
     return names.is_pending(host) and not names.addresses(host)
 
 
-def is_sane(group: Group, now_ms: int) -> bool:
+def primary_looks_sane(group: Group, now_ms: int) -> bool:
     """Return whether the primary is up and has recently reported the primary role.
 
     Redis: ``sentinelMasterLooksSane``.
@@ -100,15 +102,15 @@ def is_sane(group: Group, now_ms: int) -> bool:
     )
 
 
-def is_current(group: Group, now_ms: int) -> bool:
+def is_in_majority(group: Group, now_ms: int) -> bool:
     """Return whether a majority of the Sentinels, counting this one, has recently sent a hello.
 
     If so, we would know of a later election. A Sentinel that was cut off may have missed the
     promotion of the very server that it considers outdated.
     """
     since_ms = now_ms - group.shared.periods.hello_ms * 5 // 4
-    heard = 1 + sum(peer.heard_ms >= since_ms for peer in group.peers.values())
-    return heard >= majority(len(group.peers) + 1)
+    in_contact = 1 + sum(peer.last_hello_ms >= since_ms for peer in group.peers.values())
+    return in_contact >= majority(len(group.peers) + 1)
 
 
 def is_outdated(group: Group, node: Node) -> bool:
@@ -118,6 +120,6 @@ def is_outdated(group: Group, node: Node) -> bool:
     leader.
     """
     if node.report.is_primary:
-        return node.is_deposed
+        return node.awaits_demotion
     followed = group.find(*node.report.primary)
     return followed is not None and followed.was_primary and node.up_since_ms > group.switched_ms

@@ -16,7 +16,7 @@ The basis is "Replica selection and priority" in the Sentinel documentation (Red
    failed.
 
 If no replica is eligible, SENTINEL FAILOVER waives rules 6 and 7 for a primary that is down, and
-rule 5 if no server with the data answers. A stranded primary (``health.is_stranded``) is a
+rule 5 if no server with the data answers. A stranded primary (``detection.is_stranded``) is a
 candidate too.
 
 Rule 7 cannot judge a server that has restarted or was detached. If such a server is the best one,
@@ -36,7 +36,7 @@ The eligible servers are sorted by these criteria, the most important first:
 8. the smallest run ID, so that every Sentinel would select the same replica.
 
 INFO is requested as soon as the primary is SDOWN, and the selection waits briefly for the replies
-(``is_informed``), because offsets that are ten seconds old do not show which replica is ahead.
+(``has_fresh_info``), because offsets that are ten seconds old do not show which replica is ahead.
 
 Differs from Redis: it has no eligibility rules 5 and 6, and sorts by criteria 6 to 8 only
 (``compareSlavesForPromotion``). It can therefore promote a replica without the group's data.
@@ -48,14 +48,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from pyredis.sentinel.model.instances import Node
-from pyredis.sentinel.rules.detection import is_stranded, responds
+from pyredis.sentinel.rules.detection import is_responsive, is_stranded
 from pyredis.sentinel.rules.lineage import (
-    Standing,
-    follows_outsider,
+    DataEvidence,
+    data_evidence,
+    follows_external,
     has_data,
-    is_current,
-    is_stranger,
-    standing,
+    has_latest_history,
+    is_unrelated,
     useful_offset,
 )
 
@@ -65,7 +65,7 @@ if TYPE_CHECKING:
 INFO_WAIT_MS: Final = 200  # longest wait for a fresh INFO; after that, the previous one is used
 
 
-def objection(group: Group, now_ms: int, replica: Node, is_forced: bool = False) -> str | None:
+def why_ineligible(group: Group, now_ms: int, replica: Node, is_forced: bool = False) -> str | None:
     """Return why a server cannot be promoted, or None if it can."""
     periods, primary = group.shared.periods, group.primary
     info_ms = 5 * periods.ping_ms if primary.is_down else 3 * periods.info_ms
@@ -73,26 +73,30 @@ def objection(group: Group, now_ms: int, replica: Node, is_forced: bool = False)
         return "it is down"
     if not replica.link.is_open:
         return "it is disconnected"
-    if now_ms - replica.link.good_ms > 5 * periods.ping_ms:
+    if now_ms - replica.link.valid_reply_ms > 5 * periods.ping_ms:
         return "it has not answered PING lately"
     if not _has_reported(replica, now_ms - info_ms):
         return "its last INFO is too old"
     if replica.report.priority == 0:
         return "its priority is 0"
-    if is_stranger(group, replica):
+    if is_unrelated(group, replica):
         return "an unrelated server seems to have its address"
     if replica is not primary and primary.report.is_primary and replica.is_same(primary):
         return "it is the primary under another name"
     # Differs from Redis: every other server would copy this replica, and lose the group's data.
-    if not has_data(group, replica) and (keeper := _keeper(group, now_ms, replica, is_forced)):
-        what = "is empty" if standing(group, replica) is Standing.EMPTY else "has foreign data"
-        return f"it {what}, and {keeper.name} may have the group's data"
+    if not has_data(group, replica) and (holder := _data_holder(group, now_ms, replica, is_forced)):
+        what = (
+            "is empty"
+            if data_evidence(group, replica) is DataEvidence.EMPTY
+            else "has foreign data"
+        )
+        return f"it {what}, and {holder.name} may have the group's data"
     return None if is_forced and primary.is_down else _outdated(group, now_ms, replica)
 
 
 def is_lost(group: Group, now_ms: int, node: Node) -> bool:
     """Return whether a candidate is down. A stranded primary is SDOWN although it answers."""
-    return not responds(group, now_ms, node) if node is group.primary else node.is_down
+    return not is_responsive(group, now_ms, node) if node is group.primary else node.is_down
 
 
 def _has_reported(node: Node, since_ms: int) -> bool:
@@ -103,14 +107,16 @@ def _has_reported(node: Node, since_ms: int) -> bool:
     return node.info_ms is not None and node.info_ms >= max(since_ms, node.link.commands.since_ms)
 
 
-def _keeper(group: Group, now_ms: int, replica: Node, is_forced: bool) -> Node | None:
+def _data_holder(group: Group, now_ms: int, replica: Node, is_forced: bool) -> Node | None:
     """Return a server that would lose the group's data to an empty or foreign ``replica``."""
-    is_empty = standing(group, replica) is Standing.EMPTY
+    is_empty = data_evidence(group, replica) is DataEvidence.EMPTY
     for node in group.nodes():
         # A silent server may be frozen or partitioned. Only a refused connection proves it dead.
         # That its last INFO showed no keys proves nothing: it may have accepted writes since.
-        may_live = responds(group, now_ms, node) if is_forced else not node.link.refusals
-        if may_live and has_data(group, node) and (is_empty or node.info_ms is not None):
+        may_be_alive = (
+            is_responsive(group, now_ms, node) if is_forced else not node.link.refused_connects
+        )
+        if may_be_alive and has_data(group, node) and (is_empty or node.info_ms is not None):
             return node
     return None
 
@@ -118,7 +124,7 @@ def _keeper(group: Group, now_ms: int, replica: Node, is_forced: bool) -> Node |
 def _outdated(group: Group, now_ms: int, replica: Node) -> str | None:
     """Return why a replica's data may be much older than the primary's, or None."""
     primary, report, down_after_ms = group.primary, replica.report, group.settings.down_after_ms
-    is_early = primary.link.refusals > 0 and primary.link.silence_ms(now_ms) < down_after_ms
+    is_early = primary.link.refused_connects > 0 and primary.link.silence_ms(now_ms) < down_after_ms
     is_detached = report.is_primary and not has_taken_over(group, replica)
     if is_early and (report.has_never_synced or is_detached):
         return "it has not been connected to the primary, which may still be starting"
@@ -140,17 +146,23 @@ def has_taken_over(group: Group, replica: Node) -> bool:
     """Return whether a replica has become the primary without a failover that we know of."""
     if not replica.report.is_primary or not has_data(group, replica):
         return False
-    return replica is group.successor or replica.has_risen or _had_most(group, replica)
+    return (
+        replica is group.followed_primary
+        or replica.promoted_while_down
+        or _was_ahead_of_all(group, replica)
+    )
 
 
-def _had_most(group: Group, promoted: Node) -> bool:
+def _was_ahead_of_all(group: Group, promoted: Node) -> bool:
     """Return whether a server was ahead of all replicas, in one history, at its promotion."""
-    replid, offset = promoted.report.copied
-    others = [each.report.copied for each in _rivals(group) if not each.report.is_primary]
-    return bool(others) and all(its_id == replid and end < offset for its_id, end in others)
+    replid, offset = promoted.report.replica_position
+    others = [
+        each.report.replica_position for each in _competitors(group) if not each.report.is_primary
+    ]
+    return bool(others) and all(other_id == replid and end < offset for other_id, end in others)
 
 
-def _rivals(group: Group) -> list[Node]:
+def _competitors(group: Group) -> list[Node]:
     return [each for each in group.replicas.values() if not each.is_down and has_data(group, each)]
 
 
@@ -163,20 +175,21 @@ def _is_superseded(group: Group, replica: Node) -> bool:
     apart: a later history counts only if it has at least half as many keys as this replica.
     """
     keys_needed = max(1, replica.report.key_count / 2)
-    return not is_current(group, replica) and any(
-        is_current(group, each) and each.report.key_count >= keys_needed for each in _rivals(group)
+    return not has_latest_history(group, replica) and any(
+        has_latest_history(group, each) and each.report.key_count >= keys_needed
+        for each in _competitors(group)
     )
 
 
 def _is_stale(group: Group, replica: Node) -> bool:
     """Return whether a good priority must not outweigh what is known about a replica's data."""
     report = replica.report
-    if follows_outsider(group, replica):
+    if follows_external(group, replica):
         return True  # a full sync may replace its data at any moment
     # It has restarted from an old file, or has dropped its offset for a full sync.
     is_cut_off = report.has_never_synced or (not report.is_synced and report.offset <= 1)
     offset = useful_offset(group, replica)
-    return is_cut_off and any(useful_offset(group, each) > offset for each in _rivals(group))
+    return is_cut_off and any(useful_offset(group, each) > offset for each in _competitors(group))
 
 
 def sort_key(group: Group, replica: Node) -> tuple[int | str, ...]:
@@ -184,7 +197,7 @@ def sort_key(group: Group, replica: Node) -> tuple[int | str, ...]:
     report = replica.report
     return (
         not has_taken_over(group, replica),
-        standing(group, replica),
+        data_evidence(group, replica),
         report.is_primary,
         _is_superseded(group, replica),
         _is_stale(group, replica),
@@ -205,14 +218,14 @@ def candidates(
     nodes = group.nodes() if is_stranded(group) else list(group.replicas.values())
     if is_coordinated:
         nodes = [node for node in nodes if node.report.is_synced]
-    eligible = [node for node in nodes if not objection(group, now_ms, node)]
+    eligible = [node for node in nodes if not why_ineligible(group, now_ms, node)]
     if is_forced and not eligible:
-        eligible = [node for node in nodes if not objection(group, now_ms, node, True)]
+        eligible = [node for node in nodes if not why_ineligible(group, now_ms, node, True)]
     key = partial(sort_key, group)
     if eligible:
         best = min(eligible, key=key)
         ahead = [node for node in nodes if node not in eligible and _is_ahead(node, best)]
-        eligible += [node for node in ahead if not objection(group, now_ms, node, True)]
+        eligible += [node for node in ahead if not why_ineligible(group, now_ms, node, True)]
     return sorted(eligible, key=key)
 
 
@@ -221,7 +234,7 @@ def _is_ahead(replica: Node, unconnected: Node) -> bool:
     report, other = replica.report, unconnected.report
     if not report.link_down_ms or not (other.is_primary or other.has_never_synced):
         return False
-    replid, offset = other.copied
+    replid, offset = other.replica_position
     if replid in report.replids:
         return report.offset > offset
     return report.link_down_ms < other.uptime_ms
@@ -232,24 +245,24 @@ def ranking(group: Group, now_ms: int, eligible: list[Node]) -> list[str]:
     lines = []
     for rank, node in enumerate(eligible, 1):
         report = node.report
-        facts = f"priority {report.priority}, offset {report.offset}, run id {node.run_id}"
+        details = f"priority {report.priority}, offset {report.offset}, run id {node.run_id}"
         if report.is_primary:
             role = "has taken over" if has_taken_over(group, node) else "has data of its own"
-            facts = f"a primary that {role}, {facts}"
+            details = f"a primary that {role}, {details}"
         elif _is_superseded(group, node) or _is_stale(group, node):
-            facts = f"a replica that is out of date, {facts}"
-        lines.append(f"{rank}. {node.name}: {facts}")
+            details = f"a replica that is out of date, {details}"
+        lines.append(f"{rank}. {node.name}: {details}")
     for node in group.replicas.values():
         if node not in eligible:
-            reason = objection(group, now_ms, node) or node.refusal or "its link is down"
+            reason = why_ineligible(group, now_ms, node) or node.order_error or "its link is down"
             lines.append(f"-. {node.name}: {reason}")
     return lines
 
 
-def is_informed(group: Group, now_ms: int, since_ms: int) -> bool:
+def has_fresh_info(group: Group, now_ms: int, since_ms: int) -> bool:
     """Return whether every responsive replica has sent an INFO since ``since_ms``."""
     return all(
         _has_reported(replica, since_ms)
         for replica in group.replicas.values()
-        if responds(group, now_ms, replica)
+        if is_responsive(group, now_ms, replica)
     )

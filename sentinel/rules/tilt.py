@@ -15,7 +15,7 @@ TILT begins when one of these exceeds ``TILT-TRIGGER`` (2 s by default):
    suspended host, whose monotonic clock stands still. Redis' Sentinel, which measures time with the
    wall clock, also enters TILT on such a jump.
 
-Differs from Redis: a shorter gap (``lost_ms``) is subtracted from every server's silence. With a
+Differs from Redis: a shorter gap (``stalled_ms``) is subtracted from every server's silence. With a
 short ``down-after-milliseconds``, Redis marks all servers as SDOWN after such a gap.
 """
 
@@ -34,28 +34,28 @@ class Tilt:
         self.since_ms = 0  # when the last stall or clock jump was detected
         self.cause = ""  # a human-readable description of it
         self.count = 0  # how often TILT has begun
-        self.lost_ms = 0  # how much time was lost before the present step
+        self.stalled_ms = 0  # how much time was lost before the present step
         self._shared = shared
         self._last: tuple[int, int] | None = None  # (monotonic, wall clock) time of the last step
 
-    def watch(self, now_ms: int, calendar_ms: int, due_ms: int | None) -> bool:
+    def check(self, now_ms: int, wall_ms: int, due_ms: int | None) -> bool:
         """Check both clocks at the start of a step. Return whether TILT has just begun or ended.
 
-        ``now_ms`` is monotonic time and ``calendar_ms`` wall clock time. ``due_ms`` is the deadline
+        ``now_ms`` is monotonic time and ``wall_ms`` wall clock time. ``due_ms`` is the deadline
         by which this step should have run, or None if nothing is monitored.
         """
         shared, last = self._shared, self._last
-        self._last = (now_ms, calendar_ms)
+        self._last = (now_ms, wall_ms)
         trigger_ms = shared.periods.tilt_trigger_ms
-        self.lost_ms = now_ms - due_ms if due_ms is not None and due_ms < now_ms else 0
+        self.stalled_ms = now_ms - due_ms if due_ms is not None and due_ms < now_ms else 0
         if due_ms is not None and last is not None:
-            leap_ms = abs((calendar_ms - last[1]) - (now_ms - last[0]))
-            if self.lost_ms > trigger_ms or leap_ms > trigger_ms:
+            jump_ms = abs((wall_ms - last[1]) - (now_ms - last[0]))
+            if self.stalled_ms > trigger_ms or jump_ms > trigger_ms:
                 self.since_ms = now_ms
                 self.cause = (
-                    f"it has not run for {self.lost_ms} ms"
-                    if self.lost_ms > leap_ms
-                    else f"its calendar has jumped by {leap_ms} ms"
+                    f"it has not run for {self.stalled_ms} ms"
+                    if self.stalled_ms > jump_ms
+                    else f"its calendar has jumped by {jump_ms} ms"
                 )
                 if shared.in_tilt:
                     return False

@@ -14,37 +14,37 @@ from collections.abc import Callable
 from typing import Final
 
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.rules.detection import judge
-from pyredis.sentinel.rules.election import ask, start_failover, watch_leader
+from pyredis.sentinel.rules.detection import detect_failures
+from pyredis.sentinel.rules.election import ask_peers, start_failover, watch_leader
 from pyredis.sentinel.rules.failover import advance
-from pyredis.sentinel.rules.monitoring import keep_identities, keep_links, listen
-from pyredis.sentinel.rules.reconfigure import correct
+from pyredis.sentinel.rules.monitoring import maintain_links, send_info_and_hello, update_identities
+from pyredis.sentinel.rules.reconfigure import fix_servers
 
 Rule = Callable[[Group, int], int]
 
-ALWAYS: Final[tuple[Rule, ...]] = (keep_identities, keep_links, listen)
+ALWAYS: Final[tuple[Rule, ...]] = (update_identities, maintain_links, send_info_and_hello)
 """The monitoring rules. They also run in TILT mode, which suspends all others."""
 
 RULES: Final[tuple[Rule, ...]] = (
-    judge,
+    detect_failures,
     watch_leader,
     start_failover,
-    ask,
+    ask_peers,
     advance,
-    correct,
+    fix_servers,
     *ALWAYS,
 )
 
 _ROUNDS_MAX: Final = 100
 
 
-def tend(group: Group, now_ms: int) -> None:
-    """Run the rules until none is due, and store the next deadline in ``group.tend_ms``."""
+def run_rules(group: Group, now_ms: int) -> None:
+    """Run the rules until none is due, and store the next deadline in ``group.deadline_ms``."""
     rules = ALWAYS if group.shared.in_tilt else RULES
     for _ in range(_ROUNDS_MAX):
         group.is_awake = False
         at_ms = min([rule(group, now_ms) for rule in rules])
         if at_ms > now_ms and not group.is_awake:
-            group.tend_ms = at_ms
+            group.deadline_ms = at_ms
             return
     raise AssertionError(f"the rules for {group.name} do not come to rest")

@@ -20,7 +20,7 @@ from pyredis.protocol.resp import Error
 from pyredis.quorum import majority
 from pyredis.sentinel.model.names import RETRY_MS, is_ip
 from pyredis.sentinel.model.settings import PERIODS, PORT_MAX
-from pyredis.sentinel.model.votes import Ballot
+from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules.selection import candidates
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ def find(sentinel: Sentinel, name: str) -> Group:
     return sentinel.groups[name]
 
 
-def refuse_control(command: str, words: Sequence[str]) -> None:
+def reject_control_characters(command: str, words: Sequence[str]) -> None:
     """Raise Error if an argument has a control character, which could add a line to the file."""
     for number, word in enumerate(words, 2):
         if _CONTROL.search(word):
@@ -60,7 +60,7 @@ def _integer(text: str, low: int, high: int = 1 << 62) -> int | None:
 
 def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, quorum: str) -> bool:
     """Handle SENTINEL MONITOR. Return False, with no change, while ``host`` is being resolved."""
-    refuse_control("MONITOR", (name, host, port, quorum))
+    reject_control_characters("MONITOR", (name, host, port, quorum))
     votes, number = _integer(quorum, -(1 << 31)), _integer(port, -(1 << 31))
     if votes is None:
         raise Error("ERR Invalid quorum")
@@ -82,7 +82,7 @@ def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, qu
         raise Error("ERR Duplicate master name.")
     group = sentinel.add_group(now_ms, name, host, number, votes)
     # Differs from Redis: a group that was removed a moment ago may have had our vote in this epoch.
-    group.ballot = Ballot("", sentinel.shared.epoch)
+    group.vote = Vote("", sentinel.shared.current_epoch)
     sentinel.shared.save()
     group.event("warning", "+monitor", group.primary, f"quorum {votes}")
     return True
@@ -93,7 +93,7 @@ def remove(sentinel: Sentinel, now_ms: int, name: str) -> None:
     group = find(sentinel, name)
     group.event("warning", "-monitor", group.primary)
     del sentinel.groups[name]
-    group.forget(now_ms)
+    group.close(now_ms)
     sentinel.shared.save()
 
 
@@ -175,7 +175,7 @@ def _script_option(attribute: str, title: str) -> Callable[[Group, str, str], No
                 "ERR Reconfiguration of scripts path is denied for security reasons. Check the "
                 "deny-scripts-reconfig configuration directive in your Sentinel configuration"
             )
-        if path and not group.shared.around.can_run(path):
+        if path and not group.shared.environment.can_run(path):
             raise Error(f"ERR {title} script seems non existing or non executable")
         setattr(group.settings, attribute, path)
 
@@ -215,19 +215,19 @@ OPTIONS: Final[dict[str, Callable[[Group, str, str], None]]] = {
 def set_options(sentinel: Sentinel, now_ms: int, name: str, words: Sequence[str]) -> None:
     """Handle SENTINEL SET: apply the options and values in ``words`` to a group, in order."""
     group = find(sentinel, name)
-    refuse_control("SET", (name, *words))
-    left = list(words)
+    reject_control_characters("SET", (name, *words))
+    remaining = list(words)
     has_changed = False
     try:
-        while left:
-            option = left.pop(0)
+        while remaining:
+            option = remaining.pop(0)
             change = OPTIONS.get(option.lower())
-            if change is not None and left:
-                value = left.pop(0)
+            if change is not None and remaining:
+                value = remaining.pop(0)
                 change(group, option, value)
                 shown = "******" if option.lower() == "auth-pass" else value
-            elif option.lower() == "rename-command" and len(left) > 1:
-                value, new = left.pop(0), left.pop(0)
+            elif option.lower() == "rename-command" and len(remaining) > 1:
+                value, new = remaining.pop(0), remaining.pop(0)
                 _rename(group, option, value, new)
                 shown = f"{value} {new}"
             else:
@@ -238,7 +238,7 @@ def set_options(sentinel: Sentinel, now_ms: int, name: str, words: Sequence[str]
             group.event("warning", "+set", group.primary, f"{option} {shown}")
             if option.lower() in ("auth-pass", "auth-user"):
                 for node in group.nodes():
-                    node.link.renew(now_ms)
+                    node.link.reconnect(now_ms)
     finally:
         if has_changed:
             group.next_ping_ms = 0  # the period may be shorter now
@@ -258,7 +258,7 @@ def _rename(group: Group, option: str, command: str, new: str) -> None:
 # SENTINEL CONFIG
 
 
-def _yes_setting(value: str) -> bool | None:
+def _boolean_setting(value: str) -> bool | None:
     return {"yes": True, "no": False}.get(value.lower())
 
 
@@ -271,8 +271,8 @@ def _level_setting(value: str) -> str | None:
 
 
 SETTINGS: Final[dict[str, tuple[str, Callable[[str], object]]]] = {
-    "resolve-hostnames": ("resolve_hostnames", _yes_setting),
-    "announce-hostnames": ("announce_hostnames", _yes_setting),
+    "resolve-hostnames": ("resolve_hostnames", _boolean_setting),
+    "announce-hostnames": ("announce_hostnames", _boolean_setting),
     "announce-ip": ("announce_ip", str),
     "announce-port": ("announce_port", _port_setting),
     "sentinel-user": ("sentinel_user", str),
@@ -296,7 +296,7 @@ def get_settings(sentinel: Sentinel, patterns: Sequence[str]) -> dict[bytes, byt
 
 def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
     """Handle SENTINEL CONFIG SET: apply all name-value pairs, or none if one is invalid."""
-    refuse_control("CONFIG SET", words)
+    reject_control_characters("CONFIG SET", words)
     new: dict[str, object] = {}
     for name, text in zip(words[::2], words[1::2], strict=True):
         if name.lower() not in SETTINGS:
@@ -318,9 +318,9 @@ def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
     if not new.keys().isdisjoint(("sentinel_user", "sentinel_pass")):
         for link in sentinel.shared.peer_links.values():
             if link.users:
-                link.renew(now_ms)
+                link.reconnect(now_ms)
     for group in sentinel.groups.values():
-        group.greet()
+        group.send_hello_now()
     sentinel.shared.save()
 
 
@@ -335,12 +335,12 @@ def get_periods(sentinel: Sentinel) -> dict[bytes, bytes]:
 
 def set_periods(sentinel: Sentinel, words: Sequence[str]) -> None:
     """Handle SENTINEL DEBUG with arguments: apply pairs of a parameter name and milliseconds."""
-    left = list(words)
-    while left:
-        name = left.pop(0)
-        if name.upper() not in PERIODS or not left:
+    remaining = list(words)
+    while remaining:
+        name = remaining.pop(0)
+        if name.upper() not in PERIODS or not remaining:
             raise Error(f"ERR Unknown option or number of arguments for SENTINEL DEBUG '{name}'")
-        text = left.pop(0)
+        text = remaining.pop(0)
         value = _integer(text, 1)
         if value is None:
             raise Error(f"ERR Invalid argument '{text}' for SENTINEL DEBUG '{name}'")

@@ -55,7 +55,7 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     return table
 
 
-def _at(ctx: SentinelContext) -> tuple[Service, Sentinel, int]:
+def _unpack(ctx: SentinelContext) -> tuple[Service, Sentinel, int]:
     service = ctx.node.service
     return service, service.machine, service.now_ms
 
@@ -82,7 +82,7 @@ def _saved(service: Service) -> Reply:
 )
 def role(ctx: SentinelContext) -> Reply:
     """Returns the word "sentinel" and the names of the monitored primaries."""
-    return [b"sentinel", [encode(name) for name in _at(ctx)[1].groups]]
+    return [b"sentinel", [encode(name) for name in _unpack(ctx)[1].groups]]
 
 
 @command(
@@ -96,10 +96,10 @@ def role(ctx: SentinelContext) -> Reply:
 )
 def publish(ctx: SentinelContext, channel: bytes, message: bytes) -> Reply:
     """Accepts a hello message from another Sentinel. Other channels are rejected."""
-    service, machine, now_ms = _at(ctx)
+    service, machine, now_ms = _unpack(ctx)
     if channel != HELLO_CHANNEL:
         raise Error("ERR Only HELLO messages are accepted by Sentinel instances.")
-    machine.hello(now_ms, message)
+    machine.on_hello(now_ms, message)
     service.finish()
     return 1
 
@@ -117,7 +117,7 @@ def sentinel(ctx: SentinelContext) -> Reply:
 @command("SENTINEL MASTERS", arity=2, flags="admin", since="2.8.4", complexity="O(N)")
 def masters(ctx: SentinelContext) -> Reply:
     """Returns the state of all monitored primaries."""
-    _, machine, now_ms = _at(ctx)
+    _, machine, now_ms = _unpack(ctx)
     return [status.fields(group, now_ms, group.primary) for group in machine.groups.values()]
 
 
@@ -139,7 +139,7 @@ def masters(ctx: SentinelContext) -> Reply:
 )
 def master(ctx: SentinelContext, name: bytes) -> Reply:
     """Returns the state of a monitored primary."""
-    _, machine, now_ms = _at(ctx)
+    _, machine, now_ms = _unpack(ctx)
     group = admin.find(machine, decode(name))
     return status.fields(group, now_ms, group.primary)
 
@@ -164,7 +164,7 @@ def master(ctx: SentinelContext, name: bytes) -> Reply:
 )
 def replicas(ctx: SentinelContext, name: bytes) -> Reply:
     """Returns the state of a primary's replicas, except those with replica-announced no."""
-    _, machine, now_ms = _at(ctx)
+    _, machine, now_ms = _unpack(ctx)
     group = admin.find(machine, decode(name))
     return [
         status.fields(group, now_ms, node)
@@ -183,7 +183,7 @@ def replicas(ctx: SentinelContext, name: bytes) -> Reply:
 )
 def sentinels(ctx: SentinelContext, name: bytes) -> Reply:
     """Returns the state of the other Sentinels of a group."""
-    _, machine, now_ms = _at(ctx)
+    _, machine, now_ms = _unpack(ctx)
     group = admin.find(machine, decode(name))
     return [status.fields(group, now_ms, peer) for peer in group.peers.values()]
 
@@ -206,7 +206,7 @@ def sentinels(ctx: SentinelContext, name: bytes) -> Reply:
 )
 def get_master_addr_by_name(ctx: SentinelContext, name: bytes) -> Reply:
     """Returns the address and port of a group's primary."""
-    group = _at(ctx)[1].groups.get(decode(name))
+    group = _unpack(ctx)[1].groups.get(decode(name))
     if group is None:
         return NULL_ARRAY
     return [encode(group.host_of(group.primary)), b"%d" % group.primary.port]
@@ -215,7 +215,7 @@ def get_master_addr_by_name(ctx: SentinelContext, name: bytes) -> Reply:
 @command("SENTINEL MYID", arity=2, flags="admin", since="6.2.0", complexity="O(1)")
 def myid(ctx: SentinelContext) -> Reply:
     """Returns the id of this Sentinel."""
-    return encode(_at(ctx)[1].settings.my_id)
+    return encode(_unpack(ctx)[1].settings.my_id)
 
 
 @command(
@@ -228,7 +228,7 @@ def myid(ctx: SentinelContext) -> Reply:
 )
 def ckquorum(ctx: SentinelContext, name: bytes) -> Reply:
     """Checks whether enough Sentinels can be reached for a failover."""
-    return Simple(admin.check_quorum(_at(ctx)[1], decode(name)).encode())
+    return Simple(admin.check_quorum(_unpack(ctx)[1], decode(name)).encode())
 
 
 @command(
@@ -241,7 +241,7 @@ def ckquorum(ctx: SentinelContext, name: bytes) -> Reply:
 )
 def info_cache(ctx: SentinelContext, *names: bytes) -> Reply:
     """Returns the cached INFO of each server in the given groups, with its age in milliseconds."""
-    _, machine, now_ms = _at(ctx)
+    _, machine, now_ms = _unpack(ctx)
     wanted = set(map(decode, names))
     found: list[Reply] = []
     for name, group in machine.groups.items():
@@ -253,7 +253,7 @@ def info_cache(ctx: SentinelContext, *names: bytes) -> Reply:
 @command("SENTINEL PENDING-SCRIPTS", arity=2, flags="admin", since="2.8.4", complexity="O(N)")
 def pending_scripts(ctx: SentinelContext) -> Reply:
     """Returns the scripts that are running or queued."""
-    _, machine, now_ms = _at(ctx)
+    _, machine, now_ms = _unpack(ctx)
     return status.pending_scripts(machine, now_ms)
 
 
@@ -267,7 +267,7 @@ def pending_scripts(ctx: SentinelContext) -> Reply:
 )
 def why(ctx: SentinelContext, name: bytes) -> Reply:
     """Explains what prevents a failover from starting or finishing, and lists recent votes."""
-    _, machine, now_ms = _at(ctx)
+    _, machine, now_ms = _unpack(ctx)
     return explain.why(admin.find(machine, decode(name)), machine.tilt, now_ms)
 
 
@@ -294,10 +294,10 @@ def is_master_down_by_addr(
     ctx: SentinelContext, host: bytes, port: bytes, epoch: bytes, run_id: bytes
 ) -> Reply:
     """Returns whether this Sentinel sees a primary as down, and its vote if one is requested."""
-    service, machine, now_ms = _at(ctx)
+    service, machine, now_ms = _unpack(ctx)
     number, asked_epoch = integer(port), integer(epoch)
     candidate = decode(run_id)
-    admin.refuse_control("IS-MASTER-DOWN-BY-ADDR", ("", "", "", candidate))
+    admin.reject_control_characters("IS-MASTER-DOWN-BY-ADDR", ("", "", "", candidate))
     if candidate != "*":
         service.candidates.append(ctx.session)
     is_down, leader, leader_epoch = machine.is_master_down(
@@ -320,7 +320,7 @@ def is_master_down_by_addr(
 )
 def monitor(ctx: SentinelContext, name: bytes, host: bytes, port: bytes, quorum: bytes) -> Reply:
     """Starts to monitor a primary."""
-    service, machine, now_ms = _at(ctx)
+    service, machine, now_ms = _unpack(ctx)
     if not admin.monitor(machine, now_ms, *map(decode, (name, host, port, quorum))):
         # Only this client waits for the lookup; the command runs again until it has ended.
         return Block((), 0, NULL_ARRAY, again_ms=now_ms + _LOOKUP_POLL_MS)
@@ -337,7 +337,7 @@ def monitor(ctx: SentinelContext, name: bytes, host: bytes, port: bytes, quorum:
 )
 def remove(ctx: SentinelContext, name: bytes) -> Reply:
     """Stops monitoring a primary."""
-    service, machine, now_ms = _at(ctx)
+    service, machine, now_ms = _unpack(ctx)
     admin.remove(machine, now_ms, decode(name))
     return _saved(service)
 
@@ -352,7 +352,7 @@ def remove(ctx: SentinelContext, name: bytes) -> Reply:
 )
 def reset(ctx: SentinelContext, pattern: bytes) -> Reply:
     """Clears the replicas, Sentinels and failover state of matching groups; returns their count."""
-    service, machine, now_ms = _at(ctx)
+    service, machine, now_ms = _unpack(ctx)
     count = admin.reset(machine, now_ms, decode(pattern))
     service.finish()
     return count
@@ -369,7 +369,7 @@ def reset(ctx: SentinelContext, pattern: bytes) -> Reply:
 )
 def set_(ctx: SentinelContext, name: bytes, *words: bytes) -> Reply:
     """Changes settings of a group."""
-    service, machine, now_ms = _at(ctx)
+    service, machine, now_ms = _unpack(ctx)
     try:
         admin.set_options(machine, now_ms, decode(name), list(map(decode, words)))
     except Error:
@@ -388,7 +388,7 @@ def set_(ctx: SentinelContext, name: bytes, *words: bytes) -> Reply:
 )
 def failover(ctx: SentinelContext, name: bytes, *mode: bytes) -> Reply:
     """Starts a manual failover. COORDINATED loses no writes, but needs a healthy primary."""
-    service, machine, now_ms = _at(ctx)
+    service, machine, now_ms = _unpack(ctx)
     if len(mode) > 1:
         syntax_error()
     admin.failover(machine, now_ms, decode(name), *map(decode, mode))
@@ -399,7 +399,7 @@ def failover(ctx: SentinelContext, name: bytes, *mode: bytes) -> Reply:
 @command("SENTINEL FLUSHCONFIG", arity=2, flags="admin", since="2.8.4", complexity="O(1)")
 def flushconfig(ctx: SentinelContext) -> Reply:
     """Rewrites the configuration file."""
-    service, machine, _ = _at(ctx)
+    service, machine, _ = _unpack(ctx)
     machine.shared.save()
     return _saved(service)
 
@@ -415,13 +415,13 @@ def flushconfig(ctx: SentinelContext) -> Reply:
 )
 def config(ctx: SentinelContext, action: bytes, *words: bytes) -> Reply:
     """Returns or changes Sentinel's global settings."""
-    service, machine, now_ms = _at(ctx)
-    given = list(map(decode, words))
-    if action.upper() == b"GET" and given:
-        return admin.get_settings(machine, given)
-    if action.upper() != b"SET" or not given or len(given) % 2:
+    service, machine, now_ms = _unpack(ctx)
+    arguments = list(map(decode, words))
+    if action.upper() == b"GET" and arguments:
+        return admin.get_settings(machine, arguments)
+    if action.upper() != b"SET" or not arguments or len(arguments) % 2:
         raise Error("ERR Only SENTINEL CONFIG GET <option> / SET <option> <value> are supported.")
-    admin.set_settings(machine, now_ms, given)
+    admin.set_settings(machine, now_ms, arguments)
     ctx.config.set([("loglevel", machine.settings.loglevel)])
     return _saved(service)
 
@@ -436,7 +436,7 @@ def config(ctx: SentinelContext, action: bytes, *words: bytes) -> Reply:
 )
 def debug(ctx: SentinelContext, *words: bytes) -> Reply:
     """Returns or changes Sentinel's timing parameters, in milliseconds."""
-    service, machine, _ = _at(ctx)
+    service, machine, _ = _unpack(ctx)
     if not words:
         return admin.get_periods(machine)
     admin.set_periods(machine, list(map(decode, words)))
@@ -454,7 +454,7 @@ def debug(ctx: SentinelContext, *words: bytes) -> Reply:
 )
 def simulate_failure(ctx: SentinelContext, *modes: bytes) -> Reply:
     """Makes this Sentinel crash at a chosen point of the next failover that it leads."""
-    service, machine, _ = _at(ctx)
+    service, machine, _ = _unpack(ctx)
     known = admin.simulate_failure(machine, list(map(decode, modes)))
     service.finish()
     return list(map(encode, known)) or OK

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from pyredis.config.config import encode
 from pyredis.pace import NEVER
 from pyredis.sentinel.rules import election
-from pyredis.sentinel.rules.detection import agrees, down_at_ms, has_lost_data, is_stranded
+from pyredis.sentinel.rules.detection import confirms_sdown, down_at_ms, has_lost_data, is_stranded
 from pyredis.sentinel.rules.failover import State
 from pyredis.sentinel.rules.selection import candidates, ranking
 
@@ -26,12 +26,12 @@ STEP_MS = 10  # estimate for one phase of a failover, with round trips of a mill
 def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
     """Return the reply to SENTINEL WHY: a map from each topic to a text or a list of texts."""
     answers: dict[str, str | list[str]] = {
-        "failover": _failover(group, tilt, now_ms) + _trouble(group) + _disk(group),
+        "failover": _failover(group, tilt, now_ms) + _failure_cause(group) + _save_problem(group),
         "expected-time": _expected(group),
         "replicas": ranking(group, now_ms, candidates(group, now_ms)),
         "last-attempt": group.failover.outcome,
         "refused-orders": [
-            f"{each.name}: {each.refusal}" for each in group.nodes() if each.refusal
+            f"{each.name}: {each.order_error}" for each in group.nodes() if each.order_error
         ],
         "last-choice": group.failover.ranking,
         "sentinels": _sentinels(group, now_ms),
@@ -52,14 +52,16 @@ def seconds(duration_ms: int) -> str:
 
 def _failover(group: Group, tilt: Tilt, now_ms: int) -> str:
     if group.shared.in_tilt:
-        left = seconds(max(0, tilt.ends_ms - now_ms))
-        return f"none can start or go on for {left}: this Sentinel is in TILT, since {tilt.cause}"
+        remaining = seconds(max(0, tilt.ends_ms - now_ms))
+        return (
+            f"none can start or go on for {remaining}: this Sentinel is in TILT, since {tilt.cause}"
+        )
     if group.failover.is_active:
         return _progress(group, now_ms)
     primary, settings = group.primary, group.settings
     if not primary.is_down:
         at_ms = down_at_ms(group, primary)
-        if at_ms < NEVER and primary.link.silent_since_ms is not None:
+        if at_ms < NEVER and primary.link.ping_pending_since_ms is not None:
             silence = seconds(primary.link.silence_ms(now_ms))
             return (
                 f"not needed yet: the primary has been silent for {silence}, and counts as down "
@@ -67,7 +69,7 @@ def _failover(group: Group, tilt: Tilt, now_ms: int) -> str:
             )
         return "not needed: the primary answers"
     if group.odown_since_ms is None:
-        agreeing = 1 + sum(agrees(group, now_ms, peer) for peer in group.peers.values())
+        agreeing = 1 + sum(confirms_sdown(group, now_ms, peer) for peer in group.peers.values())
         return (
             f"{agreeing} of {len(group.peers) + 1} Sentinels see the primary down, "
             f"the quorum is {settings.quorum}"
@@ -75,7 +77,7 @@ def _failover(group: Group, tilt: Tilt, now_ms: int) -> str:
     return _start(group, now_ms)
 
 
-def _trouble(group: Group) -> str:
+def _failure_cause(group: Group) -> str:
     """Return a clause with any known cause of the primary's failure beyond silence, or ""."""
     primary, link = group.primary, group.primary.link
     if link.ping_error:
@@ -89,27 +91,30 @@ def _trouble(group: Group) -> str:
     return ""
 
 
-def _disk(group: Group) -> str:
+def _save_problem(group: Group) -> str:
     error = group.shared.save_error
     return f"; this Sentinel cannot vote while its file cannot be saved: {error}" if error else ""
 
 
 def _start(group: Group, now_ms: int) -> str:
     """Explain why this Sentinel has not started a failover although the primary is ODOWN."""
-    living = 1 + len(election.living(group, now_ms))
+    responsive = 1 + len(election.responsive_peers(group, now_ms))
     needed = election.votes_needed(group)
-    if living < needed:
-        return f"{living} of {len(group.peers) + 1} Sentinels can vote, {needed} votes are needed"
-    turn = group.turn
-    if turn.waits_for_replica and not candidates(group, now_ms):
+    if responsive < needed:
+        return (
+            f"{responsive} of {len(group.peers) + 1} Sentinels can vote, {needed} votes are needed"
+        )
+    schedule = group.schedule
+    if schedule.waits_for_replica and not candidates(group, now_ms):
         if candidates(group, now_ms, is_forced=True):
             return "no replica can be promoted safely: see below; SENTINEL FAILOVER overrides this"
         return f"no replica can be promoted: {'see below' if group.replicas else 'none is known'}"
-    if turn.leader:
-        return f"left to {turn.leader} while it is at work, for {seconds(turn.free_ms - now_ms)}"
-    if turn.retry_ms > now_ms:
-        return f"earliest retry in {seconds(turn.retry_ms - now_ms)}: {group.failover.outcome}"
-    wait_ms = max(0, turn.start_ms - now_ms, turn.free_ms - now_ms)
+    if schedule.leader:
+        remaining = seconds(schedule.wait_end_ms - now_ms)
+        return f"left to {schedule.leader} while it is at work, for {remaining}"
+    if schedule.retry_ms > now_ms:
+        return f"earliest retry in {seconds(schedule.retry_ms - now_ms)}: {group.failover.outcome}"
+    wait_ms = max(0, schedule.start_ms - now_ms, schedule.wait_end_ms - now_ms)
     return f"this Sentinel stands for election in {wait_ms} ms"
 
 
@@ -118,15 +123,17 @@ def _progress(group: Group, now_ms: int) -> str:
     state = f"{failover.state.value} since {seconds(now_ms - failover.state_ms)}"
     if failover.state is State.WAIT_START:
         my_id, epoch = group.shared.settings.my_id, failover.epoch
-        got = 1 + sum(peer.ballot == (my_id, epoch) for peer in group.peers.values())
-        return f"{state}: {got} votes of {election.votes_needed(group)} in epoch {epoch}"
+        received = 1 + sum(peer.vote == (my_id, epoch) for peer in group.peers.values())
+        return f"{state}: {received} votes of {election.votes_needed(group)} in epoch {epoch}"
     if failover.state is State.RECONF_SLAVES:
-        left = [
+        remaining = [
             node.name
             for node in group.replicas.values()
-            if node is not group.former and not node.is_down and node.reconf.value != "reconf_done"
+            if node is not group.old_primary
+            and not node.is_down
+            and node.reconf.value != "reconf_done"
         ]
-        return f"{state}: these do not follow the new primary yet: {', '.join(left)}"
+        return f"{state}: these do not follow the new primary yet: {', '.join(remaining)}"
     target = failover.target
     return f"{state}: {target.name} is to be the primary" if target is not None else state
 
@@ -146,29 +153,31 @@ def _sentinels(group: Group, now_ms: int) -> list[str]:
     """Describe each peer that counts as a voter, including those that may never return."""
     lines = []
     for peer in group.peers.values():
-        heard = seconds(now_ms - peer.heard_ms)
-        line = f"{peer.name} at {peer.host}:{peer.port}: last hello {heard} ago"
+        age = seconds(now_ms - peer.last_hello_ms)
+        line = f"{peer.name} at {peer.host}:{peer.port}: last hello {age} ago"
         if peer.is_down:
             line += "; it is down, and counts as a voter until SENTINEL RESET"
         if peer.link.reported_id not in ("", peer.run_id):
             line += f"; the Sentinel at that address has the ID {peer.link.reported_id}"
         lines.append(line)
-    if group.shared.twin:
-        lines.append(f"the Sentinel at {group.shared.twin} has used the same ID as this one")
+    if group.shared.duplicate_id_address:
+        lines.append(
+            f"the Sentinel at {group.shared.duplicate_id_address} has used the same ID as this one"
+        )
     return lines
 
 
 def _votes(group: Group) -> list[str]:
     """Describe each recorded vote request: voter, candidate, and the reason for a refusal."""
     lines = []
-    for voter, asked_by, epoch, ballot in group.records:
-        line = f"epoch {epoch}: {voter} was asked by {asked_by}"
-        if ballot == (asked_by, epoch):
+    for voter, candidate, epoch, vote in group.vote_history:
+        line = f"epoch {epoch}: {voter} was asked by {candidate}"
+        if vote == (candidate, epoch):
             line += " and gave its vote"
-        elif ballot.epoch == epoch:
-            line += f", but had voted for {ballot.leader or 'somebody before its restart'}"
-        elif ballot.epoch > epoch:
-            line += f", but had voted in epoch {ballot.epoch} already"
+        elif vote.epoch == epoch:
+            line += f", but had voted for {vote.leader or 'somebody before its restart'}"
+        elif vote.epoch > epoch:
+            line += f", but had voted in epoch {vote.epoch} already"
         else:
             line += ", but leads a failover itself, or knows a later epoch"
         lines.append(line)

@@ -95,7 +95,7 @@ class SentinelProcess(Program):
         """Tell the state machine that the event loop is running, and whether input is unread."""
         service = self.node.service
         has_read_all = self.server.driver_of(service).has_caught_up()
-        service.machine.polled(service.now_ms, 1000 // self.config.hz, has_read_all)
+        service.machine.on_loop_iteration(service.now_ms, 1000 // self.config.hz, has_read_all)
 
     # The shell of the service
 
@@ -139,7 +139,7 @@ class SentinelProcess(Program):
         self._deliver(ScriptEnded(job, status, signal))
 
 
-class Surroundings:
+class Environment:
     """The state machine's view of the real host: which scripts are executable."""
 
     def __init__(self, config: Config) -> None:
@@ -164,6 +164,6 @@ def new_machine(config: Config, rng: Rng) -> Sentinel:
         loglevel=config.loglevel,
     )
     clock = SystemClock()
-    machine = Sentinel(settings, clock, rng, Surroundings(config))
+    machine = Sentinel(settings, clock, rng, Environment(config))
     machine.load(clock.steady_ns() // 1_000_000, config.sentinel_lines)
     return machine

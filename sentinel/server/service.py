@@ -76,7 +76,7 @@ class Service(MachinePart):
 
     def deliver(self, event: Event) -> None:
         """Pass an event to the state machine. Its actions wait for the end of the batch."""
-        self.machine.hear(self.engine.ks.steady_ms, event)
+        self.machine.handle(self.engine.ks.steady_ms, event)
 
     def deadline(self) -> int | None:
         """Return when the state machine needs its next ``Tick``, or None if no timer is pending."""
@@ -84,7 +84,7 @@ class Service(MachinePart):
 
     def finish(self) -> None:
         """Apply the rules after a command. The actions wait for the end of the batch."""
-        self.machine.tend(self.now_ms)
+        self.machine.run_rules(self.now_ms)
 
     def _end(self) -> None:
         """Save and flush at shutdown, because the current batch will not reach its end."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.config.config import encode
 from pyredis.sentinel.model.instances import Instance, Node, Peer, Reconf
-from pyredis.sentinel.rules.detection import agrees
+from pyredis.sentinel.rules.detection import confirms_sdown
 
 if TYPE_CHECKING:
     from pyredis.sentinel.machine import Sentinel
@@ -42,7 +42,7 @@ def flags(group: Group, now_ms: int, instance: Instance) -> Iterator[str]:
     yield "master" if is_primary else "sentinel" if isinstance(instance, Peer) else "slave"
     if instance.link.is_disconnected:
         yield "disconnected"
-    if isinstance(instance, Peer) and agrees(group, now_ms, instance):
+    if isinstance(instance, Peer) and confirms_sdown(group, now_ms, instance):
         yield "master_down"
     if is_primary and failover.is_active:
         yield "failover_in_progress"
@@ -77,8 +77,8 @@ def _common(group: Group, now_ms: int, instance: Instance) -> Pairs:
     if instance is group.primary and group.failover.is_active:
         yield "failover-state", group.failover.state.value
     yield "last-ping-sent", link.silence_ms(now_ms)
-    yield "last-ok-ping-reply", now_ms - link.good_ms
-    yield "last-ping-reply", now_ms - link.answer_ms
+    yield "last-ok-ping-reply", now_ms - link.valid_reply_ms
+    yield "last-ping-reply", now_ms - link.ping_reply_ms
     if instance.down_since_ms is not None:
         yield "s-down-time", now_ms - instance.down_since_ms
     if instance is group.primary and group.odown_since_ms is not None:
@@ -118,9 +118,9 @@ def _replica(node: Node) -> Pairs:
 
 
 def _peer(now_ms: int, peer: Peer) -> Pairs:
-    yield "last-hello-message", now_ms - peer.heard_ms
-    yield "voted-leader", peer.ballot.leader or "?"
-    yield "voted-leader-epoch", peer.ballot.epoch
+    yield "last-hello-message", now_ms - peer.last_hello_ms
+    yield "voted-leader", peer.vote.leader or "?"
+    yield "voted-leader-epoch", peer.vote.epoch
 
 
 def info(sentinel: Sentinel, now_ms: int) -> Iterator[tuple[str, object]]:
@@ -152,7 +152,7 @@ def info(sentinel: Sentinel, now_ms: int) -> Iterator[tuple[str, object]]:
 def info_cache(group: Group, now_ms: int) -> list[list[object]]:
     """Return ``[age_ms, text]`` of each data node's last full INFO, the primary first."""
     return [
-        [now_ms - node.whole_info_ms, node.info] if node.info else [0, None]
+        [now_ms - node.full_info_ms, node.info] if node.info else [0, None]
         for node in group.nodes()
     ]
 

@@ -11,7 +11,7 @@ from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
-from pyredis.sentinel.model.votes import Ballot, may_grant
+from pyredis.sentinel.model.votes import Vote, may_grant
 
 GROUP = """\
 nodes a b c
@@ -119,5 +119,5 @@ def test_a_safeguard_is_back_after_the_run() -> None:
         return False
 
     with without([Safeguard("x", "", place, "may_grant", never)]):
-        assert not place.may_grant(Ballot(), 0, 1)
+        assert not place.may_grant(Vote(), 0, 1)
     assert place.may_grant is may_grant

@@ -142,7 +142,7 @@ class Process:
     def start(self) -> None:
         """Run it, and return when it answers."""
         self.launch()
-        until(self.responds, 30, f"{self!r} starts")
+        until(self.is_responsive, 30, f"{self!r} starts")
 
     def launch(self) -> None:
         """Run it; others can be started meanwhile."""
@@ -152,7 +152,7 @@ class Process:
                 env={**os.environ, "PYTHONPATH": str(ROOT)},
             )  # fmt: skip
 
-    def responds(self) -> bool:
+    def is_responsive(self) -> bool:
         """Whether it answers PING; raises AssertionError if it has ended."""
         assert self.is_up, f"{self!r} has ended:\n{self.log()[-2000:]}"
         with contextlib.suppress(OSError):
@@ -313,11 +313,11 @@ class Group:
             for each in self.data:
                 each.launch()
             for each in self.data:
-                until(each.responds, 30, f"{each!r} starts")
+                until(each.is_responsive, 30, f"{each!r} starts")
             for each in self.sentinels:
                 each.launch()
             for each in self.sentinels:
-                until(each.responds, 30, f"{each!r} starts")
+                until(each.is_responsive, 30, f"{each!r} starts")
             self.wait_until_whole()
         except BaseException:
             self.close()
@@ -407,9 +407,9 @@ class Group:
 
     def wait_until_whole(self, limit_s: float = 30) -> None:
         """Return when all who live follow the primary, and the Sentinels see it so."""
-        until(self.is_whole, limit_s, "everybody is in his place")
+        until(self.is_full, limit_s, "everybody is in his place")
 
-    def is_whole(self) -> bool:
+    def is_full(self) -> bool:
         primary = self.primary()
         data = [each for each in self.data if each.answers]
         if primary not in data or primary("ROLE")[0] != b"master":

@@ -32,7 +32,7 @@ class Rig:
         self._requests: dict[Instance, list[tuple[str, OnReply | None]]] = {}
         for member in self.group.members():
             self._requests[member] = []
-            member.link.silent_since_ms = None
+            member.link.ping_pending_since_ms = None
             member.link.commands.request = partial(self._record, member)  # type: ignore[method-assign]
         self.report(self.b, priority=50)
         self.clear()

@@ -53,7 +53,7 @@ class Shell:
         raise AssertionError(f"exit with {status}")
 
 
-class Surroundings:
+class Environment:
     """The programs of this machine."""
 
     def can_run(self, path: str) -> bool:
@@ -64,7 +64,7 @@ def new_sentinel() -> tuple[EngineClient, Shell]:
     """A client of a Sentinel of ours that watches a closed port."""
     clock = ManualClock()
     engine = Engine(Config(), clock, random.Random(1), command_table())
-    machine = Sentinel(Settings(my_id=ID), clock, random.Random(1), Surroundings())
+    machine = Sentinel(Settings(my_id=ID), clock, random.Random(1), Environment())
     shell = Shell()
     node = SentinelNode(engine, machine, shell)
     service = node.service

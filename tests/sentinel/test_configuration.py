@@ -29,7 +29,7 @@ ID, OTHER = "5" * 40, "6" * 40
 M = "sentinel monitor m 127.0.0.1 6379 2\n"
 
 
-class Surroundings:
+class Environment:
     def can_run(self, path: str) -> bool:
         return path == "/bin/true"
 
@@ -44,7 +44,7 @@ def parse(text: str) -> list[SentinelLine]:
 
 
 def load(lines: list[SentinelLine]) -> Sentinel:
-    sentinel = Sentinel(Settings(my_id=ID), ManualClock(), random.Random(1), Surroundings())
+    sentinel = Sentinel(Settings(my_id=ID), ManualClock(), random.Random(1), Environment())
     sentinel.load(0, lines)
     return sentinel
 
@@ -182,7 +182,7 @@ def answer_lookups(sentinel: Sentinel) -> None:
     for action in sentinel.take():
         if isinstance(action, Resolve):
             found = ("127.0.0.1",) if action.name == "localhost" else ()
-            sentinel.hear(0, Resolved(action.name, found))
+            sentinel.handle(0, Resolved(action.name, found))
 
 
 def assert_it_starts_again(sentinel: Sentinel) -> None:
@@ -198,7 +198,7 @@ def test_no_hello_makes_the_file_unreadable(odd: str) -> None:
     usual = ["127.0.0.1", "26380", OTHER, "3", "m", "127.0.0.1", "6380", "3"]
     for at in range(len(usual)):
         sentinel = load(parse(M))
-        sentinel.hello(0, ",".join([*usual[:at], odd, *usual[at + 1 :]]).encode())
+        sentinel.on_hello(0, ",".join([*usual[:at], odd, *usual[at + 1 :]]).encode())
         assert_it_starts_again(sentinel)
         answer_lookups(sentinel)
         assert "resolve-hostnames" not in str(write(sentinel))

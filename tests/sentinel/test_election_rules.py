@@ -9,7 +9,7 @@ import pytest
 from pyredis.client.replies import Failure
 from pyredis.pace import NEVER
 from pyredis.sentinel.model.links import PENDING_MAX
-from pyredis.sentinel.model.votes import Ballot
+from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import detection, election, hello
 from pyredis.sentinel.rules.failover import State
 from pyredis.sentinel.rules.hello import Hello
@@ -27,7 +27,7 @@ def rig() -> Rig:
 
 
 def test_a_sentinel_in_tilt_denies_that_the_primary_is_down(rig: Rig) -> None:
-    rig.a.link.silent_since_ms = rig.now - 5000
+    rig.a.link.ping_pending_since_ms = rig.now - 5000
     rig.group.wake()
     assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*") == (True, "", 0)
     rig.shared.in_tilt, rig.machine.tilt.since_ms = True, rig.now
@@ -36,7 +36,7 @@ def test_a_sentinel_in_tilt_denies_that_the_primary_is_down(rig: Rig) -> None:
 
 
 def test_a_peer_gets_the_state_of_this_millisecond(rig: Rig) -> None:
-    rig.a.link.silent_since_ms = rig.now - 1000
+    rig.a.link.ping_pending_since_ms = rig.now - 1000
     rig.group.wake()
     assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*")[0]
     rig.clear()
@@ -47,29 +47,29 @@ def test_a_peer_gets_the_state_of_this_millisecond(rig: Rig) -> None:
 
 def test_odown_needs_our_own_sdown_and_recent_answers(rig: Rig) -> None:
     for peer in (rig.p, rig.q):
-        peer.says_down, peer.answered_ms = True, rig.now
-    assert detection.agree(rig.group, rig.now) == NEVER
+        peer.reports_sdown, peer.answered_ms = True, rig.now
+    assert detection.check_odown(rig.group, rig.now) == NEVER
     assert not rig.events
     rig.a.down_since_ms = rig.now
-    assert detection.agree(rig.group, rig.now) == rig.now + 5000
+    assert detection.check_odown(rig.group, rig.now) == rig.now + 5000
     assert (rig.events, rig.group.is_awake) == (["+odown"], True)
     rig.clear()
-    detection.agree(rig.group, rig.now + 5000)
+    detection.check_odown(rig.group, rig.now + 5000)
     assert (rig.events, rig.group.is_awake, rig.group.odown_since_ms) == (["-odown"], True, None)
 
 
 def test_a_change_of_sdown_requests_info_at_once(rig: Rig) -> None:
-    rig.b.link.silent_since_ms = rig.now - 1000
-    detection.judge(rig.group, rig.now)
+    rig.b.link.ping_pending_since_ms = rig.now - 1000
+    detection.detect_failures(rig.group, rig.now)
     assert (rig.events, rig.group.is_awake) == (["+sdown"], True)
-    assert rig.c.asked_ms, "only the loss of the primary calls for fresh offsets"
+    assert rig.c.info_requested_ms, "only the loss of the primary calls for fresh offsets"
     rig.clear()
-    rig.b.link.silent_since_ms = None
-    detection.judge(rig.group, rig.now)
-    assert (rig.events, rig.group.is_awake, rig.b.asked_ms) == (["-sdown"], True, 0)
-    rig.a.link.silent_since_ms = rig.now - 1000
-    detection.judge(rig.group, rig.now)
-    assert rig.c.asked_ms == 0
+    rig.b.link.ping_pending_since_ms = None
+    detection.detect_failures(rig.group, rig.now)
+    assert (rig.events, rig.group.is_awake, rig.b.info_requested_ms) == (["-sdown"], True, 0)
+    rig.a.link.ping_pending_since_ms = rig.now - 1000
+    detection.detect_failures(rig.group, rig.now)
+    assert rig.c.info_requested_ms == 0
 
 
 @pytest.mark.parametrize(
@@ -77,11 +77,11 @@ def test_a_change_of_sdown_requests_info_at_once(rig: Rig) -> None:
 )
 def test_a_script_is_killed_once_when_its_server_is_down(rig: Rig, error: str, kill: str) -> None:
     rig.b.link.ping_error = error
-    detection.judge(rig.group, rig.now)
+    detection.detect_failures(rig.group, rig.now)
     assert not rig.sent(rig.b)
-    rig.b.link.silent_since_ms = rig.c.link.silent_since_ms = rig.now - 1000
+    rig.b.link.ping_pending_since_ms = rig.c.link.ping_pending_since_ms = rig.now - 1000
     for _ in range(2):
-        detection.judge(rig.group, rig.now)
+        detection.detect_failures(rig.group, rig.now)
     assert (rig.sent(rig.b), rig.sent(rig.c)) == ([f"{kill} KILL"], [])
 
 
@@ -102,7 +102,7 @@ def test_when_a_primary_that_reports_the_replica_role_is_down(rig: Rig) -> None:
     assert delay_ms() == 21_000
     rig.report(rig.b, is_primary=True)
     assert delay_ms() == 4 * 2000, "a hello would have announced this switch"
-    rig.group.turn.free_ms = rig.now + 7
+    rig.group.schedule.wait_end_ms = rig.now + 7
     assert delay_ms() == 7, "its leader has stopped"
 
 
@@ -123,74 +123,74 @@ def test_peers_are_asked_only_by_usable_links(rig: Rig) -> None:
     rig.fail_primary()
     rig.p.link.commands.is_open = False
     rig.q.link.commands.pending.extend([None] * PENDING_MAX)
-    assert election.ask(rig.group, rig.now) > rig.now
+    assert election.ask_peers(rig.group, rig.now) > rig.now
     assert (rig.p.asked_ms, rig.sent(rig.q)) == (0, [])
 
 
 @pytest.mark.parametrize("reply", [Failure("ERR"), 1, [1, b"*"], [1, 2, 3]], ids=repr)
 def test_a_malformed_answer_is_ignored(rig: Rig, reply: Any) -> None:
     rig.fail_primary()
-    election.ask(rig.group, rig.now)
+    election.ask_peers(rig.group, rig.now)
     rig.reply(rig.p, ASK, reply)
-    assert not rig.p.says_down
+    assert not rig.p.reports_sdown
 
 
 def test_an_answer_about_the_previous_primary_is_ignored(rig: Rig) -> None:
     rig.fail_primary()
-    election.ask(rig.group, rig.now)
+    election.ask_peers(rig.group, rig.now)
     rig.group.switch(rig.now, *address(rig.b), 1)
     rig.reply(rig.p, ASK, [1, b"*", 0])
-    assert not rig.p.says_down
+    assert not rig.p.reports_sdown
 
 
 def test_an_answer_tells_a_vote_and_its_epoch(rig: Rig) -> None:
     rig.fail_primary()
-    election.ask(rig.group, rig.now)
+    election.ask_peers(rig.group, rig.now)
     for _ in range(2):
         rig.reply(rig.p, ASK, [1, b"x", 7])
-    assert (rig.p.ballot, rig.shared.epoch, rig.group.is_awake) == (Ballot("x", 7), 7, True)
+    assert (rig.p.vote, rig.shared.current_epoch, rig.group.is_awake) == (Vote("x", 7), 7, True)
     assert len(rig.shared.outbox.actions) == 1, "the vote is logged once"
     rig.reply(rig.p, ASK, [0, b"*", 2**63 - 1])
-    assert (rig.p.ballot, rig.p.says_down) == (Ballot("x", 7), False)
-    assert rig.shared.epoch < 2**63 - 1, "epochs are left for later elections"
+    assert (rig.p.vote, rig.p.reports_sdown) == (Vote("x", 7), False)
+    assert rig.shared.current_epoch < 2**63 - 1, "epochs are left for later elections"
 
 
 def test_one_vote_in_an_epoch_is_saved_and_published(rig: Rig) -> None:
-    assert election.vote(rig.group, rig.now, 3, "x") == Ballot("x", 3)
+    assert election.on_vote_request(rig.group, rig.now, 3, "x") == Vote("x", 3)
     assert rig.events == ["+new-epoch", "+vote-for-leader"]
-    assert (rig.is_saved, rig.group.is_awake, rig.group.turn.leader) == (True, True, "x")
+    assert (rig.is_saved, rig.group.is_awake, rig.group.schedule.leader) == (True, True, "x")
     rig.clear()
-    assert election.vote(rig.group, rig.now, 3, "y") == Ballot("x", 3)
-    assert (rig.events, rig.is_saved, rig.group.turn.leader) == ([], False, "x")
-    rig.shared.epoch = 9  # by the election of another group
-    assert election.vote(rig.group, rig.now, 4, "y") == Ballot("y", 4)
+    assert election.on_vote_request(rig.group, rig.now, 3, "y") == Vote("x", 3)
+    assert (rig.events, rig.is_saved, rig.group.schedule.leader) == ([], False, "x")
+    rig.shared.current_epoch = 9  # by the election of another group
+    assert election.on_vote_request(rig.group, rig.now, 4, "y") == Vote("y", 4)
     assert rig.is_saved
     rig.group.config_epoch = 8
-    assert election.vote(rig.group, rig.now, 7, "z") == Ballot("y", 4)
+    assert election.on_vote_request(rig.group, rig.now, 7, "z") == Vote("y", 4)
 
 
 def test_a_candidate_yields_to_a_later_epoch_and_a_leader_does_not(rig: Rig) -> None:
     rig.group.failover.start(rig.now)
-    assert election.vote(rig.group, rig.now, 2, "x") == Ballot("x", 2)
+    assert election.on_vote_request(rig.group, rig.now, 2, "x") == Vote("x", 2)
     assert not rig.group.failover.is_active
     rig.group.failover.start(rig.now)
     rig.group.failover.state = State.SELECT_SLAVE
     rig.clear()
-    assert election.vote(rig.group, rig.now, 4, "x") == Ballot(rig.my_id, 3)
-    assert (rig.shared.epoch, rig.is_saved, rig.group.failover.is_active) == (4, True, True)
+    assert election.on_vote_request(rig.group, rig.now, 4, "x") == Vote(rig.my_id, 3)
+    assert (rig.shared.current_epoch, rig.is_saved, rig.group.failover.is_active) == (4, True, True)
 
 
 def test_only_votes_of_our_epoch_count(rig: Rig) -> None:
-    rig.shared.epoch = 4
+    rig.shared.current_epoch = 4
     rig.group.failover.start(rig.now)
-    rig.p.ballot = Ballot(rig.my_id, 4)
-    assert election.count(rig.group, rig.now) is None
-    rig.group.ballot = rig.q.ballot = Ballot("", 5)  # withdrawn
-    assert election.count(rig.group, rig.now) is None
+    rig.p.vote = Vote(rig.my_id, 4)
+    assert election.tally(rig.group, rig.now) is None
+    rig.group.vote = rig.q.vote = Vote("", 5)  # withdrawn
+    assert election.tally(rig.group, rig.now) is None
     rig.p.answered_epoch = 5
-    assert election.count(rig.group, rig.now) == "", "one outstanding vote is too few"
-    rig.p.ballot = rig.q.ballot = Ballot("x", 5)
-    assert election.count(rig.group, rig.now) == "x"
+    assert election.tally(rig.group, rig.now) == "", "one outstanding vote is too few"
+    rig.p.vote = rig.q.vote = Vote("x", 5)
+    assert election.tally(rig.group, rig.now) == "x"
 
 
 def test_a_question_makes_us_ask_again_only_while_odown_is_open(rig: Rig) -> None:
@@ -226,7 +226,12 @@ def test_a_voter_waits_until_its_leader_is_idle(rig: Rig, reply: Any, is_idle: b
     assert not rig.sent(rig.p), "most failovers end sooner"
     election.watch_leader(rig.group, rig.now + 500)
     rig.reply(rig.p, "SENTINEL MASTER", reply)
-    assert (not rig.group.turn.leader) == rig.group.is_awake == (rig.b.asked_ms == 0) == is_idle
+    assert (
+        (not rig.group.schedule.leader)
+        == rig.group.is_awake
+        == (rig.b.info_requested_ms == 0)
+        == is_idle
+    )
 
 
 def test_an_idle_reply_does_not_end_the_wait_for_a_later_leader(rig: Rig) -> None:
@@ -234,7 +239,7 @@ def test_an_idle_reply_does_not_end_the_wait_for_a_later_leader(rig: Rig) -> Non
     election.watch_leader(rig.group, rig.now + 500)
     election.wait_for(rig.group, rig.now + 501, rig.q.run_id)
     rig.reply(rig.p, "SENTINEL MASTER", Failure("ERR No such master"))
-    assert rig.group.turn.leader == rig.q.run_id
+    assert rig.group.schedule.leader == rig.q.run_id
 
 
 @pytest.mark.parametrize(("leader", "unpauses"), [("dead", True), ("slow", False), ("?", False)])
@@ -242,16 +247,16 @@ def test_only_the_pause_of_a_dead_leader_is_ended(rig: Rig, leader: str, unpause
     election.wait_for(rig.group, rig.now, leader if leader == "?" else rig.p.run_id)
     rig.p.down_since_ms = rig.now if leader == "dead" else None
     election.watch_leader(rig.group, rig.now + {"dead": 0, "slow": 41_000, "?": 4000}[leader])
-    assert not rig.group.turn.leader
+    assert not rig.group.schedule.leader
     assert rig.sent(rig.a) == ["CLIENT UNPAUSE"] * unpauses
 
 
 def test_no_election_starts_without_enough_voters_or_during_backoff(rig: Rig) -> None:
     rig.fail_primary()
     rig.p.link.commands.is_open = False
-    rig.q.link.silent_since_ms = rig.now - 501
+    rig.q.link.ping_pending_since_ms = rig.now - 501
     assert election.start_failover(rig.group, rig.now + 900) == NEVER
-    rig.q.link.silent_since_ms = None
+    rig.q.link.ping_pending_since_ms = None
     for _ in range(2):
         election.back_off(rig.group, rig.now)
     for _ in range(2):
@@ -260,14 +265,14 @@ def test_no_election_starts_without_enough_voters_or_during_backoff(rig: Rig) ->
     assert not rig.group.failover.is_active
     rig.a.down_since_ms = rig.group.odown_since_ms = None
     election.start_failover(rig.group, rig.now)
-    assert (rig.group.turn.failures, rig.group.turn.retry_ms) == (0, 0)
+    assert (rig.group.schedule.failures, rig.group.schedule.retry_ms) == (0, 0)
 
 
 def test_redis_sentinels_have_no_place_in_the_order(rig: Rig) -> None:
     rig.shared.settings.my_id = "z"
-    assert election.place(rig.group, rig.now) == 2
-    rig.p.link.is_ours = False
-    assert election.place(rig.group, rig.now) == 1
+    assert election.rank(rig.group, rig.now) == 2
+    rig.p.link.is_pyredis = False
+    assert election.rank(rig.group, rig.now) == 1
 
 
 # Hello
@@ -289,19 +294,19 @@ def test_a_hello_without_news_changes_nothing(rig: Rig) -> None:
 
 def test_a_later_epoch_in_a_hello_is_saved(rig: Rig) -> None:
     hello.receive(rig.group, rig.now, hello_of(rig, epoch=5))
-    assert (rig.shared.epoch, rig.events, rig.is_saved) == (5, ["+new-epoch"], True)
+    assert (rig.shared.current_epoch, rig.events, rig.is_saved) == (5, ["+new-epoch"], True)
 
 
 @pytest.mark.parametrize(("config_epoch", "goes_on"), [(4, True), (5, False)])
 def test_a_hello_that_confirms_the_primary_ends_only_older_failovers(
     rig: Rig, config_epoch: int, goes_on: bool
 ) -> None:
-    rig.shared.epoch = 4
+    rig.shared.current_epoch = 4
     rig.group.failover.start(rig.now)
     rig.clear()
     hello.receive(rig.group, rig.now, hello_of(rig, config_epoch=config_epoch))
     assert (rig.group.config_epoch, rig.group.failover.is_active) == (config_epoch, goes_on)
-    assert (rig.is_saved, rig.group.is_awake, rig.a.asked_ms) == (True, True, 0)
+    assert (rig.is_saved, rig.group.is_awake, rig.a.info_requested_ms) == (True, True, 0)
 
 
 def test_a_hello_with_a_new_primary_ends_our_failover(rig: Rig) -> None:
@@ -311,19 +316,19 @@ def test_a_hello_with_a_new_primary_ends_our_failover(rig: Rig) -> None:
     hello.receive(rig.group, rig.now, hello_of(rig, primary_port=rig.c.port, config_epoch=1))
     assert (rig.group.primary, rig.group.failover.is_active, rig.is_saved) == (rig.c, False, True)
     assert rig.events == ["+config-update-from", "+switch-master", "+slave", "+slave"]
-    assert not any(member.greeted_ms for member in rig.group.members())
-    rig.shared.scripts.tend(rig.now)
+    assert not any(member.hello_sent_ms for member in rig.group.members())
+    rig.shared.scripts.run_due(rig.now)
     assert "observer" in str(rig.shared.outbox.actions[-1])
 
 
 def test_a_peer_moves_only_when_its_old_address_is_silent_or_unused(rig: Rig) -> None:
-    rig.p.ballot, rig.p.announced_ms = Ballot("x", 3), rig.now
+    rig.p.vote, rig.p.announced_ms = Vote("x", 3), rig.now
     hello.receive(rig.group, rig.now + 3999, hello_of(rig, port=1))
     assert not rig.events
     rig.p.link.commands.is_open = False
     hello.receive(rig.group, rig.now, hello_of(rig, port=1))
     moved = rig.group.peers[rig.p.run_id]
-    assert (rig.events, moved.port, moved.ballot) == (["+sentinel-address-switch"], 1, rig.p.ballot)
+    assert (rig.events, moved.port, moved.vote) == (["+sentinel-address-switch"], 1, rig.p.vote)
     assert (rig.p.link.users, rig.shared.has_unsaved, rig.group.is_awake) == ([], True, True)
     assert rig.p.link not in rig.shared.peer_links.values()
     rig.q.announced_ms = rig.now
@@ -356,30 +361,30 @@ def test_a_hello_with_a_bad_port_is_rejected(port: str) -> None:
 
 
 def test_a_hello_with_our_id_from_another_address_is_reported_once(rig: Rig) -> None:
-    own = hello.greeting(rig.group, rig.a.link)
-    rig.machine.hello(rig.now, own)
-    assert not rig.shared.twin
+    own = hello.build_payload(rig.group, rig.a.link)
+    rig.machine.on_hello(rig.now, own)
+    assert not rig.shared.duplicate_id_address
     for port in (b"1", b"2"):
-        rig.machine.hello(rig.now, own.replace(b"5000", port, 1))
-    assert rig.shared.twin == "10.0.0.1:1"
+        rig.machine.on_hello(rig.now, own.replace(b"5000", port, 1))
+    assert rig.shared.duplicate_id_address == "10.0.0.1:1"
 
 
 def test_a_question_is_no_request_for_a_vote(rig: Rig) -> None:
-    rig.a.link.silent_since_ms = rig.a.down_since_ms = rig.p.asked_ms = rig.now - 2000
+    rig.a.link.ping_pending_since_ms = rig.a.down_since_ms = rig.p.asked_ms = rig.now - 2000
     rig.q.asked_ms = rig.now
     assert rig.machine.is_master_down(rig.now, *address(rig.a), 5, "*") == (True, "", 0)
     assert (len(rig.sent(rig.p, ASK)), rig.sent(rig.q, ASK)) == (1, [])
     assert rig.machine.is_master_down(rig.now, *address(rig.a), 5, "x") == (True, "x", 5)
     for _ in range(2):
-        election.vote(rig.group, rig.now, 5, "y")
-    assert [each.asked_by for each in rig.group.records] == ["x", "y"]
+        election.on_vote_request(rig.group, rig.now, 5, "y")
+    assert [each.candidate for each in rig.group.vote_history] == ["x", "y"]
 
 
 def test_only_peers_that_say_down_count_for_odown(rig: Rig) -> None:
     rig.a.down_since_ms = rig.p.answered_ms = rig.q.answered_ms = rig.now
-    detection.agree(rig.group, rig.now)
+    detection.check_odown(rig.group, rig.now)
     assert not rig.events
-    rig.p.says_down = True
+    rig.p.reports_sdown = True
     for _ in range(2):
-        detection.agree(rig.group, rig.now)
+        detection.check_odown(rig.group, rig.now)
     assert rig.events == ["+odown"]

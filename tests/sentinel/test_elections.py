@@ -60,7 +60,7 @@ def refuse_like_redis(watcher: Watcher) -> None:
         if argv[0] == "INFO":
             return b"redis_mode:sentinel\r\n"
         is_request = argv[:2] == ["SENTINEL", "is-master-down-by-addr"]
-        if is_request and int(argv[4]) < watcher.machine.shared.epoch:
+        if is_request and int(argv[4]) < watcher.machine.shared.current_epoch:
             argv = [*argv[:5], "*"]
         return answer(wire, argv)
 

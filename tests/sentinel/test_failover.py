@@ -157,7 +157,7 @@ def test_no_failover_without_a_majority_but_right_after_it_is_back() -> None:
     world.kill(old)
     world.run(30_000)
     assert world.primary() is old
-    assert world.watchers[0].machine.shared.epoch == 0, "elections that nobody can win"
+    assert world.watchers[0].machine.shared.current_epoch == 0, "elections that nobody can win"
     world.start(gone[0])
     assert world.run(5000, lambda: world.primary() is not old)
 
@@ -229,14 +229,14 @@ def test_a_leader_that_crashes_is_replaced(when: str) -> None:
 
 def test_a_split_vote_is_followed_by_another_election_soon(monkeypatch: pytest.MonkeyPatch) -> None:
     """Two Sentinels are left, and both take themselves for the first in the row."""
-    monkeypatch.setattr(election, "place", lambda group, now_ms: 0)
+    monkeypatch.setattr(election, "rank", lambda group, now_ms: 0)
     splits = 0
     for seed in range(10):
         world = ready(seed=seed)
         world.kill(world.watchers[2])
         world.kill(world.primary())
         assert world.run(1500, world.agree)
-        splits += world.watchers[0].machine.shared.epoch > 1
+        splits += world.watchers[0].machine.shared.current_epoch > 1
     assert splits > 2, "too few for a test of what follows"
 
 
@@ -246,7 +246,7 @@ def test_nobody_fails_over_twice() -> None:
         world = ready(seed=seed, down_after_ms=200)
         world.kill(world.primary())
         world.run(10_000)
-        assert max(watcher.machine.shared.epoch for watcher in world.watchers) == 1
+        assert max(watcher.machine.shared.current_epoch for watcher in world.watchers) == 1
 
 
 def test_a_frozen_sentinel_does_not_judge() -> None:
@@ -269,7 +269,7 @@ def test_a_calendar_that_jumps_causes_no_failover(hours: int) -> None:
     one.calendar_offset_ms += hours * 3_600_000
     world.run(40_000)
     assert names(one)[-2:] == ["+tilt", "-tilt"]
-    assert world.watchers[1].machine.shared.epoch == 0
+    assert world.watchers[1].machine.shared.current_epoch == 0
 
 
 def test_a_minority_elects_nobody() -> None:
@@ -445,11 +445,11 @@ def test_who_awaits_a_change_asks_for_one_section_and_still_sees_a_restart() -> 
     node = watcher.group.find(*replica.address)
     world.kill(world.data[0])
     world.run(5000)
-    assert node.info_ms > node.whole_info_ms + 3000
+    assert node.info_ms > node.full_info_ms + 3000
     assert replica.run_id.encode() in node.info
     assert "+reboot" not in names(watcher)
     world.run(30_000)
-    assert world.now_ms - node.whole_info_ms < 11_100
+    assert world.now_ms - node.full_info_ms < 11_100
     world.kill(replica)
     world.start(replica)
     world.run(100)
@@ -462,12 +462,12 @@ def test_lost_time_is_forgiven_once_however_many_events_have_waited() -> None:
     world.freeze(world.data[0])
     world.run(900)
     machine, link = world.watchers[0].machine, world.watchers[0].group.primary.link
-    since_ms, due_ms = link.silent_since_ms, machine.deadline()
+    since_ms, due_ms = link.ping_pending_since_ms, machine.deadline()
     assert due_ms is not None
     world.now_ms = due_ms + 50
     for _ in range(3):
-        machine.look_at_clock(world.now_ms)
-    assert link.silent_since_ms == since_ms + 50
+        machine.check_clocks(world.now_ms)
+    assert link.ping_pending_since_ms == since_ms + 50
 
 
 @pytest.mark.parametrize("command", ["RESET", "REMOVE"])
@@ -479,7 +479,7 @@ def test_writes_wait_no_more_when_a_switch_is_forgotten(command: str) -> None:
     watcher.serve()
     assert world.run(1000, lambda: old.is_paused)
     (reset if command == "RESET" else remove)(machine, world.now_ms, NAME)
-    assert not node.holds_writes  # or it would never get a hello again
+    assert not node.writes_paused  # or it would never get a hello again
     assert any(b"UNPAUSE" in getattr(action, "data", b"") for action in machine.take())
 
 

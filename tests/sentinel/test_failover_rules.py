@@ -11,10 +11,10 @@ from pyredis.pace import NEVER
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.actions import Exit
 from pyredis.sentinel.model.instances import Reconf
-from pyredis.sentinel.model.votes import Ballot
+from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import election, lineage, reconfigure, selection
 from pyredis.sentinel.rules.failover import State, advance
-from pyredis.sentinel.rules.lineage import Standing
+from pyredis.sentinel.rules.lineage import DataEvidence
 from pyredis.sentinel.server import admin
 from tests.sentinel.rig import Rig, address
 
@@ -34,7 +34,7 @@ def reach(rig: Rig, state: State, **kind: bool) -> None:
         if not kind:
             rig.fail_primary()
         failover.start(rig.now, **kind)
-        rig.p.ballot = Ballot(rig.my_id, failover.epoch)
+        rig.p.vote = Vote(rig.my_id, failover.epoch)
     for _ in State:
         if failover.state is state:
             break
@@ -50,44 +50,44 @@ def reach(rig: Rig, state: State, **kind: bool) -> None:
 @pytest.mark.parametrize(
     ("facts", "expected"),
     [
-        ({}, Standing.LIKELY),
-        ({"is_empty": True}, Standing.LIKELY),
-        ({"replids": ("ours",)}, Standing.PROVEN),
-        ({"replids": ("ours",), **EMPTY}, Standing.EMPTY),
-        ({"replids": ("ours",), "has_never_synced": True}, Standing.PROVEN),
-        ({"has_never_synced": True}, Standing.UNKNOWN),
-        ({"is_primary": True}, Standing.UNKNOWN),
-        ({"primary": OUTSIDER}, Standing.FOREIGN),
-        ({"primary": ("", 0)}, Standing.LIKELY),
+        ({}, DataEvidence.LIKELY),
+        ({"is_empty": True}, DataEvidence.LIKELY),
+        ({"replids": ("ours",)}, DataEvidence.PROVEN),
+        ({"replids": ("ours",), **EMPTY}, DataEvidence.EMPTY),
+        ({"replids": ("ours",), "has_never_synced": True}, DataEvidence.PROVEN),
+        ({"has_never_synced": True}, DataEvidence.UNKNOWN),
+        ({"is_primary": True}, DataEvidence.UNKNOWN),
+        ({"primary": OUTSIDER}, DataEvidence.FOREIGN),
+        ({"primary": ("", 0)}, DataEvidence.LIKELY),
     ],
     ids=str,
 )
-def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: Standing) -> None:
+def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: DataEvidence) -> None:
     rig.group.replids = ["ours"]
     rig.report(rig.b, **facts)
-    assert lineage.standing(rig.group, rig.b) is expected
+    assert lineage.data_evidence(rig.group, rig.b) is expected
 
 
 def test_the_server_that_the_primary_has_synchronized_with_has_the_data(rig: Rig) -> None:
     rig.report(rig.b, is_primary=True)
     rig.report(rig.a, is_primary=False, primary=address(rig.b))
-    assert lineage.standing(rig.group, rig.b) is Standing.UNKNOWN
+    assert lineage.data_evidence(rig.group, rig.b) is DataEvidence.UNKNOWN
     rig.report(rig.a, is_synced=True)
-    assert lineage.standing(rig.group, rig.b) is Standing.PROVEN
-    assert lineage.standing(rig.group, rig.c) is Standing.LIKELY
+    assert lineage.data_evidence(rig.group, rig.b) is DataEvidence.PROVEN
+    assert lineage.data_evidence(rig.group, rig.c) is DataEvidence.LIKELY
     assert selection.has_taken_over(rig.group, rig.b)
 
 
 def test_only_replication_ids_of_a_working_primary_are_remembered(rig: Rig) -> None:
     for facts in ({"is_primary": False}, {"is_guarded": True}):
-        lineage.remember(rig.group, rig.a.report._replace(replids=("other",), **facts))
+        lineage.record_replids(rig.group, rig.a.report._replace(replids=("other",), **facts))
     for replids in (("1",), ("2", "1")):
-        lineage.remember(rig.group, rig.a.report._replace(replids=replids))
+        lineage.record_replids(rig.group, rig.a.report._replace(replids=replids))
     assert rig.group.replids == ["2", "1"]
 
 
 def test_an_offset_beyond_the_fork_of_the_primary_is_useless(rig: Rig) -> None:
-    rig.report(rig.a, copied=("old", 10))
+    rig.report(rig.a, replica_position=("old", 10))
     rig.report(rig.b, replids=("old",), offset=20)
     rig.report(rig.c, replids=("new", "old"), offset=15)
     assert [lineage.useful_offset(rig.group, node) for node in (rig.b, rig.c)] == [10, 15]
@@ -115,24 +115,24 @@ def test_priority_does_not_outweigh_stale_data(rig: Rig, facts: Any, is_stale: b
 
 
 def test_a_promoted_replica_has_taken_over_if_it_had_the_most_data(rig: Rig) -> None:
-    rig.report(rig.b, is_primary=True, copied=("ours", 10))
+    rig.report(rig.b, is_primary=True, replica_position=("ours", 10))
     for copied, expected in ((("ours", 10), False), (("other", 9), False), (("ours", 9), True)):
-        rig.report(rig.c, copied=copied)
+        rig.report(rig.c, replica_position=copied)
         assert selection.has_taken_over(rig.group, rig.b) is expected
     rig.report(rig.b, is_empty=True)
     assert not selection.has_taken_over(rig.group, rig.b)
     rig.report(rig.b, is_empty=False)
     rig.c.down_since_ms = rig.now
     assert not selection.has_taken_over(rig.group, rig.b), "there is no replica to compare with"
-    rig.b.has_risen = True
+    rig.b.promoted_while_down = True
     assert selection.has_taken_over(rig.group, rig.b)
 
 
 def test_force_waives_the_age_of_data_only_if_the_primary_is_down(rig: Rig) -> None:
     rig.report(rig.b, link_down_ms=11_000, is_synced=False)
-    assert selection.objection(rig.group, rig.now, rig.b, is_forced=True)
+    assert selection.why_ineligible(rig.group, rig.now, rig.b, is_forced=True)
     rig.fail_primary()
-    assert selection.objection(rig.group, rig.now, rig.b)
+    assert selection.why_ineligible(rig.group, rig.now, rig.b)
     assert selection.candidates(rig.group, rig.now, is_forced=True) == [rig.c]
     rig.c.down_since_ms = rig.now
     assert selection.candidates(rig.group, rig.now) == []
@@ -142,32 +142,32 @@ def test_force_waives_the_age_of_data_only_if_the_primary_is_down(rig: Rig) -> N
 def test_time_since_a_demotion_or_restart_does_not_age_a_replica(rig: Rig) -> None:
     rig.report(rig.b, link_down_ms=15_000)
     rig.a.link.pong_ms = rig.a.role_since_ms = rig.now - 6000
-    assert selection.objection(rig.group, rig.now, rig.b)
+    assert selection.why_ineligible(rig.group, rig.now, rig.b)
     rig.a.rebooted_ms = rig.now
-    assert not selection.objection(rig.group, rig.now, rig.b)
+    assert not selection.why_ineligible(rig.group, rig.now, rig.b)
     rig.a.rebooted_ms = None
     rig.report(rig.a, is_primary=False)
-    assert not selection.objection(rig.group, rig.now, rig.b)
+    assert not selection.why_ineligible(rig.group, rig.now, rig.b)
 
 
 @pytest.mark.parametrize("facts", [{"has_never_synced": True}, {"is_primary": True}], ids=str)
 def test_an_unconnected_replica_waits_for_a_starting_primary(rig: Rig, facts: Any) -> None:
     rig.report(rig.b, **facts)
-    assert not selection.objection(rig.group, rig.now, rig.b)
-    rig.a.link.refusals, rig.a.link.silent_since_ms = 3, rig.now - 999
-    assert "still be starting" in str(selection.objection(rig.group, rig.now, rig.b))
-    assert not selection.objection(rig.group, rig.now, rig.c)
-    assert not selection.objection(rig.group, rig.now + 1, rig.b)
-    rig.b.has_risen = True
-    assert bool(selection.objection(rig.group, rig.now, rig.b)) != rig.b.report.is_primary
+    assert not selection.why_ineligible(rig.group, rig.now, rig.b)
+    rig.a.link.refused_connects, rig.a.link.ping_pending_since_ms = 3, rig.now - 999
+    assert "still be starting" in str(selection.why_ineligible(rig.group, rig.now, rig.b))
+    assert not selection.why_ineligible(rig.group, rig.now, rig.c)
+    assert not selection.why_ineligible(rig.group, rig.now + 1, rig.b)
+    rig.b.promoted_while_down = True
+    assert bool(selection.why_ineligible(rig.group, rig.now, rig.b)) != rig.b.report.is_primary
 
 
 def test_an_info_from_an_earlier_connection_does_not_count(rig: Rig) -> None:
     rig.b.link.commands.since_ms = rig.now + 1
-    assert selection.objection(rig.group, rig.now, rig.b) == "its last INFO is too old"
-    assert not selection.is_informed(rig.group, rig.now, 0)
+    assert selection.why_ineligible(rig.group, rig.now, rig.b) == "its last INFO is too old"
+    assert not selection.has_fresh_info(rig.group, rig.now, 0)
     rig.b.link.commands.is_open = False
-    assert selection.is_informed(rig.group, rig.now, 0), "it cannot answer"
+    assert selection.has_fresh_info(rig.group, rig.now, 0), "it cannot answer"
 
 
 def test_a_hand_over_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
@@ -183,31 +183,31 @@ def test_an_election_without_result_times_out(rig: Rig) -> None:
     rig.group.failover.start(rig.now)
     assert advance(rig.group, rig.now) == rig.now + 10_000
     advance(rig.group, rig.now + 10_000)
-    assert (rig.events[-1], rig.group.turn.splits) == ("-failover-abort-not-elected", 1)
-    assert rig.group.turn.start_ms >= rig.now + 10_000
+    assert (rig.events[-1], rig.group.schedule.splits) == ("-failover-abort-not-elected", 1)
+    assert rig.group.schedule.start_ms >= rig.now + 10_000
 
 
 @pytest.mark.parametrize("is_forced", [False, True])
 def test_a_candidate_that_has_lost_waits_for_the_winner(rig: Rig, is_forced: bool) -> None:
     rig.group.failover.start(rig.now, is_forced)
-    rig.p.ballot = rig.q.ballot = Ballot("z", 1)
+    rig.p.vote = rig.q.vote = Vote("z", 1)
     advance(rig.group, rig.now)
-    assert (rig.group.failover.is_active, rig.group.turn.leader) == (False, "z")
+    assert (rig.group.failover.is_active, rig.group.schedule.leader) == (False, "z")
 
 
 @pytest.mark.parametrize(("rival", "goes_on"), [("0", False), ("z", True)])
 def test_of_two_forced_failovers_the_smaller_id_leads(rig: Rig, rival: str, goes_on: bool) -> None:
     rig.group.failover.start(rig.now, is_forced=True)
-    rig.p.ballot = Ballot(rival, 1)
+    rig.p.vote = Vote(rival, 1)
     advance(rig.group, rig.now + 200)
-    assert rig.group.failover.is_leading == (rig.shared.epoch > 1000) == goes_on
+    assert rig.group.failover.is_leading == (rig.shared.current_epoch > 1000) == goes_on
     assert rig.events.count("+vote-for-leader") == 1 + goes_on
 
 
 def test_a_forced_failover_waits_until_the_replica_has_all_writes(rig: Rig) -> None:
     reach(rig, State.SELECT_SLAVE, is_forced=True)
     assert rig.sent(rig.a, "CLIENT") == ["CLIENT PAUSE 1000 WRITE"]
-    assert rig.b.asked_ms == 0
+    assert rig.b.info_requested_ms == 0
     assert advance(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
     rig.reply(rig.a, "INFO", Failure("NOPERM"))
     rig.group.is_awake = False
@@ -217,7 +217,7 @@ def test_a_forced_failover_waits_until_the_replica_has_all_writes(rig: Rig) -> N
     rig.report(rig.b, offset=7)
     advance(rig.group, rig.now)
     assert rig.group.failover.target is rig.b
-    rig.group.failover.give_up(rig.now)
+    rig.group.failover.abandon(rig.now)
     assert rig.sent(rig.a)[-1] == "CLIENT UNPAUSE"
     assert (rig.sent(rig.b), rig.b.is_promoted) == ([], False)
 
@@ -248,7 +248,7 @@ def test_a_promotion_times_out_and_backs_off(rig: Rig, state: State) -> None:
     rig.b.link.commands.is_open = False
     assert advance(rig.group, rig.now) == rig.now + 20_000
     advance(rig.group, rig.now + 20_000)
-    assert (rig.events[-1], rig.group.turn.failures) == ("-failover-abort-slave-timeout", 1)
+    assert (rig.events[-1], rig.group.schedule.failures) == ("-failover-abort-slave-timeout", 1)
 
 
 def test_an_info_from_before_the_order_does_not_show_a_promotion(rig: Rig) -> None:
@@ -263,7 +263,7 @@ def test_a_replica_that_rejects_the_order_is_not_chosen_again(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION)
     rig.group.is_awake = False
     rig.reply(rig.b, "EXEC", [Failure("ERR no"), Failure("ERR no file"), 0, 0])
-    assert (rig.b.refusal, rig.group.is_awake) == ("ERR no", True)
+    assert (rig.b.order_error, rig.group.is_awake) == ("ERR no", True)
     assert advance(rig.group, rig.now) == rig.now + 20_000, "only a later INFO shows the result"
     rig.report(rig.b)
     for _ in range(2):
@@ -346,7 +346,7 @@ def test_a_stranded_primary_is_restored_in_a_new_epoch(rig: Rig) -> None:
     rig.report(rig.a, is_primary=True)
     advance(rig.group, rig.now)
     assert (rig.events, rig.group.config_epoch) == (["+promoted-slave", "+failover-end"], 1)
-    assert (rig.is_saved, rig.p.greeted_ms, rig.group.failover.is_active) == (True, 0, False)
+    assert (rig.is_saved, rig.p.hello_sent_ms, rig.group.failover.is_active) == (True, 0, False)
 
 
 # Coordinated failover
@@ -374,7 +374,7 @@ def test_a_late_hand_over_is_aborted_once_and_then_fails_without_backoff(rig: Ri
         assert advance(rig.group, rig.now + 6000) == rig.now + 7000
     advance(rig.group, rig.now + 7000)
     assert rig.sent(rig.a) == ["FAILOVER ABORT", "CLIENT UNPAUSE"]
-    assert (rig.events, rig.group.turn.failures) == (["-failover-abort-master-timeout"], 0)
+    assert (rig.events, rig.group.schedule.failures) == (["-failover-abort-master-timeout"], 0)
 
 
 def test_a_hand_over_is_complete_when_the_primary_follows_the_target(rig: Rig) -> None:
@@ -397,9 +397,9 @@ def test_clients_are_sent_away_once_the_peers_know_the_new_primary(rig: Rig, end
     rig.clear()
     rig.q.acknowledged_epoch = end == "acknowledged"
     if end == "given up":
-        rig.group.failover.give_up(rig.now)
+        rig.group.failover.abandon(rig.now)
     advance(rig.group, rig.now + 200 * (end == "late"))
-    rig.group.failover.give_up(rig.now)
+    rig.group.failover.abandon(rig.now)
     rig.reply(rig.a, "EXEC", [0, 0])
     kills = ["CLIENT KILL TYPE normal", "CLIENT KILL TYPE pubsub"]
     assert rig.sent(rig.a) == ["MULTI", *kills, "EXEC", "CLIENT UNPAUSE", "CONFIG REWRITE"]
@@ -417,12 +417,16 @@ def wayward(rig: Rig) -> None:
 
 def test_a_wayward_replica_is_corrected_once_for_each_info_and_ping_period(rig: Rig) -> None:
     wayward(rig)
-    assert reconfigure.correct(rig.group, rig.now - 1) == rig.now
-    reconfigure.correct(rig.group, rig.now)
-    assert (rig.events, rig.group.is_awake, rig.b.asked_ms) == (["+convert-to-slave"], True, 0)
-    assert reconfigure.correct(rig.group, rig.now + 1) == NEVER
+    assert reconfigure.fix_servers(rig.group, rig.now - 1) == rig.now
+    reconfigure.fix_servers(rig.group, rig.now)
+    assert (rig.events, rig.group.is_awake, rig.b.info_requested_ms) == (
+        ["+convert-to-slave"],
+        True,
+        0,
+    )
+    assert reconfigure.fix_servers(rig.group, rig.now + 1) == NEVER
     rig.b.info_ms = rig.now + 1
-    assert reconfigure.correct(rig.group, rig.now + 1) == rig.now + 1000
+    assert reconfigure.fix_servers(rig.group, rig.now + 1) == rig.now + 1000
     assert rig.sent(rig.b, "SLAVEOF") == ["SLAVEOF 10.0.0.1 7000"]
 
 
@@ -445,19 +449,19 @@ def test_no_replica_is_corrected_in_doubt(rig: Rig, doubt: str) -> None:
     rig.a.info_ms = rig.now - 1
     wayward(rig)
     DOUBTS[doubt](rig)
-    reconfigure.correct(rig.group, rig.now)
+    reconfigure.fix_servers(rig.group, rig.now)
     assert "+convert-to-slave" not in rig.events
 
 
-@pytest.mark.parametrize("is_current", [False, True])
+@pytest.mark.parametrize("has_latest_history", [False, True])
 def test_a_deposed_primary_is_corrected_early_only_by_a_current_sentinel(
-    rig: Rig, is_current: bool
+    rig: Rig, has_latest_history: bool
 ) -> None:
-    rig.b.is_deposed, rig.b.role_since_ms = True, rig.now
+    rig.b.awaits_demotion, rig.b.role_since_ms = True, rig.now
     rig.report(rig.b, is_primary=True)
-    rig.p.heard_ms, rig.q.heard_ms = rig.now * is_current, 0
-    reconfigure.correct(rig.group, rig.now + 100)
-    assert bool(rig.events) == is_current
+    rig.p.last_hello_ms, rig.q.last_hello_ms = rig.now * has_latest_history, 0
+    reconfigure.fix_servers(rig.group, rig.now + 100)
+    assert bool(rig.events) == has_latest_history
 
 
 def test_a_replica_is_outdated_if_it_returns_to_a_former_primary(rig: Rig) -> None:
@@ -476,9 +480,9 @@ def test_a_connection_that_a_blocked_hello_holds_up_is_renewed_once(rig: Rig) ->
     rig.report(rig.a)
     for node in (rig.b, rig.c):
         rig.report(node, failover="waiting-for-sync")
-        node.link.silent_since_ms = rig.now
+        node.link.ping_pending_since_ms = rig.now
     rig.c.link.commands.since_ms = rig.now
-    reconfigure.correct(rig.group, rig.now)
+    reconfigure.fix_servers(rig.group, rig.now)
     assert (rig.b.link.is_open, rig.c.link.is_open, rig.group.is_awake) == (False, True, True)
 
 
@@ -486,7 +490,7 @@ def test_a_connection_that_a_blocked_hello_holds_up_is_renewed_once(rig: Rig) ->
 def test_a_replica_is_not_corrected_while_its_primary_is_unknown(rig: Rig, host: str) -> None:
     rig.report(rig.b, primary=(host, rig.a.port))
     rig.shared.names.request(rig.now, host)
-    assert reconfigure.correct(rig.group, rig.now) == NEVER
+    assert reconfigure.fix_servers(rig.group, rig.now) == NEVER
 
 
 # What a failover reports, and rare turns
@@ -500,7 +504,7 @@ def test_the_events_of_a_failover(rig: Rig) -> None:
         +failover-state-wait-promotion +promoted-slave +failover-state-reconf-slaves
         +switch-master +slave +slave +convert-to-slave"""
     assert rig.events == expected.split()
-    rig.shared.scripts.tend(rig.now)
+    rig.shared.scripts.run_due(rig.now)
     assert "leader" in str(rig.shared.outbox.actions[-1])
     rig.c.down_since_ms = rig.now
     advance(rig.group, rig.now)
@@ -511,14 +515,14 @@ def test_the_events_of_a_failover(rig: Rig) -> None:
 @pytest.mark.parametrize("has_result", [False, True])
 def test_giving_up_keeps_the_outcome_of_a_promotion(rig: Rig, has_result: bool) -> None:
     reach(rig, State.RECONF_SLAVES if has_result else State.WAIT_PROMOTION)
-    rig.group.failover.give_up(rig.now)
+    rig.group.failover.abandon(rig.now)
     assert ("given up" in rig.group.failover.outcome) != has_result
 
 
 def test_without_a_replica_no_election_starts_until_one_is_eligible(rig: Rig) -> None:
     reach(rig, State.SELECT_SLAVE)
     rig.report(rig.b, priority=0)
-    rig.c.link.good_ms = rig.now - 5001
+    rig.c.link.valid_reply_ms = rig.now - 5001
     advance(rig.group, rig.now)
     assert rig.events[-1] == "-failover-abort-no-good-slave"
     reasons = [line.split(": ")[1] for line in rig.group.failover.ranking]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.sentinel.model.info import read
-from pyredis.sentinel.model.votes import EPOCH_CEILING, EPOCH_LEAP_MAX
+from pyredis.sentinel.model.votes import EPOCH_CEILING, EPOCH_JUMP_MAX
 from pyredis.sentinel.server import admin, explain
 from tests.sentinel.test_failover import ready
 from tests.sentinel.test_identity import IP, assert_fails_over, events
@@ -14,7 +14,7 @@ from tests.sentinel.world import NAME, Watcher, World
 
 def hello(watcher: Watcher, run_id: str, epoch: int = 0, port: int = 5009) -> None:
     text = f"{IP},{port},{run_id},{epoch},{NAME},{IP},7000,0"
-    watcher.machine.hello(watcher.world.now_ms, text.encode())
+    watcher.machine.on_hello(watcher.world.now_ms, text.encode())
     watcher.serve()
 
 
@@ -22,7 +22,7 @@ def test_epochs_that_climb_in_allowed_leaps_do_not_separate_the_sentinels() -> N
     world = ready()
     for leaps, watcher in zip((3, 6), world.watchers, strict=False):
         for leap in range(1, leaps + 1):
-            epoch = EPOCH_CEILING + leap * EPOCH_LEAP_MAX
+            epoch = EPOCH_CEILING + leap * EPOCH_JUMP_MAX
             watcher.machine.is_master_down(world.now_ms, IP, 7000, epoch, "x" * 40)
             watcher.serve()
     world.run(10_000)
@@ -86,7 +86,9 @@ def test_two_sentinels_with_one_id_do_not_lead_in_the_same_epoch(seed: int) -> N
         admin.reset(watcher.machine, world.now_ms, "*")
         watcher.serve()
     world.run(12_000)
-    third.group.turn.retry_ms = third.group.turn.free_ms = world.now_ms + 5000  # it only votes
+    third.group.schedule.retry_ms = third.group.schedule.wait_end_ms = (
+        world.now_ms + 5000
+    )  # it only votes
     assert_fails_over(world, 3000)
     assert events(world, "+elected-leader")
 

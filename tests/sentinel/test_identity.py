@@ -64,7 +64,7 @@ def assert_fails_over(world: World, within_ms: int = 1500) -> Data:
 
 def hello(watcher: Watcher, host: str, primary: str, epoch: int = 0, port: int = 7000) -> None:
     text = f"{host},5009,{'9' * 40},{epoch},{NAME},{primary},{port},{epoch}"
-    watcher.machine.hello(watcher.world.now_ms, text.encode())
+    watcher.machine.on_hello(watcher.world.now_ms, text.encode())
     watcher.serve()
 
 

@@ -8,7 +8,7 @@ from typing import Any
 from pyredis.ports.machine import Address, Close, Connect, Send
 from pyredis.protocol.resp import RequestReader
 from pyredis.sentinel.model.actions import Outbox
-from pyredis.sentinel.model.links import ATTEMPT_MS, Link
+from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, Link
 from pyredis.sentinel.model.names import Names
 from pyredis.sentinel.model.settings import Periods
 
@@ -36,9 +36,9 @@ class Story:
             (lambda now_ms, payload: self.heard.append(payload)) if listens else None,
         )
 
-    def tend(self, after_ms: int = 0) -> list[Any]:
+    def run_rules(self, after_ms: int = 0) -> list[Any]:
         self.now_ms += after_ms
-        self.link.tend(self.now_ms, 1000)
+        self.link.maintain(self.now_ms, 1000)
         return self.take()
 
     def take(self) -> list[Any]:
@@ -64,9 +64,9 @@ class Story:
 
 def test_what_is_said_first() -> None:
     story = Story(password="pw")
-    assert story.tend() == [Connect]
+    assert story.run_rules() == [Connect]
     assert story.connect() == ["AUTH user pw", "zz SETNAME sentinel-12345678-cmd", "PING"]
-    assert story.tend() == [Connect]
+    assert story.run_rules() == [Connect]
     hello = "SUBSCRIBE __sentinel__:hello"
     assert story.connect() == ["AUTH user pw", "zz SETNAME sentinel-12345678-pubsub", hello]
     assert (story.link.ip, story.link.local_ip) == ("10.0.0.1", "10.0.0.9")
@@ -77,21 +77,21 @@ def test_a_refused_subscription_counts_as_disconnected_and_is_retried() -> None:
     link = story.link
     assert link.messages is not None
     for _ in ("commands", "messages"):
-        story.tend()
+        story.run_rules()
         story.connect()
     assert not link.is_disconnected
     link.received(story.now_ms, link.messages, b"-NOAUTH Authentication required.\r\n" * 2)
     assert story.take() == [Close]
     assert (link.is_open, link.is_disconnected) == (True, True)
-    assert story.tend(Periods.ping_ms - 1) == []
-    assert story.tend(1) == [Connect]
+    assert story.run_rules(Periods.ping_ms - 1) == []
+    assert story.run_rules(1) == [Connect]
 
 
 def test_silence_begins_with_the_first_ping_without_a_good_answer() -> None:
     story = Story()
     link = story.link
-    assert link.silent_since_ms == story.now_ms, "nobody has answered yet"
-    story.tend()
+    assert link.ping_pending_since_ms == story.now_ms, "nobody has answered yet"
+    story.run_rules()
     story.connect()
     for reply, is_good in (
         (b"+PONG\r\n", True),
@@ -103,19 +103,19 @@ def test_silence_begins_with_the_first_ping_without_a_good_answer() -> None:
         (b"$4\r\nPONG\r\n", False),
     ):
         link.commands.pending.clear()
-        link.silent_since_ms = None
+        link.ping_pending_since_ms = None
         story.now_ms += 100
         asked_ms = story.now_ms
         link.ping(asked_ms)
         story.now_ms += 5
         story.answer(reply)
-        assert link.silent_since_ms == (None if is_good else asked_ms), reply
+        assert link.ping_pending_since_ms == (None if is_good else asked_ms), reply
 
 
 def test_why_a_server_counts_as_silent() -> None:
     """A wrong password says more than that none was accepted."""
     story = Story(listens=False, password="wrong")
-    story.tend()
+    story.run_rules()
     story.connect()
     link = story.link
     story.answer(b"-WRONGPASS invalid\r\n-NOAUTH needed\r\n-NOAUTH needed\r\n")
@@ -126,14 +126,14 @@ def test_why_a_server_counts_as_silent() -> None:
     link.ping(story.now_ms)
     story.answer(b"-MISCONF no disk\r\n")
     assert link.ping_error == "MISCONF no disk"
-    link.renew(story.now_ms)
-    story.tend()
+    link.reconnect(story.now_ms)
+    story.run_rules()
     assert link.ping_error == ""
 
 
 def test_a_lost_link_is_opened_again_at_once_and_then_less_and_less_often() -> None:
     story = Story(listens=False)
-    story.tend()
+    story.run_rules()
     story.connect()
     story.answer(b"+OK\r\n+PONG\r\n")
     story.now_ms += 5000
@@ -141,41 +141,41 @@ def test_a_lost_link_is_opened_again_at_once_and_then_less_and_less_often() -> N
     tries = []
     while story.now_ms < lost_ms + 10_000:
         story.link.lost(story.now_ms, story.link.commands, "Connection refused")
-        if Connect in story.tend():
+        if Connect in story.run_rules():
             tries.append(story.now_ms - lost_ms)
         story.now_ms += 1
     assert tries[:5] == [0, 10, 20, 30, 45]
     assert max(later - one for one, later in itertools.pairwise(tries)) == 1000
     assert len(tries) < 30
-    assert story.link.silent_since_ms == lost_ms
-    assert story.link.refusals > 20
+    assert story.link.ping_pending_since_ms == lost_ms
+    assert story.link.refused_connects > 20
 
 
 def test_an_attempt_without_an_answer_is_given_up() -> None:
     """The name may stand for another address by now."""
     story = Story()
-    assert story.tend() == [Connect]
-    assert story.tend(ATTEMPT_MS - 1) == []
-    assert story.tend(1) == [Close, Connect]
+    assert story.run_rules() == [Connect]
+    assert story.run_rules(CONNECT_TIMEOUT_MS - 1) == []
+    assert story.run_rules(1) == [Close, Connect]
 
 
 def test_a_link_that_brings_nothing_is_renewed() -> None:
     story = Story(listens=False)
-    story.tend()
+    story.run_rules()
     story.connect()
     story.answer(b"+OK\r\n+PONG\r\n")
     story.link.ping(story.now_ms)
     silent_ms = story.now_ms
     assert story.take() == ["PING"]
-    assert story.tend(14_999) == []
-    assert story.tend(1) == [Close, Connect]
-    assert story.link.silent_since_ms == silent_ms, "a new link is no sign of life"
+    assert story.run_rules(14_999) == []
+    assert story.run_rules(1) == [Close, Connect]
+    assert story.link.ping_pending_since_ms == silent_ms, "a new link is no sign of life"
 
 
 def test_nonsense_ends_the_connection() -> None:
     for data in (b"HTTP/1.1 400\r\n", b"*1\r\n" * 5000, b":x\r\n"):
         story = Story(listens=False)
-        story.tend()
+        story.run_rules()
         story.connect()
         story.answer(data)
         assert not story.link.is_open
@@ -184,9 +184,9 @@ def test_nonsense_ends_the_connection() -> None:
 
 def test_messages() -> None:
     story = Story()
-    story.tend()
+    story.run_rules()
     story.connect()
-    story.tend()
+    story.run_rules()
     story.connect()
     messages = story.link.messages
     assert messages is not None

@@ -41,9 +41,9 @@ def backoff(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def start_late(group: Group, now_ms: int) -> None:
         ready_ms = (group.odown_since_ms or 0) + 2 * group.settings.failover_timeout_ms
-        group.turn.start_ms = ready_ms if group.ballot.epoch else now_ms
+        group.schedule.start_ms = ready_ms if group.vote.epoch else now_ms
 
-    monkeypatch.setattr(election, "draw_turn", start_late)
+    monkeypatch.setattr(election, "set_election_delay", start_late)
 
 
 def test_all_three_checks_apply_to_a_primary_that_stays_down() -> None:
@@ -67,14 +67,14 @@ def test_the_default_backoff_exceeds_the_liveness_bound() -> None:
 
 
 def test_a_second_primary_violates_liveness(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(reconfigure, "is_sane", lambda group, now_ms: False)
+    monkeypatch.setattr(reconfigure, "primary_looks_sane", lambda group, now_ms: False)
     outcome = run("at 3s c: REPLICAOF NO ONE\nend 4s", timeout="2s")
     assert failure(outcome) == ("liveness", 39.0)
     assert outcome.violations[0].text.endswith("all name a, but c is a primary too")
 
 
 def test_a_replica_of_the_wrong_server_violates_agreement(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(reconfigure, "is_sane", lambda group, now_ms: False)
+    monkeypatch.setattr(reconfigure, "primary_looks_sane", lambda group, now_ms: False)
     assert failure(run("at 3s c: REPLICAOF b\nend 4s", timeout="2s")) == ("agreement", 41.0)
 
 

@@ -13,7 +13,7 @@ from pyredis.protocol.resp import Error
 from pyredis.sentinel.model import names
 from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.instances import Node, Reconf
-from pyredis.sentinel.model.links import ATTEMPT_MS, PENDING_MAX, REPLY_MAX_BYTES
+from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, PENDING_MAX, REPLY_MAX_BYTES
 from pyredis.sentinel.rules import election, hello, identity, monitoring, orders
 from pyredis.sentinel.server import admin
 from tests.sentinel.rig import Rig, address
@@ -28,8 +28,8 @@ def rig() -> Rig:
 
 def inform(rig: Rig, node: Node, follows: Node | None, run_id: str = "", more: str = "") -> None:
     """Answer a request for the whole INFO of a node."""
-    node.asked_ms, node.info = 0, b""
-    monitoring.listen(rig.group, rig.now)
+    node.info_requested_ms, node.info = 0, b""
+    monitoring.send_info_and_hello(rig.group, rig.now)
     lines = [f"run_id:{run_id or node.run_id}", f"role:{'slave' if follows else 'master'}"]
     if follows:
         lines += [f"master_host:{follows.host}", f"master_port:{follows.port}"]
@@ -47,7 +47,7 @@ def test_an_overloaded_link_gets_no_more_requests(rig: Rig) -> None:
     for member in (rig.b, rig.p):
         member.link.commands.pending.extend([None] * PENDING_MAX)
     election.wait_for(rig.group, rig.now, rig.p.run_id)
-    for rule in (monitoring.keep_links, monitoring.listen, election.watch_leader):
+    for rule in (monitoring.maintain_links, monitoring.send_info_and_hello, election.watch_leader):
         rule(rig.group, rig.now + 10_000)
     assert (rig.sent(rig.b), rig.sent(rig.p)) == ([], [])
     assert [text.split()[0] for text in rig.sent(rig.c)] == ["PING", "INFO", "PUBLISH"]
@@ -55,15 +55,15 @@ def test_an_overloaded_link_gets_no_more_requests(rig: Rig) -> None:
 
 def test_a_link_that_another_group_has_just_pinged_is_skipped(rig: Rig) -> None:
     rig.p.link.ping_sent_ms = rig.now + 900
-    monitoring.keep_links(rig.group, rig.now + 1000)
+    monitoring.maintain_links(rig.group, rig.now + 1000)
     assert (rig.sent(rig.p), rig.sent(rig.q)) == ([], ["PING"])
 
 
 def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
-    rig.group.turn.leader, rig.b.holds_writes = "x", True
+    rig.group.schedule.leader, rig.b.writes_paused = "x", True
     rig.report(rig.c, failover="waiting-for-sync")
-    rig.group.greet()
-    monitoring.listen(rig.group, rig.now)
+    rig.group.send_hello_now()
+    monitoring.send_info_and_hello(rig.group, rig.now)
     assert [each for each in rig.group.members() if rig.sent(each, "PUBLISH")] == [rig.p, rig.q]
 
 
@@ -71,16 +71,16 @@ def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
 def test_redis_sentinels_learn_later_of_the_successor_of_a_dead_primary(
     rig: Rig, is_down: bool
 ) -> None:
-    rig.p.link.is_ours, rig.a.down_since_ms = False, 1 if is_down else None
-    rig.b.link.silent_since_ms = 1
+    rig.p.link.is_pyredis, rig.a.down_since_ms = False, 1 if is_down else None
+    rig.b.link.ping_pending_since_ms = 1
     rig.group.switch(rig.now, *address(rig.b), 1)
-    assert (rig.b.link.silent_since_ms, rig.c.asked_ms) == (rig.now, 0)
-    monitoring.listen(rig.group, rig.now)
+    assert (rig.b.link.ping_pending_since_ms, rig.c.info_requested_ms) == (rig.now, 0)
+    monitoring.send_info_and_hello(rig.group, rig.now)
     assert bool(rig.sent(rig.p)) != is_down
     rig.group.is_awake = False
     rig.reply(rig.q, "PUBLISH", 1)
     assert (rig.q.acknowledged_epoch, rig.group.is_awake) == (1, True)
-    monitoring.listen(rig.group, rig.now + 200)
+    monitoring.send_info_and_hello(rig.group, rig.now + 200)
     assert rig.sent(rig.p)
 
 
@@ -88,12 +88,12 @@ def test_redis_sentinels_learn_later_of_the_successor_of_a_dead_primary(
 def test_a_repeated_info_asks_only_for_the_replication_section(rig: Rig, reason: str) -> None:
     node = rig.b
     node.expect_change(rig.now)
-    node.whole_info_ms = rig.now - 1
+    node.full_info_ms = rig.now - 1
     node.change_since_ms = None if reason == "settled" else rig.now
     node.link.commands.since_ms = rig.now if reason == "reconnected" else 1
     node.info = b"" if reason == "first" else node.info
     rig.report(node, is_empty=reason == "empty", has_never_synced=True)
-    monitoring.listen(rig.group, rig.now)
+    monitoring.send_info_and_hello(rig.group, rig.now)
     assert rig.sent(node, "INFO") == ["INFO" if reason else "INFO replication"]
     rig.reply(node, "INFO", Failure("NOPERM"))
     assert not rig.group.is_awake
@@ -116,13 +116,17 @@ def test_a_change_of_role_is_a_promotion_only_during_an_outage(rig: Rig, doubt: 
     rig.report(rig.b, is_empty=doubt == "empty", has_never_synced=True)
     for _ in range(2):
         inform(rig, rig.b, None, "new" if doubt == "restart" else "")
-        assert rig.b.has_risen == (not doubt)
+        assert rig.b.promoted_while_down == (not doubt)
     assert (rig.events.count("-role-change"), rig.b.role_since_ms) == (1, rig.now)
-    rig.b.is_deposed = True
+    rig.b.awaits_demotion = True
     inform(rig, rig.b, None)
-    assert rig.b.is_deposed
+    assert rig.b.awaits_demotion
     inform(rig, rig.b, rig.a)
-    assert (rig.b.has_risen, rig.b.is_deposed, rig.events[-1]) == (False, False, "+role-change")
+    assert (rig.b.promoted_while_down, rig.b.awaits_demotion, rig.events[-1]) == (
+        False,
+        False,
+        "+role-change",
+    )
 
 
 def test_a_replica_is_reconfigured_when_its_link_to_the_primary_is_up(rig: Rig) -> None:
@@ -170,9 +174,9 @@ def test_a_listed_replica_is_added_once(rig: Rig) -> None:
 
 def test_duplicates_are_merged_except_the_target_of_a_failover(rig: Rig) -> None:
     rig.b.run_id = rig.c.run_id = rig.a.run_id
-    rig.group.failover.target, rig.group.former = rig.b, rig.c
+    rig.group.failover.target, rig.group.old_primary = rig.b, rig.c
     identity.merge(rig.group)
-    assert (rig.group.nodes(), rig.group.former) == ([rig.a, rig.b], None)
+    assert (rig.group.nodes(), rig.group.old_primary) == ([rig.a, rig.b], None)
     assert (rig.events, rig.shared.has_unsaved, rig.group.is_awake) == (["-dup-slave"], True, True)
     assert (rig.a.is_at(*address(rig.c)), rig.c.link.is_open) == (True, False)
 
@@ -219,7 +223,7 @@ def test_a_probe_asks_once_and_finds_an_alias(rig: Rig, is_known: bool) -> None:
 
 def test_a_peer_that_is_this_sentinel_is_dropped(rig: Rig) -> None:
     rig.p.link.reported_id = rig.my_id
-    monitoring.keep_identities(rig.group, rig.now)
+    monitoring.update_identities(rig.group, rig.now)
     assert (rig.events, rig.is_saved, len(rig.group.peers)) == (["-dup-sentinel"], True, 1)
 
 
@@ -227,9 +231,13 @@ def test_a_lookup_is_repeated_only_when_it_is_old_or_has_failed(rig: Rig) -> Non
     cache = rig.shared.names
     for at_ms in (0, names.REFRESH_MS):
         assert not cache.request(at_ms, "Name", (rig.group,))
-    assert (count(rig, Resolve), cache.is_pending("name"), cache.is_current("name")) == (1, 1, 0)
+    assert (count(rig, Resolve), cache.is_pending("name"), cache.is_confirmed("name")) == (
+        1,
+        1,
+        0,
+    )
     cache.resolved(0, "name", ["10.0.0.2"])
-    assert (rig.group.is_awake, cache.is_current("name")) == (True, True)
+    assert (rig.group.is_awake, cache.is_confirmed("name")) == (True, True)
     rig.clear()
     for host in ("name", "", "10.0.0.2"):
         assert cache.request(names.REFRESH_MS - 1, host, (rig.group,))
@@ -239,7 +247,7 @@ def test_a_lookup_is_repeated_only_when_it_is_old_or_has_failed(rig: Rig) -> Non
     cache.resolved(0, "name", ["10.0.0.2"])
     assert (cache.version, rig.group.is_awake) == (version, False)
     cache.resolved(0, "name", [])
-    assert (cache.addresses("name"), cache.is_current("name")) == (("10.0.0.2",), False)
+    assert (cache.addresses("name"), cache.is_confirmed("name")) == (("10.0.0.2",), False)
     cache.request(names.RETRY_MS, "name")
     assert count(rig, Resolve) == 2
 
@@ -266,15 +274,15 @@ def test_a_pong_wakes_the_group_only_if_it_was_missed_or_is_bad(rig: Rig) -> Non
         rig.reply(rig.b, "PING", Status(reply))
         assert rig.group.is_awake == wakes
     rig.reply(rig.b, "PING", b"PONG")
-    assert rig.b.link.silent_since_ms is not None
+    assert rig.b.link.ping_pending_since_ms is not None
 
 
 def test_a_silent_subscription_is_renewed(rig: Rig) -> None:
     link = rig.b.link
     assert link.messages is not None
-    link.messages.heard_ms = rig.now + 10_000
-    assert link.tend(rig.now + 15_999, 1000) == rig.now + 16_000
-    link.tend(rig.now + 16_000, 1000)
+    link.messages.received_ms = rig.now + 10_000
+    assert link.maintain(rig.now + 15_999, 1000) == rig.now + 16_000
+    link.maintain(rig.now + 16_000, 1000)
     assert (count(rig, Close), count(rig, Connect), link.is_open) == (1, 1, True)
 
 
@@ -284,13 +292,13 @@ def test_only_refusals_in_a_row_are_counted(rig: Rig) -> None:
         link.lost(rig.now + later_ms, link.commands, is_refused=True)
     assert link.messages is not None
     link.lost(rig.now, link.messages)
-    assert (link.refusals, link.refused_since_ms, rig.group.is_awake) == (2, rig.now, True)
-    for later_ms in (100, 100 + ATTEMPT_MS):
-        link.tend(rig.now + later_ms, 1000)
-    assert (link.refusals, count(rig, Connect), count(rig, Close)) == (0, 2, 3)
+    assert (link.refused_connects, link.refused_since_ms, rig.group.is_awake) == (2, rig.now, True)
+    for later_ms in (100, 100 + CONNECT_TIMEOUT_MS):
+        link.maintain(rig.now + later_ms, 1000)
+    assert (link.refused_connects, count(rig, Connect), count(rig, Close)) == (0, 2, 3)
     for is_refused in (True, False):
         link.lost(rig.now, link.commands, is_refused)
-    assert link.refusals == 0
+    assert link.refused_connects == 0
 
 
 def test_an_endless_reply_ends_the_connection(rig: Rig) -> None:
@@ -301,12 +309,12 @@ def test_an_endless_reply_ends_the_connection(rig: Rig) -> None:
 
 def test_an_order_aborts_a_failover_command_and_keeps_the_first_error(rig: Rig) -> None:
     rig.report(rig.b, failover="waiting-for-sync")
-    orders.follow(rig.now, rig.b, *address(rig.a))
+    orders.replicate_from(rig.now, rig.b, *address(rig.a))
     assert rig.sent(rig.b)[:3] == ["MULTI", "FAILOVER ABORT", "SLAVEOF 10.0.0.1 7000"]
     assert rig.sent(rig.b)[-1] == "EXEC"
     rig.reply(rig.b, "SLAVEOF", Failure("NOPERM"))
     rig.reply(rig.b, "EXEC", Failure("EXECABORT"))
-    assert rig.b.refusal == "NOPERM / EXECABORT"
+    assert rig.b.order_error == "NOPERM / EXECABORT"
 
 
 # Lost time
@@ -315,11 +323,11 @@ def test_an_order_aborts_a_failover_command_and_keeps_the_first_error(rig: Rig) 
 def test_lost_time_is_forgiven_except_to_servers_that_are_down(rig: Rig) -> None:
     due_ms = rig.machine.deadline()
     assert due_ms is not None
-    rig.b.link.silent_since_ms = rig.c.link.silent_since_ms = rig.c.down_since_ms = 1
-    rig.machine.look_at_clock(due_ms + 20)
-    assert rig.b.link.silent_since_ms == 1
-    rig.machine.look_at_clock(due_ms + 300)
-    silences = [node.link.silent_since_ms for node in rig.group.nodes()]
+    rig.b.link.ping_pending_since_ms = rig.c.link.ping_pending_since_ms = rig.c.down_since_ms = 1
+    rig.machine.check_clocks(due_ms + 20)
+    assert rig.b.link.ping_pending_since_ms == 1
+    rig.machine.check_clocks(due_ms + 300)
+    silences = [node.link.ping_pending_since_ms for node in rig.group.nodes()]
     assert (silences, rig.events) == ([None, 301, 1], [])
 
 
@@ -335,10 +343,10 @@ def test_tilt_begins_once_and_interrupts_a_failover(rig: Rig) -> None:
 def test_only_unsaved_votes_are_withdrawn(rig: Rig) -> None:
     assert not rig.machine.saved("disk full")
     for epoch, error in ((1, ""), (2, "disk full")):
-        election.vote(rig.group, rig.now, epoch, "x")
+        election.on_vote_request(rig.group, rig.now, epoch, "x")
         rig.clear()
         assert rig.machine.saved(error) == rig.group.is_awake == bool(error)
-        assert rig.group.ballot == ("" if error else "x", epoch)
+        assert rig.group.vote == ("" if error else "x", epoch)
 
 
 # Commands
@@ -366,7 +374,7 @@ def test_a_change_is_published_and_saved(rig: Rig, name: str, arguments: Any, ev
 
 def test_new_credentials_renew_the_links_that_use_them(rig: Rig) -> None:
     admin.set_settings(rig.machine, rig.now, ["announce-port", "1"])
-    assert (rig.p.link.is_open, rig.p.greeted_ms, rig.is_saved) == (True, 0, True)
+    assert (rig.p.link.is_open, rig.p.hello_sent_ms, rig.is_saved) == (True, 0, True)
     admin.set_settings(rig.machine, rig.now, ["sentinel-pass", "x"])
     assert (rig.p.link.is_open, rig.b.link.is_open) == (False, True)
     admin.set_options(rig.machine, rig.now, NAME, ["auth-pass", "secret"])
@@ -452,7 +460,7 @@ def test_a_warning_runs_the_notification_script_and_a_failed_script_is_retried(r
     admin.set_options(rig.machine, rig.now, NAME, ["quorum", "2"])
     rig.group.settings.notification_script = "/bin/notify"
     for level in ("debug", "notice", "warning"):
-        rig.group.tell(level, level, "text")
+        rig.group.publish(level, level, "text")
     assert rig.events == ["+set", "notice", "warning"]
     [run] = [each for each in rig.machine.step(rig.now, Tick()) if isinstance(each, RunScript)]
     assert run.argv == ("/bin/notify", "warning", "text")
@@ -466,7 +474,7 @@ def test_a_removed_group_is_left_alone(rig: Rig) -> None:
     identity.probe(rig.group, rig.now, "10.0.0.2", 1)
     identity.run_probes(rig.group, rig.now)
     admin.remove(rig.machine, rig.now, NAME)
-    rig.machine.tend(rig.now)
+    rig.machine.run_rules(rig.now)
     assert (rig.shared.outbox.connections, rig.machine.deadline()) == ({}, None)
     rig.shared.save_soon()
     assert rig.machine.deadline() is not None
@@ -481,9 +489,9 @@ def test_peers_are_asked_with_sentinel_pass_or_else_requirepass(
     settings.sentinel_pass, settings.announce_port = password, 77
     rig.p.link.connected(rig.now, rig.p.link.commands, None)
     assert rig.sent(rig.p)[0] == login
-    assert hello.greeting(rig.group, rig.p.link).split(b",")[1] == b"77"
+    assert hello.build_payload(rig.group, rig.p.link).split(b",")[1] == b"77"
     rig.reply(rig.p, "INFO", Failure("NOPERM"))
-    assert not rig.p.link.is_ours
+    assert not rig.p.link.is_pyredis
 
 
 def test_monitor_waits_for_the_lookup_of_a_name(rig: Rig) -> None:
@@ -522,7 +530,7 @@ def test_entries_are_not_merged_by_an_address_that_may_be_out_of_date(rig: Rig) 
     for answer, merges in ((["10.0.0.1"], None), ([], 0), (["10.0.0.1"], 1)):
         rig.shared.names.resolved(rig.now, "name", answer)
         if merges is not None:
-            monitoring.keep_identities(rig.group, rig.now)
+            monitoring.update_identities(rig.group, rig.now)
             assert rig.events == ["-dup-slave"] * merges
 
 
@@ -551,4 +559,4 @@ def test_a_link_to_a_peer_checks_its_id_and_make(rig: Rig, is_right: bool) -> No
     link.connected(rig.now, link.commands, None)
     rig.reply(rig.p, "INFO", b"redis_version:7\r\n" + b"pyredis_version:1" * is_right)
     rig.reply(rig.p, "SENTINEL MYID", (rig.p if is_right else rig.q).run_id.encode())
-    assert link.is_open == link.is_ours == is_right
+    assert link.is_open == link.is_pyredis == is_right

@@ -15,7 +15,7 @@ import trustme
 from pyredis.config.config import Config
 from pyredis.config.file import FatalConfigError
 from pyredis.programs.launch import launch, load_config
-from pyredis.sentinel.server.process import SentinelProcess, Surroundings
+from pyredis.sentinel.server.process import Environment, SentinelProcess
 from tests.sentinel.groups import (
     DATA,
     HOST,
@@ -100,7 +100,7 @@ def test_no_start_without_a_file_to_keep_things_in(
 
     with monkeypatch.context() as patch:
         patch.setattr(os, "open", read_only)
-        reason = SentinelProcess.objection("file")
+        reason = SentinelProcess.why_ineligible("file")
     assert reason == "Sentinel config file file is not writable: Read-only file system. Exiting..."
 
 
@@ -269,7 +269,7 @@ def test_a_primary_that_is_known_by_name_is_replaced() -> None:
 
 
 def test_scripts_must_be_executable() -> None:
-    around = Surroundings(Config("/bin"))
+    around = Environment(Config("/bin"))
     assert around.can_run("sh")
     assert around.can_run("/bin/sh")
     assert not around.can_run("/etc/passwd")

@@ -16,7 +16,7 @@ from pyredis.sentinel.model.info import Report
 from pyredis.sentinel.model.instances import Node
 from pyredis.sentinel.rules import election
 from pyredis.sentinel.rules.detection import down_at_ms
-from pyredis.sentinel.rules.selection import candidates, objection, sort_key
+from pyredis.sentinel.rules.selection import candidates, sort_key, why_ineligible
 from pyredis.sentinel.server.admin import failover, find, reset, set_options
 from pyredis.sentinel.server.explain import why
 from pyredis.sentinel.server.status import flags
@@ -64,11 +64,11 @@ def test_reasons_to_be_down() -> None:
     group, now_ms = first(world), world.now_ms
     primary = group.primary
     assert down_at_ms(group, primary) == NEVER
-    primary.link.silent_since_ms = now_ms - 10
+    primary.link.ping_pending_since_ms = now_ms - 10
     assert down_at_ms(group, primary) == now_ms + 990
-    primary.link.refusals, primary.link.refused_since_ms = 3, now_ms
+    primary.link.refused_connects, primary.link.refused_since_ms = 3, now_ms
     assert down_at_ms(group, primary) == now_ms + 200
-    primary.link.silent_since_ms, primary.link.refusals = None, 0
+    primary.link.ping_pending_since_ms, primary.link.refused_connects = None, 0
     primary.report, primary.role_since_ms = Report(is_primary=False), now_ms
     assert down_at_ms(group, primary) == now_ms + 1000 + 20_000
     primary.report = Report(is_primary=True)
@@ -93,7 +93,9 @@ def test_answers_about_the_old_primary_do_not_count() -> None:
     world = ready()
     world.kill(world.primary())
     world.run(1200)
-    assert all(not peer.says_down for one in world.watchers for peer in one.group.peers.values())
+    assert all(
+        not peer.reports_sdown for one in world.watchers for peer in one.group.peers.values()
+    )
 
 
 # Choice
@@ -120,22 +122,22 @@ def test_who_cannot_be_promoted() -> None:
     world = ready()
     group, now_ms = first(world), world.now_ms
     replica = next(iter(group.replicas.values()))
-    assert objection(group, now_ms, replica) is None
+    assert why_ineligible(group, now_ms, replica) is None
     good = replica.report
     for report, reason in (
         (good._replace(priority=0), "priority"),
         (good._replace(link_down_ms=10_001), "without its primary"),
     ):
         replica.report = report
-        assert reason in str(objection(group, now_ms, replica))
+        assert reason in str(why_ineligible(group, now_ms, replica))
     replica.report = good
-    assert "PING" in str(objection(group, replica.link.good_ms + 5001, replica))
-    replica.link.good_ms = now_ms + 40_000
-    assert "INFO" in str(objection(group, now_ms + 40_000, replica))
+    assert "PING" in str(why_ineligible(group, replica.link.valid_reply_ms + 5001, replica))
+    replica.link.valid_reply_ms = now_ms + 40_000
+    assert "INFO" in str(why_ineligible(group, now_ms + 40_000, replica))
     replica.link.commands.is_open = False
-    assert "disconnected" in str(objection(group, now_ms, replica))
+    assert "disconnected" in str(why_ineligible(group, now_ms, replica))
     replica.down_since_ms = now_ms
-    assert "down" in str(objection(group, now_ms, replica))
+    assert "down" in str(why_ineligible(group, now_ms, replica))
     assert replica not in candidates(group, now_ms)
 
 
@@ -145,12 +147,12 @@ def test_the_order_of_replicas() -> None:
     def node(priority: int, offset: int, run_id: str, **what: bool) -> Node:
         found = Node.__new__(Node)
         found.report = Report(priority=priority, offset=offset, is_primary=bool(what))
-        found.run_id, found.has_risen = run_id, what.get("has_risen", False)
+        found.run_id, found.promoted_while_down = run_id, what.get("promoted_while_down", False)
         found.is_member = True
         return found
 
     best_first = [
-        node(100, 0, "z", has_risen=True),
+        node(100, 0, "z", promoted_while_down=True),
         node(1, 0, "z"),
         node(100, 9, "z"),
         node(100, 5, "A"),
@@ -200,11 +202,11 @@ def test_a_row_that_turns() -> None:
     for epoch in range(4):
         for watcher in world.watchers:
             watcher.group.config_epoch = epoch
-        places = [election.place(group, world.now_ms) for group in groups]
+        places = [election.rank(group, world.now_ms) for group in groups]
         assert sorted(places) == [0, 1, 2]
         assert places.index(0) != (places.index(1) if epoch else None)
-    groups[0].peers[world.watchers[1].machine.settings.my_id].link.is_ours = False
-    assert election.place(groups[0], world.now_ms) < 2
+    groups[0].peers[world.watchers[1].machine.settings.my_id].link.is_pyredis = False
+    assert election.rank(groups[0], world.now_ms) < 2
 
 
 def test_a_leader_at_work_does_not_vote_against_itself() -> None:

@@ -206,7 +206,9 @@ class Two(SentinelKind):
     @property
     def safeguards(self) -> tuple[Safeguard, ...]:
         updates = next(each for each in SAFEGUARDS if each.name == "config-updates")
-        return updates, Safeguard("nothing", "None.", election, "vote", election.vote)
+        return updates, Safeguard(
+            "nothing", "None.", election, "on_vote_request", election.on_vote_request
+        )
 
 
 def test_a_table_of_the_first_seeds_that_fail(capsys: pytest.CaptureFixture[str]) -> None:

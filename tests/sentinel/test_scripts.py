@@ -19,7 +19,7 @@ def test_so_many_run_and_so_many_wait() -> None:
     scripts, outbox, _ = new()
     for number in range(QUEUE_MAX):
         scripts.schedule("/x", str(number))
-    scripts.tend(0)
+    scripts.run_due(0)
     started = outbox.take()
     assert [action.argv[1] for action in started] == list(map(str, range(RUNNING_MAX)))
     scripts.schedule("/x", "new")
@@ -28,7 +28,7 @@ def test_so_many_run_and_so_many_wait() -> None:
         "the oldest that waits is gone"
     )
     scripts.ended(0, ScriptEnded(1, 0))
-    scripts.tend(0)
+    scripts.run_due(0)
     assert len(outbox.take()) == 1
 
 
@@ -37,15 +37,15 @@ def test_a_failure_is_tried_again_ever_later() -> None:
     scripts.schedule("/x")
     now_ms, delays = 0, []
     for _ in range(ATTEMPTS_MAX):
-        scripts.tend(now_ms)
+        scripts.run_due(now_ms)
         (action,) = outbox.take()
         assert isinstance(action, RunScript)
         scripts.started(ScriptStarted(1, 77))
         scripts.ended(now_ms, ScriptEnded(1, 1))
-        scripts.tend(now_ms)
-        if scripts.tend_ms is not None:
-            delays.append((scripts.tend_ms - now_ms) // 1000)
-            now_ms = scripts.tend_ms
+        scripts.run_due(now_ms)
+        if scripts.deadline_ms is not None:
+            delays.append((scripts.deadline_ms - now_ms) // 1000)
+            now_ms = scripts.deadline_ms
     assert delays == [30 << number for number in range(ATTEMPTS_MAX - 1)]
     assert not scripts.jobs
     assert events[-1] == ("warning", "-script-error", "/x 0 1")
@@ -55,7 +55,7 @@ def test_other_ends() -> None:
     scripts, _, events = new()
     for status, errors in ((0, 0), (2, 1)):
         scripts.schedule("/x")
-        scripts.tend(0)
+        scripts.run_due(0)
         scripts.ended(5, ScriptEnded(scripts.jobs[0].number, status))
         assert not scripts.jobs
         assert sum(event[1] == "-script-error" for event in events) == errors
@@ -64,13 +64,13 @@ def test_other_ends() -> None:
 def test_whoever_takes_a_minute_is_killed() -> None:
     scripts, outbox, events = new()
     scripts.schedule("/x")
-    scripts.tend(0)
+    scripts.run_due(0)
     scripts.started(ScriptStarted(1, 77))
     outbox.take()
-    assert scripts.tend_ms == 60_000
-    scripts.tend(60_000)
+    assert scripts.deadline_ms == 60_000
+    scripts.run_due(60_000)
     actions: list[Any] = outbox.take()
     assert actions == [KillScript(1)]
     assert events[-1] == ("warning", "-script-timeout", "/x 77")
-    scripts.tend(70_000)
+    scripts.run_due(70_000)
     assert outbox.take() == []

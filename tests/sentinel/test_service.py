@@ -136,7 +136,7 @@ def test_replies_of_any_type_are_tolerated(body: bytes) -> None:
     message = b"*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n%s\r\n" % body
     for member in watcher.group.nodes():
         member.expect_change(world.now_ms)
-    watcher.group.greet()
+    watcher.group.send_hello_now()
     watcher.serve()
     for number in list(watcher.machine.shared.outbox.connections):
         watcher.event(Received(number, (body + b"\r\n") * 3 + message))
@@ -154,10 +154,10 @@ def test_time_without_reading_the_links_is_lost_time(
     world = World(sentinels=1, quorum=1)
     world.run(3000)
     machine = world.watchers[0].machine
-    machine.polled(world.now_ms, 100, has_read_all=True)
+    machine.on_loop_iteration(world.now_ms, 100, has_read_all=True)
     for now_ms in range(world.now_ms, world.now_ms + busy_ms, 10):
         if loop_turns:
-            machine.polled(now_ms, 100, has_read_all=False)
+            machine.on_loop_iteration(now_ms, 100, has_read_all=False)
         machine.step(now_ms, Tick())
         machine.deadline()
         assert not any(each.is_down for each in machine.groups[NAME].members())
@@ -168,11 +168,11 @@ def test_a_backlog_does_not_hide_a_refused_connection() -> None:
     world = World(sentinels=1, quorum=2)
     world.run(3000)
     watcher = world.watchers[0]
-    watcher.machine.polled(world.now_ms, 100, has_read_all=True)
+    watcher.machine.on_loop_iteration(world.now_ms, 100, has_read_all=True)
     world.kill(world.data[0])
     for _ in range(11):
         world.run(100)
-        watcher.machine.polled(world.now_ms, 100, has_read_all=False)
+        watcher.machine.on_loop_iteration(world.now_ms, 100, has_read_all=False)
     assert watcher.group.primary.is_down
 
 
@@ -182,7 +182,7 @@ def test_lost_time_does_not_bring_a_dead_server_back() -> None:
     watcher = world.watchers[0]
     world.kill(world.data[0])
     assert world.run(2000, lambda: watcher.group.primary.is_down)
-    watcher.machine.polled(world.now_ms, 10, has_read_all=True)
+    watcher.machine.on_loop_iteration(world.now_ms, 10, has_read_all=True)
     watcher.machine.step(world.now_ms + 1500, Tick())
-    watcher.machine.polled(world.now_ms + 1500, 10, has_read_all=True)
+    watcher.machine.on_loop_iteration(world.now_ms + 1500, 10, has_read_all=True)
     assert watcher.group.primary.is_down

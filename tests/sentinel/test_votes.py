@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyredis.quorum import is_split, majority, winner
-from pyredis.sentinel.model.votes import Ballot, may_grant
+from pyredis.sentinel.model.votes import Vote, may_grant
 
 
 def test_two_majorities_share_a_voter() -> None:
@@ -40,4 +40,4 @@ def test_split_means_that_no_way_to_count_on_has_a_winner(
     ],
 )
 def test_when_a_vote_is_given(last_epoch: int, current: int, asked: int, granted: bool) -> None:
-    assert may_grant(Ballot("x", last_epoch), current, asked) is granted
+    assert may_grant(Vote("x", last_epoch), current, asked) is granted

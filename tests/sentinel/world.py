@@ -228,7 +228,7 @@ class Watcher(Server):
         self.wires, self.readers = {}, {}
         self.alarm_ms = 0
         self.machine = Sentinel(
-            Settings(port=self.port), self, Random(self.world.rng.random()), Surroundings()
+            Settings(port=self.port), self, Random(self.world.rng.random()), Environment()
         )
         words = [tuple(word.decode() for word in split_args(line.encode())) for line in self.file]
         lines = [
@@ -263,7 +263,7 @@ class Watcher(Server):
 
     def serve(self) -> None:
         """A client's command has run on the machine: do what has come of it."""
-        self.machine.tend(self.world.now_ms)
+        self.machine.run_rules(self.world.now_ms)
         self.perform(self.machine.take())
 
     def perform(self, actions: list[Any]) -> None:
@@ -347,7 +347,7 @@ class Watcher(Server):
         if name == "INFO":
             return b"redis_mode:sentinel\r\npyredis_version:1\r\n"
         if name == "PUBLISH":
-            self.machine.hello(now_ms, argv[2].encode())
+            self.machine.on_hello(now_ms, argv[2].encode())
         elif argv == ["SENTINEL", "MYID"]:
             return self.machine.settings.my_id.encode()
         elif argv[:2] == ["SENTINEL", "MASTER"]:
@@ -367,7 +367,7 @@ class Watcher(Server):
         return 1 if name == "PUBLISH" else Simple(b"OK")
 
 
-class Surroundings:
+class Environment:
     """What a Sentinel's machine may not find out for itself."""
 
     def can_run(self, path: str) -> bool:

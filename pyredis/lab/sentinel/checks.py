@@ -98,7 +98,7 @@ class GroupChecks:
                 del self._epochs[own_id, name]
 
     def _check_vote(self, node: SimSentinelNode, group: Group) -> None:
-        leader, epoch = group.ballot
+        leader, epoch = group.vote
         if not leader:
             return  # no vote yet, or one loaded from the file, which has no candidate ID
         key = node.sentinel.settings.my_id, group.name, epoch
@@ -111,7 +111,7 @@ class GroupChecks:
 
     def _check_candidacy(self, node: SimSentinelNode, group: Group) -> None:
         """Check that a vote is in its candidate's epoch; in any other it would not be counted."""
-        leader, epoch = group.ballot
+        leader, epoch = group.vote
         if leader in self._candidacies:  # else a client has asked for the vote
             self._looked["candidacy"] += 1
             if self._candidacies[leader].get(epoch) not in (group.name, ""):

@@ -72,7 +72,7 @@ class SentinelKind:
 
 
 class _Anything:
-    """A stub ``Surroundings`` in which every script is executable."""
+    """A stub ``Environment`` in which every script is executable."""
 
     def can_run(self, path: str) -> bool:
         return True

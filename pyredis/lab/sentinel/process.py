@@ -60,7 +60,7 @@ class SimSentinelNode(SimNode):
 
 
 class SentinelProgram(EngineProgram):
-    """One Sentinel process, from start to exit; also its ``Shell`` and ``Surroundings``."""
+    """One Sentinel process, from start to exit; also its ``Shell`` and ``Environment``."""
 
     parts: Parts
 

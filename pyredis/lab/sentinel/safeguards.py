@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
     from pyredis.sentinel.model.info import Report
     from pyredis.sentinel.model.instances import Node
-    from pyredis.sentinel.model.votes import Ballot
+    from pyredis.sentinel.model.votes import Vote
     from pyredis.sentinel.rules.hello import Hello
 
-_write, _agree, _objection = configuration.write, detection.agree, selection.objection
+_write, _agree, _objection = configuration.write, detection.check_odown, selection.why_ineligible
 _advance_epoch = Failover._advance_epoch
 
 
@@ -49,9 +49,9 @@ def without_config_epoch(sentinel: Sentinel) -> list[tuple[str, str]]:
     return [line for line in _write(sentinel) if line[0] != "sentinel config-epoch"]
 
 
-def whoever_asks(last: Ballot, epoch_current: int, epoch_asked: int) -> bool:
+def whoever_asks(last: Vote, known_epoch: int, requested_epoch: int) -> bool:
     """Grant every vote request that is not from an older epoch, even after voting in this one."""
-    return epoch_current <= epoch_asked
+    return known_epoch <= requested_epoch
 
 
 def only_the_quorum(group: Group) -> int:
@@ -67,12 +67,12 @@ def more_than_half_of_the_living(group: Group) -> int:
 
 def in_the_old_epoch(attempt: Failover, steps: int) -> None:
     """Reuse the current epoch for every failover attempt after the first."""
-    _advance_epoch(attempt, steps if attempt._group.shared.epoch == 0 else 0)
+    _advance_epoch(attempt, steps if attempt._group.shared.current_epoch == 0 else 0)
 
 
 def the_current_epoch(group: Group) -> int:
     """Request and grant votes in the current epoch, which other groups' elections advance."""
-    return group.shared.epoch
+    return group.shared.current_epoch
 
 
 def always_at_work(group: Group, reply: object) -> bool:
@@ -87,7 +87,7 @@ def even_after_a_restart(group: Group, node: Node, new: Report, has_restarted: b
 
 def all_at_once(group: Group, now_ms: int) -> None:
     """Skip the election delay, so that all Sentinels become candidates at once."""
-    group.turn.start_ms = now_ms
+    group.schedule.start_ms = now_ms
 
 
 def at_first_sight(group: Group, now_ms: int) -> int:
@@ -171,7 +171,7 @@ SAFEGUARDS: Final = (
     Safeguard(
         "own-epoch",
         "An election keeps its epoch, or the elections of other groups invalidate its votes.",
-        *(election, "epoch_of", the_current_epoch),
+        *(election, "election_epoch", the_current_epoch),
         also=((election, "is_idle", always_at_work),),
     ),
     Safeguard(
@@ -182,17 +182,17 @@ SAFEGUARDS: Final = (
     Safeguard(
         "turns",
         "Sentinels ask for votes one after the other, or each votes for itself.",
-        *(election, "draw_turn", all_at_once),
+        *(election, "set_election_delay", all_at_once),
     ),
     Safeguard(
         "quorum",
         "Several Sentinels have to see the primary down, since one may be cut off itself.",
-        *(detection, "agree", at_first_sight),
+        *(detection, "check_odown", at_first_sight),
     ),
     Safeguard(
         "tilt",
         "A Sentinel that has lost time judges nobody for a while, or all others seem dead to it.",
-        *(Tilt, "watch", no_doubt),
+        *(Tilt, "check", no_doubt),
     ),
     Safeguard(
         "best-offset",
@@ -202,12 +202,12 @@ SAFEGUARDS: Final = (
     Safeguard(
         "fresh-info",
         "The choice waits for fresh offsets: old ones are alike.",
-        *(failover, "is_informed", at_once),
+        *(failover, "has_fresh_info", at_once),
     ),
     Safeguard(
         "never-promote",
         "A replica with priority 0 is never promoted.",
-        *(selection, "objection", even_with_priority_0),
+        *(selection, "why_ineligible", even_with_priority_0),
     ),
     Safeguard(
         "config-order",
@@ -232,6 +232,6 @@ SAFEGUARDS: Final = (
     Safeguard(
         "corrections",
         "A former primary is told to follow the new one, or it goes on taking writes.",
-        *(reconfigure, "is_sane", nobody_is_sane),
+        *(reconfigure, "primary_looks_sane", nobody_is_sane),
     ),
 )
