@@ -7,12 +7,15 @@ VENV := .venv
 BIN := $(VENV)/bin
 DATA := data/$(PORT)
 SOURCES := $(wildcard pyredis sentinel cluster tests bench compat)
+PYTEST := -m pytest -n 2
 COMPILED := build/compiled
+TESTS_OF_COMPILED := $(addprefix tests/,protocol specs types keyspace clients engine memory \
+    commands net)
 IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 
 .DEFAULT_GOAL := help
-.PHONY: help run up test style check bench bench-failover bench-cluster profile compat suites \
-    programs today soak campaign coverage compiled test-compiled bench-compiled clean
+.PHONY: help run up test test-all style check bench bench-failover bench-cluster profile compat \
+    suites programs today soak campaign coverage compiled test-compiled bench-compiled clean
 
 help:  ## show this
 	@echo "make TARGET, where TARGET is one of"
@@ -57,9 +60,13 @@ up: $(VENV)/.run  ## start a group and see it live: make up ARGS=sentinel
 	@$(BIN)/pyredis up $(ARGS)
 
 # Tests start hundreds of servers. Where Python may not write bytecode, each would compile anew.
-test: $(VENV)/.dev  ## run the tests
+test: $(VENV)/.dev  ## run the quick tests, which need nothing but Python
 	@$(BIN)/python -m compileall -q pyredis sentinel cluster
-	$(BIN)/python -m pytest -n 2 tests
+	$(BIN)/python $(PYTEST) -m "not slow" $(ARGS)
+
+test-all: $(VENV)/.dev  ## run all tests; only those that `test` leaves out: ARGS="-m slow"
+	@$(BIN)/python -m compileall -q pyredis sentinel cluster
+	$(BIN)/python $(PYTEST) $(ARGS)
 
 style: $(VENV)/.dev  ## check style, types and import contracts
 	$(BIN)/ruff check $(SOURCES) setup.py
@@ -112,7 +119,8 @@ compiled: $(VENV)/.dev  ## a copy of the checkout with compiled modules, in buil
 test-compiled: compiled  ## compare the simulator's traces of both builds, and run the tests there
 	$(BIN)/python -m tests.traces > build/traces.txt
 	$(IN_COMPILED) -m tests.traces | diff ../traces.txt -
-	$(IN_COMPILED) -m pytest -n 2 tests
+	$(IN_COMPILED) $(PYTEST) -m "not slow"
+	$(IN_COMPILED) $(PYTEST) -m slow $(TESTS_OF_COMPILED)
 
 bench-compiled: compiled  ## its speed, side by side with redis-server
 	$(IN_COMPILED) -m bench --results ../../bench/results $(ARGS)

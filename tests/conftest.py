@@ -1,15 +1,26 @@
-"""Fixtures shared by all tests."""
+"""Fixtures shared by all tests, and the selection of the tests that ``make test`` runs.
+
+``make test`` runs the tests that are not marked ``slow``. It needs nothing but Python and must
+finish within four minutes on two cores. A test is slow if
+
+- it is marked ``slow``, because it takes more than about a second;
+- it needs another program, declared by ``needs("redis-cli")`` or by using the ``redis_server``
+  fixture, directly or through another fixture;
+- it is a case of a parametrized test marked ``sample(n)`` and not one of the n sampled cases.
+"""
 
 from __future__ import annotations
 
+import shutil
 import signal
+from collections import defaultdict
 from collections.abc import Iterator
 
 import pytest
 from hypothesis import settings
 
 from pyredis.compiling import is_compiled
-from tests.support import REDIS_SERVER, EngineClient, Node, RealRedis, Twin, new_client
+from tests.support import EngineClient, Node, RealRedis, Twin, new_client
 
 # Machines differ and are busy: no example fails for being slow.
 settings.register_profile("patient", deadline=None)
@@ -19,7 +30,30 @@ settings.load_profile("patient")
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+@pytest.hookimpl(tryfirst=True)  # before -m deselects by marker
+def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+    sampled: defaultdict[tuple[str, int], list[pytest.Function]] = defaultdict(list)
+    for item in items:
+        if item.get_closest_marker("needs") or "redis_server" in item.fixturenames:
+            item.add_marker("slow")
+        elif sample := item.get_closest_marker("sample"):
+            sampled[item.nodeid.partition("[")[0], sample.args[0]].append(item)
+    for (_, size), cases in sampled.items():
+        quick = {number * len(cases) // size for number in range(size)}
+        for index, case in enumerate(cases):
+            if index not in quick:
+                case.add_marker("slow")
+
+
+def _require(program: str) -> str:
+    """Return the path of a program, or skip the test if it is not installed."""
+    return shutil.which(program) or pytest.skip(f"{program} is not installed")
+
+
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    for marker in item.iter_markers("needs"):
+        for program in marker.args:
+            _require(program)
     if item.get_closest_marker("pure") and is_compiled():
         pytest.skip("compiled code cannot be replaced or traced")
 
@@ -31,10 +65,14 @@ def client() -> EngineClient:
 
 
 @pytest.fixture(scope="session")
-def real_redis() -> Iterator[RealRedis]:
-    """A redis-server for the whole run; tests that need it are skipped without one."""
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
+def redis_server() -> str:
+    """The path of redis-server. Every fixture that starts it must depend on this one."""
+    return _require("redis-server")
+
+
+@pytest.fixture(scope="session")
+def real_redis(redis_server: str) -> Iterator[RealRedis]:
+    """A redis-server shared by the whole run."""
     server = RealRedis()
     yield server
     server.close()

@@ -75,6 +75,7 @@ def test_circles_of_type_imports_are_small() -> None:
         assert len(circle | {module}) <= 10, sorted(circle)
 
 
+@pytest.mark.slow
 def test_no_module_is_dead() -> None:
     used: set[str] = set()
     for path in [*FILES, *(ROOT / "tests").rglob("*.py"), *(ROOT / "bench").glob("*.py")]:

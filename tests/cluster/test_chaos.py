@@ -59,6 +59,7 @@ def chaos(seed: int, faults: int = 15) -> World:
     return world
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(20))
 def test_all_agree_in_the_end(seed: int) -> None:
     world = chaos(seed)

@@ -6,12 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.groups import REDIS_CLI
 from tests.sentinel.groups import OURS
 from tests.soak.cluster_clients import watch
 
 
-@pytest.mark.skipif(REDIS_CLI is None, reason="redis-cli is not installed")
+@pytest.mark.needs("redis-cli")
 def test_clients_see_no_error_while_slots_and_primaries_change(tmp_path: Path) -> None:
     found = watch(["redis-py", "asyncio"], OURS, tmp_path / "nodes", rounds=1)
     for phases in found.values():

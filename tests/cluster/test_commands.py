@@ -14,7 +14,7 @@ from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.cluster.server import admin, status
 from pyredis.protocol.resp import Error, encode
 from tests.cluster.world import Member, World
-from tests.support import REDIS_SERVER, RealRedis, free_port, parse_reply
+from tests.support import RealRedis, free_port, parse_reply
 
 COMMANDS: dict[str, Callable[..., Any]] = {
     **{
@@ -75,9 +75,7 @@ ALONE = [
 
 
 @pytest.fixture(scope="module")
-def real() -> Iterator[RealRedis]:
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
+def real(redis_server: str) -> Iterator[RealRedis]:
     server = RealRedis("--cluster-enabled", "yes", "--cluster-port", str(free_port()))
     yield server
     server.close()
@@ -193,6 +191,7 @@ def test_slots_move_step_by_step(world: World) -> None:
     assert not target.cluster.importing
 
 
+@pytest.mark.slow
 def test_a_primary_that_loses_its_last_slot_follows(world: World) -> None:
     source, target = world.members[:2]
     for slot in slots.members(source.cluster.myself.slots):

@@ -44,6 +44,7 @@ def run(commands: list[bytes], engine: Engine) -> None:
     assert not [reply for reply in session.out if reply.startswith(b"-")]
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("seed", range(30))
 def test_both_sides_are_equal(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyredis.cluster.server.migration.copying.SLICE_BYTES", 100)

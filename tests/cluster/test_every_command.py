@@ -14,7 +14,6 @@ from pyredis.cluster.server.commands import command_table
 from tests.cluster.groups import nodes, settle
 from tests.cluster.test_routes import ONE, OTHER, start
 from tests.sentinel.groups import HOST, OURS, REDIS
-from tests.support import REDIS_SERVER
 
 ENTRIES = {entry.spec.name: entry for entry in command_table().all()}
 
@@ -24,7 +23,7 @@ def redirection(reply: Any) -> str:
     return str(reply) if "MOVED " in str(reply) or "CROSSSLOT " in str(reply) else ""
 
 
-@pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
+@pytest.mark.needs("redis-server")
 def test_a_node_without_slots_redirects_as_redis_does(tmp_path: Path) -> None:
     rng, different = Random(1), {}
     with nodes(tmp_path, [REDIS, REDIS, OURS], "cluster-node-timeout 20000") as group:

@@ -92,6 +92,7 @@ def test_a_request_for_votes_tells_that_a_node_is_a_replica_now() -> None:
     assert world.run(100, lambda: heir.is_primary)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(10))
 def test_four_of_nine_at_once(seed: int) -> None:
     world = formed(seed=seed, primaries=9)

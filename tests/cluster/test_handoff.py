@@ -11,6 +11,7 @@ SLOT = slot_of(b"b")
 IMPORT = f"b1: CLUSTER MIGRATION IMPORT {SLOT} {SLOT}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["power-off", "stop"])
 def test_a_source_that_restarts_keeps_its_promise(fault: str) -> None:
     """The target claims at 8 s, when its replica has confirmed. The source is back at 6.3 s."""

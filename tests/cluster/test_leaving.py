@@ -12,9 +12,10 @@ from redis.cluster import ClusterNode, RedisCluster
 
 from tests.cluster.groups import my_id, settle, shards
 from tests.sentinel.groups import OURS, REDIS, until
-from tests.support import REDIS_SERVER, WireClient
+from tests.support import WireClient
 
 
+@pytest.mark.slow
 def test_a_primary_that_ends_hands_over_first(tmp_path: Path) -> None:
     lines = "cluster-node-timeout 20000", "auto-failover-on-shutdown yes"
     with shards(tmp_path, [(OURS, OURS)] * 3, *lines) as (shard, other, _):
@@ -44,6 +45,7 @@ def test_a_primary_that_ends_hands_over_first(tmp_path: Path) -> None:
         listener.close()
 
 
+@pytest.mark.slow
 def test_clients_are_told_of_slots_that_leave(tmp_path: Path) -> None:
     with shards(tmp_path, [(OURS, OURS)] * 3) as group:
         shard, other, _ = group
@@ -64,7 +66,7 @@ def test_clients_are_told_of_slots_that_leave(tmp_path: Path) -> None:
         client.close()
 
 
-@pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
+@pytest.mark.needs("redis-server")
 def test_a_redis_replica_ignores_the_request_to_take_over(tmp_path: Path) -> None:
     kinds = [(OURS, REDIS), (OURS, OURS), (OURS, OURS)]
     with shards(tmp_path, kinds, "cluster-node-timeout 20000") as (shard, *_):

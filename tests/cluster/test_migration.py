@@ -166,6 +166,7 @@ def status(node: Process) -> dict[bytes, Any]:
     return dict(zip(tasks[0][::2], tasks[0][1::2], strict=True)) if tasks else {b"state": b""}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("victim", [0, 1], ids=["source", "target"])
 def test_an_end_that_dies_takes_no_key_along(tmp_path: Path, victim: int) -> None:
     with nodes(tmp_path, [OURS, OURS], "appendonly yes") as pair:

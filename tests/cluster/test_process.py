@@ -22,7 +22,6 @@ from pyredis.net.listeners import Listener
 from pyredis.tools.cli import main
 from tests.cluster.groups import (
     BUS,
-    REDIS_CLI,
     cli,
     create,
     is_agreed,
@@ -33,11 +32,9 @@ from tests.cluster.groups import (
     settle,
 )
 from tests.sentinel.groups import HOST, OURS, REDIS, Process, until
-from tests.support import REDIS_SERVER, WireClient
+from tests.support import WireClient
 
-needs_redis = pytest.mark.skipif(
-    REDIS_SERVER is None or REDIS_CLI is None, reason="redis-server is not installed"
-)
+needs_redis = pytest.mark.needs("redis-server", "redis-cli")
 
 
 ALONE = """\
@@ -75,9 +72,8 @@ def test_a_node_alone_answers_as_redis_does(tmp_path: Path) -> None:
             assert ours == theirs, line
 
 
+@pytest.mark.needs("redis-server")
 def test_a_slot_on_its_way_is_served_as_by_redis(tmp_path: Path) -> None:
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
     ours = move_a_slot(tmp_path / "ours", OURS)
     assert ours == move_a_slot(tmp_path / "redis", REDIS)
 
@@ -189,6 +185,7 @@ def test_a_cluster_lives_through_a_reshard_a_crash_and_a_switch(
         until(lambda: is_agreed(second), 20, "all nodes agree")
 
 
+@pytest.mark.slow
 def test_messages_reach_subscribers_at_other_nodes(tmp_path: Path) -> None:
     with nodes(tmp_path, [OURS, OURS]) as (one, other):
         one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
@@ -204,6 +201,7 @@ def test_messages_reach_subscribers_at_other_nodes(tmp_path: Path) -> None:
         listener.close()
 
 
+@pytest.mark.slow
 def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
     authority = trustme.CA()
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
@@ -260,6 +258,7 @@ def test_a_bus_without_tls_is_warned_of_or_refused(tmp_path: Path) -> None:
         pass
 
 
+@pytest.mark.slow
 def test_all_nodes_go_on_after_a_restart(tmp_path: Path) -> None:
     with nodes(tmp_path, [OURS, OURS], "save 900 1") as (one, other):
         one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)

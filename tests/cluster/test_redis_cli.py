@@ -10,7 +10,6 @@ import pytest
 
 from pyredis.cluster.model.slots import slot_of
 from tests.cluster.groups import (
-    REDIS_CLI,
     cli,
     create,
     is_agreed,
@@ -21,7 +20,6 @@ from tests.cluster.groups import (
     run_cli,
 )
 from tests.sentinel.groups import OURS, REDIS, Process, until
-from tests.support import REDIS_SERVER
 
 HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 KEYS = [f"key:{number}" for number in range(60)]
@@ -148,12 +146,12 @@ def owner(group: list[Process], key: str) -> Process:
     raise AssertionError(f"nobody has slot {slot}")
 
 
-@pytest.mark.skipif(REDIS_SERVER is None or REDIS_CLI is None, reason="redis is not installed")
+@pytest.mark.needs("redis-server", "redis-cli")
 def test_redis_cli_does_to_ours_what_it_does_to_redis(tmp_path: Path) -> None:
     assert story(tmp_path / "ours", OURS) == story(tmp_path / "redis", REDIS)
 
 
-@pytest.mark.skipif(REDIS_SERVER is None or REDIS_CLI is None, reason="redis is not installed")
+@pytest.mark.needs("redis-server", "redis-cli")
 @pytest.mark.parametrize("kinds", [(REDIS, OURS), (OURS, REDIS)], ids="-to-".join)
 def test_fix_keeps_all_keys_of_a_half_moved_slot(tmp_path: Path, kinds: tuple[str, str]) -> None:
     """The target has most of the keys, so redis-cli gives it the slot before it moves the rest."""

@@ -127,6 +127,7 @@ inputs = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(is_replica=st.booleans(), is_watched=st.booleans(), batches=inputs)
 def test_both_ways_say_and_keep_the_same(

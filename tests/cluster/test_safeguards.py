@@ -181,6 +181,7 @@ end 6s
 }
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("name", CASES)
 def test_without_it_something_goes_wrong(name: str) -> None:
     assert_needed(CLUSTERS, name, *CASES[name], SEEDS)

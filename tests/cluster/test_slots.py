@@ -28,6 +28,7 @@ def test_slot_of_a_key(key: bytes, slot: int) -> None:
     assert slots.slot_of(key) == slot
 
 
+@pytest.mark.slow
 def test_sets() -> None:
     rng = Random(1)
     for _ in range(200):

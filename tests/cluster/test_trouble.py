@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.groups import is_served, my_id, nodes, shards
 from tests.sentinel.groups import OURS, until
 
 
+@pytest.mark.slow
 def test_a_frozen_primary_is_replaced_and_its_links_are_given_up(tmp_path: Path) -> None:
     lines = "cluster-node-timeout 3000", "cluster-link-sendbuf-limit 1mb"
     with shards(tmp_path, [(OURS, OURS)] * 3, *lines) as (shard, other, _):
@@ -32,6 +35,7 @@ def test_a_frozen_primary_is_replaced_and_its_links_are_given_up(tmp_path: Path)
         assert heir("GET", shard.key) == b"new"
 
 
+@pytest.mark.slow
 def test_a_spare_replica_moves_to_a_primary_without_any(tmp_path: Path) -> None:
     with (
         shards(tmp_path / "shards", [(OURS, OURS)] * 3) as (rich, poor, _),

@@ -12,7 +12,7 @@ from compat.replies import Incomplete, parse
 from pyredis.commands.table import command_table
 from pyredis.protocol.resp import encode_command
 from pyredis.specs.registry import Entry
-from tests.support import REDIS_SERVER, ROOT, EngineClient, RealRedis, new_client
+from tests.support import ROOT, EngineClient, RealRedis, new_client
 
 ENTRIES = list(command_table().all())
 ELSEWHERE = {
@@ -45,10 +45,8 @@ NEWER_ARITY = ("COMMAND GETKEYS", "COMMAND GETKEYSANDFLAGS")  # 7.0 wants one ar
 
 
 @pytest.fixture(scope="module")
-def reference() -> Iterator[RealRedis]:
+def reference(redis_server: str) -> Iterator[RealRedis]:
     """Not the one that others use: some commands leave their mark."""
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
     server = RealRedis()
     yield server
     server.close()

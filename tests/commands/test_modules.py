@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support import RealRedis, Twin, new_client
 
 
@@ -14,6 +16,7 @@ def test_not_allowed(twin: Twin) -> None:
         twin("MODULE", *request.split())
 
 
+@pytest.mark.needs("redis-server")
 def test_allowed() -> None:
     real = RealRedis("--enable-module-command", "yes")
     try:

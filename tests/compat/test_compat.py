@@ -23,15 +23,13 @@ from compat.servers import Follower
 from compat.shrink import shrink
 from pyredis.commands.table import command_table
 from pyredis.persistence.rdb.payload import dump
-from tests.support import REDIS_SERVER, ROOT
+from tests.support import ROOT
 
 SEQUENCES = 60
 
 
 @pytest.fixture(scope="module")
-def judge() -> Iterator[Judge]:
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
+def judge(redis_server: str) -> Iterator[Judge]:
     reference = Follower.reference()
     yield Judge(1, [reference])
     reference.close()
@@ -87,7 +85,7 @@ def test_a_wrong_command_for_replicas_is_found(judge: Judge) -> None:
     assert found.value.where == "stream"
 
 
-@pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
+@pytest.mark.needs("redis-server")
 def test_a_run_that_is_stopped_leaves_no_server_behind() -> None:
     command = [sys.executable, "-m", "compat", "--seconds", "100"]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE) as run:

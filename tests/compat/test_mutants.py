@@ -18,7 +18,6 @@ from compat.servers import Follower
 from pyredis.commands.data import sorting
 from pyredis.commands.table import command_table
 from pyredis.protocol.resp import Error, SetReply
-from tests.support import REDIS_SERVER
 
 SEQUENCES = 60
 INVENTED = b"no such thing"
@@ -90,9 +89,7 @@ MUTANTS = [
 
 
 @pytest.fixture(scope="module")
-def judge() -> Iterator[Judge]:
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
+def judge(redis_server: str) -> Iterator[Judge]:
     reference = Follower.reference()
     yield Judge(1, [reference])
     reference.close()

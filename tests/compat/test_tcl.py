@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import socket
 import subprocess
 import threading
@@ -17,7 +16,7 @@ from compat.tcl.runner import PORT_COUNT, Runner, port_range
 from compat.tcl.source import source_entries
 from tests.support import ROOT
 
-needs_tcl = pytest.mark.skipif(shutil.which("tclsh") is None, reason="tclsh is not installed")
+needs_tcl = pytest.mark.needs("tclsh")
 
 FILE = "unit/example"
 RANDOM_FILE = "integration/psync2"

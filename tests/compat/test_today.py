@@ -15,6 +15,7 @@ from pyredis.sentinel.model.settings import GroupSettings
 SECTIONS = today.sections()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("section", SECTIONS, ids=lambda section: section.title)
 def test_a_section_does_what_it_says(section: today.Section) -> None:
     missing = {name for name in section.programs if shutil.which(name) is None}

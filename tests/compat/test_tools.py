@@ -10,7 +10,6 @@ import pytest
 from compat import commands, coverage, programs, suites
 from compat.suites import Verdict
 from pyredis.commands.table import command_table
-from tests.support import REDIS_SERVER
 
 
 @pytest.mark.parametrize(
@@ -68,7 +67,7 @@ def test_the_matrix_is_up_to_date() -> None:
     assert coverage.page(coverage.matrix()) == coverage.FILE.read_text()
 
 
-@pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
+@pytest.mark.needs("redis-server")
 def test_every_command_and_setting_is_as_on_the_reference(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

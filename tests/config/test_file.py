@@ -364,7 +364,7 @@ maxmemory-clients 5%
 """
 
 
-real = pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
+real = pytest.mark.needs("redis-server")
 
 
 @real

@@ -98,7 +98,7 @@ def test_an_include_that_holds_stays() -> None:
     assert "joe" not in changed("a user came")[0]["/srv/redis.conf"]
 
 
-@pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
+@pytest.mark.needs("redis-server")
 @pytest.mark.parametrize(
     "case", ["users", "a user was changed", "other save points", "no password"]
 )

@@ -195,6 +195,7 @@ def places(story: Callable[[Callable[[Callable[[], None]], None]], list[str]]) -
     return [each for each in found if not each.startswith(BEYOND)]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", SETTINGS)
 @pytest.mark.pure
 def test_whatever_fails_costs_one_client(name: str) -> None:
@@ -279,6 +280,7 @@ class Shell:
         return found
 
 
+@pytest.mark.slow
 @pytest.mark.pure
 def test_whatever_fails_in_the_shell_costs_one_client() -> None:
     table = command_table()

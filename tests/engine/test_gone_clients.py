@@ -57,6 +57,7 @@ DEEDS = {
 }
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("deed", DEEDS)
 def test_a_client_leaves_nothing_behind(deed: str) -> None:
     client = new_client()

@@ -50,6 +50,7 @@ def calls(client: EngineClient) -> dict[str, tuple[int, int, int]]:
     }
 
 
+@pytest.mark.slow
 @given(runs, st.randoms(use_true_random=False))
 @settings(max_examples=150)
 def test_whole_and_bytewise_input_have_the_same_outcome(

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import gc
 
+import pytest
+
 from pyredis.commands.table import command_table
 from pyredis.lab.world.disk import SimDisk
 from tests.soak.leaks import DATA, failing
 from tests.support.simserver import SimServer
 
 
+@pytest.mark.slow
 def test_failing_requests_leave_no_cycles() -> None:
     server = SimServer(SimDisk())
     client = server.client

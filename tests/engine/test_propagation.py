@@ -15,15 +15,13 @@ from compat.propagation import NOWHERE, Allowed, FeedTap, Propagated, difference
 from compat.sequences import Step, read
 from compat.servers import Follower
 from pyredis.protocol.resp import encode_command
-from tests.support import REDIS_SERVER, EngineClient
+from tests.support import EngineClient
 
 STORIES = read((CORPUS / "propagation.txt").read_text("latin-1"))
 
 
 @pytest.fixture(scope="module")
-def judge() -> Iterator[Judge]:
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
+def judge(redis_server: str) -> Iterator[Judge]:
     reference = Follower.reference()
     yield Judge(1, [reference])
     reference.close()

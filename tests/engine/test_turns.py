@@ -100,6 +100,7 @@ def test_who_waits_or_leaves_is_left_alone() -> None:
     assert client("LRANGE", "queue", 0, -1) == [b"other"]
 
 
+@pytest.mark.slow
 def test_a_real_connection(node: Node) -> None:
     """Nobody is served in the midst of a command, but after it."""
     busy, other = node.client(), node.client()

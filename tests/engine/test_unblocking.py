@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.replication.helpers import READONLY
-from tests.support import REDIS_SERVER, EngineClient, RealRedis, Twin, new_client
+from tests.support import EngineClient, RealRedis, Twin, new_client
 from tests.support.group import Group
 
 
@@ -103,9 +103,7 @@ def test_readers_that_wait_on_a_replica_are_served_by_the_stream() -> None:
 
 
 @pytest.fixture(scope="module")
-def orphan() -> Iterator[RealRedis]:
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
+def orphan(redis_server: str) -> Iterator[RealRedis]:
     server = RealRedis("--replicaof", "127.0.0.1 1")
     yield server
     server.close()

@@ -36,6 +36,7 @@ SCENES = [
 ]
 
 
+@pytest.mark.sample(60)
 @pytest.mark.parametrize("before", ["SET k x", "SADD k x", "HSET k f x", "RPUSH k x", "ZADD k 1 x"])
 @pytest.mark.parametrize(("kind", "wait", "replace"), SCENES)
 def test_who_waits_is_served(

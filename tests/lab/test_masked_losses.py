@@ -99,6 +99,7 @@ def test_a_planned_switch_in_a_cluster_must_not_skip_the_pause() -> None:
     assert "a1 handed over" in violation(run(text, (5, force)))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "mask", ["", "network loss 0.001%", "at 2600ms kill d1"], ids=["none", "loss", "dead voter"]
 )
@@ -144,6 +145,7 @@ def test_the_loss_of_a_key_other_than_the_ledger(text: str, name: str, key: str)
     assert "has lost the key ns" in violation(run(text, (4.5, secretly(name, "DEL", *keys))))
 
 
+@pytest.mark.slow
 def test_a_restart_does_not_excuse_a_source_that_forgets_its_handoff(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

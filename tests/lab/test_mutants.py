@@ -113,6 +113,7 @@ def failover() -> Iterator[tuple[int, Scenario]]:
     return iter([(1, parse_scenario(FAILOVER))])
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("place", "mutant", "runs", "kinds"),
     [
@@ -159,6 +160,7 @@ def test_a_defect_is_found(
     assert violation.kind in kinds, str(violation)
 
 
+@pytest.mark.slow
 def test_a_check_that_has_lost_its_subject_shows_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """WAIT is never above the truth if it always says 0: no violation, but nothing looked at."""
 

@@ -26,7 +26,7 @@ from pyredis.lab.world.trace import Record, Trace
 from tests.support import REDIS_SERVER
 
 PATIENCE_S = 30
-needs_redis = pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
+needs_redis = pytest.mark.needs("redis-server")
 
 TEXT = """\
 nodes a b
@@ -60,6 +60,7 @@ end 4s
 """
 
 
+@pytest.mark.slow
 def test_the_same_scenario_holds_on_real_processes_and_in_the_simulator(tmp_path: Path) -> None:
     scenario = parse_scenario(TEXT)
     simulated = Simulation(scenario, 1).run()

@@ -18,6 +18,7 @@ from tests.support import ROOT
 FILES = [*sorted((ROOT / "tests" / "scenarios").glob("*.txt")), *sorted(SHIPPED.glob("*.txt"))]
 
 
+@pytest.mark.sample(10)
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_scenario(path: Path) -> None:
     tables = Tables(command_table)

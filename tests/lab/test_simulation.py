@@ -56,6 +56,7 @@ def test_the_same_seed_gives_the_same_run() -> None:
     assert len(set(here().split(","))) == 3
 
 
+@pytest.mark.slow
 def test_the_hash_seed_of_the_interpreter_does_not_matter() -> None:
     assert hashes(sys.executable, "1") == hashes(sys.executable, "2") == here()
 

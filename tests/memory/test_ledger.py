@@ -114,6 +114,7 @@ COMMANDS = st.one_of(
 _IN_VAIN = (b"HEXPIRE", b"a", b"10", b"FIELDS", b"1", b"none")
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(
     before=st.lists(COMMANDS, max_size=12),
@@ -326,6 +327,7 @@ print((node.memory.used_bytes() - counted) / (private() - before))
 """
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("kind", ["strings", "hashes", "zsets", "streams", "sets", "lists"])
 def test_grows_as_the_process_does(kind: str) -> None:
     done = subprocess.run(

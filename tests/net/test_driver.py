@@ -35,7 +35,7 @@ from pyredis.ports.machine import (
     Resume,
     Send,
 )
-from tests.support import REDIS_SERVER, Node, RealRedis, WireClient, free_port
+from tests.support import Node, RealRedis, WireClient, free_port
 
 
 def local_host(event: Event) -> str:
@@ -575,9 +575,7 @@ def replicates(node: Node, host: str, port: int, primary: WireClient) -> None:
 
 
 @pytest.fixture
-def primary() -> Iterator[Callable[..., RealRedis]]:
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
+def primary(redis_server: str) -> Iterator[Callable[..., RealRedis]]:
     servers: list[RealRedis] = []
 
     def start(*options: str) -> RealRedis:

@@ -28,6 +28,7 @@ def stopped(node: Node) -> Iterator[None]:
         node.process.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("size", [8, READ_BYTES - 1, READ_BYTES, READ_BYTES + 1, 2 * READ_BYTES])
 def test_all_is_read_that_has_come_at_once(size: int) -> None:
     with running() as node:

@@ -165,6 +165,7 @@ def test_maxclients(node: Node) -> None:
     assert node.client()("PING") == b"PONG"
 
 
+@pytest.mark.slow
 def test_ten_thousand_idle_clients() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < 10_200:
@@ -222,6 +223,7 @@ def test_a_slow_reader_gets_everything(node: Node) -> None:
     assert [len(slow.read()) for _ in range(5)] == [3_000_000] * 5
 
 
+@pytest.mark.slow
 def test_an_idle_client_is_closed_after_its_timeout(node: Node) -> None:
     client = node.client()
     client("CONFIG", "SET", "timeout", "1")

@@ -198,11 +198,15 @@ def test_the_server_ends_tls_before_tcp(certificates: Path, trusting: ssl.SSLCon
         node.close()
 
 
-def test_who_is_refused_gets_no_plain_text(tls_node: TLSNode, trusting: ssl.SSLContext) -> None:
+def test_refused_tls_client_receives_no_plaintext(
+    tls_node: TLSNode, trusting: ssl.SSLContext
+) -> None:
     plain = tls_node.client()
     plain("CONFIG", "SET", "maxclients", 1)
     try:
-        with pytest.raises((ssl.SSLEOFError, ConnectionResetError)):
+        # Which error reports a closed connection depends on the versions of Python and OpenSSL.
+        # Plaintext would raise a plain SSLError (wrong version number), which is none of these.
+        with pytest.raises((ssl.SSLEOFError, ssl.SSLZeroReturnError, ConnectionResetError)):
             tls_node.tls_client(trusting)
     finally:
         plain("CONFIG", "SET", "maxclients", 100)

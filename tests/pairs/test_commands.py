@@ -52,6 +52,7 @@ def requests(entry: Entry, rng: Random) -> Iterator[list[bytes]]:
         yield from (template.draw(rng) for _ in range(2))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("kind", KINDS)
 def test_no_command_fails_with_an_internal_error(kind: str) -> None:
     rng, failed = Random(1), []

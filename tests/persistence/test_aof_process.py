@@ -43,6 +43,7 @@ def rewrite(client: WireClient) -> None:
 # Both ways with the real server
 
 
+@pytest.mark.needs("redis-server")
 @pytest.mark.parametrize("form", ["increment", "rdb", "commands"])
 def test_redis_loads_ours(tmp_path: Path, form: str) -> None:
     preamble = "no" if form == "commands" else "yes"
@@ -63,6 +64,7 @@ def test_redis_loads_ours(tmp_path: Path, form: str) -> None:
         assert client("FCALL", "f", 0) == 42
 
 
+@pytest.mark.needs("redis-server")
 @pytest.mark.parametrize("form", ["increment", "rdb", "commands"])
 def test_ours_loads_redis(tmp_path: Path, form: str) -> None:
     preamble = "no" if form == "commands" else "yes"
@@ -84,6 +86,7 @@ def test_ours_loads_redis(tmp_path: Path, form: str) -> None:
 # Kills
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("policy", "kills"), [("always", 3), ("everysec", 1)])
 def test_kill_9_under_load(policy: str, kills: int) -> None:
     acknowledged, lost, promised = crash.run(kills, policy, seed=1)
@@ -91,6 +94,7 @@ def test_kill_9_under_load(policy: str, kills: int) -> None:
     assert policy != "always" or not lost
 
 
+@pytest.mark.needs("pgrep")
 def test_a_child_that_is_killed(tmp_path: Path) -> None:
     with running(tmp_path, "--rdb-key-save-delay", "100000") as node:
         client = node.client()
@@ -105,6 +109,7 @@ def test_a_child_that_is_killed(tmp_path: Path) -> None:
         assert node.client()("DBSIZE") == 100
 
 
+@pytest.mark.needs("pgrep")
 def test_turning_it_off_kills_the_child(tmp_path: Path) -> None:
     with running(tmp_path, "--rdb-key-save-delay", "100000") as node:
         client = node.client()
@@ -144,6 +149,7 @@ def test_a_rewrite_under_writers(tmp_path: Path) -> None:
 # Disks
 
 
+@pytest.mark.slow
 def test_a_full_disk(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         client = node.client()

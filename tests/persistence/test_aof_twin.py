@@ -17,7 +17,7 @@ import pytest
 from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.aof.syntax import AofReader
 from pyredis.ports.system import ManualClock
-from tests.support import REDIS_SERVER, RealRedis
+from tests.support import RealRedis
 from tests.support.samples import VALUES
 from tests.support.simserver import SimServer
 
@@ -201,9 +201,7 @@ COMMANDS: list[tuple[Any, ...]] = [
 
 
 @pytest.fixture(scope="module")
-def real() -> Iterator[RealRedis]:
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
+def real(redis_server: str) -> Iterator[RealRedis]:
     server = RealRedis("--appendonly", "yes", "--hz", "10")
     yield server
     server.close()

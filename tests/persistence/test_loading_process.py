@@ -73,6 +73,7 @@ def replies(client: WireClient) -> dict[str, Any]:
     return {f"{at} {text}": client(*text.split(" ")) for at, text in enumerate(COMMANDS)}
 
 
+@pytest.mark.needs("redis-server")
 def test_replies(folder: Path) -> None:
     told = []
     for _, client in both(folder):
@@ -88,6 +89,7 @@ def grows(client: WireClient, name: str) -> bool:
     return True
 
 
+@pytest.mark.needs("redis-server")
 def test_progress(folder: Path) -> None:
     size = (folder / "dump.rdb").stat().st_size
     told = []
@@ -103,6 +105,7 @@ def test_progress(folder: Path) -> None:
     assert told[1]["loading_rdb_used_mem"] == told[0]["loading_rdb_used_mem"]
 
 
+@pytest.mark.needs("redis-server")
 @pytest.mark.parametrize("ending", ["SHUTDOWN", "SHUTDOWN NOSAVE", "SHUTDOWN SAVE", "TERM", "INT"])
 def test_ending(folder: Path, ending: str) -> None:
     """Whatever it is told, a server does not write over a file that it has not read."""

@@ -11,6 +11,7 @@ from tests.soak import powerloss
 CHUNK = 50
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("first", range(0, 4 * CHUNK, CHUNK))
 def test_stories(first: int) -> None:
     starts, _ = powerloss.run(range(first, first + CHUNK))
@@ -24,6 +25,7 @@ def test_a_server_that_does_not_sync_is_found_out(monkeypatch: pytest.MonkeyPatc
     assert any(note.startswith("seed ") for note in caught.value.__notes__)
 
 
+@pytest.mark.slow
 def test_a_reader_that_trusts_lengths_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """Zeros where an argument should end are no end of an argument."""
     honest = aof_load.take

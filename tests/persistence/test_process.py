@@ -54,6 +54,7 @@ def test_data_survive_a_restart(tmp_path: Path) -> None:
         assert info(client, "rdb_last_load_keys_loaded") == str(len(VALUES) + 2)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGINT"])
 def test_signals_save_where_save_points_are_set(tmp_path: Path, name: str) -> None:
     for points, flags, is_saved in (("", "", False), ("1 1", "nosave", False), ("1 1", "", True)):
@@ -95,6 +96,7 @@ def test_dir_changed_while_running(tmp_path: Path) -> None:
 # Both ways with the real server
 
 
+@pytest.mark.needs("redis-server")
 def test_a_file_of_the_real_server_loads_here(tmp_path: Path) -> None:
     with real(tmp_path) as server:
         client = server.client()
@@ -110,6 +112,7 @@ def test_a_file_of_the_real_server_loads_here(tmp_path: Path) -> None:
                     assert ours("XINFO", what, name)[:2] == client("XINFO", what, name)[:2]
 
 
+@pytest.mark.needs("redis-server")
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru", "allkeys-lfu"])
 def test_a_file_of_ours_loads_there(tmp_path: Path, policy: str) -> None:
     with running(tmp_path, "--maxmemory-policy", policy) as node:
@@ -128,6 +131,7 @@ def test_a_file_of_ours_loads_there(tmp_path: Path, policy: str) -> None:
 # Children
 
 
+@pytest.mark.needs("pgrep")
 def test_the_child_is_one_and_tells_how_far_it_is(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         client = node.client()
@@ -145,6 +149,7 @@ def test_the_child_is_one_and_tells_how_far_it_is(tmp_path: Path) -> None:
         assert os.listdir(tmp_path) == []
 
 
+@pytest.mark.needs("pgrep")
 def test_a_killed_child_is_noticed_and_saving_goes_on(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         client = node.client()
@@ -160,6 +165,7 @@ def test_a_killed_child_is_noticed_and_saving_goes_on(tmp_path: Path) -> None:
         assert os.listdir(tmp_path) == ["dump.rdb"]
 
 
+@pytest.mark.needs("pgrep")
 def test_the_child_gives_up_when_the_server_is_killed(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         client, other = node.client(), node.client()
@@ -205,6 +211,7 @@ def test_a_full_disk(tmp_path: Path) -> None:
 # Loading
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("damage", "phrase"),
     [

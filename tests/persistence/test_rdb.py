@@ -143,6 +143,7 @@ def test_a_real_server_loads_our_file(
 # Our own files
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("version", [9, 10, 11, 12])
 def test_round_trip(version: int) -> None:
     client, other = new_client(), new_client()

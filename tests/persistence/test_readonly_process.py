@@ -7,7 +7,6 @@ folder is mounted upon itself and can be made read-only for whoever it is.
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,6 +16,8 @@ import pytest
 
 from tests.support import ROOT, WireClient
 from tests.support.processes import info, real, running, until
+
+pytestmark = pytest.mark.needs("unshare", "nsenter", "mount")
 
 SAVING = ("--save", "3600 1")
 MISCONF = b"MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist"
@@ -43,8 +44,6 @@ class Mount:
 
 @pytest.fixture
 def mount(tmp_path: Path) -> Iterator[Mount]:
-    if not all(map(shutil.which, ("unshare", "nsenter", "mount"))):
-        pytest.skip("there are no tools for namespaces here")
     holder = subprocess.Popen(
         ["unshare", "--map-root-user", "--mount", "sh", "-c", "echo there; exec sleep 300"],
         stdout=subprocess.PIPE,
@@ -63,6 +62,7 @@ def mount(tmp_path: Path) -> Iterator[Mount]:
         holder.communicate()
 
 
+@pytest.mark.needs("redis-server")
 def test_writes_are_refused_and_nothing_is_lost(mount: Mount) -> None:
     logs: list[str] = []
     stories: list[list[Any]] = []

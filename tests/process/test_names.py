@@ -68,6 +68,7 @@ def started(path: bytes, port: int, locale: dict[str, str]) -> Iterator[WireClie
             client.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "second"), ORDERS)
 def test_data_are_found_again(
     tmp_path: Path, first: dict[str, str], second: dict[str, str]

@@ -332,6 +332,7 @@ def test_upstart_sees_the_server_stop(monkeypatch: pytest.MonkeyPatch) -> None:
         assert node.client()("PING") == b"PONG"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("second", ["SIGTERM", "SHUTDOWN"])
 def test_the_final_save_is_made_once(second: str) -> None:
     with running("--save", "900 1") as node:

@@ -237,6 +237,7 @@ def test_mutants_get_what_redis_gives(real_redis: RealRedis) -> None:
         assert out == _from_real(real_redis, data), data
 
 
+@pytest.mark.slow
 def test_noise_never_crashes_or_leaks() -> None:
     kinds = fuzz.run(20_000, seed=3)
     assert kinds["ReplyError"] > 1000

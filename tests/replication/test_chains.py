@@ -68,6 +68,7 @@ def test_a_transaction_that_is_cut_goes_down_whole() -> None:
     assert syncs(top, middle) == (2, 1)
 
 
+@pytest.mark.slow
 @given(
     commands=st.lists(
         st.sampled_from(["INCR a", "INCR b", "MULTI", "EXEC", "SELECT 1", "SELECT 0", "RPUSH l x"]),

@@ -48,6 +48,7 @@ def test_every_way(load: str, send: str, empty: bool) -> None:
     assert replica("GET", "a") == b"1"
 
 
+@pytest.mark.sample(10)
 @pytest.mark.parametrize("load", LOADS)
 @pytest.mark.parametrize("send", SENDS)
 @pytest.mark.parametrize("at", [0, 1, 50, 200, 700, 1500, 2500, 3300])

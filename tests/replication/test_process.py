@@ -21,10 +21,10 @@ import trustme
 from pyredis.net.connection import Connection
 from pyredis.net.server import bundle_output
 from pyredis.ports.machine import Address
-from tests.support import REDIS_SERVER, free_port, new_node
+from tests.support import free_port, new_node
 from tests.support.world import HOST, Load, Server, World, wait_until
 
-pytestmark = pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
+pytestmark = pytest.mark.needs("redis-server")
 
 DIRECTIONS = [("ours", "real"), ("real", "ours")]
 PAIRS = pytest.mark.parametrize("kinds", DIRECTIONS, ids=lambda kinds: " from ".join(kinds[::-1]))

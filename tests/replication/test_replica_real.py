@@ -33,9 +33,9 @@ from pyredis.replication.outcomes import (
 )
 from pyredis.replication.replica import Replica
 from tests.replication.test_replica import Facts
-from tests.support import REDIS_SERVER, RealRedis, WireClient, free_port
+from tests.support import RealRedis, WireClient, free_port
 
-pytestmark = pytest.mark.skipif(REDIS_SERVER is None, reason="redis-server is not installed")
+pytestmark = pytest.mark.needs("redis-server")
 
 GETACK = b"$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n"
 

@@ -154,6 +154,7 @@ FULL = [
 ]
 
 
+@pytest.mark.slow
 def test_want_of_memory_is_an_error_and_no_hang() -> None:
     alive = "return 'alive'"
     scripts = [each for last in FULL for each in (FILLED + last, alive)]

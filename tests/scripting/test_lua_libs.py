@@ -78,6 +78,7 @@ def run(script: str, *args: bytes) -> bytes:
     return reply
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=150)
 @given(VALUES)
 def test_cmsgpack_reads_and_writes_what_others_do(value: object) -> None:

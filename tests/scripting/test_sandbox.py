@@ -37,6 +37,7 @@ def test_only_the_clock_is_left_of_os(client: EngineClient) -> None:
     assert b"attempt to call" in client("EVAL", "os.execute('true')", 0)
 
 
+@pytest.mark.sample(25)
 @pytest.mark.parametrize("table", SEALED)
 @pytest.mark.parametrize(
     "attempt",
@@ -183,6 +184,7 @@ def small(monkeypatch: pytest.MonkeyPatch) -> EngineClient:
     return new_client()
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize(
     "script",
     [
@@ -249,6 +251,7 @@ def test_the_stack_is_limited(client: EngineClient, script: str) -> None:
     assert client("EVAL", "return 1", 0) == 1
 
 
+@pytest.mark.slow
 def test_the_collector_stays_on(client: EngineClient) -> None:
     client("EVAL", "collectgarbage('stop') collectgarbage('setpause', 1e9)", 0)
     for _ in range(300):

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import shutil
-
 import pytest
 
 from tests.sentinel.groups import NAME, OURS, REDIS, Group, Process, quiet_port, until
 
-pytestmark = pytest.mark.skipif(not shutil.which("redis-sentinel"), reason="no redis-sentinel")
+pytestmark = pytest.mark.needs("redis-sentinel")
 NODES = (REDIS, REDIS, REDIS)
 DEFAULT_TIMEOUT_MS = 180_000
 

@@ -146,6 +146,7 @@ end 16s
 }
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("name", FOUND)
 def test_it_comes_to_order(name: str) -> None:
     scenario = parse_scenario(FOUND[name])

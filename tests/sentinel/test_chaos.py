@@ -62,6 +62,7 @@ def chaos(seed: int) -> World:
     return world
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("seed", range(30))
 def test_all_agree_in_the_end(seed: int) -> None:
     world = chaos(seed)

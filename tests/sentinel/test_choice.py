@@ -14,6 +14,7 @@ end 9s
 AWAY = "at 4s kill t\nat 4s kill u\nat 7s start t\n"  # no majority, while s keeps watching
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("trigger", ["at 7s start t", "at 7s s: SENTINEL FAILOVER m"])
 @pytest.mark.parametrize("old_data", ["", "at 2s c: SAVE"])
 def test_a_replica_that_restarts_as_a_primary_has_not_taken_over(
@@ -37,6 +38,7 @@ end 8s
     play(steps, replicas="b")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "variant",
     [
@@ -61,6 +63,7 @@ at 5s start c
     play(steps + AWAY + B_WINS)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("fault", ["pause b", "partition b from {s,t,u}"])
 def test_an_empty_replica_waits_for_a_silent_one_with_data(fault: str) -> None:
     play(f"""
@@ -102,6 +105,7 @@ end 7s
 """)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "variant",
     [

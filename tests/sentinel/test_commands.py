@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -19,7 +18,6 @@ from pyredis.sentinel.server.service import SentinelNode
 from tests.sentinel.groups import quiet_port, redis_sentinel
 from tests.support import EngineClient, NullArray, Twin
 
-REDIS_SENTINEL = shutil.which("redis-sentinel")
 NAME = "mymaster"
 ID = "5" * 40
 
@@ -82,8 +80,6 @@ def client() -> EngineClient:
 @pytest.fixture
 def twin(tmp_path: Path) -> Iterator[Twin]:
     """The same to redis-sentinel and to ours."""
-    if REDIS_SENTINEL is None:
-        pytest.skip("no redis-sentinel here")
     port = quiet_port()
     path = tmp_path / "sentinel.conf"
     path.write_text(f"port {port}\nsentinel myid {ID}\nsentinel monitor {NAME} 127.0.0.1 1 2\n")
@@ -137,6 +133,7 @@ REQUESTS = """
 """
 
 
+@pytest.mark.needs("redis-sentinel")
 def test_replies_are_those_of_redis_sentinel(twin: Twin) -> None:
     for request in REQUESTS.replace("\n", "|").split("|"):
         if request.strip():
@@ -150,6 +147,7 @@ VOLATILE = frozenset(
 )
 
 
+@pytest.mark.needs("redis-sentinel")
 def test_the_fields_of_members(twin: Twin) -> None:
     """Names, order and values, but for ages."""
     hello = f"127.0.0.1,2,{'a' * 40},7,{NAME},127.0.0.1,1,0"
@@ -163,6 +161,7 @@ def test_the_fields_of_members(twin: Twin) -> None:
             assert one == other or one[0] in VOLATILE
 
 
+@pytest.mark.needs("redis-sentinel")
 def test_maps_in_resp3(twin: Twin) -> None:
     real, ours = [side("HELLO", 3) for side in (twin.real, twin.ours)]
     assert [name for name, _ in ours[1]] == [name for name, _ in real[1]]
@@ -174,6 +173,7 @@ def test_maps_in_resp3(twin: Twin) -> None:
     )
 
 
+@pytest.mark.needs("redis-sentinel")
 def test_info_has_the_sections_of_a_sentinel(twin: Twin) -> None:
     for names in ((), ("all",), ("server",), ("memory",), ("sentinel", "cpu")):
         replies = [side("INFO", *names).split(b"\r\n") for side in (twin.real, twin.ours)]
@@ -185,6 +185,7 @@ def test_info_has_the_sections_of_a_sentinel(twin: Twin) -> None:
         assert [line for line in ours if not line.startswith(b"sentinel_total_tilt")] == real
 
 
+@pytest.mark.needs("redis-sentinel")
 def test_the_commands_are_those_of_a_sentinel(twin: Twin) -> None:
     real, ours = [
         {name for name in side("COMMAND", "LIST") if b"|" not in name or b"sentinel" in name}

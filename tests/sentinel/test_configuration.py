@@ -24,7 +24,7 @@ from pyredis.sentinel.server import admin
 from tests.sentinel.groups import quiet_port, redis_sentinel
 
 REDIS_SENTINEL = shutil.which("redis-sentinel")
-real = pytest.mark.skipif(REDIS_SENTINEL is None, reason="redis-sentinel is not installed")
+real = pytest.mark.needs("redis-sentinel")
 ID, OTHER = "5" * 40, "6" * 40
 M = "sentinel monitor m 127.0.0.1 6379 2\n"
 

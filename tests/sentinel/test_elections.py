@@ -67,6 +67,7 @@ def refuse_like_redis(watcher: Watcher) -> None:
     watcher.answer = strict  # type: ignore[method-assign]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("seed", "delay_ms", "strict_voters"), [(0, 2, 0), (1, 40, 0), (2, 10, 1), (3, 10, 2)]
 )
@@ -124,6 +125,7 @@ def test_a_vote_for_a_candidate_that_nobody_knows_delays_no_failover_for_long() 
     assert world.run(300, world.agree)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("epoch", [2**63 - 1, 2**63 - 2000, EPOCH_CEILING])
 @pytest.mark.parametrize(
     "message",
@@ -209,6 +211,7 @@ def test_a_promotion_that_did_not_happen_is_not_waited_for(trouble: str) -> None
     assert world.primary() is (other if trouble == "restart" else best)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("full", ["s", "t"])
 def test_a_sentinel_with_a_full_disk_is_no_part_of_a_majority(full: str) -> None:
     play(f"""

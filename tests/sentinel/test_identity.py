@@ -71,6 +71,7 @@ def hello(watcher: Watcher, host: str, primary: str, epoch: int = 0, port: int =
 # One server, several addresses
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("announced", ["db1", "DB1", "10.0.0.2", "::ffff:10.0.0.1", "0::1"])
 @pytest.mark.parametrize("lookup_ms", [0, 3500])
 def test_a_replica_that_announces_another_address_has_one_entry(

@@ -45,6 +45,7 @@ def run(*command: str, folder: Path) -> subprocess.CompletedProcess[str]:
     )  # fmt: skip
 
 
+@pytest.mark.needs("redis-sentinel")
 @pytest.mark.parametrize(
     "lines",
     [
@@ -58,8 +59,6 @@ def run(*command: str, folder: Path) -> subprocess.CompletedProcess[str]:
 def test_a_bad_line_is_reported_as_redis_does(
     lines: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    if REDIS_SENTINEL is None:
-        pytest.skip("no redis-sentinel here")
     path = tmp_path / "sentinel.conf"
     path.write_text(lines)
     real = run(REDIS_SENTINEL, str(path), folder=tmp_path)
@@ -197,10 +196,9 @@ sentinel sentinel-pass word
 """
 
 
+@pytest.mark.needs("redis-sentinel")
 @pytest.mark.parametrize("first", [OURS, REDIS])
 def test_both_programs_read_the_file_of_the_other(first: str, sentinel: Process) -> None:
-    if REDIS_SENTINEL is None:
-        pytest.skip("no redis-sentinel here")
     commands = {OURS: OURS_COMMANDS["pyredis-sentinel"], REDIS: [REDIS_SENTINEL]}
     sentinel.change(lambda lines: [*lines[:3], *KNOWN.splitlines()])
     files = []
@@ -214,10 +212,9 @@ def test_both_programs_read_the_file_of_the_other(first: str, sentinel: Process)
     assert files[0] == files[1] == {line for line in KNOWN.splitlines() if line}
 
 
+@pytest.mark.needs("redis-sentinel")
 def test_tls_on_all_links(tmp_path: Path) -> None:
     """Nodes and Sentinels of both kinds that speak nothing else to each other."""
-    if REDIS_SENTINEL is None:
-        pytest.skip("no redis-sentinel here")
     authority = trustme.CA()
     certificate = authority.issue_cert(HOST)
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")

@@ -191,6 +191,7 @@ eventually from 8s within 10s agree mymaster
 }
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("name", CASES)
 def test_without_it_something_goes_wrong(name: str) -> None:
     assert_needed(SENTINELS, name, *CASES[name], SEEDS)
@@ -211,6 +212,7 @@ class Two(SentinelKind):
         )
 
 
+@pytest.mark.slow
 def test_a_table_of_the_first_seeds_that_fail(capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["campaign", "--sentinels", "--without-each", "--seeds", "1..3"]
     assert main(arguments, kinds=(Two(),)) == 1

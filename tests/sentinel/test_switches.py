@@ -19,6 +19,7 @@ def without(command: str, nodes: str) -> str:
     return f"config {nodes}: user default on nopass ~* &* +@all -{command}\n"
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("switch", "cause"),
     [
@@ -59,6 +60,7 @@ end 3850ms
     play(NO_MASTERAUTH + PLANNED + steps)
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("delay_ms", [1, 2, 3, 5])
 @pytest.mark.parametrize("victim", ["kill a", "kill b", "power-off b", "kill s"])
 def test_a_crash_at_any_moment_of_a_planned_switch(victim: str, delay_ms: int) -> None:
@@ -73,6 +75,7 @@ end 5s
 """)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("leader", ["at 3400ms resume s", "at 3400ms kill s"])
 @pytest.mark.parametrize(("nodes", "replicas"), [("a b c", "{b,c}"), ("a b", "b")])
 def test_the_new_primary_dies_before_the_leader_has_seen_it(
@@ -123,6 +126,7 @@ end 3650ms
 """)
 
 
+@pytest.mark.slow
 def test_why_names_the_command_that_every_replica_rejects() -> None:
     play("""
 config {b,c}: rename-command CONFIG ""

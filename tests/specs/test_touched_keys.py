@@ -130,6 +130,7 @@ def entries() -> list[Entry]:
     ]
 
 
+@pytest.mark.sample(50)
 @pytest.mark.parametrize("entry", [pytest.param(each, id=each.name) for each in entries()])
 @pytest.mark.pure
 def test_no_other_key_is_touched(entry: Entry) -> None:

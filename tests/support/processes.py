@@ -8,9 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-import pytest
-
-from tests.support import REDIS_SERVER, Node, RealRedis, WireClient
+from tests.support import Node, RealRedis, WireClient
 from tests.support.samples import VALUES
 
 LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 42 end)"
@@ -29,8 +27,6 @@ def running(
 
 @contextlib.contextmanager
 def real(folder: Path, *options: str, within: Sequence[str] = ()) -> Iterator[RealRedis]:
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
     server = RealRedis("--dir", str(folder), *options, within=within)
     try:
         yield server

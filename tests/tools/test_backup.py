@@ -25,7 +25,7 @@ from tests.support.processes import info, until
 
 
 @pytest.fixture
-def real() -> Iterator[RealRedis]:
+def real(redis_server: str) -> Iterator[RealRedis]:
     node = RealRedis(
         "--appendonly", "yes", "--dbfilename", "data.rdb", "--appendfilename", "my.aof"
     )
@@ -97,6 +97,7 @@ def started(folder: Path, *options: str) -> RealRedis:
     return node
 
 
+@pytest.mark.needs("redis-server")
 def test_our_node(node: Node, store: Path, tmp_path: Path) -> None:
     client = node.client()
     digest = fill(client)
@@ -128,6 +129,7 @@ def test_over_the_wire(real: RealRedis, store: Path, tmp_path: Path) -> None:
         again.close()
 
 
+@pytest.mark.slow
 def test_rotation_and_names(node: Node, store: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (store / "something-else").mkdir(parents=True)
     for _ in range(3):
@@ -138,6 +140,7 @@ def test_rotation_and_names(node: Node, store: Path, capsys: pytest.CaptureFixtu
     assert {"something-else", *names} == set(os.listdir(store)), "nothing else is touched"
 
 
+@pytest.mark.slow
 def test_each_node_keeps_its_own_backups(store: Path) -> None:
     nodes = [Node("--save", "") for _ in range(2)]
     try:
@@ -192,6 +195,7 @@ def test_a_rewrite_while_files_are_opened(
     assert run("verify", only(store)) == 0
 
 
+@pytest.mark.slow
 def test_configuration_and_users_are_in_it(
     store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -286,6 +290,7 @@ def test_damage_is_found(node: Node, store: Path, capsys: pytest.CaptureFixture[
 ELSEWHERE = ["../evil", "/tmp/evil", "a/b", "..", ".", "", "a\0b"]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ELSEWHERE)
 def test_no_name_leads_elsewhere(
     node: Node, store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], name: str
@@ -381,6 +386,7 @@ def test_what_is_no_redis(reply: bytes, capsys: pytest.CaptureFixture[str]) -> N
     assert capsys.readouterr().err == f"127.0.0.1:{port}: this is no Redis: {first}\n"
 
 
+@pytest.mark.needs("redis-server")
 def test_a_password(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     node = RealRedis("--requirepass", "secret")
     try:

@@ -77,6 +77,7 @@ def verdicts(out: str) -> list[str]:
     return [re.sub(r" ok_up_to_line=\d+,", "", line) for line in lines]
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize("name", FILES)
 def test_verdict(name: str, tmp_path: Path) -> None:
     path = tmp_path / "appendonly.aof"
@@ -87,6 +88,7 @@ def test_verdict(name: str, tmp_path: Path) -> None:
     assert path.read_bytes() == FILES[name]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ["cut", "open", "zeros", "zeros in a value", "garbage"])
 def test_repair(name: str, tmp_path: Path) -> None:
     path = tmp_path / "appendonly.aof"

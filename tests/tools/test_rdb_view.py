@@ -179,6 +179,7 @@ def test_commands_make_the_same_data(dump: Path) -> None:
     assert made("XPENDING", "x", "g")[0] == 1
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("size", "least"), [(1, 598), (8, 594), (400, 480)])
 def test_what_survives_of_a_damaged_file(tmp_path: Path, size: int, least: int) -> None:
     """Wherever it is damaged, most of 600 keys are there again, and few that never were."""

@@ -6,7 +6,6 @@ import fcntl
 import io
 import os
 import pty
-import shutil
 import subprocess
 import sys
 import termios
@@ -74,7 +73,7 @@ def test_replies_as_text(wire: bytes, at_a_terminal: str | None, in_a_pipe: str 
         assert raw(answer).decode() == in_a_pipe
 
 
-@pytest.mark.skipif(shutil.which("redis-cli") is None, reason="redis-tools are not installed")
+@pytest.mark.needs("redis-cli")
 def test_output_as_of_redis_cli(shared_node: Node) -> None:
     script = "return {1, {2, 'a', {}}, false, {ok = 'fine'}, {err = 'ERR bad'}, 3, 4, 5, 6, 7}"
     commands: list[list[object]] = [

@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import os
 import pty
-import shutil
 import subprocess
 
 import pytest
 
 from tests.support import Node
 
-pytestmark = pytest.mark.skipif(
-    shutil.which("redis-cli") is None or shutil.which("redis-benchmark") is None,
-    reason="redis-tools are not installed",
-)
+pytestmark = pytest.mark.needs("redis-cli", "redis-benchmark")
 
 
 def cli(node: Node, *arguments: str, stdin: str = "", timeout_s: float = 60) -> str:

@@ -116,6 +116,7 @@ def pasted(group: Up, beginning: str) -> dict[str, object]:
     return names
 
 
+@pytest.mark.slow
 def test_a_group_with_sentinels(start: Start, capsys: pytest.CaptureFixture[str]) -> None:
     group = start("sentinel", "--down-after", "1500")
     client = pasted(group, "from redis.sentinel")["r"]
@@ -150,9 +151,8 @@ def test_a_group_with_sentinels(start: Start, capsys: pytest.CaptureFixture[str]
     assert not homes(group.folder)
 
 
+@pytest.mark.needs("redis-server")
 def test_a_cluster(start: Start, capsys: pytest.CaptureFixture[str]) -> None:
-    if REDIS_SERVER is None:
-        pytest.skip("redis-server is not installed")
     group = start("cluster", "--server", REDIS_SERVER, "--node-timeout", "1500")
     client = pasted(group, "from redis.cluster")["r"]
     assert client.set("a", "1")  # type: ignore[attr-defined]
@@ -172,6 +172,7 @@ def test_a_cluster(start: Start, capsys: pytest.CaptureFixture[str]) -> None:
     assert said.err.startswith("There is no node primary, but node-1, ")
 
 
+@pytest.mark.slow
 def test_two_groups(start: Start, capsys: pytest.CaptureFixture[str]) -> None:
     groups = [start(), start()]
     assert pasted(groups[0], "import redis")["r"].set("a", "1")  # type: ignore[attr-defined]
