@@ -34,7 +34,7 @@ COMPILED = {
     "types": "weight index keyed lists sets hashes zset blocks",
     "keyspace": "database keyspace unit",
     "clients": "session",
-    "engine": "batch hotpath engine moments context limits stats",
+    "engine": "batch hotpath engine hooks context limits stats",
     "memory": "ledger eviction",
     "persistence/rdb": "lzf",
     "commands": "args",

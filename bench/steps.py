@@ -25,9 +25,9 @@ BATCHES = 300
 
 
 class FreeClock:
-    """A frozen clock that is as cheap as possible to read: `steady_ns` is a single C call."""
+    """A frozen clock that is as cheap as possible to read: `monotonic_ns` is a single C call."""
 
-    steady_ns = staticmethod(repeat(0).__next__)
+    monotonic_ns = staticmethod(repeat(0).__next__)
 
     def now_us(self) -> int:
         return 1_700_000_000_000_000

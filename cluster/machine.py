@@ -29,8 +29,8 @@ from pyredis.cluster.model.actions import OVERFLOW, Accepted, Action, Event, Per
 from pyredis.cluster.model.packets import StreamError
 from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS, Cluster, ServerQueries
 from pyredis.cluster.rules import cron, dispatch, heartbeats
-from pyredis.pace import NEVER
 from pyredis.ports.machine import Connected, Lost, Received, Tick
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config

@@ -114,7 +114,7 @@ class Leader:
     def follow_time(self) -> None:
         """Set the engine's wall clock to real time, and advance its monotonic clock to match."""
         clock, now_ms = self.clock, time.time_ns() // 1_000_000
-        clock.steady_ms += max(0, now_ms - clock.time_ms)
+        clock.monotonic_ms += max(0, now_ms - clock.time_ms)
         clock.time_ms = now_ms
 
     def run(self, session: Session, commands: list[list[bytes]]) -> list[bytes]:
@@ -143,7 +143,7 @@ class Leader:
                 break
         engine.end_batch()
         if session.blocked is not None and self._ends_soon(session):
-            self.clock.advance(session.blocked.block.deadline_ms - self.clock.steady_ms)
+            self.clock.advance(session.blocked.block.deadline_ms - self.clock.monotonic_ms)
             engine.begin_batch()
             engine.end_batch()
         if out:  # a blocked command that completed within the batch
@@ -155,7 +155,7 @@ class Leader:
     def _ends_soon(self, session: Session) -> bool:
         """Return whether a blocked client will time out well within ``PATIENCE_S``."""
         assert session.blocked is not None
-        left_ms = session.blocked.block.deadline_ms - self.clock.steady_ms
+        left_ms = session.blocked.block.deadline_ms - self.clock.monotonic_ms
         return 0 < left_ms < PATIENCE_S * 800
 
     def ask(self, argv: list[bytes], session: Session | None = None) -> bytes:

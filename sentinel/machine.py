@@ -23,7 +23,6 @@ import heapq
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from pyredis.pace import NEVER
 from pyredis.ports.machine import Connected, Lost, Received, Tick
 from pyredis.ports.machine import Event as LinkEvent
 from pyredis.sentinel import configuration
@@ -35,6 +34,7 @@ from pyredis.sentinel.model.shared import Environment, Shared
 from pyredis.sentinel.rules import election, hello
 from pyredis.sentinel.rules.tilt import Tilt
 from pyredis.sentinel.rules.timer import run_rules
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.config.config import SentinelLine

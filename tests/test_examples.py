@@ -43,7 +43,7 @@ class End(Exception):
 def surroundings() -> dict[str, Any]:
     """What the examples take for granted."""
     server = SimpleNamespace(
-        calendar_ms=lambda: 0, offset=lambda: 0, silence_ms=lambda: 0, slots_with_keys=lambda: 0
+        wall_ms=lambda: 0, offset=lambda: 0, silence_ms=lambda: 0, slots_with_keys=lambda: 0
     )
     facts = new_node()[0].replication.replica.facts
     events = iter([Tick(), Tick()])

@@ -32,8 +32,8 @@ from pyredis.cluster.model.nodes import LONG_AGO, Handshake, KnownNode, Peer
 from pyredis.cluster.model.table import SlotTable
 from pyredis.cluster.model.timers import TimerHeap
 from pyredis.cluster.rules.members import BUS_PORT_OFFSET
-from pyredis.pace import NEVER
 from pyredis.replication.outcomes import Log
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config

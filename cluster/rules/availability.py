@@ -29,8 +29,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster.model.actions import DeferWrites
 from pyredis.cluster.model.slots import ALL
 from pyredis.cluster.rules.health import has_majority, reachable_voters
-from pyredis.pace import NEVER
 from pyredis.quorum import majority
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster

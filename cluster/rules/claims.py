@@ -33,7 +33,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster.model import messages, slots
 from pyredis.cluster.model.actions import DropKeys
 from pyredis.cluster.rules import epochs, heartbeats, open_slots, roles
-from pyredis.pace import NEVER
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode

@@ -31,8 +31,8 @@ from pyredis.cluster.model.failover import Election
 from pyredis.cluster.model.nodes import LONG_AGO, Health, KnownNode
 from pyredis.cluster.rules import heartbeats, open_slots, roles
 from pyredis.cluster.rules.health import has_majority, reachable_voters
-from pyredis.pace import NEVER, next_try
 from pyredis.quorum import majority
+from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Message
@@ -174,7 +174,7 @@ def run(cluster: Cluster) -> int:
         cluster.log("warning", f"Failover election for epoch {election.epoch} was not won")
         _request_votes(cluster)
         return cluster.now_ms + TIMEOUT_MIN_MS
-    again_ms = next_try(election.requested_ms, election.resent_ms, NEVER)
+    again_ms = next_retry_ms(election.requested_ms, election.resent_ms, NEVER)
     # Ask silent voters again: their link may have been down, or the FAIL message may not have
     # reached them yet. Do not resend FAIL: our flag can be outdated, and would make the voters
     # replace a healthy primary.
@@ -182,7 +182,7 @@ def run(cluster: Cluster) -> int:
         election.resent_ms = cluster.now_ms
         voted = election.votes[election.epoch]
         _send_request(cluster, [node for node in cluster.voters() if node.id not in voted])
-        again_ms = next_try(election.requested_ms, election.resent_ms, NEVER)
+        again_ms = next_retry_ms(election.requested_ms, election.resent_ms, NEVER)
     return min(end_ms, again_ms)
 
 

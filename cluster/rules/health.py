@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Failure
 from pyredis.cluster.model.nodes import Health, KnownNode
-from pyredis.pace import NEVER
 from pyredis.quorum import majority
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster

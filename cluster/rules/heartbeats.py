@@ -24,7 +24,7 @@ from pyredis.cluster.model.failover import Stall
 from pyredis.cluster.model.messages import Extension, Heartbeat, Message
 from pyredis.cluster.model.nodes import LONG_AGO, Handshake, Health, KnownNode, Peer
 from pyredis.cluster.rules import claims, epochs, gossip, health, internal, members, open_slots
-from pyredis.pace import NEVER, next_try
+from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.bus import Link
@@ -93,7 +93,7 @@ def _maintain_link(cluster: Cluster, peer: Peer) -> int:
     if not peer.host:
         return NEVER
     longest_ms = max(RANDOM_PING_MS, timeout_ms // 2)
-    at_ms = next_try(peer.link_lost_ms, peer.last_attempt_ms, longest_ms)
+    at_ms = next_retry_ms(peer.link_lost_ms, peer.last_attempt_ms, longest_ms)
     if now_ms < at_ms:
         return at_ms
     if peer.link_lost_ms == LONG_AGO:

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import heartbeats
-from pyredis.pace import NEVER, next_try
+from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
@@ -54,7 +54,7 @@ def _retry_ms(cluster: Cluster, suspect: KnownNode) -> int:
     longest_ms = cluster.node_timeout_ms // 2
     if suspect.polled_ms - suspect.health_since_ms <= longest_ms:
         longest_ms = min(longest_ms, BACKOFF_PER_NODE_MS * len(cluster.nodes))
-    return next_try(suspect.health_since_ms, suspect.polled_ms, longest_ms)
+    return next_retry_ms(suspect.health_since_ms, suspect.polled_ms, longest_ms)
 
 
 def witnesses(cluster: Cluster) -> list[KnownNode]:

@@ -23,7 +23,7 @@ from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import PauseWrites
 from pyredis.cluster.model.failover import ManualFailover, ManualState
 from pyredis.cluster.rules import heartbeats
-from pyredis.pace import NEVER, next_try
+from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Message
@@ -125,10 +125,10 @@ def advance(cluster: Cluster) -> int:
         failover.transition(cluster, ManualState.ELECTION)
     if failover.state in (ManualState.ELECTION, ManualState.REQUESTED):
         return end_ms
-    at_ms = next_try(failover.since_ms, failover.last_attempt_ms, NEVER)
+    at_ms = next_retry_ms(failover.since_ms, failover.last_attempt_ms, NEVER)
     if now_ms >= at_ms:
         failover.last_attempt_ms = now_ms
         if failover.is_pausing and failover.peer is not None:
             heartbeats.ping(cluster, failover.peer)
-        at_ms = next_try(failover.since_ms, now_ms, NEVER)
+        at_ms = next_retry_ms(failover.since_ms, now_ms, NEVER)
     return min(at_ms, end_ms)

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import roles
-from pyredis.pace import NEVER
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster

@@ -66,7 +66,7 @@ class Admission:
         self._positions = key_positions(table)
         self._read_positions = key_positions(table, reads_only=True)
         self.update()
-        service.engine.screen_for = self._screen_for
+        service.engine.filter_for = self._filter_for
 
     def update(self) -> None:
         """Rebuild the fast-path filters of all clients. Call this on every ``RoutesChanged``."""
@@ -78,7 +78,7 @@ class Admission:
             self._read_routes = Routes(gates, self._read_positions, stable_slots(cluster, True))
         self._service.engine.refresh_all()
 
-    def _screen_for(self, session: Session) -> Routes | None:
+    def _filter_for(self, session: Session) -> Routes | None:
         """Return a client's fast-path filter; None after ASKING, which needs the full check."""
         if session.asking is not None:
             return None
@@ -129,7 +129,7 @@ class Admission:
         ``client`` is the session that sent the command, or that started the script which calls it.
         """
         engine = self._service.engine
-        routes = self._screen_for(client)
+        routes = self._filter_for(client)
         if routes is not None and routes.passes(argv[0], argv[1:]):
             return None
         name = entry.spec.name

@@ -195,7 +195,7 @@ def _saveconfig(ctx: ClusterContext) -> Reply:
 
 def _perform(ctx: ClusterContext, function: Callable[..., Any], *arguments: bytes) -> Any:
     service = ctx.node.service
-    cluster = service.machine.at(service.engine.steady_ms)
+    cluster = service.machine.at(service.engine.monotonic_ms)
     try:
         return function(cluster, *arguments)
     finally:

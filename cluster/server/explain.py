@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import availability, election, health
-from pyredis.pace import NEVER
 from pyredis.quorum import majority
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from collections.abc import Collection

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyredis.cluster.model.slots import describe
 from pyredis.cluster.rules.redirects import client_port, endpoint
 from pyredis.protocol.resp import PushReply, encode
-from pyredis.replication.moving import MOVE_S
+from pyredis.replication.maintenance_notifications import MOVE_S
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -58,8 +58,8 @@ class Notices:
     def _cron(self) -> None:
         """Push SMIGRATED for the lost slots, at most once per ``PERIOD_MS``."""
         engine = self._engine
-        if self._lost and engine.steady_ms - self._last_push_ms >= PERIOD_MS:
-            lost, self._lost, self._last_push_ms = self._lost, 0, engine.steady_ms
+        if self._lost and engine.monotonic_ms - self._last_push_ms >= PERIOD_MS:
+            lost, self._lost, self._last_push_ms = self._lost, 0, engine.monotonic_ms
             found = [(node, node.slots & lost) for node in self._cluster.voters()]
             moves = [(node, slots) for node, slots in found if slots]
             if moves:

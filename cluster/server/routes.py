@@ -5,7 +5,7 @@ slot that this node owns and is not migrating. ``Routes`` accepts those with a t
 never rejects a request: the rest go through the full check. It is immutable; when slots change,
 ``admission.py`` builds a new one for all clients.
 
-As a fast-path filter (a *screen* in ``pyredis/engine/gates.py``), it sees requests before command
+As a fast-path filter (see ``pyredis/engine/gates.py``), it sees requests before command
 lookup, and finds the key positions by the command name as the client spelled it.
 """
 

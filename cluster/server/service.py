@@ -40,18 +40,18 @@ from pyredis.cluster.server.admission import Admission
 from pyredis.cluster.server.migration.component import Migration
 from pyredis.cluster.server.migration.trimming import Trimmer
 from pyredis.cluster.server.notices import Notices
-from pyredis.cluster.server.shutdown_failover import ClusterSuccessor
+from pyredis.cluster.server.shutdown_failover import ClusterShutdownFailover
 from pyredis.commands.data.databases import flush
 from pyredis.config.config import TABLE
 from pyredis.engine.gates import Place
-from pyredis.engine.machine_part import MachinePart
-from pyredis.engine.moments import Due, Last
+from pyredis.engine.hooks import Due, Last
+from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.node.context import DataContext
 from pyredis.node.node import DataNode
-from pyredis.pace import NEVER
 from pyredis.ports.machine import Connected
 from pyredis.protocol.resp import PushReply, encode
 from pyredis.replication.outcomes import Log
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.actions import Action, Event
@@ -83,7 +83,7 @@ class Shell(Protocol):
         """Close a bus link, and report it to the state machine as ``Lost``."""
 
 
-class Service(MachinePart):
+class Service(StateMachineComponent):
     """The cluster component of a data node. It also implements ``view.Server``."""
 
     def __init__(self, node: ClusterNode, shell: Shell) -> None:
@@ -121,7 +121,7 @@ class Service(MachinePart):
         self._is_complete = self.node.replication.has_history
         self._shard_id, self._primary = self.cluster.myself.shard_id, self.cluster.myself.primary
         self.schedule()
-        actions = self.machine.start(engine.steady_ms)
+        actions = self.machine.start(engine.monotonic_ms)
         if not self.cluster.myself.is_replica:
             self.trimmer.resume(self._wanted_slots())
         else:
@@ -135,7 +135,7 @@ class Service(MachinePart):
         if isinstance(event, Connected) and event.link < 0:
             assert event.address is not None
             event = Accepted(event.link, event.address)
-        self._carry_out(self.machine.step(self.engine.steady_ms, event))
+        self._carry_out(self.machine.step(self.engine.monotonic_ms, event))
 
     def deadline(self) -> int | None:
         """Return when the next ``Tick`` is due, as cached after the state machine's last step."""
@@ -146,7 +146,7 @@ class Service(MachinePart):
         if self._is_started:
             myself = self.cluster.myself
             myself.host = self.engine.config.cluster_announce_ip or myself.host
-            self.machine.at(self.engine.steady_ms).changed()
+            self.machine.at(self.engine.monotonic_ms).changed()
             self.finish()
 
     def _end(self) -> None:
@@ -226,7 +226,7 @@ class Service(MachinePart):
         is_other_shard = shard_id != self._shard_id and primary is not self._primary
         if replication.address is None or is_other_shard:
             self._is_complete = False  # these are not our primary's data, or no longer
-            self._followed_ms = self.engine.steady_ms
+            self._followed_ms = self.engine.monotonic_ms
         self._shard_id, self._primary = shard_id, primary
         self._leave_trimming()
         if action.host or replication.address is None:
@@ -257,7 +257,9 @@ class Service(MachinePart):
 
     def _pause(self, action: PauseWrites) -> None:
         engine = self.engine
-        engine.serving.set_pause(PAUSE, engine.steady_ms + action.duration_ms, all_commands=False)
+        engine.serving.set_pause(
+            PAUSE, engine.monotonic_ms + action.duration_ms, all_commands=False
+        )
         self.node.replication.moving.expect(action.duration_ms // 1000)
 
     def _resume(self, action: ResumeWrites) -> None:
@@ -267,7 +269,7 @@ class Service(MachinePart):
     def _defer_writes(self, action: DeferWrites) -> None:
         serving = self.engine.serving
         if action.is_on:
-            serving.set_pause(STALL_PAUSE, self.engine.steady_ms + LONG_MS, all_commands=False)
+            serving.set_pause(STALL_PAUSE, self.engine.monotonic_ms + LONG_MS, all_commands=False)
         else:
             serving.lift_pause(STALL_PAUSE)
 
@@ -364,7 +366,7 @@ class Service(MachinePart):
         if not self._has_copy():
             return LONG_MS
         since_ms = replica.last_io_ms if replica.link_up else replica.down_since_ms
-        return LONG_MS if since_ms is None else self.engine.steady_ms - since_ms
+        return LONG_MS if since_ms is None else self.engine.monotonic_ms - since_ms
 
     def is_loading(self) -> bool:
         """Return whether the dataset is still being loaded."""
@@ -418,7 +420,7 @@ class ClusterNode(DataNode):
         super().__init__(engine)
         self.service = Service(self, shell)
         self.link_users += [self.service, self.service.migration]
-        self.successor = ClusterSuccessor(self, self.service)
+        self.shutdown_failover = ClusterShutdownFailover(self, self.service)
         engine.ctx = ClusterContext(engine, self)
         self.replication.primary.may_full_sync = self._may_full_sync
         self.replication.replica.may_full_sync = self._may_copy_primary
@@ -430,7 +432,7 @@ class ClusterNode(DataNode):
             return None
         if (
             primary.is_connected
-            and self.engine.steady_ms - primary.ping_pending_since_ms < PONG_WAIT_MS
+            and self.engine.monotonic_ms - primary.ping_pending_since_ms < PONG_WAIT_MS
         ):
             return None
         # Differs from Redis: a node of another shard may have the primary's address now, and its
@@ -461,7 +463,7 @@ class ClusterNode(DataNode):
 
     def kill_bus_links(self, direction: bytes, node_id: bytes) -> None:
         """Close links of the bus. Raises Error for an unknown direction or node."""
-        admin.kill_links(self.service.machine.at(self.engine.steady_ms), direction, node_id)
+        admin.kill_links(self.service.machine.at(self.engine.monotonic_ms), direction, node_id)
         self.service.finish()
 
 

@@ -1,4 +1,5 @@
-"""``auto-failover-on-shutdown`` in a cluster; ``pyredis/node/successor.py`` chooses the replica.
+"""``auto-failover-on-shutdown`` in a cluster; ``pyredis/node/shutdown_failover.py`` chooses the
+replica.
 
 The primary sends MFSTART to that replica, which then acts as if it had got CLUSTER FAILOVER. The
 rest is an ordinary manual failover (``manual_failover.py``), so no write is lost, and no password
@@ -14,17 +15,17 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules.health import has_majority
 from pyredis.cluster.rules.redirects import data_address
 from pyredis.node.shutdown import PAUSE
-from pyredis.node.successor import Successor
+from pyredis.node.shutdown_failover import ShutdownFailover
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.server.service import ClusterNode, Service
-    from pyredis.replication.downstream import AttachedReplica
+    from pyredis.replication.attached_replica import AttachedReplica
 
 ANSWER_MS: Final = 1000  # for the replica to start the failover
 
 
-class ClusterSuccessor(Successor):
+class ClusterShutdownFailover(ShutdownFailover):
     """The shutdown step that fails over to a replica before this primary exits."""
 
     def __init__(self, node: ClusterNode, service: Service) -> None:
@@ -83,11 +84,11 @@ class ClusterSuccessor(Successor):
             return False
         failover = self._cluster.manual_failover
         is_under_way = failover.is_pausing or failover.postponed is not None
-        return is_under_way or self._engine.steady_ms < self._asked_ms + ANSWER_MS
+        return is_under_way or self._engine.monotonic_ms < self._asked_ms + ANSWER_MS
 
     def _ask(self, replica: AttachedReplica) -> None:
         node = self._member(replica)
         assert node is not None
-        self._asked_ms = self._engine.steady_ms
+        self._asked_ms = self._engine.monotonic_ms
         self._service.machine.at(self._asked_ms).send([node], messages.MFSTART)
         self._service.finish()

@@ -85,7 +85,7 @@ class Guard:
         self._nobody = User(b"", acl.vocabulary)
         self.log = AclLog()
         self._files: Files | None = None
-        engine.greetings.append(self.greet)
+        engine.on_connect.append(self.greet)
         engine.tracking.may_read = self.may_read
         engine.config.subscribe(("requirepass",), self._apply_password)
         self._apply_password()
@@ -201,8 +201,8 @@ class Guard:
         engine.stats.denied[reason] += 1
         client = engine.ctx.describe(session)
         limit = engine.config.acllog_max_len
-        now_ms, steady_ms = engine.now_ms, engine.steady_ms
-        self.log.add(now_ms, steady_ms, reason, context, what, user, client, limit)
+        now_ms, monotonic_ms = engine.now_ms, engine.monotonic_ms
+        self.log.add(now_ms, monotonic_ms, reason, context, what, user, client, limit)
 
     # Adding, changing and deleting users
 

@@ -33,7 +33,7 @@ class Refusal:
     client: bytes  # as CLIENT LIST shows it
     created_ms: int
     updated_ms: int
-    steady_ms: int  # time of the last update, on the monotonic clock
+    monotonic_ms: int  # time of the last update, on the monotonic clock
     count: int = 1
 
     def repeats(self, other: Refusal) -> bool:
@@ -43,7 +43,7 @@ class Refusal:
             other.context,
             other.object,
             other.user,
-        ) and self.steady_ms - other.steady_ms <= _GROUPED_MS
+        ) and self.monotonic_ms - other.monotonic_ms <= _GROUPED_MS
 
 
 class AclLog:
@@ -58,7 +58,7 @@ class AclLog:
     def add(
         self,
         now_ms: int,
-        steady_ms: int,
+        monotonic_ms: int,
         reason: str,
         context: str,
         what: bytes,
@@ -68,15 +68,15 @@ class AclLog:
     ) -> None:
         """Record a denial, then drop the oldest entries beyond ``entries_max``.
 
-        ``now_ms`` is wall-clock time, ``steady_ms`` monotonic time. ``what`` is the denied command,
-        key or channel.
+        ``now_ms`` is wall-clock time, ``monotonic_ms`` monotonic time. ``what`` is the denied
+        command, key or channel.
         """
-        new = Refusal(self.next, reason, context, what, user, client, now_ms, now_ms, steady_ms)
+        new = Refusal(self.next, reason, context, what, user, client, now_ms, now_ms, monotonic_ms)
         for old in islice(self.entries, _LOOKED_AT):
             if new.repeats(old):
                 self.entries.remove(old)
                 old.count += 1
-                old.updated_ms, old.steady_ms, old.client = now_ms, steady_ms, client
+                old.updated_ms, old.monotonic_ms, old.client = now_ms, monotonic_ms, client
                 new = old
                 break
         else:

@@ -40,7 +40,7 @@ def _flags(session: Session) -> str:
     return "".join(mark for mark, holds in marks.items() if holds) or "N"
 
 
-def client_line(session: Session, steady_ms: int, request: list[bytes] | None = None) -> bytes:
+def client_line(session: Session, monotonic_ms: int, request: list[bytes] | None = None) -> bytes:
     """Return a client's CLIENT LIST line, without newline. ``request`` is its running command."""
     waiting = session.blocked
     argv = request or (waiting.argv if waiting is not None else [])
@@ -54,8 +54,8 @@ def client_line(session: Session, steady_ms: int, request: list[bytes] | None = 
         "laddr": session.address.local,
         "fd": session.address.fd,
         "name": decode(session.name),
-        "age": (steady_ms - session.created_ms) // 1000,
-        "idle": (steady_ms - session.last_ms) // 1000,
+        "age": (monotonic_ms - session.created_ms) // 1000,
+        "idle": (monotonic_ms - session.last_ms) // 1000,
         "flags": _flags(session),
         "db": session.db.index,
         "sub": len(session.channels),

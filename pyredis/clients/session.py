@@ -92,7 +92,7 @@ class Follower(Protocol):
         ...
 
 
-class Screen(Protocol):
+class FastPathFilter(Protocol):
     """A fast-path filter: it identifies requests that are certain to pass some admission checks.
 
     It may accept fewer requests than the checks do, but never more. It can ignore malformed
@@ -139,6 +139,7 @@ class Session:
         "created_ms",
         "db",
         "dirty_exec",
+        "fast_filter",
         "from_primary",
         "gated",
         "gates",
@@ -172,7 +173,6 @@ class Session:
         "reply_mode",
         "resp3",
         "restricted",
-        "screen",
         "shard_channels",
         "tracker",
         "trusted",
@@ -187,11 +187,11 @@ class Session:
         "write_offset",
     )
 
-    def __init__(self, number: int, db: Database, address: Address, steady_ms: int) -> None:
+    def __init__(self, number: int, db: Database, address: Address, monotonic_ms: int) -> None:
         self.id = number
         self.address = address
-        self.created_ms = steady_ms
-        self.last_ms = steady_ms
+        self.created_ms = monotonic_ms
+        self.last_ms = monotonic_ms
         self.name = b""
         self.lib_name = b""
         self.lib_ver = b""
@@ -213,7 +213,9 @@ class Session:
         self.obuf_soft_since_ms: int | None = None
         self.closing = ""  # "", "reply" (close once the output is sent) or "now"
         self.gates: tuple[Gate, ...] = ()
-        self.screen: Screen | None = None  # a fast-path filter covering all gates: see gates.py
+        self.fast_filter: FastPathFilter | None = (
+            None  # a fast-path filter covering all gates: see gates.py
+        )
         self.gated = False  # has gates but no filter, so it cannot take the hot path
         self.reply_mode = REPLY_ON
         self.wants_notices = False  # failover notices: CLIENT MAINT_NOTIFICATIONS

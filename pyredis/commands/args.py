@@ -103,7 +103,7 @@ def timeout_deadline_ms(ctx: Context, arg: bytes) -> int:
     if seconds <= 0:
         return 0
     whole_ms = -int(-seconds * 1000 // 1)  # rounded up, so that it never ends early
-    return ctx.steady_ms + whole_ms
+    return ctx.monotonic_ms + whole_ms
 
 
 def key_count(argv_left: int, arg: bytes) -> int:

@@ -376,7 +376,7 @@ class Settings:
     repl_backlog_size: int = size(_MB, 1, clamp=(16 * _KB, LONG_MAX))
     repl_backlog_ttl: int = number(3600, 0, LONG_MAX)
     startup_guard: bool = yes_no(False)  # pyredis only: see replication/guard.py
-    auto_failover_on_shutdown: bool = yes_no(False)  # from Valkey: see node/successor.py
+    auto_failover_on_shutdown: bool = yes_no(False)  # from Valkey: see node/shutdown_failover.py
     min_replicas_to_write: int = number(0, aliases=("min-slaves-to-write",))
     min_replicas_max_lag: int = number(10, aliases=("min-slaves-max-lag",))
     propagation_error_behavior: str = choice("ignore", "ignore panic panic-on-replicas")

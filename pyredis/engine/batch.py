@@ -53,7 +53,7 @@ def serve(
                 engine.feed(session, data)
                 continue
             engine.input = data
-            session.last_ms = ks.steady_ms
+            session.last_ms = ks.monotonic_ms
 
             # Is it one plain request?
             parts = data.split(CRLF)
@@ -89,8 +89,12 @@ def serve(
                     data = CRLF.join(parts)
                 entry, rest = plain_entry(table, parts, 0, end), parts[end]
                 is_plain = entry is not NO_ENTRY
-            screen = session.screen
-            if rest or not is_plain or (screen is not None and not screen.reach(parts, 0, end)):
+            fast_filter = session.fast_filter
+            if (
+                rest
+                or not is_plain
+                or (fast_filter is not None and not fast_filter.reach(parts, 0, end))
+            ):
                 engine.feed_carefully(session, hotpath.run_split(engine, session, data, parts))
                 continue
 

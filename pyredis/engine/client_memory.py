@@ -137,7 +137,7 @@ class ClientMemory:
         order = [session for session in self.sizes if not session.no_evict]
         order.sort(key=lambda session: -bucket(self.sizes[session]))
         for session in order:
-            line = client_line(session, engine.steady_ms).decode("utf-8", "replace")
+            line = client_line(session, engine.monotonic_ms).decode("utf-8", "replace")
             engine.log("notice", f"Evicting client: {line}")
             engine.stats.evicted_clients += 1
             engine.kill(session)

@@ -44,9 +44,9 @@ class Context:
         return self.ks.now_ms
 
     @property
-    def steady_ms(self) -> int:
+    def monotonic_ms(self) -> int:
         """The cached monotonic time in ms, for timeouts and intervals."""
-        return self.ks.steady_ms
+        return self.ks.monotonic_ms
 
     @property
     def resp3(self) -> bool:
@@ -56,7 +56,7 @@ class Context:
     def describe(self, session: Session) -> bytes:
         """Return the CLIENT LIST line of a session, which may be the current one."""
         request = self.argv if session is self.session else None
-        return client_line(session, self.steady_ms, request)
+        return client_line(session, self.monotonic_ms, request)
 
     def propagate(self, *argv: bytes, only: str = "") -> None:
         """Propagate this command to replicas and the AOF instead of the request.

@@ -12,7 +12,7 @@ statistics, the reply, and the propagation of effects (``keyspace/unit.py``).
 
 The engine knows only clients, the keyspace and commands. Everything else (ACL users, persistence,
 replication, scripting) is a component that ``pyredis/node`` builds around it and that attaches
-itself through the hooks in ``moments.py``.
+itself through the hooks in ``hooks.py``.
 """
 
 from __future__ import annotations
@@ -39,6 +39,7 @@ from pyredis.engine.client_memory import ClientMemory
 from pyredis.engine.context import Context
 from pyredis.engine.debug_switches import Switches
 from pyredis.engine.gates import Pause, Place, request_error, set_gates
+from pyredis.engine.hooks import Hooks, Last
 from pyredis.engine.latency import LatencyMonitor
 from pyredis.engine.limits import (
     ATTACK_LOG_MS,
@@ -49,7 +50,6 @@ from pyredis.engine.limits import (
     check_output,
     refuse,
 )
-from pyredis.engine.moments import Last, Moments
 from pyredis.engine.settings import apply_settings
 from pyredis.engine.stats import Stats
 from pyredis.engine.unblocking import Serving
@@ -83,7 +83,7 @@ _HELD_MAX_BYTES: Final = 4096
 LogFn = Callable[[str, str], None]
 
 
-class Engine(Moments):
+class Engine(Hooks):
     """The command executor of one server. No method blocks."""
 
     def __init__(
@@ -108,7 +108,7 @@ class Engine(Moments):
             config.databases = 1
         self.ks = Keyspace(config.databases, rng)
         self.read_clocks()
-        self.started_ms = self.steady_ms
+        self.started_ms = self.monotonic_ms
         self.run_id = f"{rng.getrandbits(160):040x}"
         self.mode = "cluster" if config.cluster_enabled else "standalone"
         self.role = "master"  # or "replica"
@@ -146,7 +146,7 @@ class Engine(Moments):
         self.with_output: list[Session] = []
         self.running: Session | None = None
         self.deferred: list[tuple[Session, bytes]] = []
-        self.clock_ns = clock.steady_ns
+        self.clock_ns = clock.monotonic_ns
         self.notify_flags: frozenset[str] = frozenset()
         self.attack_logged_ms = self.disk_told_ms = -ATTACK_LOG_MS
         apply_settings(self)
@@ -164,22 +164,22 @@ class Engine(Moments):
         return self.ks.now_ms
 
     @property
-    def steady_ms(self) -> int:
+    def monotonic_ms(self) -> int:
         """The monotonic time of the current batch in ms, for deadlines, intervals and ages."""
-        return self.ks.steady_ms
+        return self.ks.monotonic_ms
 
     def read_clocks(self) -> None:
         """Update the cached time from the wall clock and the monotonic clock."""
-        self.ks.set_time(self.clock.now_ms(), self.clock.steady_ns() // 1_000_000)
+        self.ks.set_time(self.clock.now_ms(), self.clock.monotonic_ns() // 1_000_000)
 
     def connect(self, address: Address) -> Session:
         """Create and register the session of a newly connected client."""
-        session = Session(self.next_id, self.ks.dbs[0], address, self.ks.steady_ms)
+        session = Session(self.next_id, self.ks.dbs[0], address, self.ks.monotonic_ms)
         self.next_id += 1
         self.sessions[session.id] = session
         self.stats.connections += 1
-        for greet in self.greetings:
-            greet(session)
+        for callback in self.on_connect:
+            callback(session)
         self.refresh(session)
         if self.exit_status is not None:
             self.close(session, "now")
@@ -202,8 +202,8 @@ class Engine(Moments):
         if session.monitor:
             del self.monitors[session]
             self.refresh_all()
-        for part in self.partings:
-            self.run(part, session)
+        for callback in self.on_disconnect:
+            self.run(callback, session)
         session.replica = None  # breaks a reference cycle
         session.multi = None
         session.out.clear()
@@ -213,13 +213,13 @@ class Engine(Moments):
         if self.busy:
             return  # time is frozen while a script runs
         ks = self.ks
-        now_ms, steady_ms = self.clock.now_ms(), self.clock.steady_ns() // 1_000_000
+        now_ms, monotonic_ms = self.clock.now_ms(), self.clock.monotonic_ns() // 1_000_000
         if self.was_busy:
             self.was_busy = False
             for report in self.stalls:
-                self.run(report, steady_ms - ks.steady_ms)
-        if now_ms != ks.now_ms or steady_ms != ks.steady_ms:
-            ks.set_time(now_ms, steady_ms)
+                self.run(report, monotonic_ms - ks.monotonic_ms)
+        if now_ms != ks.now_ms or monotonic_ms != ks.monotonic_ms:
+            ks.set_time(now_ms, monotonic_ms)
             for job in self.first:
                 self.run(job)
         if self.client_memory.limit_bytes:
@@ -237,7 +237,7 @@ class Engine(Moments):
             run(serving.serve_times)
         if serving.confirmed:
             run(serving.retry_confirmed)
-        for job in self.due.now:
+        for job in self.due.callbacks:
             run(job)
         if serving.pause_lifted or self.pause.reasons:
             run(serving.serve_paused)
@@ -247,7 +247,7 @@ class Engine(Moments):
             run(self._expire, "fast")
         if serving.resumed:
             run(serving.resume)
-        for job in self.last.now:
+        for job in self.last.callbacks:
             run(job)
 
     def cron(self) -> None:
@@ -270,9 +270,9 @@ class Engine(Moments):
         """Return the monotonic time by which a batch must run even without input, or None."""
         blocked, serving = self.waiters.blocked, self.serving
         if serving.resumed or serving.turn_over or (blocked and self.lazyfree.awaited):
-            return self.ks.steady_ms
+            return self.ks.monotonic_ms
         first_ms = self.pause.end_ms() if self.pause.reasons else None
-        deadlines = self.deadlines.now
+        deadlines = self.deadlines.callbacks
         for deadline in (*deadlines, self.waiters.next_deadline_ms) if blocked else deadlines:
             at_ms = deadline()
             if first_ms is None or (at_ms is not None and at_ms < first_ms):
@@ -287,10 +287,10 @@ class Engine(Moments):
     def take_output(self) -> list[Session]:
         """Return and dequeue the sessions with pending output. The shell must send all of it."""
         sessions, self.with_output = self.with_output, []
-        steady_ms = self.ks.steady_ms
+        monotonic_ms = self.ks.monotonic_ms
         for session in sessions:
             session.queued = False
-            session.last_ms = steady_ms
+            session.last_ms = monotonic_ms
             if session.measured_pieces:
                 session.measured_bytes = session.measured_pieces = 0
         if self.client_memory.limit_bytes:
@@ -314,7 +314,7 @@ class Engine(Moments):
         client, is buffered. A protocol error becomes the last reply, and ``take_doomed`` then
         returns the session.
         """
-        session.last_ms = self.ks.steady_ms
+        session.last_ms = self.ks.monotonic_ms
         self.input = data
         if session.closing:
             return  # a closing client runs no more commands
@@ -353,7 +353,7 @@ class Engine(Moments):
         if session.trusted:
             bulk_max_bytes = sys.maxsize  # the primary or the AOF already accepted these requests
         elif session.replica is not None:
-            session.replica.acked_ms = self.steady_ms  # a newline is a sign of life, too
+            session.replica.acked_ms = self.monotonic_ms  # a newline is a sign of life, too
         turn_end_ns = self.clock_ns() + TURN_NS
         while session.blocked is None and not (session.closing or session.waits_turn):
             try:

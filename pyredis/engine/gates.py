@@ -14,10 +14,11 @@ Each session holds a tuple of only the gates that currently apply to it. An ordi
 healthy server therefore pays for one truth test.
 
 A gate that applies permanently would keep every client off the hot path. To avoid that, a session
-can have a fast-path filter (``Session.screen``), which examines a whole input and reports which
-requests are certain to pass. These run on the hot path; from the first other request on, everything
-goes through the gates. A filter is immutable. When a gate's criteria change, ``refresh_all`` gives
-every session a new filter, and the hot path stops after the command that caused the change.
+can have a fast-path filter (``Session.fast_filter``), which examines a whole input and reports
+which requests are certain to pass. These run on the hot path; from the first other request on,
+everything goes through the gates. A filter is immutable. When a gate's criteria change,
+``refresh_all`` gives every session a new filter, and the hot path stops after the command that
+caused the change.
 """
 
 from __future__ import annotations
@@ -136,8 +137,8 @@ def undurable(engine: Engine, session: Session, entry: Entry, argv: list[bytes])
     if "write" not in entry.spec.flags:
         return None
     if engine.config.replica_ignore_disk_write_errors:
-        if engine.steady_ms - engine.disk_told_ms >= _DISK_LOG_MS:
-            engine.disk_told_ms = engine.steady_ms
+        if engine.monotonic_ms - engine.disk_told_ms >= _DISK_LOG_MS:
+            engine.disk_told_ms = engine.monotonic_ms
             engine.log(
                 "warning",
                 "Replica is applying a command even though it is unable to write to disk.",
@@ -241,7 +242,7 @@ def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
         # The pause precedes the server-wide gates, since the role may be about to change: a write
         # that arrives during a failover must wait, not fail because the server is now a replica.
         found.append(paused)
-    found.extend(engine.gates.now)
+    found.extend(engine.gates.callbacks)
     if not session.resp3 and (session.channels or session.patterns or session.shard_channels):
         found.append(subscribed_resp2)
     if engine.loading:
@@ -262,9 +263,9 @@ def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
 def set_gates(engine: Engine, session: Session) -> None:
     """Store a session's gates, and its fast-path filter if one covers all of those gates."""
     gates = session.gates = gates_for(engine, session)
-    screen = engine.screen_for(session) if gates else None
-    is_enough = screen is not None and all(gate in screen.gates for gate in gates)
-    session.screen = screen if is_enough else None
+    fast_filter = engine.filter_for(session) if gates else None
+    is_enough = fast_filter is not None and all(gate in fast_filter.gates for gate in gates)
+    session.fast_filter = fast_filter if is_enough else None
     session.gated = bool(gates) and not is_enough
 
 

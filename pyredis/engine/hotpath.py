@@ -72,9 +72,11 @@ def run_split(engine: Engine, session: Session, data: bytes, parts: list[bytes])
     """Like ``run``, for input already split into lines. ``ks.work_pending`` must be False."""
     engine.ctx.session = engine.running = session
     engine.ctx.db = session.db
-    end, screen = len(parts) - 1, session.screen
+    end, fast_filter = len(parts) - 1, session.fast_filter
     at = _run_alike(engine, session, data, parts, end) if end >= _ALIKE_PARTS_MIN else 0
-    if at < end and not (at and (session.closing or session.gated or session.screen is not screen)):
+    if at < end and not (
+        at and (session.closing or session.gated or session.fast_filter is not fast_filter)
+    ):
         at = _run_each(engine, session, data, parts, at)
     if engine.limits_normal_output:
         check_output(engine, session)  # many short replies count, too
@@ -123,11 +125,11 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
     out = session.out
     feeds, unit = ks.has_feeds, ks.unit
     dirty = unit.mark = ks.dirty
-    end, screen = len(parts) - 1, session.screen
+    end, fast_filter = len(parts) - 1, session.fast_filter
     timed: Entry | None = None  # the command whose consecutive calls are being timed
     calls = 0
     single = alone
-    stop = end if screen is None else screen.reach(parts, at, end)
+    stop = end if fast_filter is None else fast_filter.reach(parts, at, end)
     begun_ns = start_ns = clock_ns()
     while at < stop:
         head = parts[at]
@@ -240,7 +242,7 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
             argv = parts[at + 2 : after : 2]
             at = after
             engine.after_command(session, argv)
-            if session.closing or session.gated or session.screen is not screen:
+            if session.closing or session.gated or session.fast_filter is not fast_filter:
                 session.last_command = entry
                 break
             ctx.session = engine.running = session
@@ -270,8 +272,10 @@ def _run_alike(engine: Engine, session: Session, data: bytes, parts: list[bytes]
     if not entry.constant_time or engine.slow_ns < _SINGLE_NS or (ks.observed and entry.write):
         return 0
     columns = _columns(entry, parts, end)
-    screen = session.screen
-    if not columns or (screen is not None and not screen.passes_all(parts[2], columns, data)):
+    fast_filter = session.fast_filter
+    if not columns or (
+        fast_filter is not None and not fast_filter.passes_all(parts[2], columns, data)
+    ):
         return 0
     ks.unit.mark = ks.dirty
     idle: list[int] = []

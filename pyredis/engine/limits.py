@@ -33,7 +33,7 @@ def check_output(engine: Engine, session: Session) -> None:
     if kind == "replica" and hard:
         # A partial resynchronization can send the whole backlog at once.
         hard = max(hard, engine.config.repl_backlog_size)
-    steady_ms = engine.steady_ms
+    monotonic_ms = engine.monotonic_ms
     left = session.unsent_bytes  # of earlier batches
     if session.replica is not None:
         left += session.replica.held_bytes
@@ -42,9 +42,9 @@ def check_output(engine: Engine, session: Session) -> None:
     if not over_soft:
         session.obuf_soft_since_ms = None
     elif session.obuf_soft_since_ms is None or not left:
-        session.obuf_soft_since_ms = steady_ms  # restarts if all earlier output has been read
+        session.obuf_soft_since_ms = monotonic_ms  # restarts if all earlier output has been read
     since_ms = session.obuf_soft_since_ms
-    too_long = since_ms is not None and steady_ms - since_ms > soft_s * 1000
+    too_long = since_ms is not None and monotonic_ms - since_ms > soft_s * 1000
     if (hard and held > hard) or too_long:
         engine.stats.output_limit_disconnections += 1
         engine.log(
@@ -118,8 +118,8 @@ def abort_replica(engine: Engine, session: Session, reply: object) -> None:
 
 def abort_attack(engine: Engine, session: Session) -> None:
     """Disconnect a client that sent HTTP (cross-protocol scripting); log at most once a minute."""
-    if engine.steady_ms - engine.attack_logged_ms >= ATTACK_LOG_MS:
-        engine.attack_logged_ms = engine.steady_ms
+    if engine.monotonic_ms - engine.attack_logged_ms >= ATTACK_LOG_MS:
+        engine.attack_logged_ms = engine.monotonic_ms
         engine.log(
             "warning",
             "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or "

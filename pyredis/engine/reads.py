@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Reads:
-    """The fast-path filter (``Screen``) for the ``read_only`` gate."""
+    """The fast-path filter (``FastPathFilter``) for the ``read_only`` gate."""
 
     def __init__(self, table: Table) -> None:
         self.gates: tuple[Gate, ...] = (read_only,)

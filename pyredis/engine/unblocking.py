@@ -56,13 +56,13 @@ class Serving:
     def serve_times(self) -> None:
         """Serve blocked clients whose timeout or retry time has come, or whose flush is done."""
         engine = self._engine
-        waiters, steady_ms = engine.waiters, engine.steady_ms
+        waiters, monotonic_ms = engine.waiters, engine.monotonic_ms
         if engine.lazyfree.awaited:
             self._free_on()
-        for session in waiters.alarmed(steady_ms):
+        for session in waiters.alarmed(monotonic_ms):
             if session.blocked is not None:
                 engine.attend(session, self.retry, session)
-        for session in waiters.expired(steady_ms):
+        for session in waiters.expired(monotonic_ms):
             engine.attend(session, self.unblock, session)
 
     def _free_on(self) -> None:
@@ -83,7 +83,7 @@ class Serving:
         pause = self._engine.pause
         if pause.active:
             strength = pause.strength
-            if pause.expire(self._engine.steady_ms) and pause.strength < strength:
+            if pause.expire(self._engine.monotonic_ms) and pause.strength < strength:
                 self.pause_lifted = True
         if self.pause_lifted:
             try:
@@ -241,7 +241,7 @@ class Serving:
                 engine.attend(session, engine.execute, session, state.argv)
                 self.resumed.append(session)
                 engine.queue_output(session)
-        for job in engine.pause_ends:
+        for job in engine.on_pause_end:
             job()
 
     def retry_confirmed(self) -> None:

@@ -37,7 +37,7 @@ class Work:
         self.defects = Defects(
             lambda text: engine.log("warning", text),
             lambda: engine.config.hide_user_data_from_log,
-            engine.clock.steady_ns,
+            engine.clock.monotonic_ns,
         )
 
     def run(self, job: Callable[..., object], *args: Any) -> bool:

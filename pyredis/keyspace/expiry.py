@@ -93,7 +93,7 @@ class ActiveExpire:
         extra = effort - 1
         fast_us = FAST_US + FAST_US // 4 * extra
         tolerated = (STALE_PERCENT - extra) / 100
-        start_ns = self.clock.steady_ns()
+        start_ns = self.clock.monotonic_ns()
         if kind == "fast":
             if not self._cut_short and self.stale_share < tolerated:
                 return 0
@@ -109,7 +109,7 @@ class ActiveExpire:
         self._walk_fields(start_ns, budget_ns)
         self.stale_share += (dead / seen if seen else 0.0) * 0.05 - self.stale_share * 0.05
         self.pressed = self._cut_short or self.stale_share >= tolerated
-        self.spent_ns += self.clock.steady_ns() - start_ns
+        self.spent_ns += self.clock.monotonic_ns() - start_ns
         return dead
 
     def _walk(self, page_keys: int, tolerated: float, end_ns: int) -> tuple[int, int]:
@@ -127,7 +127,7 @@ class ActiveExpire:
                 dead, seen = self._page(db, page_keys)
                 dead_all += dead
                 seen_all += seen
-                if self.clock.steady_ns() > end_ns:
+                if self.clock.monotonic_ns() > end_ns:
                     self._cut_short = True
                     self.time_cap_reached += 1
                     return dead_all, seen_all
@@ -139,13 +139,13 @@ class ActiveExpire:
 
     def _walk_fields(self, start_ns: int, budget_ns: int) -> None:
         """Delete expired hash fields until their time budget is used up."""
-        end_ns = max(start_ns + budget_ns, self.clock.steady_ns() + budget_ns // FIELDS_SHARE)
+        end_ns = max(start_ns + budget_ns, self.clock.monotonic_ns() + budget_ns // FIELDS_SHARE)
         now_ms = self.ks.now_ms
         for db in self.ks.dbs:
             while db.field_deadlines.when and (next_ms := db.field_deadlines.next_ms()) is not None:
                 if next_ms >= now_ms:
                     break
-                if self.clock.steady_ns() > end_ns:
+                if self.clock.monotonic_ns() > end_ns:
                     self._cut_short = True
                     self.time_cap_reached += 1
                     return

@@ -40,12 +40,12 @@ class Keyspace:
         "may_expire",
         "minutes",
         "misses",
+        "monotonic_ms",
         "now_ms",
         "observed",
         "on_expiry",
         "ready",
         "rng",
-        "steady_ms",
         "touch_mode",
         "unit",
         "work_pending",
@@ -54,7 +54,7 @@ class Keyspace:
     def __init__(self, count: int, rng: Rng) -> None:
         self.rng = rng
         self.now_ms = 0  # the wall clock
-        self.steady_ms = 0
+        self.monotonic_ms = 0
         self.lru_clock = _LRU_START_S
         self.minutes = 0  # the LFU clock, 16 bits
         self.touch_mode = TOUCH_LRU
@@ -81,13 +81,13 @@ class Keyspace:
         """The access tracking mode that the eviction policy implies: LFU or LRU."""
         return TOUCH_LFU if self.lfu else TOUCH_LRU
 
-    def set_time(self, now_ms: int, steady_ms: int) -> None:
+    def set_time(self, now_ms: int, monotonic_ms: int) -> None:
         """Cache the wall clock and monotonic times, and derive the LRU and LFU clocks."""
         self.now_ms = now_ms
-        if steady_ms != self.steady_ms:
-            self.steady_ms = steady_ms
-            self.lru_clock = _LRU_START_S + steady_ms // 1000
-            self.minutes = steady_ms // 60_000 & LFU_MINUTES
+        if monotonic_ms != self.monotonic_ms:
+            self.monotonic_ms = monotonic_ms
+            self.lru_clock = _LRU_START_S + monotonic_ms // 1000
+            self.minutes = monotonic_ms // 60_000 & LFU_MINUTES
 
     def propagate(self, db_index: int, argv: Argv, implied: bool = False, only: str = "") -> None:
         """Record a command to propagate instead of the current request.

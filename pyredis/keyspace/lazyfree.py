@@ -85,11 +85,11 @@ class LazyFree:
         """Free values for about ``budget_ns``, and return whether any remain."""
         if not self.pending:
             return False
-        steady_ns = self._clock.steady_ns
-        end_ns = steady_ns() + budget_ns
+        monotonic_ns = self._clock.monotonic_ns
+        end_ns = monotonic_ns() + budget_ns
         while self.pending:
             self._step()
-            if steady_ns() >= end_ns:
+            if monotonic_ns() >= end_ns:
                 break
         return self.pending > 0
 

@@ -42,7 +42,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.engine.gates import Place, flags_of
-from pyredis.engine.moments import Last
+from pyredis.engine.hooks import Last
 from pyredis.memory.ledger import NO_LIMIT, evict
 from pyredis.protocol.resp import Error
 
@@ -173,7 +173,7 @@ class Evictor:
     # At the end of a batch, and in the cron
 
     def _deadline(self) -> int | None:
-        return self._engine.steady_ms if self.unfinished else None
+        return self._engine.monotonic_ms if self.unfinished else None
 
     def end_batch(self) -> None:
         """After a batch of commands, evict keys if usage has grown or eviction is unfinished.

@@ -373,11 +373,11 @@ class Account:
 
     def census(self, budget_ns: int) -> bool:
         """Continue the initial measurement for about ``budget_ns``. Return True once complete."""
-        end_ns = self._clock.steady_ns() + budget_ns
+        end_ns = self._clock.monotonic_ns() + budget_ns
         for db in self._ks.dbs:
             while db.ledger.pending is not None:
                 db.ledger.walk(db.data, _CENSUS_KEYS)
-                if self._clock.steady_ns() > end_ns:
+                if self._clock.monotonic_ns() > end_ns:
                     return self.complete
         return True
 

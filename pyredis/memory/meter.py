@@ -154,8 +154,8 @@ class MemoryMeter:
     def _other_bytes(self, clients: int) -> int:
         """Return the usage apart from the dataset, given the bytes used by ``clients``."""
         engine = self._engine
-        if engine.steady_ms - self._refresh_ms >= _REFRESH_MS:
-            self._refresh_ms = engine.steady_ms
+        if engine.monotonic_ms - self._refresh_ms >= _REFRESH_MS:
+            self._refresh_ms = engine.monotonic_ms
             self._fixed_bytes = (
                 self.startup_bytes
                 + len(engine.tracking.keys) * _TRACKED_BYTES

@@ -317,7 +317,7 @@ class Server:
         stats.cycles_ns += spent_ns
         if spent_ns > stats.cycle_max_ns:
             stats.cycle_max_ns = spent_ns
-        is_due = self._timer_ms is not None and self._timer_ms <= engine.ks.steady_ms
+        is_due = self._timer_ms is not None and self._timer_ms <= engine.ks.monotonic_ms
         has_slices = is_due or self._goes_on or engine.expire.pressed
         return has_slices or engine.ks.has_feeds or stats.writes - writes > len(ready)
 
@@ -529,7 +529,7 @@ class Server:
             check_output(engine, session)
         if (
             timeout_ms
-            and engine.steady_ms - session.last_ms > timeout_ms
+            and engine.monotonic_ms - session.last_ms > timeout_ms
             and not session.blocked
             and _may_time_out(session)
         ):

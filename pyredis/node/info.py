@@ -70,7 +70,7 @@ def _server(node: Node) -> Pairs:
     engine = node.engine
     config, host = engine.config, engine.host
     now_us = engine.clock.now_us()
-    uptime_s = (engine.steady_ms - engine.started_ms) // 1000
+    uptime_s = (engine.monotonic_ms - engine.started_ms) // 1000
     yield "redis_version", REDIS_VERSION
     yield "redis_git_sha1", "00000000"
     yield "redis_git_dirty", 0
@@ -97,7 +97,7 @@ def _server(node: Node) -> Pairs:
     yield "config_file", engine.config_path or ""
     yield "io_threads_active", 0
     if node.shutdown.end_ms is not None:
-        yield "shutdown_in_milliseconds", max(0, node.shutdown.end_ms - engine.steady_ms)
+        yield "shutdown_in_milliseconds", max(0, node.shutdown.end_ms - engine.monotonic_ms)
     binds = "".join(f",bind={address}" for address in config.bind)
     if config.port:
         yield "listener0", f"name=tcp{binds},port={config.port}"
@@ -277,7 +277,7 @@ def _persistence(node: DataNode) -> Pairs:
 def _stats(node: Node) -> Pairs:
     engine = node.engine
     stats, pubsub = engine.stats, engine.pubsub
-    of_parts = defaultdict(int, node.figures())  # 0 if the node lacks the component
+    of_parts = defaultdict(int, node.info_counters())  # 0 if the node lacks the component
     yield from _traffic(node, of_parts)
     yield "sync_full", of_parts["sync_full"]
     yield "sync_partial_ok", of_parts["sync_partial_ok"]
@@ -366,7 +366,7 @@ def _replication(node: DataNode) -> Pairs:
     engine = node.engine
     role = node.replication
     primary, replica, history = role.primary, role.replica, role.history
-    steady_ms = engine.steady_ms
+    monotonic_ms = engine.monotonic_ms
     yield "role", "slave" if role.address is not None else "master"
     if role.address is not None:
         host, port = role.address
@@ -375,7 +375,7 @@ def _replication(node: DataNode) -> Pairs:
         yield "master_link_status", "up" if role.link_up else "down"
         yield (
             "master_last_io_seconds_ago",
-            (steady_ms - replica.last_io_ms) // 1000 if role.link_up else -1,
+            (monotonic_ms - replica.last_io_ms) // 1000 if role.link_up else -1,
         )
         yield "master_sync_in_progress", int(replica.syncing)
         yield "slave_read_repl_offset", history.offset + role.unapplied_bytes
@@ -387,12 +387,12 @@ def _replication(node: DataNode) -> Pairs:
             yield "master_sync_read_bytes", read
             yield "master_sync_left_bytes", total - read
             yield "master_sync_perc", f"{percent(read, total):.2f}"
-            yield "master_sync_last_io_seconds_ago", (steady_ms - replica.last_io_ms) // 1000
+            yield "master_sync_last_io_seconds_ago", (monotonic_ms - replica.last_io_ms) // 1000
         if not role.link_up:
             since_ms = replica.down_since_ms
             yield (
                 "master_link_down_since_seconds",
-                (steady_ms - since_ms) // 1000 if since_ms is not None else -1,
+                (monotonic_ms - since_ms) // 1000 if since_ms is not None else -1,
             )
         yield "slave_priority", engine.config.replica_priority
         yield "slave_read_only", int(engine.config.replica_read_only)
@@ -407,7 +407,7 @@ def _replication(node: DataNode) -> Pairs:
             yield (
                 f"slave{number}",
                 f"ip={each.host},port={each.port},state={each.phase.shown},"
-                f"offset={each.acked_offset},lag={each.lag_s(steady_ms) if each.online else 0}",
+                f"offset={each.acked_offset},lag={each.lag_s(monotonic_ms) if each.online else 0}",
             )
     backlog = primary.backlog
     yield "master_failover_state", role.failover.state.value

@@ -1,6 +1,6 @@
 """The assembly of a server from an engine and its components.
 
-The engine only runs commands; components attach to it through hooks (``engine/moments.py``). This
+The engine only runs commands; components attach to it through hooks (``engine/hooks.py``). This
 module constructs the components and passes each its dependencies. There are two classes:
 
     Node       what every server has: an engine, ACL users, and links to other nodes
@@ -23,8 +23,8 @@ from pyredis.node.context import DataContext, NodeContext
 from pyredis.node.info import common_sections, data_sections
 from pyredis.node.rates import Metrics
 from pyredis.node.shutdown import Shutdown, ShutdownOptions
-from pyredis.node.successor import Successor
-from pyredis.persistence.child import ChildKeeper
+from pyredis.node.shutdown_failover import ShutdownFailover
+from pyredis.persistence.child import ChildManager
 from pyredis.persistence.saver import Saver
 from pyredis.protocol.resp import Error
 from pyredis.replication.role import Replication
@@ -49,7 +49,7 @@ class Node:
         self.link_users: list[LinkUser] = []  # the components with links to other nodes
         engine.ctx = NodeContext(engine, self)
 
-    def figures(self) -> dict[str, int]:
+    def info_counters(self) -> dict[str, int]:
         """Return the components' counters, keyed by their field names in INFO stats."""
         return {}
 
@@ -82,17 +82,17 @@ class Node:
     def flush(self) -> None:
         """Persist pending writes before their replies are sent in the middle of a batch."""
 
-    def is_awaited(self) -> bool:
+    def delays_shutdown(self) -> bool:
         """Return whether a shutdown should wait because other nodes still need this one's data."""
         return False
 
-    def hurry(self) -> None:
+    def begin_shutdown(self) -> None:
         """Called when a shutdown starts waiting, to request the replicas' offsets at once."""
 
-    def go_on_ending(self) -> None:
+    def continue_shutdown(self) -> None:
         """Called after each batch while a shutdown is waiting."""
 
-    def stay(self) -> None:
+    def cancel_shutdown(self) -> None:
         """Called when a waiting shutdown is aborted or fails."""
 
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
@@ -112,7 +112,7 @@ class DataNode(Node):
         self.account = Account(engine.ks, engine.clock)
         self.memory = MemoryMeter(engine, self.account)
         self.evictor = Evictor(engine, self.account, self.memory)
-        self.child = ChildKeeper(engine)
+        self.child = ChildManager(engine)
         self.saver = Saver(
             engine, self.child, lambda: self.scripting.libraries, self.memory.used_bytes
         )
@@ -120,7 +120,7 @@ class DataNode(Node):
         self.scripting = Scripting(engine, self.guard, self.saver, self.evictor)
         self.replication = Replication(engine, self.saver)
         self.link_users.append(self.replication)
-        self.successor = Successor(self)
+        self.shutdown_failover = ShutdownFailover(self)
         self.sections |= data_sections(self)
         primary = self.replication.primary
         self.memory.reporters += [
@@ -134,7 +134,7 @@ class DataNode(Node):
         ]
         engine.ctx = DataContext(engine, self)
 
-    def figures(self) -> dict[str, int]:
+    def info_counters(self) -> dict[str, int]:
         """Return the counters of replication, eviction, scripting and forks for INFO stats."""
         evictor, replication, primary = self.evictor, self.replication, self.replication.primary
         return {
@@ -167,9 +167,9 @@ class DataNode(Node):
         """Write the AOF buffer to the append-only file."""
         self.aof.flush()
 
-    def is_awaited(self) -> bool:
+    def delays_shutdown(self) -> bool:
         """Return whether a replica is lagging, or a failover on shutdown is still pending."""
-        if self.successor.is_pending():
+        if self.shutdown_failover.is_pending():
             return True
         offset = self.replication.history.offset
         return any(
@@ -177,23 +177,23 @@ class DataNode(Node):
             for each in self.replication.primary.replicas.values()
         )
 
-    def hurry(self) -> None:
+    def begin_shutdown(self) -> None:
         """Request the replicas' offsets at once, and begin the failover on shutdown if enabled."""
-        self.successor.begin()
+        self.shutdown_failover.begin()
         self.replication.want_acks(urgent=True)
 
-    def go_on_ending(self) -> None:
+    def continue_shutdown(self) -> None:
         """Advance the failover on shutdown."""
-        self.successor.advance()
+        self.shutdown_failover.advance()
 
-    def stay(self) -> None:
+    def cancel_shutdown(self) -> None:
         """Cancel the failover on shutdown."""
-        self.successor.stop()
+        self.shutdown_failover.stop()
 
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
         """Persist the data and return the exit status. Raises Error on failure, unless forced."""
-        self.replication.primary.tell_who_lags()
-        self.successor.log_failure()
+        self.replication.primary.log_lagging_replicas()
+        self.shutdown_failover.log_failure()
         self.saver.prepare_exit(wanted.save, wanted.nosave, wanted.force)
         # An AOF write failure that broke the fsync guarantee has already stopped the server.
         return int(self.aof.lacks_changes)

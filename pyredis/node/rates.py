@@ -45,7 +45,7 @@ class Metrics:
     def __init__(self, node: Node) -> None:
         self._node = node
         engine = self._engine = node.engine
-        self._last_ns = engine.clock.steady_ns()
+        self._last_ns = engine.clock.monotonic_ns()
         self._commands = 0
         self._cycles = 0
         self.reset()
@@ -65,7 +65,7 @@ class Metrics:
     def cron(self) -> None:
         """Sample all counters if ``PERIOD_MS`` has passed since the last sample."""
         engine = self._engine
-        now_ns = engine.clock.steady_ns()
+        now_ns = engine.clock.monotonic_ns()
         elapsed_ms = (now_ns - self._last_ns) / 1_000_000
         if elapsed_ms < PERIOD_MS:
             return

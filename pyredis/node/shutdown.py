@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.engine.moments import Due
+from pyredis.engine.hooks import Due
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -72,15 +72,15 @@ class Shutdown:
         if self.waiting:
             return False
         engine.log("notice", "User requested shutdown...")
-        engine.host.tell_supervisor("STOPPING=1\n")
+        engine.host.notify_supervisor("STOPPING=1\n")
         self.wanted = wanted
         limit_s = engine.config.shutdown_timeout
-        if wanted.now or not limit_s or engine.loading or not self._node.is_awaited():
+        if wanted.now or not limit_s or engine.loading or not self._node.delays_shutdown():
             self._finish()
             return True
-        self._wait_until(engine.steady_ms + limit_s * 1000)
+        self._wait_until(engine.monotonic_ms + limit_s * 1000)
         engine.serving.set_pause(PAUSE, _FOREVER_MS, all_commands=False)
-        self._node.hurry()
+        self._node.begin_shutdown()
         engine.log("notice", "Waiting for replicas before shutting down.")
         return False
 
@@ -105,8 +105,8 @@ class Shutdown:
         """Finish the shutdown if the replicas have caught up or the timeout has expired."""
         if self.end_ms is None:
             return
-        if self._engine.steady_ms < self.end_ms and self._node.is_awaited():
-            self._node.go_on_ending()
+        if self._engine.monotonic_ms < self.end_ms and self._node.delays_shutdown():
+            self._node.continue_shutdown()
             return
         self._wait_until(None)
         try:
@@ -117,7 +117,7 @@ class Shutdown:
     def _stay(self) -> None:
         engine = self._engine
         self._wait_until(None)
-        self._node.stay()
+        self._node.cancel_shutdown()
         engine.serving.lift_pause(PAUSE)
         for session in list(engine.waiters.blocked):
             state = session.blocked

@@ -13,7 +13,7 @@ BGSAVE and save points).
 
 ``aof/`` implements the append-only file: ``manifest`` (the list of its files), ``feed`` (appending
 and fsync), ``syntax`` and ``loading`` (parsing and replay), ``files`` (the AOF directory),
-``commands`` and ``base`` (writing a base file), ``rewriter`` (BGREWRITEAOF), and ``keeper``, which
+``commands`` and ``base`` (writing a base file), ``rewriter`` (BGREWRITEAOF), and ``manager``, which
 coordinates them.
 
 Disks and child processes are accessed only through the interfaces in ``pyredis.ports``.

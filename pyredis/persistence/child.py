@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 OnEnd = Callable[[ChildEnd], None]
 
 
-class ChildKeeper:
+class ChildManager:
     """The owner of the single child process slot. No child can start before ``connect``."""
 
     def __init__(self, engine: Engine) -> None:
@@ -69,7 +69,7 @@ class ChildKeeper:
         engine.latency.add("fork", fork_ns, engine.now_ms)
         self.purpose, self.process_id, self._on_end = purpose, process_id, on_end
         self.killed = False
-        self._since_ms = engine.steady_ms
+        self._since_ms = engine.monotonic_ms
         self.keys = sum(len(db.data) for db in engine.ks.dbs)
         self.report = ChildReport()
         return process_id
@@ -101,7 +101,7 @@ class ChildKeeper:
         end = self.children.poll()
         report = self.children.report
         if report != self.report:
-            self.report, self._report_ms = report, self._engine.steady_ms
+            self.report, self._report_ms = report, self._engine.monotonic_ms
         if end is not None:
             on_end, self._on_end = self._on_end, lambda end: None
             self.purpose, self.process_id = "", 0
@@ -113,12 +113,12 @@ class ChildKeeper:
     @property
     def duration_s(self) -> int:
         """Seconds since the child was started. Inside ``on_end``, this is its total run time."""
-        return (self._engine.steady_ms - self._since_ms) // 1000
+        return (self._engine.monotonic_ms - self._since_ms) // 1000
 
     @property
     def report_age_s(self) -> int:
         """Seconds since the child's report last changed; 0 if it has no copy-on-write size yet."""
-        age_ms = self._engine.steady_ms - self._report_ms
+        age_ms = self._engine.monotonic_ms - self._report_ms
         return age_ms // 1000 if self.report.cow_bytes else 0
 
     def reset_stats(self) -> None:

@@ -23,8 +23,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.engine.gates import Place, unsaved
-from pyredis.persistence.aof.keeper import AofKeeper
 from pyredis.persistence.aof.loading import AofLoading
+from pyredis.persistence.aof.manager import AofManager
 from pyredis.persistence.loading import LoadError, Loading, tell_done
 from pyredis.persistence.rdb.dataset import Dataset
 from pyredis.persistence.rdb.writer import Marks, Options, write
@@ -35,7 +35,7 @@ from pyredis.version import REDIS_VERSION
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
-    from pyredis.persistence.child import ChildKeeper
+    from pyredis.persistence.child import ChildManager
     from pyredis.persistence.functions import Functions
 
 CHILD_TITLE: Final = "redis-rdb-bgsave"
@@ -76,7 +76,7 @@ class Saver:
     def __init__(
         self,
         engine: Engine,
-        child: ChildKeeper,
+        child: ChildManager,
         functions: Callable[[], Functions],
         used_bytes: Callable[[], int],
     ) -> None:
@@ -93,7 +93,7 @@ class Saver:
         self.running: Running | None = None
         self.scheduled = False
         self.last_save_s = engine.now_ms // 1000  # the data counts as saved at startup
-        self._saved_ms = self._tried_ms = engine.steady_ms
+        self._saved_ms = self._tried_ms = engine.monotonic_ms
         self.last_ok = True
         self.last_duration_s = -1
         self.last_cow_bytes = 0
@@ -107,7 +107,7 @@ class Saver:
         self.keys_expired = 0
         self.reset_stats()
         engine.config.subscribe(("save", "stop-writes-on-bgsave-error"), self._apply_gate)
-        self.aof = AofKeeper(self)
+        self.aof = AofManager(self)
         engine.cron_jobs.append(self.cron)
 
     def connect(self, disk: Disk) -> None:
@@ -198,7 +198,7 @@ class Saver:
         if self.child.purpose or self.child.children is None:
             return False
         self.saves += 1
-        self._tried_ms = engine.steady_ms
+        self._tried_ms = engine.monotonic_ms
         file = self.place()
         job = partial(self._store, file)
         try:
@@ -266,14 +266,14 @@ class Saver:
         if self.disk is None and not save:
             return
         log("notice", "Saving the final RDB snapshot before exiting.")
-        self.engine.host.tell_supervisor("STATUS=Saving the final RDB snapshot\n")
+        self.engine.host.notify_supervisor("STATUS=Saving the final RDB snapshot\n")
         if self.disk is not None and self.write_file():
             return
         if force:
             log("warning", "Error trying to save the DB. Exit anyway.")
             return
         log("warning", "Error trying to save the DB, can't exit.")
-        self.engine.host.tell_supervisor("STATUS=Error trying to save the DB, can't exit.\n")
+        self.engine.host.notify_supervisor("STATUS=Error trying to save the DB, can't exit.\n")
         log(
             "warning",
             "Errors trying to shut down the server. Check the logs for more information.",
@@ -382,7 +382,7 @@ class Saver:
             self.scheduled = False
 
     def _check_save_points(self) -> None:
-        changes, age_ms = self.changes, self.engine.steady_ms - self._saved_ms
+        changes, age_ms = self.changes, self.engine.monotonic_ms - self._saved_ms
         for point in self.engine.config.save:
             if changes >= point.changes and age_ms > point.seconds * 1000 and self._may_try():
                 self.engine.log(
@@ -393,7 +393,7 @@ class Saver:
 
     def _may_try(self) -> bool:
         return not self.child.purpose and (
-            self.last_ok or self.engine.steady_ms - self._tried_ms > RETRY_DELAY_MS
+            self.last_ok or self.engine.monotonic_ms - self._tried_ms > RETRY_DELAY_MS
         )
 
     def _child_ended(self, end: ChildEnd) -> None:
@@ -419,7 +419,7 @@ class Saver:
     def _saved(self, dirty: int) -> None:
         """Record a successful save that covers the changes up to the counter value ``dirty``."""
         self._covered = max(self._covered, dirty)
-        self.last_save_s, self._saved_ms = self.now_s, self.engine.steady_ms
+        self.last_save_s, self._saved_ms = self.now_s, self.engine.monotonic_ms
         self._set_status(True)
 
     # Refusing writes

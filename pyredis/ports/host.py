@@ -79,7 +79,7 @@ class Host:
     def release_memory(self) -> None:
         """Give freed memory back to the operating system, as far as that can be done."""
 
-    def tell_supervisor(self, state: str) -> None:
+    def notify_supervisor(self, state: str) -> None:
         """Send a status notification to systemd, if it supervises the process."""
 
     def show(self, text: str) -> None:

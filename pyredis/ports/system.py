@@ -15,7 +15,7 @@ class Clock(Protocol):
     """A wall clock and a monotonic clock, with no fixed relation between them.
 
     The wall clock can be set at any time. It is for times that outlive the process or are shown to
-    users, such as key expiry and the time of the last save. The monotonic ("steady") clock is for
+    users, such as key expiry and the time of the last save. The monotonic clock is for
     everything else: timeouts, intervals and ages.
     """
 
@@ -27,7 +27,7 @@ class Clock(Protocol):
         """Return the wall clock time in Unix microseconds, for TIME and MONITOR."""
         ...
 
-    def steady_ns(self) -> int:
+    def monotonic_ns(self) -> int:
         """Return the monotonic time in nanoseconds since an arbitrary point. It never jumps."""
         ...
 
@@ -45,7 +45,7 @@ class SystemClock:
         """Return the Unix time in microseconds."""
         return time.time_ns() // 1000
 
-    steady_ns = staticmethod(time.perf_counter_ns)
+    monotonic_ns = staticmethod(time.perf_counter_ns)
 
 
 class ManualClock:
@@ -54,11 +54,11 @@ class ManualClock:
     ``advance`` moves both clocks. Assigning to ``time_ms`` changes only the wall clock.
     """
 
-    __slots__ = ("steady_ms", "time_ms")
+    __slots__ = ("monotonic_ms", "time_ms")
 
     def __init__(self, time_ms: int = 1_700_000_000_000) -> None:
         self.time_ms = time_ms
-        self.steady_ms = 0
+        self.monotonic_ms = 0
 
     def now_ms(self) -> int:
         """Return the wall clock time in milliseconds."""
@@ -68,14 +68,14 @@ class ManualClock:
         """Return the wall clock time in microseconds."""
         return self.time_ms * 1000
 
-    def steady_ns(self) -> int:
+    def monotonic_ns(self) -> int:
         """Return the monotonic time in nanoseconds."""
-        return self.steady_ms * 1_000_000
+        return self.monotonic_ms * 1_000_000
 
     def advance(self, duration_ms: int) -> None:
         """Advance both clocks by ``duration_ms``."""
         self.time_ms += duration_ms
-        self.steady_ms += duration_ms
+        self.monotonic_ms += duration_ms
 
 
 Rng = random.Random

@@ -86,13 +86,13 @@ class UnixHost(Host):
         secure: Callable[[socket.socket], socket.socket],
         supervised: str = "no",
         exit_on_panic: Callable[[], bool] = lambda: False,
-        tell_supervisor: Callable[[str], None] = lambda state: None,
+        notify_supervisor: Callable[[str], None] = lambda state: None,
     ) -> None:
         self._log = log
         self._home = home
         self._secure = secure
         self._exit_on_panic = exit_on_panic
-        self._tell_supervisor = tell_supervisor
+        self._notify_supervisor = notify_supervisor
         self._page_bytes = resource.getpagesize()
         uname = os.uname()
         self.os = f"{uname.sysname} {uname.release} {uname.machine}"
@@ -139,9 +139,9 @@ class UnixHost(Host):
         with contextlib.suppress(OSError, AttributeError):
             ctypes.CDLL(None).malloc_trim(0)
 
-    def tell_supervisor(self, state: str) -> None:
+    def notify_supervisor(self, state: str) -> None:
         """Send a state notification to systemd, if it supervises the process."""
-        self._tell_supervisor(state)
+        self._notify_supervisor(state)
 
     def show(self, text: str) -> None:
         """Print to standard output, unbuffered."""
@@ -202,9 +202,9 @@ class UnixHost(Host):
         self.restart_delay_ms = delay_ms
         if not orderly:
             self._log("warning", "Restarting without an orderly shutdown...")
-            self.begin_anew()
+            self.exec_restart()
 
-    def begin_anew(self) -> None:
+    def exec_restart(self) -> None:
         """Wait for the restart delay, then re-execute the program. Does not return."""
         time.sleep((self.restart_delay_ms or 0) / 1000)
         sys.stdout.flush()

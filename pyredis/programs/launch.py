@@ -167,7 +167,7 @@ def serve(
         server.use_config_file(path)
     status = server.run(PROGRAM)
     if server.host.restart_delay_ms is not None:
-        server.host.begin_anew()
+        server.host.exec_restart()
     return status
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.replication.downstream import AttachedReplica, Phase
+from pyredis.replication.attached_replica import AttachedReplica, Phase
 
 if TYPE_CHECKING:
     from pyredis.persistence.saver import Saver
@@ -38,7 +38,7 @@ class Diskless:
     def was_lately(self) -> bool:
         """Return whether a diskless snapshot began within ``repl-diskless-sync-period``."""
         period_ms = self._engine.config.repl_diskless_sync_period * 1000
-        return self._began_ms is not None and self._engine.steady_ms - self._began_ms < period_ms
+        return self._began_ms is not None and self._engine.monotonic_ms - self._began_ms < period_ms
 
     def start(self, waiting: list[AttachedReplica]) -> bool:
         """Start a snapshot for the ``waiting`` replicas. Return False if the fork fails.
@@ -63,7 +63,7 @@ class Diskless:
             return False
         engine.log("notice", f"Background RDB transfer started by pid {process_id}")
         self.running, self._pipe_ended, self._succeeded = True, False, None
-        self._began_ms = engine.steady_ms
+        self._began_ms = engine.monotonic_ms
         self._child.watch_stream(self.pump)
         return True
 
@@ -99,7 +99,7 @@ class Diskless:
                 break
             self._primary.sent_bytes += len(data) * len(takers)
             for each in takers:
-                each.acked_ms = self._engine.steady_ms  # progress restarts its timeout
+                each.acked_ms = self._engine.monotonic_ms  # progress restarts its timeout
                 each.session.out.append(data)
                 self._engine.queue_output(each.session)
         self._finish()

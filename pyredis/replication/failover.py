@@ -20,7 +20,7 @@ import enum
 from typing import TYPE_CHECKING, Final
 
 from pyredis.protocol.resp import Error
-from pyredis.replication.downstream import AttachedReplica, Phase
+from pyredis.replication.attached_replica import AttachedReplica, Phase
 
 if TYPE_CHECKING:
     from pyredis.replication.role import Replication
@@ -85,7 +85,7 @@ class Failover:
             if found.phase is not Phase.ONLINE:
                 raise Error("ERR FAILOVER target replica is not online.")
         self._target, self._force = target, force
-        self._end_ms = engine.steady_ms + timeout_ms if timeout_ms is not None else None
+        self._end_ms = engine.monotonic_ms + timeout_ms if timeout_ms is not None else None
         self.state = State.WAITING
         node.schedule()
         wanted = f" to {target[0]}:{target[1]}" if target is not None else ""
@@ -112,7 +112,7 @@ class Failover:
                 "notice", f"Failover target {ready.host}:{ready.port} is synced, failing over."
             )
             self._hand_over((ready.host, ready.port))
-        elif self._end_ms is not None and engine.steady_ms >= self._end_ms:
+        elif self._end_ms is not None and engine.monotonic_ms >= self._end_ms:
             if self._force and self._target is not None:
                 engine.log(
                     "notice",

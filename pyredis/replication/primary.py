@@ -1,7 +1,7 @@
 """The primary's side of replication: full and partial synchronization, then the stream.
 
 A replica is an ordinary client session until it sends PSYNC. It then goes through the phases in
-``downstream.py`` until it is online and receives the replication stream.
+``attached_replica.py`` until it is online and receives the replication stream.
 
 Replicas that ask at about the same time share one snapshot. A replica joins a running disk-based
 snapshot if their requirements match, and a diskless snapshot is delayed by
@@ -22,9 +22,9 @@ from pyredis.engine.gates import Place, few_replicas
 from pyredis.engine.limits import check_output
 from pyredis.persistence.saver import ALL
 from pyredis.protocol.resp import NO_REPLY, Error, encode_command
+from pyredis.replication.attached_replica import AttachedReplica, Phase
 from pyredis.replication.backlog import Backlog
 from pyredis.replication.diskless import CHUNK_BYTES, Diskless
-from pyredis.replication.downstream import AttachedReplica, Phase
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -61,8 +61,8 @@ class Primary:
         self._online: list[Session] = []
         self._holding: list[AttachedReplica] = []
         self._saves = False  # the running BGSAVE was started only for replicas
-        self._alone_since_ms = engine.steady_ms
-        self._pinged_ms = engine.steady_ms
+        self._alone_since_ms = engine.monotonic_ms
+        self._pinged_ms = engine.monotonic_ms
         self._period_ms = -PERIOD_MS
         self._diskless = Diskless(self, saver)
         self._made_file: RdbFile | None = None  # for rdb-del-sync-files
@@ -125,7 +125,7 @@ class Primary:
         if self.backlog is None:
             size = self.engine.config.repl_backlog_size
             self.backlog = Backlog(size, self.history.offset)
-            self._alone_since_ms = self.engine.steady_ms
+            self._alone_since_ms = self.engine.monotonic_ms
         self.subscribe()
 
     def drop_backlog(self) -> None:
@@ -150,7 +150,7 @@ class Primary:
         """Return the replica state of a session, creating it on first use."""
         known = session.replica
         if not isinstance(known, AttachedReplica):
-            known = session.replica = AttachedReplica(session, self.engine.steady_ms)
+            known = session.replica = AttachedReplica(session, self.engine.monotonic_ms)
         return known
 
     def psync(self, session: Session, replid: str, offset: int, old: bool = False) -> Any:
@@ -220,7 +220,7 @@ class Primary:
         )
 
     def _attach(self, downstream: AttachedReplica, phase: Phase) -> None:
-        downstream.acked_ms = downstream.since_ms = self.engine.steady_ms
+        downstream.acked_ms = downstream.since_ms = self.engine.monotonic_ms
         for each in self.replicas.values():
             if each.port and (each.host, each.port) == (downstream.host, downstream.port):
                 # Probably the same replica, back after a host failure that left its connection
@@ -402,7 +402,7 @@ class Primary:
     def await_ack(self, downstream: AttachedReplica) -> None:
         """Mark a replica's diskless transfer as complete. Its first ACK then starts the stream."""
         downstream.starts_on_ack = True
-        downstream.acked_ms = self.engine.steady_ms
+        downstream.acked_ms = self.engine.monotonic_ms
         self._enter(downstream, Phase.ONLINE)
         if downstream.heard or downstream.rdb_only:  # the ACK may precede the child's exit
             self._go_online(downstream)
@@ -417,7 +417,7 @@ class Primary:
             )
             self.engine.close(session)
             return
-        downstream.acked_ms = self.engine.steady_ms
+        downstream.acked_ms = self.engine.monotonic_ms
         self._enter(downstream, Phase.ONLINE)
         session.out += downstream.held
         downstream.held, downstream.held_bytes = [], 0
@@ -438,7 +438,7 @@ class Primary:
         downstream.has_aof = fsynced is not None
         if fsynced is not None:
             downstream.fsynced_offset = max(downstream.fsynced_offset, min(fsynced, sent))
-        downstream.acked_ms = self.engine.steady_ms
+        downstream.acked_ms = self.engine.monotonic_ms
         downstream.heard = True
         if downstream.starts_on_ack and downstream.phase is Phase.ONLINE:
             self._go_online(downstream)
@@ -456,7 +456,7 @@ class Primary:
         self._enter(downstream, Phase.NONE)
         self.engine.log("notice", f"Connection with replica {downstream.name} lost.")
         if not self.replicas:
-            self._alone_since_ms = self.engine.steady_ms
+            self._alone_since_ms = self.engine.monotonic_ms
         if self._saves and not any(each.phase is Phase.WAIT_END for each in self.replicas.values()):
             self._saves = False
             if not self.engine.config.save:
@@ -467,7 +467,7 @@ class Primary:
         self.count_good()
         self.engine.serving.confirmed = True
 
-    def tell_who_lags(self) -> None:
+    def log_lagging_replicas(self) -> None:
         """Log, at shutdown, which replicas have not acknowledged the whole stream."""
         log, offset = self.engine.log, self.history.offset
         in_sync = 0
@@ -478,7 +478,7 @@ class Primary:
             log(
                 "notice",
                 f"Lagging replica {each.name} reported offset {offset - each.acked_offset} behind "
-                f"master, lag={each.lag_s(self.engine.steady_ms)}, state={each.phase.shown}.",
+                f"master, lag={each.lag_s(self.engine.monotonic_ms)}, state={each.phase.shown}.",
             )
         if self.replicas:
             log(
@@ -514,9 +514,9 @@ class Primary:
     @property
     def good(self) -> int:
         """The number of online replicas that have sent an ACK within ``min-replicas-max-lag``."""
-        steady_ms, limit_s = self.engine.steady_ms, self.engine.config.min_replicas_max_lag
+        monotonic_ms, limit_s = self.engine.monotonic_ms, self.engine.config.min_replicas_max_lag
         return sum(
-            each.phase is Phase.ONLINE and each.lag_s(steady_ms) <= limit_s
+            each.phase is Phase.ONLINE and each.lag_s(monotonic_ms) <= limit_s
             for each in self.replicas.values()
         )
 
@@ -537,17 +537,17 @@ class Primary:
         engine = self.engine
         for session in list(self.replicas):
             check_output(engine, session)  # includes writes buffered during a full sync
-        steady_ms = engine.steady_ms
-        if steady_ms - self._period_ms < PERIOD_MS:
+        monotonic_ms = engine.monotonic_ms
+        if monotonic_ms - self._period_ms < PERIOD_MS:
             return
-        self._period_ms = steady_ms
-        self._ping(steady_ms)
+        self._period_ms = monotonic_ms
+        self._ping(monotonic_ms)
         if self.replicas:
-            self._drop_silent(steady_ms)
+            self._drop_silent(monotonic_ms)
             self.count_good()
         elif self.backlog is not None and engine.role == "master":
             ttl_s = engine.config.repl_backlog_ttl
-            if ttl_s and steady_ms - self._alone_since_ms > ttl_s * 1000:
+            if ttl_s and monotonic_ms - self._alone_since_ms > ttl_s * 1000:
                 # Without a backlog the offset no longer counts bytes, so the ID must change.
                 self.history.begin()
                 self.drop_backlog()
@@ -563,11 +563,11 @@ class Primary:
             self._saver.remove_sync_file("used to feed replicas", self._made_file)
             self._made_file = None
 
-    def _ping(self, steady_ms: int) -> None:
+    def _ping(self, monotonic_ms: int) -> None:
         engine = self.engine
         period_ms = engine.config.repl_ping_replica_period * 1000
-        if engine.role == "master" and steady_ms - self._pinged_ms >= period_ms:
-            self._pinged_ms = steady_ms  # the timer also runs without replicas, as in Redis
+        if engine.role == "master" and monotonic_ms - self._pinged_ms >= period_ms:
+            self._pinged_ms = monotonic_ms  # the timer also runs without replicas, as in Redis
             if self.replicas and not self.hands_over():
                 self.pass_on(PING)
         for each in self.replicas.values():
@@ -577,10 +577,10 @@ class Primary:
                 each.session.out.append(_NEWLINE)  # a keep-alive; not counted in the offset
                 engine.queue_output(each.session)
 
-    def _drop_silent(self, steady_ms: int) -> None:
+    def _drop_silent(self, monotonic_ms: int) -> None:
         limit_ms = self.engine.config.repl_timeout * 1000
         for each in list(self.replicas.values()):
-            if each.old or steady_ms - each.acked_ms <= limit_ms:
+            if each.old or monotonic_ms - each.acked_ms <= limit_ms:
                 continue
             if each.phase is Phase.ONLINE:
                 kind = "streaming sync"
@@ -601,7 +601,7 @@ class Primary:
         if self._may_stream(waiting):
             most = config.repl_diskless_sync_max_replicas
             oldest_ms = min(each.since_ms for each in waiting)
-            waited_ms = engine.steady_ms - oldest_ms
+            waited_ms = engine.monotonic_ms - oldest_ms
             enough = bool(most) and len(waiting) >= most
             if not enough and waited_ms < config.repl_diskless_sync_delay * 1000:
                 return

@@ -27,20 +27,20 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.config.kinds import PrimaryAddress
 from pyredis.engine.gates import Place, flags_of, link_down, loading_aside, read_only
-from pyredis.engine.machine_part import MachinePart
-from pyredis.engine.moments import Last
+from pyredis.engine.hooks import Last
 from pyredis.engine.reads import Reads
+from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.ports.machine import Address, Close, Connect, Hold, Resume, Send, Tick
 from pyredis.protocol.resp import Error, RequestReader
+from pyredis.replication.attached_replica import Phase
 from pyredis.replication.divergence import Divergence
-from pyredis.replication.downstream import Phase
-from pyredis.replication.facts import Facts
 from pyredis.replication.failover import Failover
 from pyredis.replication.guard import WRITE_DELAY_MS, WRITE_REFUSAL, StartupGuard
+from pyredis.replication.handshake_context import Facts
 from pyredis.replication.history import NO_OFFSET, History
-from pyredis.replication.intake import IncomingSnapshot, IntakeError
+from pyredis.replication.incoming_snapshot import IncomingSnapshot, IncomingSnapshotError
 from pyredis.replication.local_expiry import LocalExpiry
-from pyredis.replication.moving import Moving
+from pyredis.replication.maintenance_notifications import Moving
 from pyredis.replication.outcomes import (
     Continue,
     Failed,
@@ -54,7 +54,7 @@ from pyredis.replication.outcomes import (
 )
 from pyredis.replication.primary import GETACK, Primary
 from pyredis.replication.replica import Replica, State
-from pyredis.replication.saved import SavedHistory, read
+from pyredis.replication.saved_history import SavedHistory, read
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -77,13 +77,13 @@ UNBLOCKED: Final = (
 _ANY_SIZE: Final = 1 << 62  # no limit: a truncated last bulk declares more than is present
 
 
-class Replication(MachinePart):
+class Replication(StateMachineComponent):
     """The replication component of a server, in the role of either primary or replica."""
 
     def __init__(self, engine: Engine, saver: Saver) -> None:
         super().__init__(engine)
         reads = Reads(engine.table)
-        engine.screen_for = lambda session: reads
+        engine.filter_for = lambda session: reads
         self.saver = saver
         self.history = History(engine.rng)
         self.primary = Primary(engine, saver, self.history)
@@ -120,8 +120,8 @@ class Replication(MachinePart):
         self.primary.on_replica = self.guard.note_replica
         engine.config.subscribe(("replica-read-only", "replica-serve-stale-data"), self.apply_gates)
         engine.endings.append(self._leave)
-        engine.partings.append(self._session_gone)
-        engine.pause_ends.append(self._pause_over)
+        engine.on_disconnect.append(self._session_gone)
+        engine.on_pause_end.append(self._pause_over)
         engine.stalls.append(self._forgive_silence)
         saver.aof.feed.offset_source = lambda: self.history.offset
         saver.aof.switched.append(self.primary.subscribe)
@@ -160,12 +160,12 @@ class Replication(MachinePart):
         self.address = host, port
         self.schedule()
         self._set_role("replica")
-        self._do(self.replica.follow(engine.steady_ms, host, port, failover))
+        self._do(self.replica.follow(engine.monotonic_ms, host, port, failover))
         self.apply_gates()
 
     def rest(self, reason: str) -> None:
         """Close the link to the primary, and keep the data until the next ``follow``."""
-        self._do(self.replica.rest(self.engine.steady_ms, reason))
+        self._do(self.replica.rest(self.engine.monotonic_ms, reason))
         self.apply_gates()
 
     def begin_as_replica(self, host: str, port: int) -> None:
@@ -182,18 +182,18 @@ class Replication(MachinePart):
         """Finish startup after loading: arm the startup guard and, on a replica, connect."""
         self.guard.started(self.saver.disk)
         if self.guard.is_holding and self.address is None:
-            gate = partial(self._delay_write, self.engine.steady_ms + WRITE_DELAY_MS)
+            gate = partial(self._delay_write, self.engine.monotonic_ms + WRITE_DELAY_MS)
             self.engine.set_gate(Place.GUARD, gate, True)
         self.own_writes.forget()
         self.primary.count_good()  # min-replicas-to-write applies before any replica connects
         if self.address is not None and self.replica.state is State.NONE:
-            self._do(self.replica.follow(self.engine.steady_ms, *self.address))
+            self._do(self.replica.follow(self.engine.monotonic_ms, *self.address))
 
     def _delay_write(
         self, end_ms: int, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
     ) -> Error | None:
         """Reject writes until ``end_ms`` while the startup guard holds; then remove this gate."""
-        if engine.steady_ms >= end_ms or self.address is not None or not self.guard.is_holding:
+        if engine.monotonic_ms >= end_ms or self.address is not None or not self.guard.is_holding:
             engine.set_gate(Place.GUARD, read_only, False)
         elif "write" in flags_of(engine, session, entry, argv):
             return Error(WRITE_REFUSAL)
@@ -291,7 +291,7 @@ class Replication(MachinePart):
         """Pass a link event or a tick to the replica state machine, and apply its outputs."""
         replica = self.replica
         was_up = replica.link_up
-        self._do(replica.step(self.engine.steady_ms, event))
+        self._do(replica.step(self.engine.monotonic_ms, event))
         if replica.link_up != was_up:
             self.apply_gates()
 
@@ -310,15 +310,15 @@ class Replication(MachinePart):
         """Run the work that is due: snapshot loading, link timers, FAILOVER and a requested ACK."""
         engine = self.engine
         next_ms = self._intake.next_ms if self._intake is not None else None
-        if next_ms is not None and next_ms <= engine.steady_ms:
+        if next_ms is not None and next_ms <= engine.monotonic_ms:
             self._load()
-        if self.replica.due(engine.steady_ms):
+        if self.replica.due(engine.monotonic_ms):
             self.deliver(Tick())
         if self.failover.active:
             self.failover.check()
         if self._owes_ack:
             self._owes_ack = False
-            self._do(self.replica.ack(engine.steady_ms))
+            self._do(self.replica.ack(engine.monotonic_ms))
         if self.address is None and not self.failover.active:
             self.schedule(False)
 
@@ -403,7 +403,7 @@ class Replication(MachinePart):
         if session.closing:
             if session is self.session:
                 self.has_history = False  # the chunk may be partly applied: no partial resync
-                self._do(self.replica.drop(engine.steady_ms, "the stream is not understood"))
+                self._do(self.replica.drop(engine.monotonic_ms, "the stream is not understood"))
             return
         self._pending.append(data)
         self.unapplied_bytes += len(data)
@@ -417,10 +417,10 @@ class Replication(MachinePart):
         self.unapplied_bytes = len(whole) - end
         if end:
             self.primary.pass_on(whole[:end])
-        if self.divergence.begin_repair(engine.steady_ms):
+        if self.divergence.begin_repair(engine.monotonic_ms):
             # Differs from Redis, which only logs the error and keeps its different data.
             engine.log("warning", "A command of the primary has failed here. A full sync follows.")
-            self._do(self.replica.drop(engine.steady_ms, "the data differ from the primary's"))
+            self._do(self.replica.drop(engine.monotonic_ms, "the data differ from the primary's"))
             self.apply_gates()
 
     def _open_session(self) -> None:
@@ -458,7 +458,7 @@ class Replication(MachinePart):
             self.primary.forget(session)
         if session is self.session:
             self._drop_session()
-            self._do(self.replica.drop(self.engine.steady_ms, "killed by a client"))
+            self._do(self.replica.drop(self.engine.monotonic_ms, "killed by a client"))
             self.apply_gates()
 
     def _go_on(self, replid: str) -> None:
@@ -493,7 +493,7 @@ class Replication(MachinePart):
             assert self._promised is not None
             same_history = self._promised[0] == self.history.replid
             self._intake = IncomingSnapshot(self.saver, size, same_history)
-        except IntakeError as error:
+        except IncomingSnapshotError as error:
             self._spoiled(error)
             return
         self.apply_gates()
@@ -504,7 +504,7 @@ class Replication(MachinePart):
             return  # the error has been logged
         try:
             self._intake.take(data)
-        except IntakeError as error:
+        except IncomingSnapshotError as error:
             self._spoiled(error)
 
     def _end_intake(self) -> None:
@@ -516,7 +516,7 @@ class Replication(MachinePart):
             self.primary.drop_backlog()
         try:
             self._intake.end()
-        except IntakeError as error:
+        except IncomingSnapshotError as error:
             self._spoiled(error)
             return
         self._load()
@@ -527,7 +527,7 @@ class Replication(MachinePart):
         watched = [db for db in engine.ks.dbs if db.watched]
         try:
             dataset = self._intake.step()
-        except IntakeError as error:
+        except IncomingSnapshotError as error:
             self._spoiled(error)
             return
         if dataset is None:
@@ -537,7 +537,7 @@ class Replication(MachinePart):
         engine.tracking.flush()
         self._install_history(dataset)
         self._close_intake()
-        self._do(self.replica.loaded(engine.steady_ms, True))
+        self._do(self.replica.loaded(engine.monotonic_ms, True))
         self.apply_gates()
 
     def _install_history(self, dataset: Dataset) -> None:
@@ -565,7 +565,7 @@ class Replication(MachinePart):
         self._open_session()
         engine.data_replaced()
 
-    def _spoiled(self, error: IntakeError) -> None:
+    def _spoiled(self, error: IncomingSnapshotError) -> None:
         """Handle a snapshot that could not be received or loaded.
 
         The sync is retried unless the error is permanent. The same content error twice in a row
@@ -583,11 +583,11 @@ class Replication(MachinePart):
                 f"The primary's data cannot be loaded here: {error.content}. Nothing more is tried "
                 "until REPLICAOF is given again.",
             )
-            self._do(self.replica.rest(self.engine.steady_ms, error.content))
+            self._do(self.replica.rest(self.engine.monotonic_ms, error.content))
             return
         for line in str(error).split("\n"):
             self.engine.log("warning", line)
-        self._do(self.replica.loaded(self.engine.steady_ms, False))
+        self._do(self.replica.loaded(self.engine.monotonic_ms, False))
 
     def _close_intake(self) -> None:
         intake, self._intake = self._intake, None

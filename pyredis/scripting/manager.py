@@ -101,11 +101,13 @@ class Scripting:
         self.run: Run | None = None
         self.failures = 0  # errors in the last run's reply, excluding a raised one
         self.fast_calls = True  # redis.call may use the fast path
-        self.screened_calls = False  # it may if the caller's fast-path filter passes the call
+        self.filtered_calls = False  # it may if the caller's fast-path filter passes the call
         self.deadline_ns = _NEVER  # when to serve other clients next
         self.verdict = b""  # if set, the error that terminates the running script
         self._looked_ns = 0  # when `tick` was last called
-        self.session = ScriptSession(0, engine.ks.dbs[0], Address("?:0", "?:0"), engine.steady_ms)
+        self.session = ScriptSession(
+            0, engine.ks.dbs[0], Address("?:0", "?:0"), engine.monotonic_ms
+        )
         self._by_text: dict[bytes, Script] = {}
         self._evictable: dict[bytes, None] = {}  # cached by EVAL, least recently used first
         self._eval: Sandbox | None = None
@@ -318,10 +320,10 @@ class Scripting:
         session.restricted = caller.restricted
         session.resp3 = False
         session.gates = () if caller.trusted else self._gates()
-        self.screened_calls = not (session.restricted or engine.monitors)
-        self.fast_calls = self.screened_calls and not (caller.gates or session.gates)
+        self.filtered_calls = not (session.restricted or engine.monitors)
+        self.fast_calls = self.filtered_calls and not (caller.gates or session.gates)
         if run.one_slot and engine.config.cluster_enabled:  # the gate has to see every key
-            run.first_key, self.screened_calls = args[0] if keys else None, False
+            run.first_key, self.filtered_calls = args[0] if keys else None, False
         ctx.session = session
         limit_ms = engine.config.busy_reply_threshold
         self.deadline_ns = (
@@ -371,7 +373,7 @@ class Scripting:
         """Return the server's admission checks, with the OOM check replaced by that for scripts."""
         full = self._evictor.out_of_memory
         return tuple(
-            [self._out_of_memory if gate == full else gate for gate in self.engine.gates.now]
+            [self._out_of_memory if gate == full else gate for gate in self.engine.gates.callbacks]
         )
 
     def _out_of_memory(
@@ -384,9 +386,11 @@ class Scripting:
 
     def passes(self, name: bytes, arguments: tuple[Any, ...]) -> bool:
         """Return whether the caller's fast-path filter lets this call skip the admission checks."""
-        screen = self.run.caller.screen if self.run is not None and self.screened_calls else None
+        fast_filter = (
+            self.run.caller.fast_filter if self.run is not None and self.filtered_calls else None
+        )
         try:
-            return screen is not None and screen.passes(name, arguments)
+            return fast_filter is not None and fast_filter.passes(name, arguments)
         except (AttributeError, TypeError):
             return False  # the filter expects bytes, but an argument is a Lua number
 

@@ -26,9 +26,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.pace import NEVER
 from pyredis.sentinel.model.instances import Instance, Node, Peer
 from pyredis.sentinel.rules.lineage import has_data
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group

@@ -32,13 +32,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.client.replies import Failure, Reply
-from pyredis.pace import NEVER, next_try
 from pyredis.quorum import is_split, majority, winner
 from pyredis.sentinel.model.instances import Peer
 from pyredis.sentinel.model.votes import Vote, VoteRecord, may_grant
 from pyredis.sentinel.rules import orders
 from pyredis.sentinel.rules.detection import is_responsive
 from pyredis.sentinel.rules.selection import candidates
+from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
@@ -126,12 +126,12 @@ def watch_leader(group: Group, now_ms: int) -> int:
     if peer is None or not peer.link.is_open:
         return end_ms
     longest_ms = min(periods.ask_ms, group.settings.down_after_ms // 4)
-    if next_try(schedule.voted_ms, schedule.probed_ms, longest_ms) <= now_ms:
+    if next_retry_ms(schedule.voted_ms, schedule.probed_ms, longest_ms) <= now_ms:
         schedule.probed_ms = now_ms
         if not peer.link.is_overloaded:
             on_reply = partial(_on_leader_status, group, schedule.voted_ms)
             peer.link.request("SENTINEL", "MASTER", group.name, on_reply=on_reply)
-    return min(end_ms, next_try(schedule.voted_ms, schedule.probed_ms, longest_ms))
+    return min(end_ms, next_retry_ms(schedule.voted_ms, schedule.probed_ms, longest_ms))
 
 
 def _on_leader_status(group: Group, voted_ms: int, now_ms: int, reply: Reply) -> None:
@@ -275,10 +275,10 @@ def ask_peers(group: Group, now_ms: int) -> int:
             continue
         at_ms = 0
         if peer.asked_ms:
-            at_ms = next_try(since_ms, peer.asked_ms, group.shared.periods.ask_ms)
+            at_ms = next_retry_ms(since_ms, peer.asked_ms, group.shared.periods.ask_ms)
         if at_ms <= now_ms:
             _ask(group, now_ms, peer)
-            at_ms = next_try(since_ms, now_ms, group.shared.periods.ask_ms)
+            at_ms = next_retry_ms(since_ms, now_ms, group.shared.periods.ask_ms)
         next_ms = min(next_ms, at_ms)
     return next_ms
 

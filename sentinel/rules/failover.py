@@ -41,7 +41,6 @@ from enum import Enum
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.pace import NEVER
 from pyredis.sentinel.model.actions import Exit
 from pyredis.sentinel.model.info import Report, read
 from pyredis.sentinel.model.instances import Node, Reconf
@@ -54,6 +53,7 @@ from pyredis.sentinel.rules.selection import (
     is_lost,
     ranking,
 )
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group

@@ -26,9 +26,9 @@ from functools import partial
 from itertools import combinations
 from typing import TYPE_CHECKING, Final
 
-from pyredis.pace import NEVER
 from pyredis.sentinel.model.info import Report, read
 from pyredis.sentinel.model.names import is_ip
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.client.replies import Reply

@@ -6,7 +6,7 @@ These rules always run, even in TILT mode (Redis: ``sentinelSendPeriodicCommands
   ``down-after-milliseconds``. So if a server dies just after a reply, its silence starts to count
   at most half of that time later.
 - INFO goes to each data node every ten seconds. While a change is expected, such as a new role or
-  a primary's first replicas, it is sent at once and then with backoff (``pyredis/pace.py``).
+  a primary's first replicas, it is sent at once and then with backoff (``pyredis/timers.py``).
 - A hello message goes to each member as soon as it is connected, and then every two seconds.
 
 Requests that are due close to a round of PINGs are sent with it, so both ends wake up only once.
@@ -22,11 +22,11 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pyredis.client.replies import Reply
-from pyredis.pace import NEVER, next_try
 from pyredis.sentinel.model.info import Report, read
 from pyredis.sentinel.model.instances import Instance, Node, Peer, Reconf
 from pyredis.sentinel.model.links import HELLO_CHANNEL
 from pyredis.sentinel.rules import hello, identity, lineage
+from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
@@ -126,7 +126,7 @@ def _info_due_ms(node: Node, period_ms: int, longest_ms: int) -> int:
         return 0  # a new connection: earlier requests are lost, and the server may have restarted
     if node.change_since_ms is None:
         return node.info_requested_ms + period_ms
-    return next_try(node.change_since_ms, node.info_requested_ms, longest_ms)
+    return next_retry_ms(node.change_since_ms, node.info_requested_ms, longest_ms)
 
 
 def _request_info(group: Group, now_ms: int, node: Node) -> None:

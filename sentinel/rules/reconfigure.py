@@ -22,11 +22,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.pace import NEVER
 from pyredis.quorum import majority
 from pyredis.sentinel.rules import orders
 from pyredis.sentinel.rules.election import RANK_DELAY_MS, rank
 from pyredis.sentinel.rules.lineage import is_own_replica
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group

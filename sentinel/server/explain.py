@@ -10,11 +10,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.config.config import encode
-from pyredis.pace import NEVER
 from pyredis.sentinel.rules import election
 from pyredis.sentinel.rules.detection import confirms_sdown, down_at_ms, has_lost_data, is_stranded
 from pyredis.sentinel.rules.failover import State
 from pyredis.sentinel.rules.selection import candidates, ranking
+from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group

@@ -165,5 +165,5 @@ def new_machine(config: Config, rng: Rng) -> Sentinel:
     )
     clock = SystemClock()
     machine = Sentinel(settings, clock, rng, Environment(config))
-    machine.load(clock.steady_ns() // 1_000_000, config.sentinel_lines)
+    machine.load(clock.monotonic_ns() // 1_000_000, config.sentinel_lines)
     return machine

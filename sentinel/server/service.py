@@ -18,8 +18,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from pyredis.config.config import encode
-from pyredis.engine.machine_part import MachinePart
-from pyredis.engine.moments import Last
+from pyredis.engine.hooks import Last
+from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.node.context import NodeContext
 from pyredis.node.info import Section
 from pyredis.node.node import Node
@@ -52,7 +52,7 @@ class Shell(Protocol):
         """Exit the process at once, without cleanup."""
 
 
-class Service(MachinePart):
+class Service(StateMachineComponent):
     """The server component that drives a Sentinel state machine."""
 
     def __init__(self, engine: Engine, machine: Sentinel, shell: Shell) -> None:
@@ -67,7 +67,7 @@ class Service(MachinePart):
     @property
     def now_ms(self) -> int:
         """The monotonic time of the current batch."""
-        return self.engine.steady_ms
+        return self.engine.monotonic_ms
 
     def start(self) -> None:
         """Start monitoring, and perform the first actions."""
@@ -76,7 +76,7 @@ class Service(MachinePart):
 
     def deliver(self, event: Event) -> None:
         """Pass an event to the state machine. Its actions wait for the end of the batch."""
-        self.machine.handle(self.engine.ks.steady_ms, event)
+        self.machine.handle(self.engine.ks.monotonic_ms, event)
 
     def deadline(self) -> int | None:
         """Return when the state machine needs its next ``Tick``, or None if no timer is pending."""

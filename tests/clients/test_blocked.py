@@ -374,7 +374,7 @@ def test_timeouts(client: EngineClient) -> None:
         client.send(*command.split())
         client.tick(99)
         assert client.replies() == []
-        assert client.engine.deadline_ms() == client.clock.steady_ms + 1
+        assert client.engine.deadline_ms() == client.clock.monotonic_ms + 1
         client.tick(1)
         assert client.replies() == [NullArray()]
         client.session.resp3 = True

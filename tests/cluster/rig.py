@@ -12,8 +12,8 @@ from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.packets import decode
 from pyredis.cluster.model.slots import ALL, span
 from pyredis.cluster.rules import dispatch, members, roles
-from pyredis.pace import NEVER
 from pyredis.ports.machine import Send
+from pyredis.timers import NEVER
 from tests.cluster.world import World
 
 A, B = span(0, 99), span(100, 199)

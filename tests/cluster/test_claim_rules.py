@@ -19,9 +19,9 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import span
 from pyredis.cluster.rules import claims, members, open_slots, roles
 from pyredis.cluster.server import admin
-from pyredis.pace import NEVER
 from pyredis.ports.machine import Close
 from pyredis.protocol.resp import Error
+from pyredis.timers import NEVER
 from tests.cluster.rig import A, B, Rig
 
 # Claims

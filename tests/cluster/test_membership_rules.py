@@ -22,8 +22,8 @@ from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.packets import decode
 from pyredis.cluster.rules import gossip, health, heartbeats, members
 from pyredis.cluster.server import admin
-from pyredis.pace import NEVER
 from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send
+from pyredis.timers import NEVER
 from tests.cluster.rig import B, Rig
 
 # Gossip

@@ -231,6 +231,6 @@ def test_no_claim_follows_a_vote_in_the_promised_epoch(last_vote_epoch: int, sta
     node, client, _ = importing()
     (task,) = node.service.migration.tasks
     node.service.cluster.last_vote_epoch = last_vote_epoch
-    node.service.migration.deliver(Received(1, SNAPSHOT + eof(7, node.engine.steady_ms, 5000)))
+    node.service.migration.deliver(Received(1, SNAPSHOT + eof(7, node.engine.monotonic_ms, 5000)))
     client.tick()
     assert task.state is state

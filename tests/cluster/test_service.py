@@ -52,7 +52,7 @@ def make() -> tuple[ClusterNode, ManualClock]:
 
 def know(node: ClusterNode, letter: str) -> KnownNode:
     other = KnownNode(letter * 40, "127.0.0.1", 1 + ord(letter), 1)
-    other.shard_id, other.pong_ms = letter * 40, node.engine.steady_ms
+    other.shard_id, other.pong_ms = letter * 40, node.engine.monotonic_ms
     node.service.cluster.nodes[other.id] = other
     return other
 
@@ -82,7 +82,7 @@ def test_data_of_another_shard_count_for_nothing() -> None:
     clock.advance(5)
     node.engine.begin_batch()
     replication.history.offset = 7
-    replication.replica.down_since_ms = service.engine.steady_ms  # a copy has come, and the end
+    replication.replica.down_since_ms = service.engine.monotonic_ms  # a copy has come, and the end
     assert (service.offset(), service.silence_ms()) == (7, 0)
     roles.become_replica(service.cluster, second)
     service.finish()
@@ -97,7 +97,7 @@ def test_a_copy_stays_valid_when_the_shard_id_of_its_primary_is_learned_late() -
     service.finish()
     clock.advance(5)
     node.engine.begin_batch()
-    node.replication.replica.down_since_ms = service.engine.steady_ms
+    node.replication.replica.down_since_ms = service.engine.monotonic_ms
     service.cluster.myself.shard_id = primary.shard_id = "f" * 40
     members.update_address(service.cluster, primary, "127.0.0.2", 1, 0, 2)
     service.finish()
@@ -115,7 +115,7 @@ def test_a_replica_is_hidden_from_clients_while_it_loads_a_later_snapshot() -> N
     clock.advance(5)
     node.engine.begin_batch()
     replication.history.offset = 7
-    replication.replica.down_since_ms = service.engine.steady_ms
+    replication.replica.down_since_ms = service.engine.monotonic_ms
     for is_loading, offset, listed in ((False, 7, 2), (True, 0, 1), (False, 7, 2)):
         node.engine.loading = is_loading
         assert service.offset() == offset
@@ -281,6 +281,6 @@ def test_replicate_restarts_a_replica_that_has_stopped() -> None:
     node.service.start()
     client, primary, replica = EngineClient(node, clock), know(node, "a"), node.replication.replica
     assert client("CLUSTER", "REPLICATE", primary.id) == b"OK"
-    replica.rest(node.engine.steady_ms, "a command is not understood")
+    replica.rest(node.engine.monotonic_ms, "a command is not understood")
     assert client("CLUSTER", "REPLICATE", primary.id) == b"OK"
     assert not replica.resting

@@ -393,7 +393,7 @@ def test_a_pause_holds_everything_until_its_end(client: EngineClient) -> None:
     other.send("ECHO", "x")
     client.send("CLIENT", "UNPAUSE")
     assert (client.replies(), other.replies()) == ([], [])
-    assert client.engine.deadline_ms() == client.engine.steady_ms + 100
+    assert client.engine.deadline_ms() == client.engine.monotonic_ms + 100
     client.tick(99)
     assert other.replies() == []
     client.tick(1)

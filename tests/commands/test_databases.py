@@ -52,9 +52,9 @@ def test_flush_async_frees_later(client: EngineClient) -> None:
 class SlowClock(ManualClock):
     """Each look at it takes a millisecond."""
 
-    def steady_ns(self) -> int:
+    def monotonic_ns(self) -> int:
         self.advance(1)
-        return super().steady_ns()
+        return super().monotonic_ns()
 
 
 def large(client: EngineClient, monkeypatch: pytest.MonkeyPatch) -> LazyFree:
@@ -77,7 +77,7 @@ def test_a_flush_keeps_its_client_waiting_not_the_others(
     assert observer.propagated()[-1:] == [f"0:{name}"], "what is empty now is told at once"
     turns = 0
     while not (replies := client.replies()):
-        assert client.engine.deadline_ms() == client.engine.steady_ms
+        assert client.engine.deadline_ms() == client.engine.monotonic_ms
         assert other("DBSIZE") == 0
         turns += 1
     assert turns > 3

@@ -416,7 +416,7 @@ def test_waiting_until_something_can_be_claimed(pending: EngineClient) -> None:
     client, other = pending, pending.another()
     client("XDEL", "s", "3-0")
     other.send("XREADGROUP", "GROUP", "g", "two", "BLOCK", 500, "CLAIM", 150, "STREAMS", "s", ">")
-    assert client.engine.deadline_ms() == client.clock.steady_ms + 50
+    assert client.engine.deadline_ms() == client.clock.monotonic_ms + 50
     other.tick(49)
     assert other.replies() == []
     other.tick(1)
@@ -432,10 +432,10 @@ def test_waiting_to_claim_may_be_in_vain(pending: EngineClient) -> None:
     client("XCLAIM", "s", "g", "one", 0, "1-0", "2-0")
     other.tick(10)
     assert other.replies() == []
-    assert client.engine.deadline_ms() == client.clock.steady_ms + 140, "tried again, later"
+    assert client.engine.deadline_ms() == client.clock.monotonic_ms + 140, "tried again, later"
     client("XACK", "s", "g", "1-0", "2-0")
     other.tick(140)
-    assert client.engine.deadline_ms() == client.clock.steady_ms + 310
+    assert client.engine.deadline_ms() == client.clock.monotonic_ms + 310
     other.tick(310)
     assert other.replies() == [NullArray()]
 

@@ -36,7 +36,7 @@ def test_the_order_of_gates() -> None:
     client.session.multi = []
     client.session.monitor = True
     client.session.channels[b"a"] = None
-    client.engine.serving.set_pause("test", client.engine.steady_ms + 10, True)
+    client.engine.serving.set_pause("test", client.engine.monotonic_ms + 10, True)
     assert names(client) == [
         "require_auth",
         "forbid_in_multi",

@@ -21,9 +21,9 @@ class BusyClock(ManualClock):
 
     __slots__ = ()
 
-    def steady_ns(self) -> int:
-        self.steady_ms += 1
-        return super().steady_ns()
+    def monotonic_ns(self) -> int:
+        self.monotonic_ms += 1
+        return super().monotonic_ns()
 
 
 def busy_client() -> EngineClient:
@@ -44,7 +44,9 @@ def test_others_come_between() -> None:
     client.engine.feed(client.session, pipeline(*pushes, *looks, "SET done yes"))
     assert client.session.waits_turn
     assert other("GET", "done") is None
-    assert client.engine.deadline_ms() == client.engine.ks.steady_ms, "the next batch comes at once"
+    assert client.engine.deadline_ms() == client.engine.ks.monotonic_ms, (
+        "the next batch comes at once"
+    )
     batches = 0
     while client.session.waits_turn:
         client.tick()

@@ -83,7 +83,7 @@ class KeyspaceTwin(RuleBasedStateMachine):
     @rule(passed_ms=st.integers(1, 30))
     def wait(self, passed_ms: int) -> None:
         self.now_ms += passed_ms
-        self.ks.set_time(self.now_ms, self.ks.steady_ms + passed_ms)
+        self.ks.set_time(self.now_ms, self.ks.monotonic_ms + passed_ms)
 
     @rule(number=numbers, key=keys)
     def read(self, number: int, key: bytes) -> None:
@@ -161,7 +161,7 @@ def db() -> Database:
 
 
 def _pass(db: Database, duration_ms: int) -> None:
-    db.ks.set_time(db.ks.now_ms + duration_ms, db.ks.steady_ms + duration_ms)
+    db.ks.set_time(db.ks.now_ms + duration_ms, db.ks.monotonic_ms + duration_ms)
 
 
 def test_types(db: Database) -> None:

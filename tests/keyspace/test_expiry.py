@@ -18,7 +18,7 @@ class TickingClock(ManualClock):
         self.step_us = step_us
         self.spent_us = 0
 
-    def steady_ns(self) -> int:
+    def monotonic_ns(self) -> int:
         self.spent_us += self.step_us
         return self.spent_us * 1000
 

@@ -19,9 +19,9 @@ from pyredis.types.zset import ZSet
 class SlowClock(ManualClock):
     """Each look at it takes a millisecond."""
 
-    def steady_ns(self) -> int:
+    def monotonic_ns(self) -> int:
         self.advance(1)
-        return super().steady_ns()
+        return super().monotonic_ns()
 
 
 def _large(kind: type) -> tuple[Value, list[object]]:

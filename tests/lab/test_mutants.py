@@ -21,7 +21,7 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.clock import SimClock
 from pyredis.persistence.aof.feed import AofFeed
 from pyredis.ports.system import Output
-from pyredis.replication.downstream import Phase
+from pyredis.replication.attached_replica import Phase
 from pyredis.replication.history import History
 from pyredis.replication.primary import Primary
 from pyredis.replication.role import Replication
@@ -85,7 +85,7 @@ def work_goes_on_after_the_end(work: Work, status: int, truthful: bool = True) -
 
 
 def a_steady_clock_that_is_set_with_the_calendar(clock: SimClock) -> int:
-    return (clock.steady_us() + clock.offset_us) * 1000
+    return (clock.monotonic_us() + clock.offset_us) * 1000
 
 
 def failing(primary: Primary) -> None:
@@ -138,7 +138,7 @@ def failover() -> Iterator[tuple[int, Scenario]]:
         ((Work, "end"), work_goes_on_after_the_end, orderly_stops, {"restart", "wait"}),
         ((Primary, "cron"), failing, campaign, {"defect"}),
         (
-            (SimClock, "steady_ns"),
+            (SimClock, "monotonic_ns"),
             a_steady_clock_that_is_set_with_the_calendar,
             campaign,
             {"expectation"},

@@ -59,10 +59,10 @@ def test_a_clock_can_jump_and_drift() -> None:
     assert clock.now_ms() == EPOCH_MS + 1000
     clock.jump(-3600 * US_PER_S)
     assert clock.now_ms() == EPOCH_MS + 1000 - 3_600_000
-    assert clock.steady_ns() == 2_000_000_000
+    assert clock.monotonic_ns() == 2_000_000_000
     clock.drift(100_000)
     world.run(2 * US_PER_S)
-    assert clock.steady_ns() == 3_100_000_000
+    assert clock.monotonic_ns() == 3_100_000_000
     assert clock.now_us() == EPOCH_MS * 1000 + 2_100_000 - 3_600_000_000
 
 
@@ -73,8 +73,8 @@ def test_when_the_steady_clock_will_show_a_time() -> None:
         world.run(123_457)
         clock.drift(ppm)
         clock.jump(-777)
-        wanted_ms = clock.steady_us() // 1000 + 1234
+        wanted_ms = clock.monotonic_us() // 1000 + 1234
         world.run(clock.until_us(wanted_ms) - 1)
-        assert clock.steady_us() < wanted_ms * 1000
+        assert clock.monotonic_us() < wanted_ms * 1000
         world.run(clock.until_us(wanted_ms))
-        assert clock.steady_us() // 1000 == wanted_ms
+        assert clock.monotonic_us() // 1000 == wanted_ms

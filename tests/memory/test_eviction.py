@@ -208,9 +208,9 @@ class TickingClock(ManualClock):
         super().__init__()
         self.looks = 0
 
-    def steady_ns(self) -> int:
+    def monotonic_ns(self) -> int:
         self.looks += 1
-        return super().steady_ns() + self.looks * 100_000
+        return super().monotonic_ns() + self.looks * 100_000
 
 
 def test_time_limits() -> None:
@@ -234,7 +234,7 @@ def test_what_takes_too_long_goes_on_in_the_next_turns(monkeypatch: pytest.Monke
     client("CONFIG", "SET", "maxmemory", 200_000, "maxmemory-eviction-tenacity", 5)
     turns = 0
     while evictor.unfinished:
-        assert engine.deadline_ms() == engine.steady_ms
+        assert engine.deadline_ms() == engine.monotonic_ms
         assert client("SET", "meanwhile", "x") == b"OK"  # no error while there are keys left
         turns += 1
     assert 3 < turns < 40
@@ -425,7 +425,7 @@ def test_the_gate_stands_only_as_long_as_needed(client: EngineClient) -> None:
     client("SET", "k", "x" * 1000)
     limit(client, used(client) + 500)
     assert client("SET", "k2", "x" * 1000) == b"OK"
-    assert client.engine.gates.now[0] == client.node.evictor.out_of_memory
+    assert client.engine.gates.callbacks[0] == client.node.evictor.out_of_memory
     assert client("SET", "k3", "x") == OOM
     assert client("DEL", "k") == 1
     assert client("SET", "k3", "x") == b"OK"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.replication.downstream import Phase
+from pyredis.replication.attached_replica import Phase
 from tests.support.group import Group, Member
 
 LIMIT = {"client_output_buffer_limit": "replica 64kb 0 0"}

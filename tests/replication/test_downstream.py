@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.ports.machine import Address
-from pyredis.replication.downstream import AttachedReplica, Phase
+from pyredis.replication.attached_replica import AttachedReplica, Phase
 from tests.support import new_node
 
 

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from pyredis.replication.downstream import Phase
+from pyredis.replication.attached_replica import Phase
 from pyredis.replication.role import Replication
 from tests.replication.helpers import (
     DISK,

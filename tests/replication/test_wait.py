@@ -52,7 +52,7 @@ def test_waitaof(client: EngineClient) -> None:
 def test_what_comes_behind_waitaof_has_its_turn_at_once() -> None:
     made = SimServer(SimDisk(), appendfsync="always")
     assert made.feed(("SET", "a", 1), ("WAITAOF", 1, 0, 0), ("GET", "a")) == [b"OK", [1, 0]]
-    assert made.engine.deadline_ms() == made.clock.steady_ms
+    assert made.engine.deadline_ms() == made.clock.monotonic_ms
     made.client.tick()
     assert made.client.replies() == [b"1"]
 

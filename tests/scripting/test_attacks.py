@@ -208,12 +208,12 @@ def test_a_killed_script_is_over_at_once(script: str) -> None:
     def watched_poll() -> None:
         poll()
         if not requests and not killed_ns:
-            killed_ns.append(clock.steady_ns())
+            killed_ns.append(clock.monotonic_ns())
 
     caller.engine.poll_clients = watched_poll
     assert caller("EVAL", script, 0).startswith(KILLED)
     assert replies == [BUSY, b"OK"]
-    assert clock.steady_ns() - killed_ns[0] < 20_000_000, "it went on"  # 20 looks at the clock
+    assert clock.monotonic_ns() - killed_ns[0] < 20_000_000, "it went on"  # 20 looks at the clock
     for _ in range(3):
         assert caller("EVAL", "for i = 1, 1e5 do end return 1", 0) == 1
 
@@ -226,11 +226,11 @@ def test_a_script_can_wait_by_the_clock() -> None:
         caller("CONFIG", "SET", "busy-reply-threshold", limit_ms)
         caller.engine.poll_clients = lambda caller=caller: None
         clock = caller.clock
-        steady_ns = clock.steady_ns
+        monotonic_ns = clock.monotonic_ns
 
-        def passing_ns(clock: object = clock, steady_ns: object = steady_ns) -> int:
+        def passing_ns(clock: object = clock, monotonic_ns: object = monotonic_ns) -> int:
             clock.advance(1)  # type: ignore[attr-defined]
-            return steady_ns()  # type: ignore[operator,no-any-return]
+            return monotonic_ns()  # type: ignore[operator,no-any-return]
 
         caller.engine.clock_ns = passing_ns
         assert caller("EVAL", wait, 0) == 1

@@ -26,11 +26,11 @@ class InterruptedClock(ManualClock):
 
     readings_left = 0
 
-    def steady_ns(self) -> int:
+    def monotonic_ns(self) -> int:
         self.readings_left -= 1
         if self.readings_left == 0:
             raise KeyboardInterrupt
-        return super().steady_ns()
+        return super().monotonic_ns()
 
 
 @pytest.fixture

@@ -285,7 +285,7 @@ class PassingClock(ManualClock):
         super().__init__()
         self.read_ns = 0
 
-    def steady_ns(self) -> int:
+    def monotonic_ns(self) -> int:
         self.read_ns += 1_000_000
         return self.read_ns
 

@@ -51,7 +51,7 @@ def chaos(seed: int) -> World:
                         failover(each.machine, world.now_ms, NAME)
                     each.serve()
         elif fault == "clock":
-            rng.choice(world.watchers).calendar_offset_ms += rng.choice((-3_600_000, 3_600_000))
+            rng.choice(world.watchers).wall_offset_ms += rng.choice((-3_600_000, 3_600_000))
         world.run(rng.choice((5, 50, 500, 1500, 4000)))
     world.heal()
     for each in [*world.data, *world.watchers]:

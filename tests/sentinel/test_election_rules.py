@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from pyredis.client.replies import Failure
-from pyredis.pace import NEVER
 from pyredis.sentinel.model.links import PENDING_MAX
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import detection, election, hello
 from pyredis.sentinel.rules.failover import State
 from pyredis.sentinel.rules.hello import Hello
+from pyredis.timers import NEVER
 from tests.sentinel.rig import Rig, address
 
 ASK = "SENTINEL is-master-down-by-addr"

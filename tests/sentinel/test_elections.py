@@ -146,7 +146,7 @@ def test_a_sentinel_in_tilt_does_not_say_that_the_primary_is_down() -> None:
     world.kill(primary)
     world.run(1500)
     assert watcher.machine.is_master_down(world.now_ms, *primary.address, 0, "*")[0]
-    watcher.calendar_offset_ms += 60_000
+    watcher.wall_offset_ms += 60_000
     assert not watcher.machine.is_master_down(world.now_ms, *primary.address, 0, "*")[0]
     assert watcher.group.primary.is_down
 

@@ -266,7 +266,7 @@ def test_a_frozen_sentinel_does_not_judge() -> None:
 def test_a_calendar_that_jumps_causes_no_failover(hours: int) -> None:
     world = ready()
     one = world.watchers[0]
-    one.calendar_offset_ms += hours * 3_600_000
+    one.wall_offset_ms += hours * 3_600_000
     world.run(40_000)
     assert names(one)[-2:] == ["+tilt", "-tilt"]
     assert world.watchers[1].machine.shared.current_epoch == 0

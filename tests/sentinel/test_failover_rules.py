@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from pyredis.client.replies import Failure
-from pyredis.pace import NEVER
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.actions import Exit
 from pyredis.sentinel.model.instances import Reconf
@@ -16,6 +15,7 @@ from pyredis.sentinel.rules import election, lineage, reconfigure, selection
 from pyredis.sentinel.rules.failover import State, advance
 from pyredis.sentinel.rules.lineage import DataEvidence
 from pyredis.sentinel.server import admin
+from pyredis.timers import NEVER
 from tests.sentinel.rig import Rig, address
 
 OUTSIDER = ("10.9.9.9", 1)

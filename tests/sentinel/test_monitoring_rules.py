@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from pyredis.client.replies import Failure, Status
-from pyredis.pace import NEVER
 from pyredis.ports.machine import Close, Connect, Tick
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model import names
@@ -16,6 +15,7 @@ from pyredis.sentinel.model.instances import Node, Reconf
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, PENDING_MAX, REPLY_MAX_BYTES
 from pyredis.sentinel.rules import election, hello, identity, monitoring, orders
 from pyredis.sentinel.server import admin
+from pyredis.timers import NEVER
 from tests.sentinel.rig import Rig, address
 from tests.sentinel.test_links import Story
 from tests.sentinel.world import NAME

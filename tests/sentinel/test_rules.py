@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from pyredis.pace import NEVER, next_try
 from pyredis.ports.machine import Tick
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.actions import Log, Publish
@@ -20,6 +19,7 @@ from pyredis.sentinel.rules.selection import candidates, sort_key, why_ineligibl
 from pyredis.sentinel.server.admin import failover, find, reset, set_options
 from pyredis.sentinel.server.explain import why
 from pyredis.sentinel.server.status import flags
+from pyredis.timers import NEVER, next_retry_ms
 from tests.sentinel.test_failover import names, ready
 from tests.sentinel.world import NAME, Watcher, World
 
@@ -37,7 +37,7 @@ def first(world: World) -> Group:
 def test_the_pace_of_questions() -> None:
     asked = [0]
     while asked[-1] < 100_000:
-        asked.append(next_try(0, asked[-1], 1000))
+        asked.append(next_retry_ms(0, asked[-1], 1000))
     assert asked[:8] == [0, 10, 20, 30, 45, 67, 100, 150]
     assert asked[-1] - asked[-2] == 1000
 
@@ -321,7 +321,7 @@ def test_why_tells_of_an_address_at_which_nobody_has_ever_answered() -> None:
 def test_why_tells_the_cause_and_the_end_of_tilt() -> None:
     world = ready()
     frozen, misled, _ = world.watchers
-    misled.calendar_offset_ms = -60_000
+    misled.wall_offset_ms = -60_000
     world.freeze(frozen)
     world.run(4000)
     world.thaw(frozen)

@@ -219,7 +219,7 @@ class Watcher(Server):
         self.events: list[tuple[int, str, str]] = []
         self.log: list[str] = []
         self.saves = 0
-        self.calendar_offset_ms = 0
+        self.wall_offset_ms = 0
         self.exit_status: int | None = None
         self.start()
 
@@ -253,12 +253,12 @@ class Watcher(Server):
 
     def now_ms(self) -> int:
         """Its calendar: it is the clock of its own machine."""
-        return self.world.now_ms + self.calendar_offset_ms
+        return self.world.now_ms + self.wall_offset_ms
 
     def now_us(self) -> int:
         return self.now_ms() * 1000
 
-    def steady_ns(self) -> int:
+    def monotonic_ns(self) -> int:
         return self.world.now_ms * 1_000_000
 
     def serve(self) -> None:

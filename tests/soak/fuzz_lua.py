@@ -142,7 +142,7 @@ class RealClock(ManualClock):
 
     __slots__ = ()
 
-    def steady_ns(self) -> int:
+    def monotonic_ns(self) -> int:
         return time.monotonic_ns()
 
 

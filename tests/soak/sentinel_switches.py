@@ -6,7 +6,7 @@
 Clients of unchanged libraries write all the time while Sentinel moves the primary, by SENTINEL
 FAILOVER name COORDINATED, from node to node. Counted are the errors that the programs see, the
 acknowledged writes that are missing in the end, and the longest time that a write has taken. The
-nodes share a port on several addresses, as ``replication/moving.py`` explains.
+nodes share a port on several addresses, as ``replication/maintenance_notifications.py`` explains.
 """
 
 from __future__ import annotations

@@ -425,7 +425,7 @@ class Group:
                 continue
             engine = member.engine
             deadline_ms = engine.deadline_ms()
-            if deadline_ms is not None and deadline_ms <= member.clock.steady_ms:
+            if deadline_ms is not None and deadline_ms <= member.clock.monotonic_ms:
                 member.batch()
                 moved = True
             if (on_readable := member.children.wants_to_read) is not None:

@@ -50,7 +50,7 @@ def migration(ctx: ClusterContext, word: bytes, *arguments: bytes) -> Reply:
     if name == b"IMPORT":
         if len(arguments) % 2:
             _wrong_number("cluster|migration")
-        ctx.node.service.machine.at(ctx.engine.steady_ms)
+        ctx.node.service.machine.at(ctx.engine.monotonic_ms)
         cluster = ctx.node.service.cluster
         slots = _slots(arguments)
         return component.add(slots, _source(cluster, slots)).id.encode()

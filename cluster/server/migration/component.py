@@ -17,7 +17,7 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.server.migration.source import ExportDriver
 from pyredis.cluster.server.migration.target import ImportDriver
 from pyredis.cluster.server.migration.tasks import IMPORT, MIGRATE, State, Task, Tasks
-from pyredis.engine.machine_part import MachinePart
+from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ FAILURES_MAX: Final = 10
 FOREIGN: Final = "the source node is not a pyredis node; use SETSLOT and MIGRATE"
 
 
-class Migration(MachinePart):
+class Migration(StateMachineComponent):
     """The component that manages all atomic slot migrations from and to this node."""
 
     def __init__(self, service: Service) -> None:
@@ -144,7 +144,7 @@ class Migration(MachinePart):
         """Return when the next timeout or retry is due; None if no task is active."""
         times = [self.import_driver.deadline(), self.export_driver.deadline()]
         if self.import_driver.task is None and self.tasks.active(IMPORT):
-            now_ms = self.engine.steady_ms
+            now_ms = self.engine.monotonic_ms
             times.append(max(now_ms + 100, self._retry_ms or 0))
         return min((each for each in times if each is not None), default=None)
 
@@ -193,7 +193,7 @@ class Migration(MachinePart):
         if task.state is State.FAILED and self._retry_ms is None:
             # Two nodes that import from each other refuse each other. The jitter lets one of them
             # go first next time.
-            self._retry_ms = engine.steady_ms + engine.rng.randrange(RETRY_MS // 2, RETRY_MS)
+            self._retry_ms = engine.monotonic_ms + engine.rng.randrange(RETRY_MS // 2, RETRY_MS)
             is_reachable = source.health is Health.OK and source.is_connected
             self._failures += is_reachable and not self.import_driver.is_postponed
         # Differs from Redis, which repeats an import that cannot succeed until it is canceled.
@@ -211,4 +211,4 @@ class Migration(MachinePart):
         engine = self.engine
         if engine.pause.pauses_writes or engine.loading or self._trimmer.dropped:
             return False
-        return not self.is_busy(IMPORT) and engine.steady_ms >= (self._retry_ms or 0)
+        return not self.is_busy(IMPORT) and engine.monotonic_ms >= (self._retry_ms or 0)

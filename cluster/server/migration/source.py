@@ -34,8 +34,8 @@ class TargetReplica:
     attached = True
     name = "slot migration"
 
-    def __init__(self, steady_ms: int) -> None:
-        self.acked_ms = steady_ms
+    def __init__(self, monotonic_ms: int) -> None:
+        self.acked_ms = monotonic_ms
 
 
 class ExportDriver:
@@ -53,7 +53,7 @@ class ExportDriver:
         self._sent_ns = 0  # when the last slice of the copy ended
         # only a PONG after this time shows that the target made no claim
         self._asked_ms: int | None = None
-        self._engine.partings.append(self._on_disconnect)
+        self._engine.on_disconnect.append(self._on_disconnect)
 
     @property
     def task(self) -> Task | None:
@@ -62,7 +62,7 @@ class ExportDriver:
 
     def deadline(self) -> int | None:
         """Return when ``advance`` must be called even if nothing happens; None if idle."""
-        return self._engine.steady_ms if self._can_send() else self._machine.deadline()
+        return self._engine.monotonic_ms if self._can_send() else self._machine.deadline()
 
     def check(self, node_id: str, slots: int) -> None:
         """Raise Error if these slots cannot go to that node; NOTREADY if that is temporary."""
@@ -78,43 +78,43 @@ class ExportDriver:
         """Start sending the slots of ``task`` to the target, which is connected on ``session``."""
         engine = self._engine
         self._target = session
-        session.replica = TargetReplica(engine.steady_ms)
+        session.replica = TargetReplica(engine.monotonic_ms)
         engine.refresh(session)
         self._copy = Copy(engine, task.slots, self._send)
         engine.feeds.append(self._copy)
         engine.observe()
-        self._perform(self._machine.begin(engine.steady_ms, engine.now_ms, task))
+        self._perform(self._machine.begin(engine.monotonic_ms, engine.now_ms, task))
 
     def resume(self, task: Task) -> None:
         """Continue the handoff that ``nodes.conf`` records."""
-        self._perform(self._machine.resume(self._engine.steady_ms, self._engine.now_ms, task))
+        self._perform(self._machine.resume(self._engine.monotonic_ms, self._engine.now_ms, task))
 
     def acknowledge(self, session: Session, run_bytes: int, epoch: int, stamp_ms: int) -> None:
         """Handle SYNCSLOTS ACK, if it comes from the current target."""
         if session is self._target:
-            self._machine.acknowledge(self._engine.steady_ms, run_bytes, epoch, stamp_ms)
+            self._machine.acknowledge(self._engine.monotonic_ms, run_bytes, epoch, stamp_ms)
 
     def on_giveup(self, session: Session) -> None:
         """Handle SYNCSLOTS GIVEUP: the target will not claim the slots."""
         if session is self._target:
-            self._perform(self._machine.on_giveup(self._engine.steady_ms))
+            self._perform(self._machine.on_giveup(self._engine.monotonic_ms))
 
     def on_new_owner(self, node_id: str) -> None:
         """End the task because ``node_id`` now owns its slots; empty for several owners."""
-        self._perform(self._machine.on_new_owner(self._engine.steady_ms, node_id))
+        self._perform(self._machine.on_new_owner(self._engine.monotonic_ms, node_id))
 
     def cancel(self, reason: str) -> None:
         """Cancel the export, unless EOF has been sent."""
-        self._perform(self._machine.cancel(self._engine.steady_ms, reason))
+        self._perform(self._machine.cancel(self._engine.monotonic_ms, reason))
 
     def abort(self, reason: str) -> None:
         """Cancel the export even after EOF, because this node no longer serves the slots."""
-        self._perform(self._machine.abort(self._engine.steady_ms, reason))
+        self._perform(self._machine.abort(self._engine.monotonic_ms, reason))
 
     def _on_disconnect(self, session: Session) -> None:
         if session is self._target:
             self._target = None
-            self._perform(self._machine.on_link_lost(self._engine.steady_ms))
+            self._perform(self._machine.on_link_lost(self._engine.monotonic_ms))
 
     def advance(self) -> None:
         """Send more keys, and report the progress to the state machine."""
@@ -134,7 +134,7 @@ class ExportDriver:
                 not copy.has_work, copy.is_complete, copy.sent_bytes, epoch, may_hand_off
             )
         was_paused = self._cluster.paused_slots
-        self._perform(self._machine.advance(self._engine.steady_ms, progress))
+        self._perform(self._machine.advance(self._engine.monotonic_ms, progress))
         if self._cluster.paused_slots and not was_paused:
             self.advance()  # the only voter has no answer to wait for
 
@@ -182,11 +182,11 @@ class ExportDriver:
                 self._service.node.flush()
                 if error := self._service.save_error:
                     # A restart would forget the promise, so the EOF that follows is dropped.
-                    self._perform(self._machine.not_saved(self._engine.steady_ms, error))
+                    self._perform(self._machine.not_saved(self._engine.monotonic_ms, error))
                     return
                 self._end_copy()
             elif isinstance(each, exporting.Reclaim):
-                cluster.now_ms = self._engine.steady_ms
+                cluster.now_ms = self._engine.monotonic_ms
                 self._service.pause_slots(
                     0
                 )  # the promise has expired; no client runs before the bump
@@ -208,7 +208,7 @@ class ExportDriver:
         self._service.pause_slots(self.task.slots)
         if self._copy is not None:
             self._copy.finish()
-            cluster.now_ms = self._engine.steady_ms
+            cluster.now_ms = self._engine.monotonic_ms
             epochs.adopt(cluster, epoch)
             for node in (*cluster.replicas(cluster.myself), *cluster.voters()):
                 if node is not cluster.myself:
@@ -219,7 +219,7 @@ class ExportDriver:
         """Record or clear the handoff in ``nodes.conf``; a new one is synced before EOF is sent."""
         cluster = self._cluster
         if promise != cluster.handoff:
-            cluster.now_ms, cluster.handoff = self._engine.steady_ms, promise
+            cluster.now_ms, cluster.handoff = self._engine.monotonic_ms, promise
             cluster.save(is_urgent=promise is not None)
             self._service.finish()
 
@@ -232,7 +232,7 @@ class ExportDriver:
     def _may_reclaim(self, node_id: str, since_ms: int) -> bool:
         """Return whether the slots can be reclaimed: the target made no claim, or has failed."""
         cluster = self._cluster
-        node, now_ms = cluster.nodes.get(node_id), self._engine.steady_ms
+        node, now_ms = cluster.nodes.get(node_id), self._engine.monotonic_ms
         if self._asked_ms is None:
             self._asked_ms = max(now_ms, since_ms)
         # A fresh PONG would have carried the claim. In a minority partition we decide nothing.

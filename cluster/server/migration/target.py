@@ -14,7 +14,7 @@ from pyredis.cluster.rules import epochs, internal
 from pyredis.cluster.server.migration import importing
 from pyredis.cluster.server.migration.tasks import State
 from pyredis.ports.machine import Address, Close, Connect, Send
-from pyredis.replication.downstream import Phase
+from pyredis.replication.attached_replica import Phase
 from pyredis.replication.outcomes import Log
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class ImportDriver:
         self._weight_bytes = 0  # the memory that these keys take
         self._perform_on_link = perform
         service.node.evictor.exempt_bytes = self._exempt_bytes
-        self._engine.partings.append(self._on_disconnect)
+        self._engine.on_disconnect.append(self._on_disconnect)
 
     @property
     def task(self) -> Task | None:
@@ -63,11 +63,11 @@ class ImportDriver:
     def begin(self, task: Task) -> None:
         """Start an attempt: connect to the source and request the slots of ``task``."""
         address = internal.address(self._cluster, self._cluster.nodes[task.source_id])
-        self._perform(self._machine.begin(self._engine.steady_ms, task, *address))
+        self._perform(self._machine.begin(self._engine.monotonic_ms, task, *address))
 
     def deliver(self, event: Event) -> None:
         """Handle an event of the link to the source, and sync the append-only file after EOF."""
-        self._perform(self._machine.step(self._engine.steady_ms, event))
+        self._perform(self._machine.step(self._engine.monotonic_ms, event))
         if self.task is not None and self.task.state is State.TAKEOVER:
             # The source deletes its keys when it sees the claim. Under ``appendfsync everysec``, a
             # power cut here would then lose data of any age.
@@ -80,7 +80,7 @@ class ImportDriver:
         """Cancel the import, claim the slots or send an ACK, whichever is due."""
         if self._runner is not None and (reason := self._why_cancel()):
             self.cancel(reason)
-        self._perform(self._machine.advance(self._engine.steady_ms))
+        self._perform(self._machine.advance(self._engine.monotonic_ms))
         if self._runner is not None:
             self.is_copied()  # request replica ACKs early, to shorten the handoff
 
@@ -176,7 +176,7 @@ class ImportDriver:
     def _claim(self, claim: importing.Claim) -> None:
         """Take ownership of the imported slots, with the promised config epoch."""
         cluster = self._cluster
-        cluster.now_ms = self._engine.steady_ms
+        cluster.now_ms = self._engine.monotonic_ms
         epochs.adopt(cluster, claim.epoch)
         cluster.myself.config_epoch = claim.epoch
         self._weight_bytes = 0

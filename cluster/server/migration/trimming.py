@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.slots import describe, parse, slot_of, tag_of
 from pyredis.cluster.server import keys
-from pyredis.engine.moments import Due
+from pyredis.engine.hooks import Due
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -151,7 +151,7 @@ class Trimmer:
     def _deadline(self) -> int | None:
         """Return the current time, so that trimming continues; None while writes are paused."""
         engine = self._engine
-        return None if engine.pause.pauses_writes else engine.steady_ms
+        return None if engine.pause.pauses_writes else engine.monotonic_ms
 
     def step(self) -> None:
         """Delete keys of the dropped slots for up to a millisecond."""

@@ -240,7 +240,7 @@ def _log_entry(ctx: Context, entry: Refusal) -> dict[bytes, Reply]:
         b"context": entry.context.encode(),
         b"object": entry.object,
         b"username": entry.user,
-        b"age-seconds": (ctx.steady_ms - entry.steady_ms) / 1000,
+        b"age-seconds": (ctx.monotonic_ms - entry.monotonic_ms) / 1000,
         b"client-info": entry.client,
         b"entry-id": entry.number,
         b"timestamp-created": entry.created_ms,

@@ -294,7 +294,7 @@ def _kill_test(ctx: NodeContext, name: bytes, value: bytes) -> Test:
         age_s = integer(value, "ERR maxage is not an integer or out of range")
         if age_s <= 0:
             raise Error("ERR maxage should be greater than 0")
-        return lambda session: (ctx.steady_ms - session.created_ms) // 1000 >= age_s
+        return lambda session: (ctx.monotonic_ms - session.created_ms) // 1000 >= age_s
     if name == b"USER":
         if value not in ctx.node.acl.users:
             raise Error(f"ERR No such user '{_text(value)}'")
@@ -348,7 +348,7 @@ def client_pause(ctx: Context, timeout: bytes, *mode: bytes) -> Reply:
     if duration_ms > INT64_MAX - ctx.now_ms:
         raise Error("ERR timeout is out of range")
     if duration_ms:  # a pause of 0 ms must not delay even the rest of this pipeline
-        ctx.engine.serving.set_pause(_BY_COMMAND, ctx.steady_ms + duration_ms, word == b"ALL")
+        ctx.engine.serving.set_pause(_BY_COMMAND, ctx.monotonic_ms + duration_ms, word == b"ALL")
     return OK
 
 

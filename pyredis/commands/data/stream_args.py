@@ -75,7 +75,7 @@ def block_deadline_ms(ctx: Context, arg: bytes) -> int:
         raise Error("ERR timeout is negative")
     if timeout_ms > INT64_MAX - ctx.now_ms:
         raise Error("ERR timeout is out of range")
-    return ctx.steady_ms + timeout_ms if timeout_ms else 0
+    return ctx.monotonic_ms + timeout_ms if timeout_ms else 0
 
 
 def entries_read(arg: bytes) -> int:

@@ -133,7 +133,7 @@ def xreadgroup(ctx: Context, *args: bytes) -> Reply:
     if found:
         return _reply(ctx, found)
     claimable_ms = min(reading.claimable_ms() for reading in readings)
-    again_ms = ctx.steady_ms + claimable_ms - ctx.now_ms if claimable_ms < _NEVER_MS else 0
+    again_ms = ctx.monotonic_ms + claimable_ms - ctx.now_ms if claimable_ms < _NEVER_MS else 0
     return request.wait((), again_ms)
 
 

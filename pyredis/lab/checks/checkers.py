@@ -39,8 +39,8 @@ from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.scenario.model import CHECKS
 from pyredis.lab.world.network import Endpoint
 from pyredis.lab.world.world import US_PER_S
-from pyredis.persistence.aof.keeper import ON
-from pyredis.replication.downstream import Phase
+from pyredis.persistence.aof.manager import ON
+from pyredis.replication.attached_replica import Phase
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.failover_model import FailoverModel

@@ -419,7 +419,7 @@ def moves_slots(step: Step) -> bool:
 
 def _held_us(node: SimClusterNode) -> int:
     """Return the time since a node's last batch ran; a pause may have delayed its output."""
-    return node.clock.steady_us() - node.engine.steady_ms * US_PER_MS
+    return node.clock.monotonic_us() - node.engine.monotonic_ms * US_PER_MS
 
 
 def _timeout_us(node: SimClusterNode) -> int:

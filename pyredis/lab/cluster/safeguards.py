@@ -29,7 +29,7 @@ from pyredis.cluster.rules import (
 )
 from pyredis.cluster.server.migration.component import Migration
 from pyredis.cluster.server.migration.tasks import IMPORT
-from pyredis.cluster.server.shutdown_failover import ClusterSuccessor
+from pyredis.cluster.server.shutdown_failover import ClusterShutdownFailover
 from pyredis.lab.run.safeguards import Safeguard
 
 if TYPE_CHECKING:
@@ -131,7 +131,7 @@ def without_confirmation(cluster: Cluster, update: Update) -> None:
         claims.confirm(cluster, cluster.nodes[update.node_id])
 
 
-def always_hands_over(successor: ClusterSuccessor) -> bool:
+def always_hands_over(successor: ClusterShutdownFailover) -> bool:
     """Enable failover on shutdown always, whatever the replica has on disk."""
     return True
 
@@ -239,8 +239,8 @@ SAFEGUARDS: Final = (
     Safeguard(
         "no-shutdown-failover",
         "A shutdown promotes no replica without files, or a restart empties the old primary.",
-        *(ClusterSuccessor, "is_enabled", always_hands_over),
-        also=((ClusterSuccessor, "needs_disk", lambda successor: False),),
+        *(ClusterShutdownFailover, "is_enabled", always_hands_over),
+        also=((ClusterShutdownFailover, "needs_disk", lambda successor: False),),
     ),
     Safeguard(
         "pause",

@@ -278,7 +278,7 @@ class EngineProgram:
         if timeout_ms:
             for session in self.engine.sessions.values():
                 if type(session.wire) is Endpoint and _is_idle(
-                    session, self.engine.steady_ms, timeout_ms
+                    session, self.engine.monotonic_ms, timeout_ms
                 ):
                     self.engine.close(session, "now")
 
@@ -326,10 +326,10 @@ def _nothing() -> None:
     """Do nothing. Scheduling this forces an empty batch, whose end runs the timers that are due."""
 
 
-def _is_idle(session: Session, steady_ms: int, timeout_ms: int) -> bool:
+def _is_idle(session: Session, monotonic_ms: int, timeout_ms: int) -> bool:
     if session.blocked or session.closing or session.monitor or session.subscriptions:
         return False
-    return session.replica is None and steady_ms - session.last_ms > timeout_ms
+    return session.replica is None and monotonic_ms - session.last_ms > timeout_ms
 
 
 def _hooks(tables: Tables, config: Config) -> dict[str, Callable[[tuple[str, ...]], None]]:

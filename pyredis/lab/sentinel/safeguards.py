@@ -99,7 +99,7 @@ def at_first_sight(group: Group, now_ms: int) -> int:
         group.settings.quorum = quorum
 
 
-def no_doubt(tilt: Tilt, now_ms: int, calendar_ms: int, due_ms: int | None) -> bool:
+def no_doubt(tilt: Tilt, now_ms: int, wall_ms: int, due_ms: int | None) -> bool:
     """Ignore stalls and clock jumps, and so never enter TILT mode."""
     return False
 

@@ -1,6 +1,6 @@
 """The clocks of a simulated host, derived from virtual time, with optional drift and jumps.
 
-A host has two clocks. The monotonic clock (``steady_*``) can run too fast or too slow (drift, in
+A host has two clocks. The monotonic clock (``monotonic_*``) can run too fast or too slow (drift, in
 parts per million). The wall clock (``now_*``) has the same drift, and can also jump. Both stand
 still while a server processes a batch of events, because virtual time does.
 """
@@ -32,27 +32,27 @@ class SimClock:
         self._since_us = 0  # when the drift was last set
         self._base_us = UPTIME_MS * US_PER_MS  # the monotonic clock at that time
 
-    def steady_us(self) -> int:
+    def monotonic_us(self) -> int:
         """Return the monotonic clock in microseconds, including drift."""
         passed_us = self._world.now_us - self._since_us
         return self._base_us + passed_us + passed_us * self.drift_ppm // _MILLION
 
-    def steady_ns(self) -> int:
+    def monotonic_ns(self) -> int:
         """Return the monotonic clock in nanoseconds, including drift."""
         if not self.drift_ppm:
             return (self._world.now_us - self._since_us + self._base_us) * 1000
-        return self.steady_us() * 1000
+        return self.monotonic_us() * 1000
 
     def now_us(self) -> int:
         """Return the wall clock as Unix time in microseconds."""
-        return _BASE_US + self.offset_us + self.steady_us()
+        return _BASE_US + self.offset_us + self.monotonic_us()
 
     def now_ms(self) -> int:
         """Return the wall clock as Unix time in milliseconds."""
         if not self.drift_ppm:
-            steady_us = self._world.now_us - self._since_us + self._base_us
-            return _BASE_MS + (self.offset_us + steady_us) // US_PER_MS
-        return _BASE_MS + (self.offset_us + self.steady_us()) // US_PER_MS
+            monotonic_us = self._world.now_us - self._since_us + self._base_us
+            return _BASE_MS + (self.offset_us + monotonic_us) // US_PER_MS
+        return _BASE_MS + (self.offset_us + self.monotonic_us()) // US_PER_MS
 
     def jump(self, change_us: int) -> None:
         """Move the wall clock forward, or back if ``change_us`` is negative."""
@@ -60,17 +60,17 @@ class SimClock:
 
     def drift(self, ppm: int) -> None:
         """Make both clocks run fast by ``ppm`` parts per million from now on (slow if negative)."""
-        self._base_us = self.steady_us()
+        self._base_us = self.monotonic_us()
         self._since_us = self._world.now_us
         self.drift_ppm = ppm
 
     def until_us(self, time_ms: int) -> int:
         """Return the virtual time at which the monotonic clock will reach ``time_ms``."""
-        wait_us = time_ms * US_PER_MS - self.steady_us()
+        wait_us = time_ms * US_PER_MS - self.monotonic_us()
         if not self.drift_ppm:
             return self._world.now_us + wait_us
         # The first instant at which the rounded-down sum is enough.
-        wanted_us = wait_us + self.steady_us() - self._base_us
+        wanted_us = wait_us + self.monotonic_us() - self._base_us
         passed_us = -(-wanted_us * _MILLION // (_MILLION + self.drift_ppm))
         while passed_us + passed_us * self.drift_ppm // _MILLION >= wanted_us:
             passed_us -= 1

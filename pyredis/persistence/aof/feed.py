@@ -37,7 +37,7 @@ from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
-    from pyredis.persistence.child import ChildKeeper
+    from pyredis.persistence.child import ChildManager
     from pyredis.ports.system import Output
 
 ALWAYS: Final = "always"
@@ -60,7 +60,7 @@ class AofFeed:
     def __init__(
         self,
         engine: Engine,
-        child: ChildKeeper,
+        child: ChildManager,
         on_lost: Callable[[], None],
         on_trouble: Callable[[], None],
     ) -> None:
@@ -158,7 +158,7 @@ class AofFeed:
         self.good_size = self._synced_size = file.size
         self._db = _NO_DB
         self._syncing = None
-        self._last_sync_ms = self.engine.steady_ms
+        self._last_sync_ms = self.engine.monotonic_ms
         self.synced_offset = self._written_offset = self.offset_source()
         self._set_errors("", "")
 
@@ -220,15 +220,15 @@ class AofFeed:
         file = self.file
         if file is None:
             return
-        steady_ms = self.engine.steady_ms
+        monotonic_ms = self.engine.monotonic_ms
         if self._syncing is not None:
             self._look_at_sync(file)
         if self._buffer:
             if self._syncing is not None and not force and self._policy == EVERYSEC:
                 if self._postponed_ms is None:
-                    self._postponed_ms = steady_ms
+                    self._postponed_ms = monotonic_ms
                     return
-                if steady_ms - self._postponed_ms < POSTPONE_MAX_MS:
+                if monotonic_ms - self._postponed_ms < POSTPONE_MAX_MS:
                     return
                 self.delayed_syncs += 1
                 self.engine.log(
@@ -236,7 +236,7 @@ class AofFeed:
                     "Asynchronous AOF fsync is taking too long (disk is busy?). Writing the AOF "
                     "buffer without waiting for fsync to complete, this may slow down Redis.",
                 )
-            can_try = force or not self._write_error or steady_ms >= self._retry_ms
+            can_try = force or not self._write_error or monotonic_ms >= self._retry_ms
             if can_try and not self._write(file) and self._policy == ALWAYS:
                 return  # the server is exiting
         if not self._buffer:
@@ -278,10 +278,10 @@ class AofFeed:
     def _write_failed(self, file: Output, data: bytes, error: OSError) -> None:
         """Truncate a partial write, then schedule a retry (or exit, under appendfsync always)."""
         log = self.engine.log
-        steady_ms = self.engine.steady_ms
-        can_log = steady_ms - self._logged_ms >= _LOG_INTERVAL_MS
+        monotonic_ms = self.engine.monotonic_ms
+        can_log = monotonic_ms - self._logged_ms >= _LOG_INTERVAL_MS
         if can_log:
-            self._logged_ms = steady_ms
+            self._logged_ms = monotonic_ms
         reason = error.strerror or "unknown"
         written = file.size - self.good_size
         if written:
@@ -313,7 +313,7 @@ class AofFeed:
             )
             self.on_lost()
             return
-        self._retry_ms = steady_ms + RETRY_INTERVAL_MS
+        self._retry_ms = monotonic_ms + RETRY_INTERVAL_MS
         # If the truncation failed, the partial write stays and the retry continues after it.
         self._buffer[:] = [data[written:]]
         self.good_size += written
@@ -351,13 +351,13 @@ class AofFeed:
             self.spent_ns += spent_ns
             if spent_ns > engine.slow_ns:
                 engine.latency.add("aof-fsync-always", spent_ns, engine.now_ms)
-            self._last_sync_ms = engine.steady_ms
+            self._last_sync_ms = engine.monotonic_ms
         elif (
             (self._policy == EVERYSEC or self._sync_error)
             and self._syncing is None
-            and engine.steady_ms - self._last_sync_ms >= SYNC_INTERVAL_MS
+            and engine.monotonic_ms - self._last_sync_ms >= SYNC_INTERVAL_MS
         ):
-            self._last_sync_ms = engine.steady_ms
+            self._last_sync_ms = engine.monotonic_ms
             try:
                 file.sync_later()
             except OSError as error:

@@ -174,7 +174,7 @@ class _Part:
         self._file = file
         self._is_last = is_last
         engine = self._engine
-        self._session = Session(0, engine.ks.dbs[0], Address("", ""), engine.steady_ms)
+        self._session = Session(0, engine.ks.dbs[0], Address("", ""), engine.monotonic_ms)
         self._session.trusted = True
         self._session.user = None
         self._data = b""

@@ -14,8 +14,8 @@ there may be more of them. After three consecutive failures, retries back off ex
 The new incremental file must contain only commands that the base does not reflect. The fork, which
 happens between two batches of commands, is the boundary, so the buffer is flushed before it.
 
-In the *waiting* state (see ``keeper.py``), step 2 opens a temporary incremental file instead. It is
-renamed and added to the manifest together with the base file.
+In the *waiting* state (see ``manager.py``), step 2 opens a temporary incremental file instead. It
+is renamed and added to the manifest together with the base file.
 
 A rewrite starts on request, when the AOF has grown enough (auto-aof-rewrite-percentage), or after a
 failed fsync. In the last case a later fsync can succeed and still leave a gap in the file, whereas
@@ -33,7 +33,7 @@ from pyredis.persistence.aof.manifest import ManifestError, ManifestInDoubt
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
-    from pyredis.persistence.aof.keeper import AofKeeper
+    from pyredis.persistence.aof.manager import AofManager
     from pyredis.ports.system import ChildEnd, Disk, Report
 
 CHILD_TITLE: Final = "redis-aof-rewrite"
@@ -44,11 +44,11 @@ _DELAY_MAX_MIN: Final = 60
 class AofRewriter:
     """The component that runs AOF rewrites, one at a time, and records their results."""
 
-    def __init__(self, keeper: AofKeeper) -> None:
-        self._keeper = keeper
-        self._engine = keeper.engine
-        self._process = keeper.saver.child
-        self._files = keeper.files
+    def __init__(self, manager: AofManager) -> None:
+        self._manager = manager
+        self._engine = manager.engine
+        self._process = manager.saver.child
+        self._files = manager.files
         self.scheduled = False
         self.last_ok = True
         self.last_duration_s = -1
@@ -90,12 +90,12 @@ class AofRewriter:
         engine, folder = self._engine, self._files.folder
         if folder is None or self._process.purpose:
             return False
-        self._begun_in = self._keeper.state
+        self._begun_in = self._manager.state
         try:
             self._files.make(folder)
             self._open_increment(folder)
             self._folder = folder.fixed()
-            self._failed_syncs = self._keeper.feed.failed_syncs
+            self._failed_syncs = self._manager.feed.failed_syncs
             self.count += 1
             self._child_id = self._process.start("aof", CHILD_TITLE, self._child, self._child_ended)
         except (AofError, ManifestError) as error:
@@ -115,8 +115,8 @@ class AofRewriter:
 
     def _not_begun(self) -> bool:
         self._failed()
-        if self._keeper.waiting:
-            self._keeper.drop_waiting()
+        if self._manager.waiting:
+            self._manager.drop_waiting()
         return False
 
     def _failed(self) -> None:
@@ -125,18 +125,18 @@ class AofRewriter:
 
     def _open_increment(self, folder: Disk) -> None:
         """Switch the feed to a new incremental file. Raises AofError or ManifestError."""
-        keeper, files = self._keeper, self._files
-        if keeper.off:
+        manager, files = self._manager, self._files
+        if manager.off:
             return
         changed = files.manifest
-        if keeper.waiting:
+        if manager.waiting:
             name = files.waiting_name
         else:
             changed = changed.with_increment(files.filename)
             name = changed.increments[-1].name
         try:
             # Flush before the fork: commands reflected in the base must not reach the new file.
-            keeper.feed.flush_and_sync()
+            manager.feed.flush_and_sync()
         except OSError as error:
             raise AofError(f"Fail to write the AOF file: {error.strerror}") from error
         try:
@@ -155,7 +155,7 @@ class AofRewriter:
                     folder.remove(name)
             raise
         self._engine.log("notice", f"Creating AOF incr file {name} on background rewrite")
-        keeper.log_to(file)
+        manager.log_to(file)
 
     def _child(self, process_id: int, report: Report) -> bool:
         """In the child process, write the base to a temporary file. Return True on success."""
@@ -163,7 +163,7 @@ class AofRewriter:
         assert folder is not None
         name = _temporary(process_id)
         try:
-            write_base(self._keeper.saver, folder, name, report)
+            write_base(self._manager.saver, folder, name, report)
         except OSError as error:
             self._engine.log(
                 "warning", f"Write error writing append only file on disk: {error.strerror}"
@@ -175,9 +175,9 @@ class AofRewriter:
     # Completion
 
     def _child_ended(self, end: ChildEnd) -> None:
-        keeper, log = self._keeper, self._engine.log
+        manager, log = self._manager, self._engine.log
         temporary = _temporary(self._child_id)
-        if self._begun_in != keeper.state:
+        if self._begun_in != manager.state:
             # The AOF was enabled or disabled meanwhile, so no incremental file continues this base.
             log("notice", "Background AOF rewrite of no use any more")
         elif end.succeeded:
@@ -203,8 +203,8 @@ class AofRewriter:
                 self._failed()
         self._remove_temporary()
         self.last_duration_s = self._process.duration_s
-        if keeper.waiting:  # the first base file is still missing, so retry
-            keeper.drop_waiting()
+        if manager.waiting:  # the first base file is still missing, so retry
+            manager.drop_waiting()
             self.scheduled = True
 
     def _put_in_place(self, temporary: str) -> None:
@@ -212,20 +212,20 @@ class AofRewriter:
 
         Raises AofError or ManifestError, in which case the manifest is unchanged.
         """
-        keeper, files = self._keeper, self._files
+        manager, files = self._manager, self._files
         changed = files.with_base(files.manifest)
         assert changed.base is not None
         base = changed.base.name
         files.rename(temporary, base, "base")
         fresh = [base]
         try:
-            if keeper.waiting:
+            if manager.waiting:
                 changed = changed.with_increment(files.filename)
                 name = changed.increments[-1].name
-                keeper.feed.flush_and_sync()
+                manager.feed.flush_and_sync()
                 files.rename(files.waiting_name, name, "incr")
                 fresh.append(name)
-            files.store(changed.rewritten(keep=int(keeper.feed.file is not None)))
+            files.store(changed.rewritten(keep=int(manager.feed.file is not None)))
         except ManifestInDoubt as error:
             # Both manifests describe the whole dataset, as long as their files all exist.
             self._engine.log("warning", str(error))
@@ -235,7 +235,7 @@ class AofRewriter:
             if isinstance(error, OSError):
                 raise AofError(f"Fail to write the AOF file: {error.strerror}") from error
             raise
-        keeper.rewritten(base)
+        manager.rewritten(base)
         files.delete_history()
 
     # Stopping
@@ -263,7 +263,7 @@ class AofRewriter:
 
     def cron(self) -> None:
         """Start a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough."""
-        engine, keeper = self._engine, self._keeper
+        engine, manager = self._engine, self._manager
         if self._process.purpose:
             return
         if self.scheduled:
@@ -271,31 +271,35 @@ class AofRewriter:
                 self.begin()
             return
         # Differs from Redis: a failed fsync may have left a gap in the file, so rewrite it.
-        if keeper.on and self._covered_syncs != keeper.feed.failed_syncs and not keeper.feed.error:
+        if (
+            manager.on
+            and self._covered_syncs != manager.feed.failed_syncs
+            and not manager.feed.error
+        ):
             if not self._held_back():
                 engine.log("notice", "Rewriting the AOF, as not all of it may be on disk")
                 self.begin()
             return
-        percentage, size = engine.config.auto_aof_rewrite_percentage, keeper.current_bytes
-        if keeper.on and percentage and size > engine.config.auto_aof_rewrite_min_size:
-            growth = size * 100 // (keeper.base_bytes or 1) - 100
+        percentage, size = engine.config.auto_aof_rewrite_percentage, manager.current_bytes
+        if manager.on and percentage and size > engine.config.auto_aof_rewrite_min_size:
+            growth = size * 100 // (manager.base_bytes or 1) - 100
             if growth >= percentage and not self._held_back():
                 engine.log("notice", f"Starting automatic rewriting of AOF on {growth}% growth")
                 self.begin()
 
     def _held_back(self) -> bool:
         """Return whether the next rewrite must wait. Also advances the backoff."""
-        steady_ms = self._engine.steady_ms
+        monotonic_ms = self._engine.monotonic_ms
         if self.failures < FAILURES_MAX:
             self._delay_min, self._not_before_ms = 0, None
             return False
         if self._not_before_ms is not None:
-            if steady_ms < self._not_before_ms:
+            if monotonic_ms < self._not_before_ms:
                 return True
             self._not_before_ms = None
             return False
         self._delay_min = min(2 * self._delay_min or 1, _DELAY_MAX_MIN)
-        self._not_before_ms = steady_ms + 60_000 * self._delay_min
+        self._not_before_ms = monotonic_ms + 60_000 * self._delay_min
         self._engine.log(
             "warning",
             "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in "

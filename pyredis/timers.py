@@ -25,7 +25,7 @@ NEVER: Final = 1 << 62
 SHORTEST_MS: Final = 10
 
 
-def next_try(since_ms: int, last_ms: int, longest_ms: int) -> int:
+def next_retry_ms(since_ms: int, last_ms: int, longest_ms: int) -> int:
     """Return the time of the next retry, with exponential backoff capped at ``longest_ms``.
 
     ``since_ms`` is when the wait began, and ``last_ms`` is the time of the previous attempt.

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.replication.downstream import AttachedReplica, Phase
+from pyredis.replication.attached_replica import AttachedReplica, Phase
 
 if TYPE_CHECKING:
     from pyredis.node.node import DataNode
@@ -25,7 +25,7 @@ CATCH_UP_MS: Final = 3000  # ``appendfsync everysec``, the ACK after it, and a s
 FAILOVER_MS: Final = 5000
 
 
-class Successor:
+class ShutdownFailover:
     """The failover on shutdown: it selects a replica and promotes it with FAILOVER.
 
     A cluster node overrides how the replica is promoted.
@@ -51,13 +51,13 @@ class Successor:
         """Return whether a failover is in progress or may still be started."""
         if self._is_asking():
             return True
-        is_late = self._end_ms is not None and self._engine.steady_ms >= self._end_ms
+        is_late = self._end_ms is not None and self._engine.monotonic_ms >= self._end_ms
         return any(not is_late or self._is_ready(each) for each in self._candidates())
 
     def begin(self) -> None:
         """Record the final offset and start the catch-up timer. Writes must already be paused."""
         self._final_offset = self._node.replication.history.offset
-        self._end_ms = self._engine.steady_ms + CATCH_UP_MS
+        self._end_ms = self._engine.monotonic_ms + CATCH_UP_MS
 
     def advance(self) -> None:
         """Start a failover to the next caught-up replica, unless one is in progress."""

@@ -61,7 +61,7 @@ class AttachedReplica:
         "wants",
     )
 
-    def __init__(self, session: Session, steady_ms: int) -> None:
+    def __init__(self, session: Session, monotonic_ms: int) -> None:
         self.session = session
         self.phase = Phase.NONE
         self.port = 0  # its listening port
@@ -74,8 +74,8 @@ class AttachedReplica:
         self.acked_offset = 0
         self.fsynced_offset = 0
         self.has_aof = False  # its last ACK had an FACK
-        self.acked_ms = steady_ms
-        self.since_ms = steady_ms
+        self.acked_ms = monotonic_ms
+        self.since_ms = monotonic_ms
         self.starts_on_ack = False
         self.heard = False  # it has acknowledged, so it has the snapshot
         self.held: list[bytes] = []
@@ -102,6 +102,6 @@ class AttachedReplica:
         """The replica's ``host:port``, for log messages."""
         return f"{self.host}:{self.port or '<unknown-replica-port>'}"
 
-    def lag_s(self, steady_ms: int) -> int:
+    def lag_s(self, monotonic_ms: int) -> int:
         """Return the seconds since the replica's last acknowledgement."""
-        return max(0, steady_ms // 1000 - self.acked_ms // 1000)
+        return max(0, monotonic_ms // 1000 - self.acked_ms // 1000)

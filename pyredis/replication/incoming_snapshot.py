@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 _SYNC_INTERVAL_BYTES: Final = 8 << 20
 
 
-class IntakeError(Exception):
+class IncomingSnapshotError(Exception):
     """A snapshot could not be received or loaded. The message is meant for the log.
 
     ``content`` and ``lasting`` are copied from the ``LoadError`` that caused it, if any.
@@ -56,7 +56,7 @@ class IncomingSnapshot:
     """
 
     def __init__(self, saver: Saver, size: int, same_history: bool) -> None:
-        """Prepare to receive ``size`` bytes. Raises IntakeError.
+        """Prepare to receive ``size`` bytes. Raises IncomingSnapshotError.
 
         ``same_history`` means that the current dataset is an earlier state of the incoming one.
         """
@@ -96,13 +96,16 @@ class IncomingSnapshot:
             self._disk = disk.fixed()
             self._output = self._disk.create(self._name)
         except OSError as error:
-            raise IntakeError(
+            raise IncomingSnapshotError(
                 "Opening the temp file needed for MASTER <-> REPLICA synchronization: "
                 f"{error.strerror}"
             ) from error
 
     def take(self, data: bytes) -> None:
-        """Parse the next bytes, or append them to the temporary file. Raises IntakeError."""
+        """Parse the next bytes, or append them to the temporary file.
+
+        Raises IncomingSnapshotError.
+        """
         self.received_bytes += len(data)
         if self.loading is not None:
             self._read(self.loading, data)
@@ -115,7 +118,7 @@ class IncomingSnapshot:
                 self._unsynced_bytes = 0
                 self._output.sync_later()
         except OSError as error:
-            raise IntakeError(
+            raise IncomingSnapshotError(
                 "Write error or short write writing to the DB dump file needed for MASTER <-> "
                 f"REPLICA synchronization: {error.strerror}"
             ) from error
@@ -126,14 +129,17 @@ class IncomingSnapshot:
         try:
             loading.take(data)
         except LoadError as error:
-            raise IntakeError(str(error), error) from error
+            raise IncomingSnapshotError(str(error), error) from error
         delay_us = self._engine.config.key_load_delay
         if delay_us:
             each_us = delay_us if delay_us > 0 else -1 / delay_us
             self._engine.host.sleep((loading.keys - keys) * each_us / 1e6)
 
     def end(self) -> None:
-        """End the transfer: fsync the temporary file, if any, and open it. Raises IntakeError."""
+        """End the transfer: fsync the temporary file, if any, and open it.
+
+        Raises IncomingSnapshotError.
+        """
         self._whole = True
         if self.loading is not None:
             return
@@ -149,7 +155,7 @@ class IncomingSnapshot:
                 raise output.sync_error
             file = self._disk.open(self._name)
         except OSError as error:
-            raise IntakeError(
+            raise IncomingSnapshotError(
                 "Failed trying to finish the temp DB in MASTER <-> REPLICA synchronization: "
                 f"{error.strerror}"
             ) from error
@@ -160,7 +166,7 @@ class IncomingSnapshot:
     def step(self) -> Dataset | None:
         """Load for a few milliseconds. Return the dataset once it is installed, otherwise None.
 
-        Raises IntakeError.
+        Raises IncomingSnapshotError.
         """
         loading = self.loading
         if loading is None or not self._whole:
@@ -169,7 +175,7 @@ class IncomingSnapshot:
         try:
             pause_s = None if self.direct else loading.step()
             if pause_s is not None:
-                self._next_ms = self._engine.steady_ms + round(pause_s * 1000)
+                self._next_ms = self._engine.monotonic_ms + round(pause_s * 1000)
                 return None
             return saver.put_in_place(
                 loading,
@@ -177,13 +183,13 @@ class IncomingSnapshot:
                 commit=lambda: None if self.direct else self._keep_file(),
             )
         except LoadError as error:
-            raise IntakeError(
+            raise IncomingSnapshotError(
                 f"Failed trying to load the MASTER synchronization DB, check server logs.\n{error}",
                 error,
             ) from error
 
     def _keep_file(self) -> None:
-        """Rename the verified temporary file to the RDB file. Raises IntakeError."""
+        """Rename the verified temporary file to the RDB file. Raises IncomingSnapshotError."""
         disk, name = self._disk, self._engine.config.dbfilename
         assert disk is not None
         try:
@@ -192,7 +198,7 @@ class IncomingSnapshot:
             self._kept = RdbFile(disk, name)
             disk.sync_folder()
         except OSError as error:
-            raise IntakeError(
+            raise IncomingSnapshotError(
                 f"Failed trying to rename the temp DB into {name} in MASTER <-> REPLICA "
                 f"synchronization: {error.strerror}"
             ) from error

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.replication.history import NO_OFFSET
-from pyredis.replication.intake import loads_directly
+from pyredis.replication.incoming_snapshot import loads_directly
 
 if TYPE_CHECKING:
     from pyredis.replication.role import Replication

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.engine.moments import Due
+from pyredis.engine.hooks import Due
 from pyredis.ports.machine import Tick
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from pyredis.ports.machine import Action, Decision, Event
 
 
-class MachinePart:
+class StateMachineComponent:
     """A ``LinkUser`` attached to an engine. Subclasses implement ``deliver`` and ``deadline``."""
 
     def __init__(self, engine: Engine) -> None:
@@ -46,7 +46,7 @@ class MachinePart:
 
     def catch_up(self) -> None:
         """Deliver a ``Tick`` if the state machine's deadline has arrived."""
-        if self._due_ms is not None and self._due_ms <= self.engine.ks.steady_ms:
+        if self._due_ms is not None and self._due_ms <= self.engine.ks.monotonic_ms:
             self.deliver(Tick())
             self._next_deadline()
 

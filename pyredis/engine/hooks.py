@@ -9,10 +9,10 @@ work to do, so idle components cost nothing. The main hooks are:
     Engine.last        at the end of a batch, after all clients and before replies are sent,
                        in the order of ``Last``
     Engine.deadlines   returns the time by which a batch must run even without input
-    Engine.partings    when a client has disconnected
+    Engine.on_disconnect    when a client has disconnected
     Engine.cron_jobs   ``hz`` times per second
 
-``Moments`` declares all hooks, and the engine calls them. Components register admission checks
+``Hooks`` declares all hooks, and the engine calls them. Components register admission checks
 (``gates.py``) in the same way.
 """
 
@@ -24,14 +24,14 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Gate, Screen, Session
+    from pyredis.clients.session import FastPathFilter, Gate, Session
     from pyredis.keyspace.unit import Feed
     from pyredis.specs.registry import Entry
 
 T = TypeVar("T")
 Job = Callable[[], object]
 
-_place = itemgetter(0)
+_position = itemgetter(0)
 
 
 class Due(IntEnum):
@@ -51,54 +51,54 @@ class Last(IntEnum):
     CONFIG = 4  # write the configuration file, once for the batch
 
 
-class InOrder(Generic[T]):
-    """A collection of callbacks sorted by position, exposed as the tuple ``now``.
+class OrderedHook(Generic[T]):
+    """A collection of callbacks sorted by position, exposed as the tuple ``callbacks``.
 
     A change replaces the tuple, so it does not affect an iteration in progress.
     """
 
-    __slots__ = ("_placed", "now")
+    __slots__ = ("_entries", "callbacks")
 
     def __init__(self) -> None:
-        self._placed: list[tuple[int, T]] = []
-        self.now: tuple[T, ...] = ()
+        self._entries: list[tuple[int, T]] = []
+        self.callbacks: tuple[T, ...] = ()
 
-    def set(self, place: int, thing: T, wanted: bool) -> bool:
-        """Add ``thing`` at position ``place``, or remove it; return whether that changed anything.
-        O(n).
+    def set(self, position: int, callback: T, wanted: bool) -> bool:
+        """Add ``callback`` at position ``position``, or remove it; return whether that changed
+        anything. O(n).
         """
-        entry = place, thing
-        if wanted == (entry in self._placed):
+        entry = position, callback
+        if wanted == (entry in self._entries):
             return False
         if wanted:
-            self._placed.append(entry)
-            self._placed.sort(key=_place)
+            self._entries.append(entry)
+            self._entries.sort(key=_position)
         else:
-            self._placed.remove(entry)
-        self.now = tuple([each for _, each in self._placed])
+            self._entries.remove(entry)
+        self.callbacks = tuple([each for _, each in self._entries])
         return True
 
-    def __contains__(self, place: int) -> bool:
-        """Return whether any callback is registered at position ``place``."""
-        return any(each == place for each, _ in self._placed)
+    def __contains__(self, position: int) -> bool:
+        """Return whether any callback is registered at position ``position``."""
+        return any(each == position for each, _ in self._entries)
 
 
-class Moments:
+class Hooks:
     """The hooks of an engine: callbacks that the components and the shell register."""
 
     def __init__(self) -> None:
-        self.gates: InOrder[Gate] = InOrder()
-        self.screen_for: Callable[[Session], Screen | None] = lambda session: None
+        self.gates: OrderedHook[Gate] = OrderedHook()
+        self.filter_for: Callable[[Session], FastPathFilter | None] = lambda session: None
         self.first: list[Job] = []
-        self.due: InOrder[Job] = InOrder()
-        self.last: InOrder[Job] = InOrder()
-        self.deadlines: InOrder[Callable[[], int | None]] = InOrder()
+        self.due: OrderedHook[Job] = OrderedHook()
+        self.last: OrderedHook[Job] = OrderedHook()
+        self.deadlines: OrderedHook[Callable[[], int | None]] = OrderedHook()
         self.cron_jobs: list[Job] = []
-        self.greetings: list[Callable[[Session], None]] = []
-        self.partings: list[Callable[[Session], None]] = []
+        self.on_connect: list[Callable[[Session], None]] = []
+        self.on_disconnect: list[Callable[[Session], None]] = []
         # Called, respectively, when a pause ends, when the dataset is replaced, and with the
         # number of milliseconds for which a long command stalled the server.
-        self.pause_ends: list[Job] = []
+        self.on_pause_end: list[Job] = []
         self.replaced: list[Job] = []
         self.stalls: list[Callable[[int], None]] = []
         self.feeds: list[Feed] = []  # consumers of propagated commands: the AOF and the replicas

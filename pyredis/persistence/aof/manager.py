@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.config.config import ConfigError
 from pyredis.engine.gates import Place, flags_of
-from pyredis.engine.moments import Last
+from pyredis.engine.hooks import Last
 from pyredis.persistence.aof.base import write_base
 from pyredis.persistence.aof.feed import ALWAYS, AofFeed
 from pyredis.persistence.aof.files import AofFiles
@@ -45,7 +45,7 @@ WAITING: Final = "waiting"
 _NO_DISK: Final = "ERR this server has no disk"
 
 
-class AofKeeper:
+class AofManager:
     """The component that manages the AOF of one engine. It is inactive without a disk."""
 
     def __init__(self, saver: Saver) -> None:
@@ -366,7 +366,7 @@ class AofKeeper:
             self.engine.log("warning", f"{problem}. Exit anyway.")
             return
         self.engine.log("warning", f"{problem}, can't exit.")
-        self.engine.host.tell_supervisor(f"STATUS={problem}, can't exit.\n")
+        self.engine.host.notify_supervisor(f"STATUS={problem}, can't exit.\n")
         raise Error("ERR Errors trying to SHUTDOWN. Check logs.")
 
     @property
