@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import fcntl
 import os
-from collections.abc import Iterable
 from contextlib import suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
-from pyredis.cluster import configuration
+from pyredis.assembly import StartError
 from pyredis.cluster.rules.members import BUS_PORT_OFFSET
-from pyredis.cluster.rules.redirects import data_address
-from pyredis.cluster.server.commands import command_table
+from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import ConfigError
 from pyredis.config.file import overwrite_instead
@@ -24,7 +22,6 @@ if TYPE_CHECKING:
     from pyredis.config.config import Config
     from pyredis.process.log import Log
     from pyredis.process.process import Supervisor
-    from pyredis.specs.registry import Table
 
 PORT_MAX = 65535
 PAGE_BYTES = 4096
@@ -118,57 +115,29 @@ class NodesFile:
 class ClusterServer(DataServer):
     """The server process of a cluster node. It also implements ``service.Shell``."""
 
-    mode = "cluster"
+    kind = ClusterKind
 
     node: ClusterNode
 
-    def __init__(self, config: Config, log: Log, supervisor: Supervisor, home: str) -> None:
+    def __init__(
+        self, config: Config, path: str | None, log: Log, supervisor: Supervisor, home: str
+    ) -> None:
         self.file = NodesFile(config.cluster_config_file)
+        self._is_new = True  # ``nodes.conf`` was empty or absent
         config.subscribe(("tls-cluster",), self._keep_bus)  # before other nodes are told
-        super().__init__(config, log, supervisor, home)
+        super().__init__(config, path, log, supervisor, home)
         self._driver = self.server.driver_of(self.node.service)
         self._bus: list[Listener] = []
+        found = "No cluster configuration found" if self._is_new else "Node configuration loaded"
+        log("notice", f"{found}, I'm {self.node.service.cluster.myself.id}")
 
-    @staticmethod
-    def table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-        """Return the command table of a data node, with the cluster commands enabled."""
-        return command_table(renamed)
-
-    def make_node(self) -> ClusterNode:
-        """Create the data node with its cluster service."""
-        return ClusterNode(self.engine, self)
+    def make_kind(self) -> ClusterKind:
+        """Return the cluster kind, with this process as its shell."""
+        return ClusterKind(self)
 
     def _open(self) -> bool:
-        """Lock and load ``nodes.conf``, and open all ports. Log and return False on failure."""
-        return self._read_nodes() and super()._open() and self._open_bus()
-
-    def _read_nodes(self) -> bool:
-        path = self.config.cluster_config_file
-        try:
-            text = self.file.open()
-            if text:
-                configuration.read(self.node.service.cluster, text)
-                self.log("notice", f"Node configuration loaded, I'm {self._id}")
-            else:
-                self.log("notice", f"No cluster configuration found, I'm {self._id}")
-        except InUseError:
-            self.log(
-                "warning",
-                f"Sorry, the cluster configuration file {path} is already used by a different "
-                "Redis Cluster node. Please make sure that different nodes use different cluster "
-                "configuration files.",
-            )
-        except configuration.ConfigurationError as error:
-            self.log("warning", f"Unrecoverable error: corrupted cluster config file: {error}")
-        except OSError as error:
-            self.log("warning", f"Can't open {path} in order to acquire a lock: {error.strerror}")
-        else:
-            return True
-        return False
-
-    @property
-    def _id(self) -> str:
-        return self.node.service.cluster.myself.id
+        """Open the client ports and the bus port. Log and return False on failure."""
+        return super()._open() and self._open_bus()
 
     def _open_bus(self) -> bool:
         config = self.config
@@ -212,15 +181,6 @@ class ClusterServer(DataServer):
         if any(each.tls != self.config.tls_cluster for each in self._bus):
             raise ConfigError("The cluster bus is open: restart the node to change tls-cluster")
 
-    def connect(self) -> None:
-        """Start as a replica if ``nodes.conf`` says so, to allow a partial resynchronization."""
-        super().connect()
-        primary = self.node.service.cluster.myself.primary
-        if primary is not None and primary.host:
-            self.node.replication.begin_as_replica(
-                *data_address(self.node.service.cluster, primary)
-            )
-
     def ready(self) -> None:
         """Join the cluster, now that the dataset is loaded.
 
@@ -228,7 +188,6 @@ class ClusterServer(DataServer):
         replaced by a replica that can serve.
         """
         super().ready()
-        self.server.batch(self.node.service.start)
         self._driver.listen(self._bus)
 
     def _on_child(self, title: str) -> None:
@@ -236,6 +195,23 @@ class ClusterServer(DataServer):
         super()._on_child(title)
 
     # The shell of the service
+
+    def load(self) -> str:
+        """Lock ``nodes.conf`` and return its text. Raises StartError."""
+        path = self.config.cluster_config_file
+        try:
+            text = self.file.open()
+        except InUseError as error:
+            raise StartError(
+                f"Sorry, the cluster configuration file {path} is already used by a different "
+                "Redis Cluster node. Please make sure that different nodes use different cluster "
+                "configuration files."
+            ) from error
+        except OSError as error:
+            reason = f"Can't open {path} in order to acquire a lock: {error.strerror}"
+            raise StartError(reason) from error
+        self._is_new = not text
+        return text
 
     def save(self, text: str, is_synced: bool) -> None:
         """Write ``nodes.conf``, and fsync it if ``is_synced``. Raises OSError."""

@@ -73,6 +73,9 @@ SETTINGS: Final = tuple(
 class Shell(Protocol):
     """The I/O that the cluster service needs from its process, or from the simulator."""
 
+    def load(self) -> str:
+        """Return the text of ``nodes.conf``; "" if there is none. May raise StartError."""
+
     def save(self, text: str, is_synced: bool) -> None:
         """Write ``nodes.conf``, and fsync it if ``is_synced``. Raises OSError."""
 
@@ -424,6 +427,11 @@ class ClusterNode(DataNode):
         engine.ctx = ClusterContext(engine, self)
         self.replication.primary.may_full_sync = self._may_full_sync
         self.replication.replica.may_full_sync = self._may_copy_primary
+
+    def start(self) -> None:
+        """Start replication and join the cluster."""
+        super().start()
+        self.service.start()
 
     def _may_copy_primary(self) -> str | None:
         """Return None if this replica may accept a full sync, else the reason to postpone it."""

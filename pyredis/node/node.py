@@ -49,6 +49,9 @@ class Node:
         self.link_users: list[LinkUser] = []  # the components with links to other nodes
         engine.ctx = NodeContext(engine, self)
 
+    def start(self) -> None:
+        """Begin to talk to other nodes. Called once, inside a batch, when the data is loaded."""
+
     def info_counters(self) -> dict[str, int]:
         """Return the components' counters, keyed by their field names in INFO stats."""
         return {}
@@ -133,6 +136,10 @@ class DataNode(Node):
             primary.not_counted_bytes,
         ]
         engine.ctx = DataContext(engine, self)
+
+    def start(self) -> None:
+        """Start replication: a replica connects to its primary."""
+        self.replication.begin()
 
     def info_counters(self) -> dict[str, int]:
         """Return the counters of replication, eviction, scripting and forks for INFO stats."""

@@ -1,7 +1,7 @@
-"""The ``Disk`` implementation for a real file system, based on the working directory.
+"""The ``Disk`` implementation for a real file system: a directory, given by its path.
 
-``dir`` is applied by changing the working directory, as in Redis, so file names stay relative and a
-child process keeps the directory that it was started in.
+The server process uses its working directory, which follows ``dir`` as in Redis. Nodes that share a
+process each get an absolute path.
 
 Each background fsync runs in its own short-lived thread, typically one per second. The thread holds
 a duplicate of the descriptor, so the file may be closed meanwhile.
@@ -95,43 +95,46 @@ class FileInput:
             self._file.close()
 
 
-class WorkingDirectory:
-    """The working directory or a subdirectory of it, as a ``Disk``. Methods may raise OSError."""
+class Directory:
+    """A real directory as a ``Disk``. Methods may raise OSError."""
 
-    def __init__(self, inside: str = "") -> None:
-        self._inside = inside
+    def __init__(self, path: str = "") -> None:
+        """A relative ``path`` is resolved at each use; "" is the working directory itself."""
+        self._root = path
 
     def _path(self, name: str) -> str:
-        return f"{self._inside}/{name}" if self._inside else name
+        return f"{self._root}/{name}" if self._root else name
 
     @property
     def folder(self) -> str:
-        """The directory that names are relative to."""
-        return os.path.join(os.getcwd(), self._inside) if self._inside else os.getcwd()
+        """The absolute path of the directory."""
+        if os.path.isabs(self._root):
+            return self._root
+        return os.path.join(os.getcwd(), self._root) if self._root else os.getcwd()
 
-    def sub(self, name: str) -> WorkingDirectory:
+    def sub(self, name: str) -> Directory:
         """Return the subdirectory ``name``, without creating it."""
-        return WorkingDirectory(self._path(name))
+        return Directory(self._path(name))
 
-    def fixed(self) -> WorkingDirectory:
+    def fixed(self) -> Directory:
         """Return this directory by absolute path, unaffected by CONFIG SET dir. Never raises."""
         try:
-            return WorkingDirectory(self.folder)
+            return Directory(self.folder)
         except OSError:  # the directory was deleted: later operations will fail
             return self
 
     def make(self) -> None:
         """Create the directory if it does not exist."""
-        if self._inside and not os.path.isdir(self._inside):
+        if self._root and not os.path.isdir(self._root):
             try:
-                os.mkdir(self._inside, 0o755)
+                os.mkdir(self._root, 0o755)
             except FileExistsError as error:
                 raise NotADirectoryError(20, os.strerror(20)) from error
 
     def names(self) -> list[str]:
         """Return the sorted names of the directory's entries; empty if it does not exist."""
         try:
-            return sorted(os.listdir(self._inside or "."))
+            return sorted(os.listdir(self._root or "."))
         except FileNotFoundError:
             return []
 
@@ -178,7 +181,7 @@ class WorkingDirectory:
 
     def sync_folder(self) -> None:
         """Fsync the directory, so that file creations, renames and deletions are durable."""
-        fd = os.open(self._inside or ".", os.O_RDONLY | os.O_CLOEXEC)
+        fd = os.open(self._root or ".", os.O_RDONLY | os.O_CLOEXEC)
         try:
             os.fsync(fd)
         finally:

@@ -1,30 +1,22 @@
-"""The process of a data node (a primary or replica): its composition root.
-
-This module creates the components, wires them together and attaches them to the event loop. The
-process exits when the loop ends.
-"""
+"""The process of a data node: loading in slices, log role, OOM score and garbage collector."""
 
 from __future__ import annotations
 
 import gc
-import os
-from collections.abc import Callable, Iterable
+from typing import ClassVar
 
-from pyredis.commands.table import command_table
+from pyredis.assembly import DataKind, Kind
 from pyredis.config.config import Config
-from pyredis.config.file import DiskFiles, rewrite_file
 from pyredis.net.startup import load_data
 from pyredis.node.node import DataNode
-from pyredis.process import title as proctitle
-from pyredis.process.children import ForkedChildren
-from pyredis.process.disk import WorkingDirectory
 from pyredis.process.process import OomScore
 from pyredis.programs.program import Program
-from pyredis.specs.registry import Table
 
 
 class DataServer(Program):
     """The server process that holds a dataset, as a primary or a replica."""
+
+    kind: ClassVar[type[Kind[DataNode]]] = DataKind
 
     node: DataNode
 
@@ -33,40 +25,13 @@ class DataServer(Program):
         """Return the role letter for log lines: M for a primary, S for a replica."""
         return "M" if config.replicaof is None else "S"
 
-    @staticmethod
-    def table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-        """Return the command table of a data node, with ``rename-command`` applied."""
-        return command_table(renamed)
-
-    def make_node(self) -> DataNode:
-        """Create the data node's components around the engine."""
-        return DataNode(self.engine)
-
-    def use_config_file(self, path: str) -> None:
-        """Let CONFIG REWRITE write this file."""
-        self.engine.config_path = path
-        self.engine.rewrite_config = lambda everything=False: rewrite_file(
-            path,
-            self.config,
-            DiskFiles(),
-            users=self.node.acl.config_lines,
-            everything=everything,
-        )
-
-    def connect(self) -> None:
-        """Connect the node to the file system and to ``fork``, and set its initial role."""
-        node, config = self.node, self.config
+    def prepare(self) -> None:
+        """Follow the node's role in the log and the OOM score, and tune the garbage collector."""
+        node = self.node
         self.log("notice", "Server initialized")
-        node.child.connect(
-            ForkedChildren(
-                self.log, self._on_child, self._watch, lambda: config.hide_user_data_from_log
-            )
-        )
-        node.saver.connect(WorkingDirectory())
-        node.aof.connect(WorkingDirectory())
         node.replication.on_role = self._on_role
-        if config.replicaof is not None:
-            node.replication.begin_as_replica(*config.replicaof)
+        if self.engine.role != "master":
+            self._on_role()
         _tame_garbage_collector()
         node.memory.begin()
 
@@ -75,30 +40,15 @@ class DataServer(Program):
         load_data(self.loop, self.server, self.node, self.log, self.ready)
 
     def ready(self) -> None:
-        """Announce readiness and start replication, once the dataset is loaded."""
+        """Announce readiness and start the node, once the dataset is loaded."""
         for kind in self.server.listens_by():
             self.log("notice", f"Ready to accept connections {kind}")
         super().ready()
-        self.node.replication.begin()
-        self.server.wake()
+        self.server.batch(self.node.start)
 
     def drop_temporary(self) -> None:
         """Remove the temporary file of a snapshot that is being written."""
         self.node.saver.drop_temporary()
-
-    def _watch(self, fd: int, on_readable: Callable[[], None] | None) -> None:
-        if on_readable is None:
-            self.loop.remove_reader(fd)
-        else:
-            self.loop.add_reader(fd, self.server.batch, on_readable)
-
-    def _on_child(self, title: str) -> None:
-        """Set up a forked child: close inherited sockets; set its log role, title and OOM score."""
-        for fd in self.server.sockets():
-            os.close(fd)
-        self.log.role = "C"
-        proctitle.show(title)
-        self.oom_score.apply(OomScore.CHILD)
 
     def _on_role(self) -> None:
         is_primary = self.engine.role == "master"

@@ -1,27 +1,22 @@
 """Starts a server from its command-line arguments.
 
 These steps are common to all kinds of server: read the configuration, open the log, daemonize, and
-raise the open files limit. The components of each kind are defined by its ``Program``
-(``program.py``).
+raise the open files limit. What differs is defined by a ``Program`` (``program.py``).
 """
 
 from __future__ import annotations
 
-import functools
 import os
 import platform
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 
-from pyredis.acl.users import check_config_user
+from pyredis import assembly
 from pyredis.compiling import build_name
-from pyredis.config.config import Config, ConfigError, LineError, encode
+from pyredis.config.config import Config
 from pyredis.config.file import (
     DiskFiles,
     FatalConfigError,
-    Hook,
-    Loader,
     MissingConfigError,
     parse_command_line,
     resolve_dir,
@@ -29,7 +24,6 @@ from pyredis.config.file import (
 from pyredis.process import process
 from pyredis.process.log import Log
 from pyredis.programs.program import Program
-from pyredis.specs.registry import Table
 from pyredis.version import REDIS_VERSION, VERSION
 
 PROGRAM = "pyredis-server"
@@ -98,34 +92,15 @@ def load_config(arguments: Sequence[str], program: type[Program]) -> tuple[Confi
     """Return the configuration and its file's absolute path, if any. Raises FatalConfigError."""
     warnings: list[str] = []
     config = Config(os.getcwd(), resolve_dir, warnings.append)
-    program.set_defaults(config)
-    table = functools.cache(program.table)
-    hooks: dict[str, Hook] = {
-        "user": lambda words: check_config_user(table(), config, words),
-        "rename-command": lambda words: _rename(table(), words),
-        "loadmodule": _refuse_module,
-    }
-    loader = Loader(config, DiskFiles(), "pyredis", REDIS_VERSION, hooks)
-    line = replace(parse_command_line(arguments), sentinel=program.mode == "sentinel")
-    path = loader.load(line, sys.stdin.buffer.read)
-    for text in warnings:
-        print(text, flush=True)
+    line = parse_command_line(arguments)
     try:
-        program.check(config)
-    except LineError as error:
-        raise loader.refusal(error) from error
+        path = assembly.load_config(
+            program.kind, config, DiskFiles(), line, sys.stdin.buffer.read, program.check
+        )
+    finally:
+        for text in warnings:
+            print(text, flush=True)
     return config, path
-
-
-def _rename(table: Table, words: tuple[str, ...]) -> None:
-    try:
-        table.rename(encode(words[0]), encode(words[1]))
-    except ValueError as error:
-        raise ConfigError(str(error)) from error
-
-
-def _refuse_module(words: tuple[str, ...]) -> None:
-    raise ConfigError("Redis modules are native code and cannot be loaded into this server")
 
 
 # The process
@@ -138,8 +113,8 @@ def serve(
     home = os.getcwd()  # a restart must begin in the original directory
     log = open_log(config)
     log.role = program.starting_letter
-    if objection := program.objection(path):
-        log("warning", objection)
+    if reason := program.why_cannot_start(path):
+        log("warning", reason)
         return 1
     supervisor = process.Supervisor(config.supervised, log)
     log("notice", "oO0OoO0OoO0Oo Redis is starting oO0OoO0OoO0Oo")
@@ -160,11 +135,13 @@ def serve(
         process.daemonize()
     log.role = program.letter(config)
     process.prepare(config, log)
-    server = program(config, log, supervisor, home)
-    start_up_text(server.engine.mode, config, log)
+    start_up_text(program.kind.mode, config, log)
+    try:
+        server = program(config, path, log, supervisor, home)
+    except assembly.StartError as error:
+        log("warning", str(error))
+        return 1
     server.engine.arguments = list(arguments)
-    if path is not None:
-        server.use_config_file(path)
     status = server.run(PROGRAM)
     if server.host.restart_delay_ms is not None:
         server.host.exec_restart()

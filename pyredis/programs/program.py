@@ -1,7 +1,7 @@
-"""The base class of a server process: event loop, ACL users, signals and shutdown.
+"""The base class of a server process: event loop, child processes, signals and shutdown.
 
 Each kind of server, such as a data node or a Sentinel, is a subclass of ``Program``. ``launch.py``
-runs one.
+runs one. The node itself is built by ``build_node`` (``pyredis/assembly.py``).
 """
 
 from __future__ import annotations
@@ -10,14 +10,13 @@ import asyncio
 import os
 import random
 import signal
-from collections.abc import Iterable
+from collections.abc import Callable
 from functools import partial
 from typing import Any, ClassVar
 
-from pyredis.acl.users import AclError
+from pyredis.assembly import Kind, Ports, build_node
 from pyredis.config.config import Config
 from pyredis.config.file import DiskFiles
-from pyredis.engine.engine import Engine
 from pyredis.net.listeners import ListenError
 from pyredis.net.server import Server
 from pyredis.net.tls import TLSError, wrap_client
@@ -26,21 +25,27 @@ from pyredis.node.shutdown import ShutdownOptions
 from pyredis.ports.system import SystemClock
 from pyredis.process import process
 from pyredis.process import title as proctitle
+from pyredis.process.children import ForkedChildren
+from pyredis.process.disk import Directory
 from pyredis.process.host import UnixHost
 from pyredis.process.log import Log
 from pyredis.process.process import OomScore, Supervisor
-from pyredis.specs.registry import Table
 
 
 class Program:
     """The components that every server process has. ``run`` serves until shutdown."""
 
-    mode: ClassVar[str] = "standalone"
+    kind: ClassVar[type[Kind[Node]]]
     product: ClassVar[str] = "Redis"  # what the log calls it
     starting_letter: ClassVar[str] = "C"  # the role letter in log lines during startup
 
-    def __init__(self, config: Config, log: Log, supervisor: Supervisor, home: str) -> None:
-        """Create the components. ``home`` is the directory that the process was started in."""
+    def __init__(
+        self, config: Config, path: str | None, log: Log, supervisor: Supervisor, home: str
+    ) -> None:
+        """Build the node and its network layer. Raises StartError.
+
+        ``path`` is the configuration file, and ``home`` the directory that the process started in.
+        """
         self.config = config
         self.log = log
         self.supervisor = supervisor
@@ -55,54 +60,47 @@ class Program:
             lambda: config.use_exit_on_panic,
             supervisor.notify,
         )
-        self.engine = Engine(
-            config,
+        ports = Ports(
             SystemClock(),
             random.Random(os.urandom(16)),
-            self.table(config.renamed_commands),
-            log,
+            Directory(),  # as in Redis, ``dir`` is the working directory
+            ForkedChildren(
+                log, self._on_child, self._watch, lambda: config.hide_user_data_from_log
+            ),
+            DiskFiles(),
             self.host,
+            log,
+            path,
+            os.urandom,
         )
-        self.engine.random_bytes = os.urandom
-        self.node = self.make_node()
+        self.node = build_node(self.make_kind(), config, ports)
+        self.engine = self.node.engine
         self.server = Server(self.node, config, self.loop, log, self._leave)
         self.oom_score = OomScore(config, log)
         self.status = 0
 
     # Hooks for subclasses
 
-    @staticmethod
-    def set_defaults(config: Config) -> None:
-        """Set the defaults specific to this kind of server, before the configuration is read."""
-
     @classmethod
     def letter(cls, config: Config) -> str:
         """Return the role letter that this server shows in log lines."""
         return cls.starting_letter
 
-    @staticmethod
-    def table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-        """Return the command table. Raises ValueError for an invalid ``rename-command``."""
-        raise NotImplementedError
-
-    def make_node(self) -> Node:
-        """Create this server's components around ``engine``."""
-        raise NotImplementedError
+    def make_kind(self) -> Kind[Node]:
+        """Return the kind of node to build, with whatever I/O it needs from this process."""
+        return self.kind()
 
     @staticmethod
     def check(config: Config) -> None:
         """Validate configuration lines specific to this kind of server. Raises LineError."""
 
     @staticmethod
-    def objection(path: str | None) -> str:
+    def why_cannot_start(path: str | None) -> str:
         """Return why the server cannot start with the configuration file ``path``, or ""."""
         return ""
 
-    def use_config_file(self, path: str) -> None:
-        """Set the configuration file that the server rewrites."""
-
-    def connect(self) -> None:
-        """Connect the node to external resources, such as files and child processes."""
+    def prepare(self) -> None:
+        """Prepare the process for its node, after the ports have been opened."""
 
     def begin(self) -> None:
         """Start the server's work, first in the event loop. An override must lead to ``ready``."""
@@ -123,7 +121,7 @@ class Program:
         self._show_title(name)
         if not self._open():
             return 1
-        self.connect()
+        self.prepare()
         # ``begin`` runs once the loop has started, after the signal handlers are installed.
         self.loop.call_soon(self.begin)
         self._handle_signals()
@@ -139,12 +137,11 @@ class Program:
         return self.status
 
     def _open(self) -> bool:
-        """Load the ACL users and open the listeners. On failure, log why and return False."""
+        """Open the listeners. On failure, log why and return False."""
         log = self.log
         try:
-            self.node.guard.start(DiskFiles())
             self.server.start()
-        except (AclError, ListenError, TLSError) as error:
+        except (ListenError, TLSError) as error:
             log("warning", str(error))
             if isinstance(error, ListenError) and error.port:
                 log("warning", f"Failed listening on port {error.port}, aborting.")
@@ -163,6 +160,20 @@ class Program:
         if config.set_proc_title:
             show()
             config.subscribe(("proc-title-template", "port", "bind", "tls-port"), show)
+
+    def _watch(self, fd: int, on_readable: Callable[[], None] | None) -> None:
+        if on_readable is None:
+            self.loop.remove_reader(fd)
+        else:
+            self.loop.add_reader(fd, self.server.batch, on_readable)
+
+    def _on_child(self, title: str) -> None:
+        """Set up a forked child: close inherited sockets; set its log role, title and OOM score."""
+        for fd in self.server.sockets():
+            os.close(fd)
+        self.log.role = "C"
+        proctitle.show(title)
+        self.oom_score.apply(OomScore.CHILD)
 
     def _leave(self, status: int) -> None:
         self.status = status

@@ -8,65 +8,49 @@ from __future__ import annotations
 
 import os
 import random
-from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pyredis.config.file import DiskFiles, rewrite_file
 from pyredis.net.resolver import Resolver
-from pyredis.ports.system import Rng, SystemClock
+from pyredis.ports.system import SystemClock
 from pyredis.process.programs import Programs
 from pyredis.programs.program import Program
-from pyredis.sentinel.machine import Event, Sentinel
+from pyredis.sentinel.machine import Event
 from pyredis.sentinel.model.actions import Resolved, ScriptEnded, ScriptStarted
-from pyredis.sentinel.model.settings import Settings
-from pyredis.sentinel.server.commands import command_table
+from pyredis.sentinel.server.kind import SentinelKind, new_machine
 from pyredis.sentinel.server.service import SentinelNode
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
     from pyredis.process.log import Log
     from pyredis.process.process import Supervisor
-    from pyredis.specs.registry import Table
-
-PORT = 26379
 
 
 class SentinelProcess(Program):
     """A Sentinel process. It also implements the ``Shell`` of its service."""
 
-    mode = "sentinel"
+    kind = SentinelKind
     product = "Sentinel"
     starting_letter = "X"
 
     node: SentinelNode
 
-    def __init__(self, config: Config, log: Log, supervisor: Supervisor, home: str) -> None:
-        super().__init__(config, log, supervisor, home)
+    def __init__(
+        self, config: Config, path: str | None, log: Log, supervisor: Supervisor, home: str
+    ) -> None:
+        super().__init__(config, path, log, supervisor, home)
         self._programs = Programs(self.loop, self._script_ended)
         self._resolver = Resolver(self.loop)
 
     # What differs from other servers
 
     @staticmethod
-    def set_defaults(config: Config) -> None:
-        """Set Sentinel's defaults. Protected mode is off, because remote clients must reach it."""
-        config.port = PORT
-        config.protected_mode = False
-        config.save = ()
-
-    @staticmethod
-    def table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-        """Return Sentinel's command table, with the ``renamed`` commands applied."""
-        return command_table(renamed)
-
-    @staticmethod
     def check(config: Config) -> None:
         """Validate the ``sentinel`` lines on a throwaway state machine. Raise LineError."""
-        new_machine(config, random.Random(0))
+        new_machine(config, SystemClock(), random.Random(0), Environment(config))
 
     @staticmethod
-    def objection(path: str | None) -> str:
+    def why_cannot_start(path: str | None) -> str:
         """Return Redis' error message if the configuration file is missing or read-only, or ""."""
         if path is None:
             return "Sentinel needs config file on disk to save state. Exiting..."
@@ -76,17 +60,13 @@ class SentinelProcess(Program):
             return f"Sentinel config file {path} is not writable: {error.strerror}. Exiting..."
         return ""
 
-    def make_node(self) -> SentinelNode:
-        """Create the state machine and the server node that drives it."""
-        return SentinelNode(self.engine, new_machine(self.config, self.engine.rng), self)
-
-    def use_config_file(self, path: str) -> None:
-        """Set the file in which Sentinel saves its state."""
-        self.engine.config_path = path
+    def make_kind(self) -> SentinelKind:
+        """Return the Sentinel kind, with this process as its shell."""
+        return SentinelKind(self)
 
     def begin(self) -> None:
         """Start monitoring, and report that the process is ready."""
-        self.server.batch(self.node.service.start)
+        self.server.batch(self.node.start)
         self.server.batch(self._note_poll)  # the links may be behind from their first event on
         self.engine.cron_jobs.append(self._note_poll)
         self.ready()
@@ -99,16 +79,9 @@ class SentinelProcess(Program):
 
     # The shell of the service
 
-    def save(self, lines: Sequence[tuple[str, str]]) -> None:
-        """Rewrite the configuration file durably before returning. Raise OSError on failure."""
-        assert self.engine.config_path is not None
-        rewrite_file(
-            self.engine.config_path,
-            self.config,
-            DiskFiles(),
-            users=self.node.acl.config_lines,
-            sentinel=lines,
-        )
+    def can_run(self, path: str) -> bool:
+        """Return whether a script exists and is executable."""
+        return Environment(self.config).can_run(path)
 
     def resolve(self, name: str) -> None:
         """Start a lookup in a background thread."""
@@ -153,17 +126,3 @@ class Environment:
 def _script_path(config: Config, path: str) -> str:
     """Return the absolute path of a script: relative to ``dir``, never searched in PATH."""
     return os.path.join(config.dir, path)
-
-
-def new_machine(config: Config, rng: Rng) -> Sentinel:
-    """Return a state machine loaded from ``config``. Raise LineError for an invalid line."""
-    settings = Settings(
-        port=config.tls_port if config.tls_replication and config.tls_port else config.port,
-        tls=config.tls_replication,
-        requirepass=config.requirepass,
-        loglevel=config.loglevel,
-    )
-    clock = SystemClock()
-    machine = Sentinel(settings, clock, rng, Environment(config))
-    machine.load(clock.monotonic_ns() // 1_000_000, config.sentinel_lines)
-    return machine

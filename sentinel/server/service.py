@@ -9,15 +9,16 @@ before replies and link traffic are sent. So the file is written once for all ch
 and no vote is revealed before it is on disk. A command that reports the result of the write calls
 ``flush`` itself.
 
-The real process and the simulator each provide a ``Shell`` for files, DNS and scripts.
+The real process and the simulator each provide a ``Shell`` for DNS and scripts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from pyredis.config.config import encode
+from pyredis.config.file import Files, rewrite_file
 from pyredis.engine.hooks import Last
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.node.context import NodeContext
@@ -32,12 +33,15 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.sentinel.machine import Event, Sentinel
 
+Save = Callable[[Sequence[tuple[str, str]]], None]
+"""Rewrites the configuration file durably with these ``(option, line)`` pairs. Raises OSError."""
+
 
 class Shell(Protocol):
     """The I/O operations that ``Service`` needs to perform actions."""
 
-    def save(self, lines: Sequence[tuple[str, str]]) -> None:
-        """Rewrite the configuration file durably before returning. Raise OSError on failure."""
+    def can_run(self, path: str) -> bool:
+        """Return whether a script exists and is executable."""
 
     def resolve(self, name: str) -> None:
         """Start a lookup without waiting for it, and deliver ``Resolved`` in a later batch."""
@@ -55,9 +59,10 @@ class Shell(Protocol):
 class Service(StateMachineComponent):
     """The server component that drives a Sentinel state machine."""
 
-    def __init__(self, engine: Engine, machine: Sentinel, shell: Shell) -> None:
+    def __init__(self, engine: Engine, machine: Sentinel, shell: Shell, save: Save) -> None:
         super().__init__(engine)
         self.machine = machine
+        self._write_file = save
         self.shell = shell
         self.candidates: list[Session] = []  # clients that requested a vote since the last flush
         self.schedule()
@@ -117,7 +122,7 @@ class Service(StateMachineComponent):
 
     def _save(self, action: Persist) -> OSError | None:
         try:
-            self.shell.save(action.lines)
+            self._write_file(action.lines)
         except OSError as error:
             text = "WARNING: Sentinel was not able to save the new configuration on disk!!!: "
             self.engine.log("warning", f"{text}{error.strerror or error}")
@@ -133,10 +138,11 @@ class Service(StateMachineComponent):
 class SentinelNode(Node):
     """A server in Sentinel mode: a node with a ``Service`` and Sentinel's INFO sections."""
 
-    def __init__(self, engine: Engine, machine: Sentinel, shell: Shell) -> None:
+    def __init__(self, engine: Engine, machine: Sentinel, shell: Shell, files: Files) -> None:
         super().__init__(engine)
         engine.mode = "sentinel"
-        self.service = Service(engine, machine, shell)
+        self.service = Service(engine, machine, shell, self._rewrite_config)
+        self._files = files
         self.link_users.append(self.service)
         common = self.sections
         self.sections = {name: common[name] for name in ("server", "clients", "stats", "cpu")}
@@ -144,6 +150,15 @@ class SentinelNode(Node):
             "Sentinel", lambda: status.info(machine, self.service.now_ms)
         )
         engine.ctx = SentinelContext(engine, self)
+
+    def start(self) -> None:
+        """Start monitoring."""
+        self.service.start()
+
+    def _rewrite_config(self, lines: Sequence[tuple[str, str]]) -> None:
+        path, config = self.engine.config_path, self.engine.config
+        assert path is not None
+        rewrite_file(path, config, self._files, users=self.acl.config_lines, sentinel=lines)
 
 
 class SentinelContext(NodeContext):

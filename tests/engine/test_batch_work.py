@@ -10,7 +10,7 @@ from typing import Any, Final
 import pytest
 
 from pyredis.commands.table import command_table
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.specs.registry import Table
 from tests.support.simserver import SimServer
 

@@ -26,7 +26,7 @@ from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.batch import serve
 from pyredis.engine.engine import Engine
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.net.server import Server
 from pyredis.node.node import DataNode
 from pyredis.ports.system import SystemClock

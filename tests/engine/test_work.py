@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.net.connection import Connection
 from pyredis.net.poller import READABLE
 from pyredis.net.server import Server

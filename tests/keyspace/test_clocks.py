@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from tests.persistence.test_saver import Server
 from tests.support import EngineClient, new_client
 from tests.support.group import Group

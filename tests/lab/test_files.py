@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from pyredis.lab.world.disk import SimOutput
+from pyredis.inmemory.disk import SimOutput
 from pyredis.lab.world.files import SimFiles
 
 PATH = "/etc/a.conf"

@@ -16,7 +16,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.net.connection import Connection
 from pyredis.net.listeners import listen_tcp, listen_unix
 from pyredis.net.poller import READABLE, WRITABLE

@@ -9,6 +9,7 @@ import asyncio
 import random
 import sys
 
+from pyredis.assembly import Kind, Ports
 from pyredis.commands.connection import connection
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
@@ -73,9 +74,16 @@ def table(renamed: object = ()) -> Table:
     return Table.of(connection, sys.modules[__name__])
 
 
+class ListenerKind(Kind[Listener]):
+    table = staticmethod(table)
+
+    def assemble(self, engine: Engine, ports: Ports) -> Listener:
+        return Listener(engine, "a")
+
+
 class Program(EngineProgram):
-    def make_parts(self) -> Listener:
-        return Listener(self.engine, "a")
+    def make_kind(self) -> ListenerKind:
+        return ListenerKind()
 
     def start(self) -> None:
         self._machine.listen(self.config.port)
@@ -99,7 +107,7 @@ def test_on_real_sockets() -> None:
 
 def test_in_the_simulator() -> None:
     world, trace = World(1), Trace()
-    made = machines.Node(
+    made = machines.SimNode(
         world, SimNetwork(world, trace), trace, "a", 1, lambda: Program(made, Tables(table))
     )
     made.boot()

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.protocol.resp import encode_command
 from tests.support.disks import safe_bytes
 from tests.support.simlog import info, names

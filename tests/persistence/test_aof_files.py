@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 
-from pyredis.lab.world.disk import PowerCut, SimDisk
+from pyredis.inmemory.disk import PowerCut, SimDisk
 from tests.support.simlog import (
     FOLDER,
     SET_A,

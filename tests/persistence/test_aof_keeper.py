@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.persistence.aof.loading import AofLoading
 from pyredis.protocol.resp import encode_command
 from tests.scripting.test_scripting import PassingClock

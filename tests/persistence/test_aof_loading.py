@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.world.disk import SimDisk, SimInput
+from pyredis.inmemory.disk import SimDisk, SimInput
 from pyredis.persistence.loading import LoadError
 from pyredis.protocol.resp import encode_command
 from tests.support.simlog import (

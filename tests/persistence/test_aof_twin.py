@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.persistence.aof.syntax import AofReader
 from pyredis.ports.system import ManualClock
 from tests.support import RealRedis

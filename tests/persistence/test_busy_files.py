@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.persistence.saver import RdbFile
-from pyredis.process.disk import WorkingDirectory
+from pyredis.process.disk import Directory
 from pyredis.protocol.resp import encode_command
 from tests.persistence.test_saver import Server, loading_server
 from tests.support.group import Group, Member
@@ -68,7 +68,7 @@ def test_the_folder_changes_while_a_child_saves(
     old.mkdir()
     new.mkdir()
     monkeypatch.chdir(old)
-    server = Server(WorkingDirectory())  # type: ignore[arg-type]
+    server = Server(Directory())  # type: ignore[arg-type]
     told: list[RdbFile | None] = []
     server.node.saver.ended.append(told.append)
     server("SET", "a", "1")
@@ -87,7 +87,7 @@ def movable(old: Path, new: Path, monkeypatch: pytest.MonkeyPatch) -> SimServer:
     old.mkdir()
     new.mkdir()
     monkeypatch.chdir(old)
-    made = SimServer(WorkingDirectory())  # type: ignore[arg-type]
+    made = SimServer(Directory())  # type: ignore[arg-type]
     made.engine.config.subscribe(("dir",), lambda: monkeypatch.chdir(new))
     made.engine.config._callbacks["dir"].reverse()  # the shell's comes first
     made.engine.config.enable_protected_configs = "yes"
@@ -104,9 +104,9 @@ def test_the_log_follows_its_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     made.tick()
     made("SET", "c", "3")
     made.node.aof.feed.finish()
-    assert SimServer(WorkingDirectory())("DBSIZE") == 3  # type: ignore[arg-type]
+    assert SimServer(Directory())("DBSIZE") == 3  # type: ignore[arg-type]
     monkeypatch.chdir(old)
-    assert SimServer(WorkingDirectory())("DBSIZE") == 1  # type: ignore[arg-type]
+    assert SimServer(Directory())("DBSIZE") == 1  # type: ignore[arg-type]
 
 
 def test_a_rewrite_leaves_nothing_in_the_folder_before(

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.lab.world.disk import PowerCut, SimDisk
+from pyredis.inmemory.disk import PowerCut, SimDisk
 from pyredis.ports.system import Disk
-from pyredis.process.disk import WorkingDirectory
+from pyredis.process.disk import Directory
 from tests.support.disks import safe_bytes
 
 
@@ -22,7 +22,7 @@ def disk(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mon
     if request.param == "simulated":
         return SimDisk()
     monkeypatch.chdir(tmp_path)
-    return WorkingDirectory()
+    return Directory()
 
 
 def read(disk: Disk, name: str) -> bytes:
@@ -229,6 +229,6 @@ def test_faults_and_a_full_disk() -> None:
 def test_closing_what_was_read_cannot_fail(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "a").write_bytes(b"x")
     monkeypatch.chdir(tmp_path)
-    file = WorkingDirectory().open("a")
+    file = Directory().open("a")
     os.close(file._file.fileno())  # so that the system refuses to close it
     file.close()

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.persistence.rdb.encoding import crc64
 from tests.support import EngineClient, Listener, Twin, new_client
 from tests.support.samples import HASHES, SETS, STREAMS, STRINGS, VALUES, ZSETS

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyredis.config.config import Config
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.persistence.rdb.dataset import load
 from tests.support import EngineClient, new_client
 from tests.support.payloads import file, group, intset, node, packed, seal, stream

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.persistence.aof.manifest import (
     Manifest,
     ManifestError,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.world.disk import SimOutput
+from pyredis.inmemory.disk import SimOutput
 from pyredis.persistence.aof import syntax as aof_load
 from tests.soak import powerloss
 

@@ -14,9 +14,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyredis.config.config import Config
+from pyredis.inmemory.disk import SimDisk
 from pyredis.keyspace.digest import data_digest
 from pyredis.keyspace.keyspace import Keyspace
-from pyredis.lab.world.disk import SimDisk
 from pyredis.persistence.rdb.dataset import Dataset, Loader, load
 from pyredis.persistence.rdb.encoding import Encoder, Short, Source, crc64, encode_length
 from pyredis.persistence.rdb.format import (

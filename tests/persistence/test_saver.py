@@ -15,7 +15,7 @@ from pyredis.persistence.loading import LoadError
 from pyredis.persistence.store import SYNC_INTERVAL_BYTES, StoreError, store
 from pyredis.ports.system import ChildEnd, Report
 from pyredis.process.children import ForkedChildren, private_bytes
-from pyredis.process.disk import WorkingDirectory
+from pyredis.process.disk import Directory
 from pyredis.version import REDIS_VERSION
 from tests.support import EngineClient, RealRedis, new_client
 from tests.support.disks import InlineChildren, MemoryDisk
@@ -108,7 +108,7 @@ def test_a_folder_that_cannot_be_synced_is_a_failure() -> None:
 
 def test_a_working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    disk = WorkingDirectory()
+    disk = Directory()
     store(disk, "dump.rdb", "temp-1.rdb", [b"a" * 100, b"b"])
     assert os.listdir(disk.folder) == ["dump.rdb"]
     file = disk.open("dump.rdb")

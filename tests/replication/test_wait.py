@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from tests.support import EngineClient, Twin
 from tests.support.group import Group
 from tests.support.simserver import SimServer

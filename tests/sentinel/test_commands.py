@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -32,10 +32,13 @@ class Shell:
         self.saves = 0
         self.lookups: list[str] = []
 
-    def save(self, lines: Sequence[tuple[str, str]]) -> None:
+    def read(self, path: str) -> bytes:
+        return b""
+
+    def replace(self, path: str, content: bytes) -> None:
         if self.is_full:
             raise OSError(28, "No space left on device")
-        self.saved = [line for _, line in lines]
+        self.saved = content.decode().splitlines()
         self.saves += 1
 
     def resolve(self, name: str) -> None:
@@ -64,7 +67,8 @@ def new_sentinel() -> tuple[EngineClient, Shell]:
     engine = Engine(Config(), clock, random.Random(1), command_table())
     machine = Sentinel(Settings(my_id=ID), clock, random.Random(1), Environment())
     shell = Shell()
-    node = SentinelNode(engine, machine, shell)
+    engine.config_path = "/etc/sentinel.conf"
+    node = SentinelNode(engine, machine, shell, shell)
     service = node.service
     client = EngineClient(node, clock)
     machine.add_group(service.now_ms, NAME, "127.0.0.1", 1, 2)

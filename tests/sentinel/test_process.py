@@ -99,7 +99,7 @@ def test_no_start_without_a_file_to_keep_things_in(
 
     with monkeypatch.context() as patch:
         patch.setattr(os, "open", read_only)
-        reason = SentinelProcess.why_ineligible("file")
+        reason = SentinelProcess.why_cannot_start("file")
     assert reason == "Sentinel config file file is not writable: Read-only file system. Exiting..."
 
 

@@ -27,8 +27,8 @@ import time
 from typing import Any
 
 from pyredis.commands.table import command_table
+from pyredis.inmemory.disk import PowerCut, SimDisk
 from pyredis.keyspace.digest import data_digest
-from pyredis.lab.world.disk import PowerCut, SimDisk
 from pyredis.ports.system import ManualClock
 from pyredis.specs.registry import Table
 from tests.support import EngineClient, new_client

@@ -6,7 +6,7 @@ import errno
 import os
 from collections.abc import Callable
 
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.ports.system import ChildEnd, ChildReport, Job, StreamJob
 
 

@@ -21,7 +21,7 @@ from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.config.kinds import PrimaryAddress
 from pyredis.engine.engine import Engine
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.node.node import DataNode
 from pyredis.ports.machine import (
     Action,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyredis.inmemory.disk import SimDisk
 from pyredis.keyspace.digest import data_digest
-from pyredis.lab.world.disk import SimDisk
 from pyredis.protocol.resp import encode_command
 from tests.support.simserver import SimServer
 

@@ -9,7 +9,7 @@ from typing import Any
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
-from pyredis.lab.world.disk import SimDisk
+from pyredis.inmemory.disk import SimDisk
 from pyredis.node.node import DataNode
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode_command

@@ -11,10 +11,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from pyredis.cluster import configuration
 from pyredis.cluster.rules.members import BUS_PORT_OFFSET
-from pyredis.cluster.rules.redirects import data_address
 from pyredis.cluster.server.commands import command_table
+from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.kinds import decode, encode
 from pyredis.lab.nodes.program import Tables
@@ -61,22 +60,17 @@ class ClusterProgram(DataProgram):
     parts: ClusterNode
 
     def __init__(self, node: SimClusterNode, tables: Tables) -> None:
-        """Start the server. Raises FatalConfigError, or ConfigurationError (``nodes.conf``)."""
+        """Start the server. Raises FatalConfigError, or StartError (``nodes.conf``)."""
         self._host_node = node
         self._lines_seen = self._version_seen = -1
         super().__init__(node, tables)
         service = self.parts.service
         self._bus = next(links for user, links in self._links if user is service)
         self._bus_port = self.config.cluster_port or self.config.port + BUS_PORT_OFFSET
-        if node.files.find(NODES_CONF):
-            configuration.read(service.cluster, decode(node.files.read(NODES_CONF)))
-        primary = service.cluster.myself.primary
-        if primary is not None and primary.host:
-            self.parts.replication.begin_as_replica(*data_address(service.cluster, primary))
 
-    def make_parts(self) -> ClusterNode:
-        """Create the data node with its cluster service."""
-        return ClusterNode(self.engine, self)
+    def make_kind(self) -> ClusterKind:
+        """Return the cluster kind, with this program as its shell."""
+        return ClusterKind(self)
 
     def _ready(self) -> None:
         """Join the cluster, now that the dataset is loaded."""
@@ -117,6 +111,11 @@ class ClusterProgram(DataProgram):
                 node.on_change(node)
 
     # The shell of the service
+
+    def load(self) -> str:
+        """Return the text of ``nodes.conf``, or "" if there is none."""
+        files = self._host_node.files
+        return decode(files.read(NODES_CONF)) if files.find(NODES_CONF) else ""
 
     def save(self, text: str, is_synced: bool) -> None:
         """Write ``nodes.conf``, and sync it if ``is_synced``. Raises OSError."""

@@ -26,9 +26,9 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from pyredis.client.replies import NO_ANSWER, Reply
 from pyredis.config.config import encode
 from pyredis.defects import story
+from pyredis.inmemory.disk import PowerCut
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.world.clock import SimClock
-from pyredis.lab.world.disk import PowerCut
 from pyredis.lab.world.files import SimFiles
 from pyredis.lab.world.network import Endpoint, SimNetwork, recovered_us
 from pyredis.lab.world.storage import NodeDisk

@@ -14,22 +14,21 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from pyredis.acl.users import check_config_user
+from pyredis.assembly import Kind, Ports, build_node, load_config
 from pyredis.client.replies import Push, ReplyReader
 from pyredis.clients.session import Session
-from pyredis.config.config import Config, ConfigError
-from pyredis.config.file import CommandLine, Loader
+from pyredis.config.config import Config
+from pyredis.config.file import CommandLine
 from pyredis.engine import batch
-from pyredis.engine.engine import Engine
 from pyredis.engine.limits import check_output
 from pyredis.lab.nodes.calls import BlockingCall
+from pyredis.lab.nodes.children import SimChildren
 from pyredis.lab.nodes.host import ProcessEnd, SimHost
 from pyredis.lab.nodes.links import SimLinks, address_of
 from pyredis.lab.world.network import Endpoint
 from pyredis.ports.machine import Address
 from pyredis.protocol.resp import encode_command
 from pyredis.specs.registry import Table
-from pyredis.version import REDIS_VERSION
 
 if TYPE_CHECKING:
     from pyredis.lab.nodes.node import OnReply, SimNode
@@ -72,8 +71,8 @@ class LocalConnection:
 class EngineProgram:
     """A ``Program`` that runs an engine. Subclasses supply the components and the startup."""
 
-    def __init__(self, node: SimNode, tables: Tables, is_sentinel: bool = False) -> None:
-        """Load the node's configuration file and build the engine. Raises FatalConfigError."""
+    def __init__(self, node: SimNode, tables: Tables) -> None:
+        """Load the node's configuration file and build it. Raises FatalConfigError, StartError."""
         self._machine = node
         self._tables = tables
         self._local: dict[str, Session] = {}
@@ -83,23 +82,30 @@ class EngineProgram:
         self._exit_reason = ""  # if the exit status does not say enough
         self._has_ended = False
         config = self.config = Config("/data", warn=lambda text: self.log("warning", text))
-        hooks = _hooks(tables, config)
-        loader = Loader(config, node.files, "pyredis", REDIS_VERSION, hooks, is_sentinel)
-        loader.load(CommandLine(path=node.path))
+        kind = self.make_kind()
+        load_config(kind, config, node.files, CommandLine(path=node.path))
         self.rng = node.world.stream(f"node {node.name} life {node.life}")
         self._host = SimHost(
             1000 * node.number + node.life, self.sleep, partial(BlockingCall, node)
         )
         self._table = tables.take(config.renamed_commands)
-        engine = self.engine = Engine(
-            config, node.clock, self.rng, self._table, self.log, self._host
+        process_id = 10 * self._host.process_id
+        self.children = SimChildren(node.world, self.rng, node.disk, process_id, node.later)
+        ports = Ports(
+            node.clock,
+            self.rng,
+            node.disk,
+            self.children,
+            node.files,
+            self._host,
+            self.log,
+            node.path,
         )
-        self.parts = self.make_parts()
+        self.parts = build_node(kind, config, ports, self._table)
+        engine = self.engine = self.parts.engine
         engine.cron_jobs.remove(self.parts.metrics.cron)  # they measure the real machine
         # Bound directly, to save a call in each batch.
         self.begin_batch, self.end_batch = engine.begin_batch, engine.end_batch
-        engine.config_path = node.path
-        self.parts.guard.start(node.files)
         # Each component numbers its links independently, so each needs its own ``SimLinks``.
         self._links = [(user, SimLinks(node, user.deliver)) for user in self.parts.link_users]
 
@@ -131,8 +137,8 @@ class EngineProgram:
         """Start the server. This is the first batch after boot."""
         raise NotImplementedError
 
-    def make_parts(self) -> Parts:
-        """Create the server's components around ``engine``."""
+    def make_kind(self) -> Kind[Parts]:
+        """Return the kind of server to build."""
         raise NotImplementedError
 
     def ending(self) -> None:
@@ -330,23 +336,3 @@ def _is_idle(session: Session, monotonic_ms: int, timeout_ms: int) -> bool:
     if session.blocked or session.closing or session.monitor or session.subscriptions:
         return False
     return session.replica is None and monotonic_ms - session.last_ms > timeout_ms
-
-
-def _hooks(tables: Tables, config: Config) -> dict[str, Callable[[tuple[str, ...]], None]]:
-    """Return the loader's handlers for directives that are not plain settings."""
-
-    def check_user(words: tuple[str, ...]) -> None:
-        table = tables.take([])
-        try:
-            check_config_user(table, config, words)
-        finally:
-            tables.give_back(table, [])
-
-    def refuse_module(words: tuple[str, ...]) -> None:
-        raise ConfigError("modules are native code and cannot be loaded")
-
-    return {
-        "user": check_user,
-        "rename-command": lambda words: None,  # checked when the table is made
-        "loadmodule": refuse_module,
-    }

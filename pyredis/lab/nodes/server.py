@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
-from pyredis.config.file import rewrite_file
-from pyredis.lab.nodes.children import SIGKILL, SimChildren
+from pyredis.assembly import DataKind, Kind
+from pyredis.lab.nodes.children import SIGKILL
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.program import EngineProgram, Tables
 from pyredis.lab.world.network import SimNetwork
@@ -98,27 +98,12 @@ class DataProgram(EngineProgram):
         super().__init__(node, tables)
         self._node = node
         self._history = ("", 0)  # the replid and the full syncs so far
-        engine, parts, config = self.engine, self.parts, self.config
-        engine.cron_jobs.remove(parts.memory.cron)  # it measures the real machine
-        engine.rewrite_config = lambda everything=False: rewrite_file(
-            node.path,
-            config,
-            node.files,
-            users=parts.acl.config_lines,
-            everything=everything,
-        )
-        process_id = 10 * self._host.process_id
-        self.children = SimChildren(node.world, self.rng, node.disk, process_id, node.later)
-        parts.child.connect(self.children)
-        parts.saver.connect(node.disk)
-        parts.aof.connect(node.disk)
-        engine.replaced.append(self._on_copy)
-        if config.replicaof is not None:
-            parts.replication.begin_as_replica(*config.replicaof)
+        self.engine.cron_jobs.remove(self.parts.memory.cron)  # it measures the real machine
+        self.engine.replaced.append(self._on_copy)
 
-    def make_parts(self) -> Parts:
-        """Create the components of a data server."""
-        return Parts(self.engine)
+    def make_kind(self) -> Kind[Parts]:
+        """Return the kind of a data server."""
+        return DataKind()
 
     def start(self) -> None:
         """Listen, and load the data."""

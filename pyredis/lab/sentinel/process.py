@@ -8,17 +8,16 @@ failure erases was never sent.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
-from pyredis.config.file import rewrite_file
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.nodes.node import SimNode
 from pyredis.lab.nodes.program import EngineProgram, Tables
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.actions import Resolved, ScriptEnded, ScriptStarted
-from pyredis.sentinel.model.settings import Settings
 from pyredis.sentinel.server.commands import command_table
+from pyredis.sentinel.server.kind import SentinelKind
 from pyredis.sentinel.server.service import SentinelNode as Parts
 
 if TYPE_CHECKING:
@@ -68,20 +67,18 @@ class SentinelProgram(EngineProgram):
         """Create the process. Raise FatalConfigError if its configuration is invalid."""
         self._node = node
         self._has_news = False
-        super().__init__(node, tables, is_sentinel=True)
+        super().__init__(node, tables)
         self.service = self.parts.service
+        self.machine = self.service.machine
 
-    def make_parts(self) -> Parts:
-        """Create the state machine, and return the server node that drives it."""
-        settings = Settings(port=self.config.port, requirepass=self.config.requirepass)
-        self.machine = Sentinel(settings, self._node.clock, self.rng, self)
-        return Parts(self.engine, self.machine, self)
+    def make_kind(self) -> SentinelKind:
+        """Return the Sentinel kind, with this program as its shell."""
+        return SentinelKind(self)
 
     def start(self) -> None:
-        """Load the ``sentinel`` lines, listen, and start monitoring. May raise LineError."""
-        self.machine.load(self.service.now_ms, self.config.sentinel_lines)
+        """Listen, and start monitoring."""
         self._node.listen(self.config.port)
-        self.service.start()
+        self.parts.start()
 
     def log(self, level: str, text: str) -> None:
         """Write a line to the log."""
@@ -96,11 +93,6 @@ class SentinelProgram(EngineProgram):
                 self._node.on_news(self._node)
 
     # The shell
-
-    def save(self, lines: Sequence[tuple[str, str]]) -> None:
-        """Rewrite the configuration file on the simulated disk. Raise OSError on failure."""
-        users = self.parts.acl.config_lines
-        rewrite_file(self._node.path, self.config, self._node.files, users=users, sentinel=lines)
 
     def resolve(self, name: str) -> None:
         """Look up a name in the simulated DNS, and deliver ``Resolved`` in a later batch."""
@@ -127,8 +119,6 @@ class SentinelProgram(EngineProgram):
     def exit(self, status: int) -> None:
         """End the simulated process at once, by raising ProcessEnd."""
         raise ProcessEnd(f"exit {status}")
-
-    # The surroundings
 
     def can_run(self, path: str) -> bool:
         """Return True: in the simulator every script is executable."""

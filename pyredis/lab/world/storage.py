@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from pyredis.lab.world.disk import SimDisk, SimOutput
+from pyredis.inmemory.disk import SimDisk, SimOutput
 
 if TYPE_CHECKING:
     from pyredis.ports.system import Output

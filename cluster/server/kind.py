@@ -1,0 +1,42 @@
+"""The cluster node as a kind of server, for ``build_node`` (``pyredis/assembly.py``)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pyredis.assembly import Kind, Ports, StartError, connect_storage
+from pyredis.cluster import configuration
+from pyredis.cluster.rules.redirects import data_address
+from pyredis.cluster.server.commands import command_table
+from pyredis.cluster.server.service import ClusterNode, Shell
+
+if TYPE_CHECKING:
+    from pyredis.engine.engine import Engine
+
+
+class ClusterKind(Kind[ClusterNode]):
+    """A cluster node. Its configuration must have ``cluster-enabled yes``."""
+
+    mode = "cluster"
+    table = staticmethod(command_table)
+
+    def __init__(self, shell: Shell) -> None:
+        """``shell`` holds ``nodes.conf`` and the links of the cluster bus."""
+        self._shell = shell
+
+    def assemble(self, engine: Engine, ports: Ports) -> ClusterNode:
+        """Build a cluster node with the ID, view and role that ``nodes.conf`` gives it."""
+        node = ClusterNode(engine, self._shell)
+        connect_storage(node, ports)
+        cluster = node.service.cluster
+        if text := self._shell.load():
+            try:
+                configuration.read(cluster, text)
+            except configuration.ConfigurationError as error:
+                reason = f"Unrecoverable error: corrupted cluster config file: {error}"
+                raise StartError(reason) from error
+        # The role is set before the data is loaded, to allow a partial resynchronization.
+        primary = cluster.myself.primary
+        if primary is not None and primary.host:
+            node.replication.begin_as_replica(*data_address(cluster, primary))
+        return node

@@ -1,0 +1,1 @@
+"""In-memory implementations of the ports, for nodes without a process: a disk, files, children."""

@@ -1,0 +1,60 @@
+"""Sentinel as a kind of server, for ``build_node`` (``pyredis/assembly.py``)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from pyredis.assembly import Kind, Ports, StartError
+from pyredis.config.config import Config, LineError
+from pyredis.sentinel.machine import Sentinel
+from pyredis.sentinel.model.settings import Settings
+from pyredis.sentinel.server.commands import command_table
+from pyredis.sentinel.server.service import SentinelNode, Shell
+
+if TYPE_CHECKING:
+    from pyredis.engine.engine import Engine
+    from pyredis.ports.system import Clock, Rng
+    from pyredis.sentinel.model.shared import Environment
+
+PORT: Final = 26379
+
+
+class SentinelKind(Kind[SentinelNode]):
+    """A Sentinel. It saves its state in the file at ``Ports.config_path``."""
+
+    mode = "sentinel"
+    table = staticmethod(command_table)
+
+    def __init__(self, shell: Shell) -> None:
+        """``shell`` resolves host names and runs scripts."""
+        self._shell = shell
+
+    @staticmethod
+    def set_defaults(config: Config) -> None:
+        """Set Sentinel's defaults. Protected mode is off, because remote clients must reach it."""
+        config.port = PORT
+        config.protected_mode = False
+        config.save = ()
+
+    def assemble(self, engine: Engine, ports: Ports) -> SentinelNode:
+        """Build the state machine from the ``sentinel`` lines, and the node that drives it."""
+        if ports.config_path is None:
+            raise StartError("Sentinel needs config file on disk to save state. Exiting...")
+        try:
+            machine = new_machine(engine.config, engine.clock, engine.rng, self._shell)
+        except LineError as error:
+            raise StartError(f"{error} ({error.line.text})") from error
+        return SentinelNode(engine, machine, self._shell, ports.files)
+
+
+def new_machine(config: Config, clock: Clock, rng: Rng, host: Environment) -> Sentinel:
+    """Return a state machine loaded from ``config``. Raise LineError for an invalid line."""
+    settings = Settings(
+        port=config.tls_port if config.tls_replication and config.tls_port else config.port,
+        tls=config.tls_replication,
+        requirepass=config.requirepass,
+        loglevel=config.loglevel,
+    )
+    machine = Sentinel(settings, clock, rng, host)
+    machine.load(clock.monotonic_ns() // 1_000_000, config.sentinel_lines)
+    return machine

@@ -1,0 +1,111 @@
+"""``build_node``: nodes of every kind in one process, on real and in-memory disks."""
+
+from __future__ import annotations
+
+import random
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from pyredis.assembly import (
+    DataKind,
+    Ports,
+    StartError,
+    build_node,
+    load_and_start,
+    load_config,
+)
+from pyredis.config.config import Config
+from pyredis.config.file import CommandLine
+from pyredis.inmemory.children import InlineChildren
+from pyredis.inmemory.disk import SimDisk
+from pyredis.inmemory.files import MemoryFiles
+from pyredis.ports.system import Disk, ManualClock
+from pyredis.process.disk import Directory
+from tests.support import EngineClient
+
+PATH = "/etc/redis.conf"
+
+
+def start(disk: Disk, text: str = "", files: MemoryFiles | None = None) -> EngineClient:
+    files, config, clock = files or MemoryFiles(), Config(disk.folder), ManualClock()
+    if not files.find(PATH):
+        files.install(PATH, text.encode())
+    load_config(DataKind, config, files, CommandLine(PATH))
+    children = InlineChildren(lambda job: None)
+    ports = Ports(clock, random.Random(1), disk, children, files, config_path=PATH)
+    node = build_node(DataKind(), config, ports)
+    node.engine.begin_batch()
+    load_and_start(node)
+    return EngineClient(node, clock)
+
+
+@pytest.mark.parametrize("text", ["", "appendonly yes\nappendfsync always"])
+def test_two_nodes_keep_their_files_in_their_own_directories(
+    text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("a", "b", "cwd"):
+        (tmp_path / name).mkdir()
+    monkeypatch.chdir(tmp_path / "cwd")
+    clients = {name: start(Directory(str(tmp_path / name)), text) for name in "ab"}
+    for name, client in clients.items():
+        client("SET", "key", name)
+        client("BGREWRITEAOF" if text else "BGSAVE")
+        client.engine.cron()
+    for name in "ab":
+        assert start(Directory(str(tmp_path / name)), text)("GET", "key") == name.encode()
+    assert not list(Path.cwd().iterdir())
+
+
+def test_a_rewritten_configuration_is_used_after_a_restart() -> None:
+    disk, files = SimDisk(), MemoryFiles()
+    client = start(disk, "maxmemory 1gb", files)
+    client("CONFIG", "SET", "maxmemory", "2000000000")
+    client("CONFIG", "REWRITE")
+    assert start(disk, files=files).engine.config.maxmemory == 2_000_000_000
+
+
+def test_a_node_with_a_corrupt_or_missing_file_does_not_start() -> None:
+    disk = SimDisk()
+    disk.create("dump.rdb").write(b"no RDB file")
+    with pytest.raises(StartError):
+        start(disk)
+    with pytest.raises(StartError, match="ACL"):
+        start(SimDisk(), "aclfile /etc/users.acl")
+
+
+def test_the_output_of_an_inline_job_is_read_in_later_batches() -> None:
+    batches: list[Callable[[], None]] = []
+    children, pieces = InlineChildren(batches.append), []
+
+    def read() -> None:
+        pieces.append(children.read_stream(4))
+        if not pieces[-1]:
+            children.close_stream()
+
+    children.start_stream("sync", lambda process_id, report, write: write(b"abcdef") is None)
+    children.watch_stream(read)
+    assert not pieces
+    while batches:
+        batches.pop()()
+    assert pieces == [b"abcd", b"ef", b""]
+    assert children.poll().succeeded
+    assert children.poll() is None
+
+
+@pytest.mark.parametrize(
+    ("module", "unwanted"),
+    [
+        ("pyredis.assembly", {"pyredis.sentinel", "pyredis.cluster"}),
+        ("pyredis.sentinel.server.kind", {"pyredis.cluster"}),
+        ("pyredis.cluster.server.kind", {"pyredis.sentinel"}),
+    ],
+)
+def test_nothing_of_the_process_is_imported(module: str, unwanted: set[str]) -> None:
+    program = f"import sys, {module}; pyredis.assembly.DataKind.table(); print(*sys.modules)"
+    imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    process = {"asyncio", "fcntl", "resource", "pyredis.process", "pyredis.net"}
+    assert not (process | unwanted).intersection(imported)
