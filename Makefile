@@ -103,8 +103,8 @@ today: $(VENV)/.dev  ## run what examples/README.md shows: ARGS=HAProxy
 soak: $(VENV)/.dev  ## run a long check, or list them: ARGS="crash --runs 200"
 	$(BIN)/python -m tests.soak $(ARGS)
 
-campaign: $(VENV)/.dev  ## groups under random faults, simulated: ARGS="--seeds 20000"
-	$(BIN)/python -m tests.campaign $(ARGS)
+campaign: $(VENV)/.dev  ## simulated runs with random faults: ARGS="--cluster --seeds 1..200"
+	$(BIN)/pyredis lab campaign --seeds 1..1000 --jobs 2 $(ARGS)
 
 coverage: $(VENV)/.dev  ## write compat/COVERAGE.md, the state of every command
 	$(BIN)/python -m compat.coverage $(ARGS)

@@ -20,6 +20,7 @@ FILES = sorted(path for package in PACKAGES for path in package.rglob("*.py"))
 SHELL = {
     "pyredis/__main__.py",
     "pyredis/config/file.py",
+    "pyredis/lab/cli.py",
     "pyredis/ports/system.py",
     "cluster/server/process.py",
     "sentinel/server/process.py",

@@ -1,20 +1,20 @@
 """``pyredis lab``: run scenarios, show traces, shrink failing scenarios.
 
-    pyredis lab list                              the scenarios that come with pyredis
-    pyredis lab run FILE --seed 7 --verbose       one run, every event on the screen
-    pyredis lab run FILE --seeds 1..1000          many runs; the seeds that fail are printed
-    pyredis lab run FILE --seed 7 --trace t.lab   one run, with its trace saved
-    pyredis lab run FILE --real --server b=redis-server   real processes, b a Redis
+    pyredis lab list                              list the built-in scenarios and safeguards
+    pyredis lab run FILE --seed 7 --verbose       run once, and print every event
+    pyredis lab run FILE --seeds 1..1000          run many seeds, and print those that fail
+    pyredis lab run FILE --seed 7 --trace t.lab   run once, and save the trace
+    pyredis lab run FILE --real --server b=redis-server   use real processes, with Redis as b
     pyredis lab run FILE --real --server sentinels=redis-sentinel --patience 30
-    pyredis lab show t.lab --node b --kind log    the trace as text
-    pyredis lab replay t.lab                      run it again, and compare all events
-    pyredis lab shrink FILE --seed 7 -o small.txt the smallest scenario that still fails
-    pyredis lab campaign --seeds 1..1000          random scenarios
-    pyredis lab campaign --sentinels --without majority   with one safeguard disabled
-    pyredis lab campaign --sentinels --without-each       a table for all safeguards
-    pyredis lab campaign --cluster --seeds 1..100 random clusters
+    pyredis lab show t.lab --node b --kind log    print a trace as text
+    pyredis lab replay t.lab                      repeat a run, and compare all events
+    pyredis lab shrink FILE --seed 7 -o small.txt find the smallest scenario that still fails
+    pyredis lab campaign --seeds 1..1000          run random replication scenarios
+    pyredis lab campaign --cluster --seeds 1..100 run random cluster scenarios
+    pyredis lab campaign --sentinels --without majority   disable one safeguard
+    pyredis lab campaign --sentinels --without-each       disable each safeguard in turn
 
-Exit status: 0 for success, 1 if a run has failed, 2 for mistakes in arguments and files.
+The exit status is 0 on success, 1 if a run failed, and 2 for invalid arguments or files.
 """
 
 from __future__ import annotations
@@ -23,19 +23,21 @@ import argparse
 import re
 import shlex
 import sys
+import time
 from collections.abc import Iterator, Sequence
-from functools import partial
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
 from pyredis.commands.table import command_table
 from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.display import print_table, status_line, track
 from pyredis.lab.nodes.program import Tables
 from pyredis.lab.run.kinds import Kind
 from pyredis.lab.run.report import Report
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.run.validation import check_config
-from pyredis.lab.runner import Runner, few_collections
+from pyredis.lab.runner import KINDS, Runner, few_collections
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render, show_time
@@ -52,14 +54,9 @@ class LabError(Exception):
     """An error in the user's arguments or files."""
 
 
-def main(
-    arguments: Sequence[str] | None = None,
-    program: str = "pyredis lab",
-    kinds: Sequence[Kind] = (),
-) -> int:
-    """Run ``pyredis lab`` and return the exit status. ``kinds`` are the available plug-ins."""
+def main(arguments: Sequence[str] | None = None, program: str = "pyredis lab") -> int:
+    """Run ``pyredis lab`` and return the exit status."""
     options = _parser(program).parse_args(arguments)
-    options.kinds = kinds
     try:
         with few_collections():
             status: int = options.run(options)
@@ -69,21 +66,22 @@ def main(
     return status
 
 
-def _runner(options: argparse.Namespace, name: str, without: str | None) -> Runner:
-    """Return a runner for the kind ``name`` ("" for plain replication), without some safeguards."""
-    kind = next((each for each in options.kinds if each.name == name), None)
-    if name and kind is None:
-        raise LabError(f"there are no {name} here")
-    runner = Runner(kind, tuple(without.split(",")) if without else ())
-    known = [each.name for each in runner.safeguards]
-    for each in runner.left_out:
+def _runner(kind: str, without: str | None) -> Runner:
+    """Return a runner for a kind of deployment, with the safeguards in ``without`` disabled."""
+    runner = Runner(KINDS[kind], tuple(without.split(",")) if without else ())
+    known = [each.name for each in runner.kind.safeguards]
+    for each in runner.disabled:
+        if not known:
+            raise LabError("--without requires Sentinels or a cluster")
         if each not in known:
-            raise LabError(f"--without {each}: there are only {', '.join(known) or 'none'}")
+            raise LabError(f"--without {each}: unknown safeguard; choose from {', '.join(known)}")
     return runner
 
 
 def _parser(program: str) -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(program, description="Study replication under faults.")
+    parser = argparse.ArgumentParser(
+        program, description="Run replication and failover scenarios under injected faults."
+    )
     commands = parser.add_subparsers(required=True, metavar="command")
 
     _add_run(commands.add_parser("run", help="run a scenario"))
@@ -91,52 +89,62 @@ def _parser(program: str) -> argparse.ArgumentParser:
     show = commands.add_parser("show", help="print a trace")
     show.set_defaults(run=_show)
     show.add_argument("file", type=Path)
-    show.add_argument("--node", help="only events of this node")
-    show.add_argument("--kind", help="only these kinds of events, like log,fault")
+    show.add_argument("--node", help="print only the events of this node")
+    show.add_argument("--kind", help="print only these kinds of event, such as log,fault")
     show.add_argument("--from", dest="start", type=float, default=0.0, metavar="SECONDS")
     show.add_argument("--until", type=float, default=1e12, metavar="SECONDS")
 
-    replay = commands.add_parser("replay", help="run the scenario of a trace again, and compare")
+    replay = commands.add_parser("replay", help="repeat the run of a trace and compare the events")
     replay.set_defaults(run=_replay)
     replay.add_argument("file", type=Path)
 
-    shrink = commands.add_parser("shrink", help="make a failing scenario smaller")
+    shrink = commands.add_parser("shrink", help="minimize a failing scenario")
     shrink.set_defaults(run=_shrink)
     shrink.add_argument("file")
     shrink.add_argument("--seed", type=_seed, default=1)
-    shrink.add_argument("--runs", type=_count, default=600, help="the largest number of runs (600)")
+    shrink.add_argument(
+        "--runs", type=_count, default=600, help="maximum number of runs (default: 600)"
+    )
     _add_without(shrink)
-    shrink.add_argument("-o", "--output", type=Path, help="where to write the scenario")
+    shrink.add_argument("-o", "--output", type=Path, help="write the scenario to this file")
 
     campaign = commands.add_parser("campaign", help="run random scenarios")
     campaign.set_defaults(run=_campaign)
     campaign.add_argument("--seeds", type=_range, default=range(1, 101), metavar="A..B")
-    campaign.add_argument("--jobs", type=_count, default=1, help="processes to share the seeds (1)")
-    campaign.set_defaults(kind="")
-    for name, what in (("sentinels", "groups that Sentinels watch"), ("cluster", "clusters")):
+    campaign.add_argument(
+        "--jobs", type=_count, default=1, help="number of worker processes (default: 1)"
+    )
+    campaign.set_defaults(kind="replication")
+    for name, what in (("sentinels", "Sentinel deployments"), ("cluster", "clusters")):
         campaign.add_argument(
-            f"--{name}", dest="kind", action="store_const", const=name, help=f"random {what}"
+            f"--{name}", dest="kind", action="store_const", const=name, help=f"test {what}"
         )
     _add_without(campaign)
     campaign.add_argument(
         "--without-each",
         action="store_true",
-        help="leave out one safeguard after the other; print the first seed that fails",
+        help="disable each safeguard in turn, and print the first seed that fails",
     )
-    campaign.add_argument("--show", action="store_true", help="only print the scenarios")
+    campaign.add_argument(
+        "--show", action="store_true", help="print the scenarios without running them"
+    )
 
-    listed = commands.add_parser("list", help="the scenarios that come with pyredis")
+    listed = commands.add_parser("list", help="list the built-in scenarios and safeguards")
     listed.set_defaults(run=_list)
     return parser
 
 
 def _add_run(run: argparse.ArgumentParser) -> None:
     run.set_defaults(run=_run)
-    run.add_argument("file", help="a scenario file, or the name of one from 'list'")
-    run.add_argument("--seed", type=_seed, default=1, help="decides all random numbers (1)")
-    run.add_argument("--seeds", type=_range, metavar="A..B", help="one run for each of these")
-    run.add_argument("--jobs", type=_count, default=1, help="processes to share the seeds (1)")
-    run.add_argument("--trace", type=Path, metavar="OUT", help="write the trace to that file")
+    run.add_argument("file", help="a scenario file, or the name of a built-in scenario")
+    run.add_argument("--seed", type=_seed, default=1, help="the random seed (default: 1)")
+    run.add_argument(
+        "--seeds", type=_range, metavar="A..B", help="run once with each of these seeds"
+    )
+    run.add_argument(
+        "--jobs", type=_count, default=1, help="number of worker processes (default: 1)"
+    )
+    run.add_argument("--trace", type=Path, metavar="OUT", help="write the trace to this file")
     run.add_argument("--real", action="store_true", help="use real processes, in real time")
     run.add_argument(
         "--server",
@@ -149,13 +157,13 @@ def _add_run(run: argparse.ArgumentParser) -> None:
         "--patience",
         type=_seconds,
         metavar="SECONDS",
-        help=f"with --real: how late a condition may come true ({_PATIENCE_S:g})",
+        help=f"with --real: grace period for expectations (default: {_PATIENCE_S:g})",
     )
     run.add_argument(
         "--keep",
         type=Path,
         metavar="FOLDER",
-        help="with --real: keep the files there",
+        help="with --real: keep the servers' files and logs in this directory",
     )
     _add_without(run)
     run.add_argument("--quiet", action="store_true", help="print only failures")
@@ -165,7 +173,7 @@ def _add_run(run: argparse.ArgumentParser) -> None:
 
 def _add_without(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--without", metavar="NAME,NAME", help="leave out these safeguards ('list' shows all)"
+        "--without", metavar="NAME,NAME", help="disable these safeguards (see 'list')"
     )
 
 
@@ -177,20 +185,20 @@ def _seed(text: str) -> int:
 
 def _count(text: str) -> int:
     if not re.fullmatch(r"\d{1,9}", text) or not int(text):
-        raise argparse.ArgumentTypeError("expected a number from 1 on")
+        raise argparse.ArgumentTypeError("expected a positive integer")
     return int(text)
 
 
 def _seconds(text: str) -> float:
     if not re.fullmatch(r"\d{1,6}(\.\d+)?s?", text):
-        raise argparse.ArgumentTypeError("expected seconds, as 0 or 2.5")
+        raise argparse.ArgumentTypeError("expected a number of seconds, such as 0 or 2.5")
     return float(text.removesuffix("s"))
 
 
 def _range(text: str) -> range:
     first, dots, last = text.partition("..")
     if not dots or not first or not last:
-        raise argparse.ArgumentTypeError("expected two numbers, as 1..100")
+        raise argparse.ArgumentTypeError("expected a range such as 1..100")
     seeds = range(_seed(first), _seed(last) + 1)
     if not seeds:
         raise argparse.ArgumentTypeError("expected the smaller number first")
@@ -208,13 +216,13 @@ def _read(name: str) -> tuple[str, Scenario]:
         data = path.read_bytes()
     except OSError as error:
         unknown = isinstance(error, FileNotFoundError) and "/" not in name
-        hint = " ('list' names the scenarios that come with pyredis)" if unknown else ""
+        hint = " ('list' shows the built-in scenarios)" if unknown else ""
         raise LabError(f"cannot read {name or repr('')}: {error.strerror}{hint}") from error
     try:
         text = data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
-        raise LabError(f"{name}, line {line}: not UTF-8, as a scenario must be") from error
+        raise LabError(f"{name}, line {line}: not valid UTF-8") from error
     scenario = parse_scenario(text, name)
     for warning in _warnings(scenario):
         print(warning, file=sys.stderr)
@@ -228,14 +236,14 @@ def _warnings(scenario: Scenario) -> Iterator[str]:
     printed = set()
     for step in scenario.steps:
         if step.words[0] == "command" and step.words[3].upper() not in known:
-            said = f"unknown command {step.words[3]}"
+            warning = f"unknown command {step.words[3]}"
         elif step.time_us > scenario.end_us:
-            said = f"the run ends at {show_time(scenario.end_us)}, before this"
+            warning = f"this step is after the end of the run ({show_time(scenario.end_us)})"
         else:
             continue
         if step.line not in printed:
             printed.add(step.line)
-            yield f"{scenario.source}, line {step.line}: {said}"
+            yield f"{scenario.source}, line {step.line}: {warning}"
 
 
 # Running
@@ -243,16 +251,16 @@ def _warnings(scenario: Scenario) -> Iterator[str]:
 
 def _run(options: argparse.Namespace) -> int:
     if (options.server or options.keep or options.patience is not None) and not options.real:
-        raise LabError("--patience, --server and --keep go with --real")
+        raise LabError("--patience, --server and --keep require --real")
     if options.real and options.without:
-        raise LabError("--without goes without --real: a real server has all its safeguards")
+        raise LabError("--without cannot be combined with --real")
     if options.seeds is not None and (options.real or options.trace or options.verbose):
-        raise LabError("--seeds goes without --real, --trace and --verbose: these are for one run")
+        raise LabError("--seeds cannot be combined with --real, --trace or --verbose")
     text, scenario = _read(options.file)
-    runner = _runner(options, scenario.kind, options.without)
+    runner = _runner(scenario.kind, options.without)
     servers = _servers(options.server, scenario)
-    own = [name for name in scenario.machines if name not in servers]
-    check_config(scenario, own, runner.kind)
+    pyredis_servers = [name for name in scenario.machines if name not in servers]
+    check_config(scenario, pyredis_servers, runner.kind)
     if options.seeds is not None:
         return _run_many(options, runner, scenario)
     trace = Trace(
@@ -291,12 +299,12 @@ def _servers(options: list[str], scenario: Scenario) -> dict[str, list[str]]:
         except ValueError as error:
             raise LabError(f"--server {option}: {error}") from error
         if not command:
-            raise LabError(f"--server {option}: there is no program")
+            raise LabError(f"--server {option}: no program given")
         if names == "sentinels" and scenario.sentinels:
             names = ",".join(scenario.sentinels)
         for name in names.split(",") if equals else scenario.nodes:
             if name not in scenario.machines:
-                raise LabError(f"--server {option}: there is no node {name!r}")
+                raise LabError(f"--server {option}: unknown node {name!r}")
             servers[name] = command
     return servers
 
@@ -304,7 +312,7 @@ def _servers(options: list[str], scenario: Scenario) -> dict[str, list[str]]:
 def _run_real(
     options: argparse.Namespace,
     scenario: Scenario,
-    kind: Kind | None,
+    kind: Kind,
     trace: Trace,
     servers: dict[str, list[str]],
 ) -> Outcome:
@@ -313,12 +321,12 @@ def _run_real(
 
     for name in scenario.machines if options.keep else ():
         if (options.keep / name).exists():
-            raise LabError(f"--keep {options.keep}: {name} is there already")
+            raise LabError(f"--keep {options.keep}: {name} already exists")
     patience_s = _PATIENCE_S if options.patience is None else options.patience
-    on_progress = None if options.quiet or options.verbose else partial(print, file=sys.stderr)
-    setup = Setup(kind, servers, options.keep, patience_s, on_progress)
     try:
-        return run_real(scenario, options.seed, setup, trace)
+        with nullcontext() if options.quiet or options.verbose else status_line() as on_progress:
+            setup = Setup(kind, servers, options.keep, patience_s, on_progress)
+            return run_real(scenario, options.seed, setup, trace)
     except (SimulationOnlyError, StartError) as error:
         raise LabError(f"{options.file}: {error}") from error
     except OSError as error:
@@ -331,7 +339,8 @@ def _print_record(record: Record) -> None:
 
 def _run_many(options: argparse.Namespace, runner: Runner, scenario: Scenario) -> int:
     failed = 0
-    for outcome in runner.run_seeds(scenario, options.seeds, options.jobs):
+    outcomes = runner.run_seeds(scenario, options.seeds, options.jobs)
+    for outcome in track(outcomes, len(options.seeds), "seeds"):
         failed += not outcome.succeeded
         if options.json:
             print(outcome.as_json())
@@ -362,11 +371,11 @@ def _show(options: argparse.Namespace) -> int:
     header, records = _load_trace(options.file)
     print(f"# {header['source']}, seed {header['seed']}, trace {header['hash']}")
     kinds = options.kind.split(",") if options.kind else None
-    there = {kind for _, kind, *_ in records}
-    strange = sorted(set(kinds or ()) - there)
-    if strange:
-        known = ", ".join(sorted(there))
-        print(f"no such events: {', '.join(strange)}; there are: {known}", file=sys.stderr)
+    present = {kind for _, kind, *_ in records}
+    absent = sorted(set(kinds or ()) - present)
+    if absent:
+        known = ", ".join(sorted(present))
+        print(f"no events of kind {', '.join(absent)}; the trace has: {known}", file=sys.stderr)
     for record in records:
         time_us, kind, *rest = record
         if not options.start * US_PER_S <= time_us <= options.until * US_PER_S:
@@ -388,21 +397,21 @@ def _replay(options: argparse.Namespace) -> int:
     if header.get("real"):
         raise LabError(f"{options.file}: a run on real processes cannot be repeated")
     scenario = parse_scenario(header["scenario"], header["source"])
-    runner = _runner(options, scenario.kind, str(header.get("without", "")))
+    runner = _runner(scenario.kind, str(header.get("without", "")))
     check_config(scenario, scenario.machines, runner.kind)
     trace = Trace(keep=True)
     outcome = runner.run(scenario, header["seed"], trace)
     if outcome.trace_hash == header["hash"]:
-        print(f"the same, {len(records)} events: {outcome.trace_hash}")
+        print(f"identical, {len(records)} events: {outcome.trace_hash}")
         return 0
     again = read_trace(trace.encode())[1]
     at = next(
         (n for n, pair in enumerate(zip(records, again, strict=False)) if pair[0] != pair[1]),
         min(len(records), len(again)),
     )
-    print(f"different from event {at} on:")
-    for title, found in (("then", records), ("now ", again)):
-        print(f"  {title} {show_record(found[at]) if at < len(found) else '(the end)'}")
+    print(f"the runs differ at event {at}:")
+    for title, found in (("recorded", records), ("replayed", again)):
+        print(f"  {title} {show_record(found[at]) if at < len(found) else '(end of trace)'}")
     return 1
 
 
@@ -411,7 +420,7 @@ def _replay(options: argparse.Namespace) -> int:
 
 def _shrink(options: argparse.Namespace) -> int:
     scenario = _read(options.file)[1]
-    runner = _runner(options, scenario.kind, options.without)
+    runner = _runner(scenario.kind, options.without)
     check_config(scenario, scenario.machines, runner.kind)
     tables = Tables(command_table)
 
@@ -441,48 +450,67 @@ def _shrink(options: argparse.Namespace) -> int:
     return 0
 
 
+# Campaigns
+
+
 def _campaign(options: argparse.Namespace) -> int:
     if options.without_each:
-        return _miss_each(options)
-    runner = _runner(options, options.kind, options.without)
+        return _campaign_without_each(options)
+    runner = _runner(options.kind, options.without)
     if options.show:
         for seed in options.seeds:
             print(render(runner.draw(seed)))
         return 0
-    report = Report()
-    for outcome in runner.run_campaign(options.seeds, options.jobs):
+    report, start_s = Report(), time.perf_counter()
+    for outcome in _run_campaign(runner, options, "campaign"):
         report.add(outcome)
         if not outcome.succeeded:
             print(f"seed {outcome.seed} FAILED at {outcome.violations[0]}", flush=True)
-    print("\n".join(report.lines()))
+    elapsed_s = time.perf_counter() - start_s
+    for headers, rows in (
+        (("check", "seeds", "times"), report.checks()),
+        (("cause of loss", "seeds", "writes"), report.causes()),
+    ):
+        cells = ((row.name, f"{row.share:.1%}", row.total) for row in rows)
+        print_table(headers, cells, numeric=headers[1:])
+        print()
+    print("\n".join(report.summary()), flush=True)
+    # The duration goes to standard error, so that standard output depends only on the seeds.
+    print(f"{elapsed_s:.0f} s, {1000 * elapsed_s / report.seeds:.1f} ms per seed", file=sys.stderr)
     return 0 if report.succeeded else 1
 
 
-def _miss_each(options: argparse.Namespace) -> int:
+def _run_campaign(runner: Runner, options: argparse.Namespace, title: str) -> Iterator[Outcome]:
+    return track(runner.run_campaign(options.seeds, options.jobs), len(options.seeds), title)
+
+
+def _campaign_without_each(options: argparse.Namespace) -> int:
     """Print, for each safeguard, the first seed that fails without it and passes with it."""
     if options.without or options.show:
-        raise LabError("--without-each goes without --without and --show")
-    protected, status = _runner(options, options.kind, None), 0
-    if not protected.safeguards:
-        raise LabError("--without-each goes with --sentinels or --cluster")
-    for each in protected.safeguards:
-        runner = protected._replace(left_out=(each.name,))
-        for outcome in runner.run_campaign(options.seeds, options.jobs):
+        raise LabError("--without-each cannot be combined with --without or --show")
+    protected, status = _runner(options.kind, None), 0
+    if not protected.kind.safeguards:
+        raise LabError("--without-each requires --sentinels or --cluster")
+    rows: list[tuple[object, ...]] = []
+    for each in protected.kind.safeguards:
+        runner = protected._replace(disabled=(each.name,))
+        for outcome in _run_campaign(runner, options, f"without {each.name}"):
             if not outcome.succeeded and protected.run(outcome.scenario, outcome.seed).succeeded:
-                print(f"{each.name:16} {outcome.seed:6}  {outcome.violations[0]}", flush=True)
+                rows.append((each.name, outcome.seed, outcome.violations[0]))
                 break
         else:
             status = 1
-            print(f"{each.name:16}   none  of {len(options.seeds)} seeds fails", flush=True)
+            rows.append((each.name, "-", f"none in {len(options.seeds)} seeds"))
+    print_table(("safeguard", "seed", "violation"), rows, numeric=("seed",))
     return status
 
 
 def _list(options: argparse.Namespace) -> int:
-    for path in sorted(SHIPPED.glob("*.txt")):
-        scenario = parse_scenario(path.read_text("utf-8"), path.name)
-        print(f"{path.stem:20} {scenario.title}")
-    for kind in options.kinds:
-        print(f"\nSafeguards that --without NAME leaves out ({kind.name}):\n")
-        for each in kind.safeguards:
-            print(f"{each.name:20} {each.purpose}")
+    paths = sorted(SHIPPED.glob("*.txt"))
+    titles = (parse_scenario(path.read_text("utf-8"), path.name).title for path in paths)
+    print_table(("scenario", "title"), zip((path.stem for path in paths), titles, strict=True))
+    for kind in KINDS.values():
+        if kind.safeguards:
+            print(f"\nSafeguards that --without can disable ({kind.name}):\n")
+            print_table(("name", "purpose"), (each[:2] for each in kind.safeguards))
     return 0

@@ -11,27 +11,25 @@ from typing import Final, NamedTuple
 
 from pyredis.commands.table import command_table
 from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.nodes.program import Tables
-from pyredis.lab.run.campaign import random_scenario
-from pyredis.lab.run.kinds import Kind
-from pyredis.lab.run.safeguards import Safeguard, without
+from pyredis.lab.run.kinds import REPLICATION, Kind
+from pyredis.lab.run.safeguards import without
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.model import Scenario
+from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.world.trace import Trace
 
 _BATCH: Final = 20
+KINDS: Final[dict[str, Kind]] = {kind.name: kind for kind in (REPLICATION, SENTINELS, CLUSTERS)}
+"""The kinds of deployment, by the value of ``Scenario.kind``."""
 
 
 class Runner(NamedTuple):
     """The settings for a series of runs. It can be pickled for worker processes."""
 
-    kind: Kind | None = None  # of the Sentinels, or of the cluster's nodes
-    left_out: tuple[str, ...] = ()  # names of safeguards
-
-    @property
-    def safeguards(self) -> tuple[Safeguard, ...]:
-        """All safeguards of this runner's kind, whether enabled or not."""
-        return () if self.kind is None else self.kind.safeguards
+    kind: Kind = REPLICATION  # of the random scenarios; a given scenario has its own kind
+    disabled: tuple[str, ...] = ()  # names of safeguards
 
     def run(
         self,
@@ -41,24 +39,25 @@ class Runner(NamedTuple):
         tables: Tables | None = None,
     ) -> Outcome:
         """Run a scenario in the simulator."""
-        with without(each for each in self.safeguards if each.name in self.left_out):
-            return Simulation(scenario, seed, trace, tables, self.kind).run()
+        kind = KINDS[scenario.kind]
+        with without(each for each in kind.safeguards if each.name in self.disabled):
+            return Simulation(scenario, seed, trace, tables, kind).run()
 
     def run_seeds(
         self, scenario: Scenario, seeds: Sequence[int], jobs: int = 1
     ) -> Iterator[Outcome]:
         """Run a scenario with each seed in ``jobs`` processes; yield the outcomes in seed order."""
-        return self._spread(partial(_the_same, scenario), seeds, jobs)
+        return self._run_all(partial(_fixed_scenario, scenario), seeds, jobs)
 
     def run_campaign(self, seeds: Sequence[int], jobs: int = 1) -> Iterator[Outcome]:
         """Run each seed's random scenario in ``jobs`` processes; yield the outcomes in order."""
-        return self._spread(self.draw, seeds, jobs)
+        return self._run_all(self.draw, seeds, jobs)
 
     def draw(self, seed: int) -> Scenario:
         """Generate the random campaign scenario for a seed."""
-        return random_scenario(seed) if self.kind is None else self.kind.draw_scenario(seed)
+        return self.kind.random_scenario(seed)
 
-    def _spread(
+    def _run_all(
         self, draw: Callable[[int], Scenario], seeds: Sequence[int], jobs: int
     ) -> Iterator[Outcome]:
         """Run the seeds in batches, by several processes if ``jobs`` is more than 1."""
@@ -93,5 +92,5 @@ def few_collections() -> Iterator[None]:
         gc.unfreeze()
 
 
-def _the_same(scenario: Scenario, seed: int) -> Scenario:
+def _fixed_scenario(scenario: Scenario, seed: int) -> Scenario:
     return scenario

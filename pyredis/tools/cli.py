@@ -98,10 +98,8 @@ def _up(arguments: list[str], program: str) -> int:
 
 def _lab(arguments: list[str], program: str) -> int:
     from pyredis.lab.cli import main
-    from pyredis.lab.cluster.kind import CLUSTERS
-    from pyredis.lab.sentinel.kind import SENTINELS
 
-    return main(arguments, program, (SENTINELS, CLUSTERS))
+    return main(arguments, program)
 
 
 COMMANDS: Final[dict[str, Main]] = {

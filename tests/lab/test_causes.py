@@ -14,10 +14,9 @@ from pyredis.lab.checks.losses import Cause
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cli import SHIPPED
 from pyredis.lab.clients.client import LEDGER
-from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.runner import KINDS
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.world.world import US_PER_S
 from pyredis.replication.failover import Failover
 from pyredis.sentinel.model.group import Group
@@ -45,7 +44,7 @@ load w to slot 0 from 2500ms until 6s mix none
 
 def run(text: str, *plants: tuple[float, Plant]) -> Outcome:
     scenario = parse_scenario(text)
-    kind = next((each for each in (SENTINELS, CLUSTERS) if each.name == scenario.kind), None)
+    kind = KINDS[scenario.kind]
     simulation = Simulation(scenario, 1, kind=kind)
     for time_s, plant in plants:
         simulation.world.at(round(time_s * US_PER_S), plant, simulation)

@@ -75,7 +75,7 @@ def test_traces_are_kept_shown_and_replayed(
     assert main(["show", trace, "--node", "b", "--kind", "down,log"]) == 0
     assert "down     b killed" in capsys.readouterr().out
     assert main(["replay", trace]) == 0
-    assert "the same" in capsys.readouterr().out
+    assert "identical" in capsys.readouterr().out
 
 
 def test_replay_shows_where_runs_part(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -85,9 +85,9 @@ def test_replay_shows_where_runs_part(folder: Path, capsys: pytest.CaptureFixtur
     path.write_bytes(trace.encode(source="good.txt", seed=1, scenario=GOOD))
     assert main(["replay", str(path)]) == 1
     out = capsys.readouterr().out
-    assert "different from event 0 on" in out
-    assert "then     0.000000 up       z 1" in out
-    assert "now      0.000000 up       a 1" in out
+    assert "the runs differ at event 0" in out
+    assert "recorded     0.000000 up       z 1" in out
+    assert "replayed     0.000000 up       a 1" in out
 
 
 def test_shrink_writes_a_scenario(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -109,7 +109,7 @@ def test_shrink_writes_a_scenario(folder: Path, capsys: pytest.CaptureFixture[st
         (["show", "no-such-file"], "cannot read no-such-file"),
         (["replay", "good.txt"], "not a trace"),
         (["run", "wrong.txt"], "wrong.txt, line 1: expected one of title"),
-        (["run", "latin.txt"], "latin.txt, line 2: not UTF-8"),
+        (["run", "latin.txt"], "latin.txt, line 2: not valid UTF-8"),
         (["run", "."], "cannot read .: Is a directory"),
         (["run", ""], "cannot read '': Is a directory"),
         (["show", "bare.lab"], "bare.lab: the header has no source"),
@@ -143,11 +143,11 @@ def test_mistakes_in_files(
     [
         (["run", "x", "--seed", "-1"], "--seed: expected a number up to 18446744073709551615"),
         (["run", "x", "--seed", "18446744073709551616"], "--seed: expected a number up to"),
-        (["run", "x", "--seeds", "many"], "--seeds: expected two numbers, as 1..100"),
+        (["run", "x", "--seeds", "many"], "--seeds: expected a range such as 1..100"),
         (["run", "x", "--seeds", "2..1"], "--seeds: expected the smaller number first"),
         (["campaign", "--seeds", "1..99999999"], "--seeds: expected at most 10000000 seeds"),
-        (["campaign", "--jobs", "0"], "--jobs: expected a number from 1 on"),
-        (["shrink", "x", "--runs", "-3"], "--runs: expected a number from 1 on"),
+        (["campaign", "--jobs", "0"], "--jobs: expected a positive integer"),
+        (["shrink", "x", "--runs", "-3"], "--runs: expected a positive integer"),
     ],
 )
 def test_wrong_arguments(
@@ -192,8 +192,8 @@ def test_the_lab_is_part_of_the_pyredis_command(capsys: pytest.CaptureFixture[st
         ("nodes a\nconfig a: maxmemry 1\n", [], "s.txt, line 2: maxmemry 1: Bad directive"),
         ("nodes a\nconfig a: maxmemry 1\n", ["--seeds", "1..40", "--jobs", "2"], "line 2: maxm"),
         ("nodes a b\nconfig b: replicaof {z}\n", [], "line 2: expected one of {a}, {b}, found 'z'"),
-        (GOOD, ["--keep", "x"], "go with --real"),
-        (GOOD, ["--seeds", "1..2", "--trace", "x"], "goes without"),
+        (GOOD, ["--keep", "x"], "require --real"),
+        (GOOD, ["--seeds", "1..2", "--trace", "x"], "cannot be combined"),
         (GOOD, ["--real", "--server", "a=/no/such/program"], "cannot run /no/such/program"),
     ],
 )
@@ -211,7 +211,7 @@ def test_mistakes_are_reported_in_one_or_two_lines(
 
 def test_plain_servers_have_no_safeguards_to_leave_out(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["campaign", "--without-each"]) == 2
-    assert "--without-each goes with --sentinels or --cluster" in capsys.readouterr().err
+    assert "--without-each requires --sentinels or --cluster" in capsys.readouterr().err
 
 
 def test_probable_mistakes_are_pointed_out(
@@ -224,7 +224,7 @@ def test_probable_mistakes_are_pointed_out(
     assert main(["run", str(path)]) == 0
     assert capsys.readouterr().err.splitlines() == [
         f"{path}, line 2: unknown command SETT",
-        f"{path}, line 4: the run ends at 2s, before this",
+        f"{path}, line 4: this step is after the end of the run (2s)",
     ]
 
 
@@ -248,7 +248,7 @@ def test_steps_without_effect_are_listed(
 def test_show_names_unknown_kinds(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", f"{folder}/good.txt", "--quiet", "--trace", f"{folder}/t.lab"]) == 0
     assert main(["show", f"{folder}/t.lab", "--kind", "fault,lgo,up"]) == 0
-    assert "no such events: fault, lgo; there are: ack, data, " in capsys.readouterr().err
+    assert "no events of kind fault, lgo; the trace has: ack, data, " in capsys.readouterr().err
 
 
 def test_a_refused_shutdown_is_listed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

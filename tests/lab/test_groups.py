@@ -60,8 +60,8 @@ def test_a_line_that_sentinel_cannot_use_is_found_before_the_run() -> None:
         check_config(scenario, scenario.machines, SENTINELS)
 
 
-def test_without_sentinels_there_is_no_such_group() -> None:
-    with pytest.raises(ScenarioError, match="there are no sentinels here"):
+def test_a_simulation_rejects_a_scenario_of_another_kind() -> None:
+    with pytest.raises(ValueError, match="is of the kind sentinels, not replication"):
         Simulation(parse_scenario(GROUP), 1)
 
 

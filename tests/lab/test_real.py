@@ -15,13 +15,11 @@ import pytest
 from pyredis.client.replies import Failure
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cli import main
-from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.real.addresses import PORT, Addresses
 from pyredis.lab.real.proxy import ProxyLink
 from pyredis.lab.real.run import RealRun, Setup, run_real
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.world.trace import Record, Trace
 from tests.support import REDIS_SERVER
 
@@ -83,7 +81,7 @@ def run(text: str, patience_s: float = PATIENCE_S) -> Outcome:
 def holds(text: str, folder: Path, *servers: str) -> bool:
     (folder / "s.txt").write_text(text)
     options = ["--real", f"--patience={PATIENCE_S}", *(f"--server={each}" for each in servers)]
-    return main(["run", str(folder / "s.txt"), *options], kinds=(SENTINELS, CLUSTERS)) == 0
+    return main(["run", str(folder / "s.txt"), *options]) == 0
 
 
 @needs_redis

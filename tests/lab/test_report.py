@@ -21,10 +21,10 @@ def report_of(seeds: int, applied: int) -> Report:
 
 
 def test_shares_count_seeds() -> None:
-    rows = [line.split() for line in report_of(MIN_SEEDS, 5).lines()]
-    assert ["rare", "5.0%", "5000"] in rows
-    assert ["ordered", "1.0%", "6"] in rows
-    assert ["priority", "0.0%", "0"] in rows
+    report = report_of(MIN_SEEDS, 5)
+    assert ("rare", 0.05, 5000) in report.checks()
+    assert ("ordered", 0.01, 6) in report.causes()
+    assert ("priority", 0.0, 0) in report.causes()
 
 
 def test_a_check_that_hardly_applies_fails_a_campaign_that_is_large_enough() -> None:
@@ -32,4 +32,4 @@ def test_a_check_that_hardly_applies_fails_a_campaign_that_is_large_enough() -> 
     assert report_of(MIN_SEEDS - 1, 0).succeeded
     report = report_of(MIN_SEEDS, 4)
     assert not report.succeeded
-    assert list(report.lines())[-2].endswith("of the seeds: rare")
+    assert list(report.summary())[-2].endswith("of the seeds: rare")

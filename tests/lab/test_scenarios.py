@@ -8,11 +8,9 @@ import pytest
 
 from pyredis.commands.table import command_table
 from pyredis.lab.cli import SHIPPED
-from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.nodes.program import Tables
-from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.sentinel.kind import SENTINELS
 from tests.support import ROOT
 
 FILES = [*sorted((ROOT / "tests" / "scenarios").glob("*.txt")), *sorted(SHIPPED.glob("*.txt"))]
@@ -23,7 +21,6 @@ FILES = [*sorted((ROOT / "tests" / "scenarios").glob("*.txt")), *sorted(SHIPPED.
 def test_scenario(path: Path) -> None:
     tables = Tables(command_table)
     scenario = parse_scenario(path.read_text(), path.name)
-    kind = next((each for each in (SENTINELS, CLUSTERS) if each.name == scenario.kind), None)
     for seed in (1, 2):
-        outcome = Simulation(scenario, seed, tables=tables, kind=kind).run()
+        outcome = Runner().run(scenario, seed, tables=tables)
         assert outcome.succeeded, f"seed {seed}: {outcome.violations[0]}"

@@ -156,7 +156,7 @@ def test_it_comes_to_order(name: str) -> None:
 
 def test_a_drawn_scenario_can_be_printed_and_run_again() -> None:
     for seed in range(1, 60):
-        drawn = SENTINELS.draw_scenario(seed)
+        drawn = SENTINELS.random_scenario(seed)
         parsed = parse_scenario(render(drawn))
         assert [(s.time_us, s.words) for s in parsed.steps] == [
             (s.time_us, s.words) for s in drawn.steps
@@ -165,7 +165,7 @@ def test_a_drawn_scenario_can_be_printed_and_run_again() -> None:
 
 
 def test_the_campaign_draws_what_operators_do() -> None:
-    texts = [render(SENTINELS.draw_scenario(seed)) for seed in range(1, 201)]
+    texts = [render(SENTINELS.random_scenario(seed)) for seed in range(1, 201)]
     for words in (
         *("group_b", ".svc.lab", "ip6-long", "slow-resolver", "break-resolver", "new-address"),
         *("erase", "restart", "REPLICAOF", "SENTINEL RESET", "SENTINEL REMOVE", "COORDINATED"),

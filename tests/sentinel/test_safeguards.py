@@ -14,7 +14,6 @@ from pyredis.lab.cli import main
 from pyredis.lab.run.safeguards import Safeguard
 from pyredis.lab.sentinel.kind import SENTINELS, SentinelKind
 from pyredis.lab.sentinel.safeguards import SAFEGUARDS
-from pyredis.sentinel.rules import election
 from tests.support.safeguards import assert_complete, assert_needed
 
 SEEDS = range(1, 11)
@@ -201,21 +200,15 @@ def test_each_has_a_name_a_purpose_and_a_case() -> None:
     assert_complete(SENTINELS, CASES)
 
 
-class Two(SentinelKind):
-    """A safeguard that is missed soon, and one that is not left out at all."""
-
-    @property
-    def safeguards(self) -> tuple[Safeguard, ...]:
-        updates = next(each for each in SAFEGUARDS if each.name == "config-updates")
-        return updates, Safeguard(
-            "nothing", "None.", election, "on_vote_request", election.on_vote_request
-        )
-
-
 @pytest.mark.slow
-def test_a_table_of_the_first_seeds_that_fail(capsys: pytest.CaptureFixture[str]) -> None:
-    arguments = ["campaign", "--sentinels", "--without-each", "--seeds", "1..3"]
-    assert main(arguments, kinds=(Two(),)) == 1
-    found, none = capsys.readouterr().out.splitlines()
+def test_without_each_prints_the_first_failing_seed_of_each_safeguard(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    updates = next(each for each in SAFEGUARDS if each.name == "config-updates")
+    no_change = Safeguard("nothing", "None.", SentinelKind, "client", SentinelKind.client)
+    monkeypatch.setattr(SentinelKind, "safeguards", (updates, no_change))
+    assert main(["campaign", "--sentinels", "--without-each", "--seeds", "1..3"]) == 1
+    header, found, none = capsys.readouterr().out.splitlines()
+    assert header.split() == ["safeguard", "seed", "violation"]
     assert re.match(r"config-updates +\d+  \d+\.\d+ [a-z-]+: ", found)
-    assert none.split() == "nothing none of 3 seeds fails".split()
+    assert none.split() == "nothing - none in 3 seeds".split()

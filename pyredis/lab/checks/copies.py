@@ -206,6 +206,7 @@ class Copies:
         copy = self.of[node.name]
         if not copy.is_ready:
             return
+        self._succession.on_batch(node)
         server = node.server
         engine, replication = server.engine, server.parts.replication
         position = engine.role, replication.history.replid, replication.address, replication.link_up

@@ -16,10 +16,10 @@ from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
+    from pyredis.lab.checks.checked_run import CheckedRun
     from pyredis.lab.checks.losses import Verdict
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.server import SimDataNode
-    from pyredis.lab.run.simulation import Simulation
 
 
 class OperatorCommand(NamedTuple):
@@ -57,10 +57,12 @@ class FailoverModel:
     moves_keys = False
     """Whether keys move from one primary to another."""
 
-    def __init__(self, run: Simulation) -> None:
+    def __init__(self, run: CheckedRun) -> None:
         self.run = run
         self.calm = FaultHistory(run.machines, run.network)
         self.commands: list[OperatorCommand] = []  # all that operators gave, oldest first
+        self._in_failover: set[str] = set()  # servers that are executing a FAILOVER
+        self._failover_ended_us: dict[str, int] = {}  # by server
 
     def serves(self, node: SimDataNode, client: SimClient) -> bool:
         """Return whether a running primary would execute a request for the client's ledger key."""
@@ -93,7 +95,7 @@ class FailoverModel:
         if old.engine.role != "master" or old.parts.replication.failover.active:
             return False
         felt_us = max(self.calm.prompt_since_us(old, [node]), node.calm_us, node.commanded_us)
-        ended_us = max((time_us for time_us, _, line in old.lines if "FAILOVER" in line), default=0)
+        ended_us = self._failover_ended_us.get(old.name, 0)
         return max(failover.time_us, ended_us, felt_us) < self.run.world.now_us - US_PER_S
 
     def reelection(self, node: SimDataNode, since_us: int) -> ElectionRecord | None:
@@ -125,6 +127,14 @@ class FailoverModel:
         """Hook called when a server becomes a primary, by promotion or restart, with ``old``'s
         data.
         """
+
+    def on_batch(self, node: SimDataNode) -> None:
+        """Record when a FAILOVER command ends. Called after each batch of a data server."""
+        if node.parts.replication.failover.active:
+            self._in_failover.add(node.name)
+        elif node.name in self._in_failover:
+            self._in_failover.remove(node.name)
+            self._failover_ended_us[node.name] = self.run.world.now_us
 
     def on_end(self, node: SimDataNode) -> None:
         """Hook called when the process of a data server ends."""

@@ -6,45 +6,52 @@ pauses writes, and each replica that leads to a running primary has that primary
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from pyredis.lab.nodes.node import ProcessState
 
 if TYPE_CHECKING:
+    from pyredis.lab.checks.checked_run import CheckedRun
     from pyredis.lab.nodes.server import SimDataNode
 
 
-def unsettled(nodes: Mapping[str, SimDataNode], node_at: Callable[[str, str], str]) -> str:
-    """Describe what has not recovered, or return "". ``node_at`` maps host and port to a name."""
-    for node in nodes.values():
-        if node.state is ProcessState.DOWN:
-            continue
-        primary = _primary_of(node, nodes, node_at)
-        if primary is None:
-            continue
-        if node.parts.replication.failover.active or node.engine.pause.pauses_writes:
-            return f"{node.name} still pauses writes"
-        if primary is node:
-            continue
-        if not node.parts.replication.link_up:
-            return f"{node.name} has no link to its primary"
-        own, other = node.parts.replication.history, primary.parts.replication.history
-        if (own.replid, own.offset) != (other.replid, other.offset):
-            return f"{node.name} has not caught up with {primary.name}"
-    return ""
+class ReplicationChecks:
+    """The liveness check of a run with plain replication."""
 
+    def __init__(self, run: CheckedRun) -> None:
+        self._run = run
 
-def _primary_of(
-    node: SimDataNode, nodes: Mapping[str, SimDataNode], node_at: Callable[[str, str], str]
-) -> SimDataNode | None:
-    """Return the primary atop a replica chain; None for a cycle or a server that is down."""
-    for _ in nodes:
-        address = node.parts.replication.address
-        if address is None:
-            return node
-        above = nodes.get(node_at(address[0], str(address[1])))
-        if above is None or above.state is ProcessState.DOWN:
-            return None
-        node = above
-    return None
+    def unsettled(self) -> str:
+        """Describe what has not recovered yet; return "" if everything has."""
+        for node in self._run.nodes.values():
+            if node.state is ProcessState.DOWN:
+                continue
+            primary = self._primary_of(node)
+            if primary is None:
+                continue
+            if node.parts.replication.failover.active or node.engine.pause.pauses_writes:
+                return f"{node.name} still pauses writes"
+            if primary is node:
+                continue
+            if not node.parts.replication.link_up:
+                return f"{node.name} has no link to its primary"
+            own, other = node.parts.replication.history, primary.parts.replication.history
+            if (own.replid, own.offset) != (other.replid, other.offset):
+                return f"{node.name} has not caught up with {primary.name}"
+        return ""
+
+    def finish(self, complete: bool) -> None:
+        """Do nothing: without automatic failover, only ``expect settled`` requires recovery."""
+
+    def _primary_of(self, node: SimDataNode) -> SimDataNode | None:
+        """Return the top of a node's replication chain; None for a cycle or a stopped server."""
+        nodes = self._run.nodes
+        for _ in nodes:
+            address = node.parts.replication.address
+            if address is None:
+                return node
+            upstream = nodes.get(self._run.node_at(address[0], str(address[1])))
+            if upstream is None or upstream.state is ProcessState.DOWN:
+                return None
+            node = upstream
+        return None

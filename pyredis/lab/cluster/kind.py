@@ -1,4 +1,4 @@
-"""The plug-in that adds clusters to the simulator: see ``pyredis/lab/run/kinds.py``."""
+"""Redis Cluster as a kind of deployment; see ``lab/run/kinds.py``."""
 
 from __future__ import annotations
 
@@ -12,27 +12,22 @@ from pyredis.lab.cluster.client import SimClusterClient
 from pyredis.lab.cluster.failover_model import ClusterFailoverModel
 from pyredis.lab.cluster.process import TABLES, SimClusterNode
 from pyredis.lab.cluster.safeguards import SAFEGUARDS
+from pyredis.lab.run.kinds import Kind
 
 if TYPE_CHECKING:
-    from pyredis.config.config import Config
     from pyredis.lab.real.run import RealRun
-    from pyredis.lab.run.safeguards import Safeguard
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario
 
 
-class ClusterKind:
-    """The simulator's ``Kind`` for clusters: creates their nodes, checks and scenarios."""
+class ClusterKind(Kind):
+    """The nodes, checks, safeguards, operator procedures and random scenarios of clusters."""
 
     name = "cluster"
+    safeguards = SAFEGUARDS
     client = SimClusterClient
 
-    @property
-    def safeguards(self) -> tuple[Safeguard, ...]:
-        """The safety mechanisms that ``--without`` can disable."""
-        return SAFEGUARDS
-
-    def make(
+    def make_node(
         self, run: Simulation, name: str, number: int, directives: Iterable[str]
     ) -> SimClusterNode:
         """Create a simulated host that runs a cluster node."""
@@ -40,11 +35,11 @@ class ClusterKind:
         bootstrap.install(run, node)
         return node
 
-    def watch(self, run: Simulation) -> ClusterChecks:
+    def attach_checks(self, run: Simulation) -> ClusterChecks:
         """Start checking the cluster invariants in a run."""
         return ClusterChecks(run)
 
-    def succession(self, run: Simulation) -> ClusterFailoverModel:
+    def failover_model(self, run: Simulation) -> ClusterFailoverModel:
         """Return the failover and migration rules by which lost writes are classified."""
         return ClusterFailoverModel(run)
 
@@ -61,10 +56,7 @@ class ClusterKind:
         """Return the initial files of a real node, by name: its ``nodes.conf``, if any."""
         return real.first_files(run, name)
 
-    def check_config(self, config: Config) -> None:
-        """Do nothing: cluster nodes accept the same directives as any data node."""
-
-    def draw_scenario(self, seed: int) -> Scenario:
+    def random_scenario(self, seed: int) -> Scenario:
         """Return the random scenario for a seed."""
         return random_scenario(seed)
 

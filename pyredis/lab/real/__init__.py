@@ -1,0 +1,1 @@
+"""Runs of scenarios on real processes and sockets, in real time."""

@@ -25,7 +25,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Any, Final, Protocol, cast
 
 from pyredis.client.replies import NO_ANSWER, Failure, Reply, show
 from pyredis.lab.checks.outcome import Outcome, Violation
@@ -36,7 +36,6 @@ from pyredis.lab.real.network import RealNetwork
 from pyredis.lab.real.processes import OWN_SERVER, Connection, StartError
 from pyredis.lab.real.servers import CONFIG_FILE, START_S, Servers
 from pyredis.lab.real.world import RealWorld
-from pyredis.lab.run.kinds import Kind
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import aimed
@@ -74,11 +73,23 @@ class SimulationOnlyError(Exception):
     """The scenario needs a feature that only the simulator has."""
 
 
+class RealKind(Protocol):
+    """What a run on real processes needs from the kind of deployment (``lab/run/kinds.py``)."""
+
+    client: type[SimClient]
+
+    def operate_real(self, run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
+        """Run an operator procedure, yielding after each command."""
+
+    def first_files(self, run: RealRun, name: str) -> dict[str, str]:
+        """Return a server's initial files other than its configuration file, as text by name."""
+
+
 @dataclass(frozen=True, slots=True)
 class Setup:
     """The options for running a scenario on real processes."""
 
-    kind: Kind | None = None  # of the Sentinels, or of the cluster's nodes
+    kind: RealKind | None = None  # not needed for plain replication
     programs: Mapping[str, Sequence[str]] = field(default_factory=dict)  # other than pyredis
     keep: Path | None = None  # the folder in which the files of the servers stay
     patience_s: float = 0.0

@@ -18,7 +18,7 @@ from pyredis.client.replies import NO_ANSWER, Reply, Status, text
 from pyredis.lab.real.addresses import BUS_PORT, PORT
 from pyredis.lab.real.network import RealNetwork
 from pyredis.lab.real.processes import Connection, ServerProcess, StartError
-from pyredis.lab.run.simulation import CLUSTER_DEFAULTS, LAB_DIRECTIVES, NAMING
+from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, CLUSTER_DEFAULTS, LAB_DIRECTIVES
 from pyredis.lab.scenario.model import Scenario
 
 CONFIG_FILE: Final = "server.conf"
@@ -112,7 +112,7 @@ class Servers:
         """Return a command's arguments with node names replaced by real addresses and node IDs."""
         found: list[str] = []
         for word in argv:
-            if argv[0].upper() in NAMING and word in self.scenario.nodes:
+            if argv[0].upper() in ADDRESS_COMMANDS and word in self.scenario.nodes:
                 word = f"{{{word}}}"
             is_address = word[:1] == "{" and word[1:-1] in self.scenario.machines
             found += self._resolve(word).split() if is_address else [self._resolve(word)]

@@ -1,19 +1,22 @@
-"""The plug-in interface through which the simulator runs and checks Sentinels and clusters.
+"""Kinds of deployment: the parts of a run that differ between replication, Sentinel and cluster.
 
-The simulator lies below the packages ``sentinel`` and ``cluster`` and must not import them. So the
-program that starts the lab passes in a ``Kind`` for each. A ``Kind`` creates the nodes that a
-scenario names, checks their behavior, and generates random scenarios.
+``Kind`` itself describes plain replication. ``lab/sentinel/kind.py`` and ``lab/cluster/kind.py``
+derive from it, and ``lab/runner.py`` selects the kind of a scenario.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
+
+from pyredis.lab.checks.failover_model import FailoverModel
+from pyredis.lab.checks.recovery import ReplicationChecks
+from pyredis.lab.clients.client import SimClient
+from pyredis.lab.nodes.server import SimDataNode
+from pyredis.lab.run.campaign import random_scenario
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
-    from pyredis.lab.checks.failover_model import FailoverModel
-    from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.real.run import RealRun
     from pyredis.lab.run.safeguards import Safeguard
@@ -22,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class Checks(Protocol):
-    """The Sentinel or cluster checks of one run."""
+    """The checks that a kind of deployment adds to one run."""
 
     def unsettled(self) -> str:
         """Describe what the liveness checks are still waiting for; return "" if nothing."""
@@ -31,41 +34,61 @@ class Checks(Protocol):
         """Make the final checks. ``complete`` is false if a violation stopped the run early."""
 
 
-class Kind(Protocol):
-    """A simulator plug-in for Sentinel or cluster. It is stateless, so workers can receive it."""
+class Kind:
+    """The nodes, checks and random scenarios of plain replication; the base of the other kinds.
 
-    @property
-    def name(self) -> str:
-        """The value of ``Scenario.kind`` for scenarios that need this plug-in."""
+    A kind has no state, so it can be passed to worker processes.
+    """
 
-    @property
-    def safeguards(self) -> tuple[Safeguard, ...]:
-        """The protocol rules that ``--without`` can disable."""
+    name = "replication"
+    """The value of ``Scenario.kind``."""
+    safeguards: tuple[Safeguard, ...] = ()
+    """The protocol rules that ``--without`` can disable."""
+    client: type[SimClient] = SimClient
+    """The class of clients that discover their server through Sentinels or cluster nodes."""
 
-    @property
-    def client(self) -> type[SimClient]:
-        """The client class that finds its server through Sentinels or cluster nodes."""
-
-    def make(self, run: Simulation, name: str, number: int, directives: Iterable[str]) -> SimNode:
-        """Create a simulated host that runs a Sentinel or a cluster node."""
-
-    def watch(self, run: Simulation) -> Checks:
-        """Attach this kind's checks to a run. They report violations to ``run.checkers``."""
-
-    def succession(self, run: Simulation) -> FailoverModel:
-        """Return this kind's rules for replacing a primary, for the judge of lost writes."""
-
-    def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
-        """Start an operator's action, such as ``reshard``; ``model.py`` describes ``words``."""
-
-    def operate_real(self, run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
-        """Perform an operator's action on real processes, yielding after each command."""
-
-    def first_files(self, run: RealRun, name: str) -> dict[str, str]:
-        """Return a real server's initial files besides its configuration file, as text by name."""
+    def random_scenario(self, seed: int) -> Scenario:
+        """Generate the campaign scenario of a seed."""
+        return random_scenario(seed)
 
     def check_config(self, config: Config) -> None:
-        """Validate a node's configuration. Raises LineError."""
+        """Validate the directives that only this kind knows. Raises LineError."""
 
-    def draw_scenario(self, seed: int) -> Scenario:
-        """Generate the random campaign scenario for a seed."""
+    # In the simulator
+
+    def make_node(
+        self, run: Simulation, name: str, number: int, directives: Iterable[str]
+    ) -> SimDataNode:
+        """Create a host that runs a data server. ``directives`` are its configuration lines."""
+        return SimDataNode(run.world, run.network, run.trace, run.tables, name, number, directives)
+
+    def make_sentinel(
+        self, run: Simulation, name: str, number: int, directives: Iterable[str]
+    ) -> SimNode:
+        """Create a host that runs a Sentinel. Only scenarios with Sentinels call this."""
+        raise NotImplementedError
+
+    def attach_checks(self, run: Simulation) -> Checks:
+        """Start this kind's checks in a run. They report violations to ``run.checkers``."""
+        return ReplicationChecks(run)
+
+    def failover_model(self, run: Simulation) -> FailoverModel:
+        """Return the rules for replacing a primary, by which lost writes are classified."""
+        return FailoverModel(run)
+
+    def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
+        """Start an operator procedure such as ``reshard``. Only cluster scenarios have these."""
+        raise NotImplementedError
+
+    # On real processes
+
+    def operate_real(self, run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
+        """Run an operator procedure, yielding after each command; see ``operate``."""
+        raise NotImplementedError
+
+    def first_files(self, run: RealRun, name: str) -> dict[str, str]:
+        """Return a server's initial files other than its configuration file, as text by name."""
+        return {}
+
+
+REPLICATION: Final = Kind()

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyredis.lab.checks.losses import Cause
 from pyredis.lab.checks.outcome import Outcome
@@ -19,13 +19,21 @@ MIN_SEEDS: Final = 100
 """In a smaller campaign the shares are too imprecise to fail it."""
 
 
+class Row(NamedTuple):
+    """The statistics of one check or one cause of a loss."""
+
+    name: str
+    share: float  # of the seeds, from 0 to 1
+    total: int  # over all seeds
+
+
 class Report:
     """The accumulated statistics of a campaign."""
 
     def __init__(self) -> None:
         self.seeds = self.failed = 0
         self._applied: Counter[str] = Counter()  # seeds, by check
-        self._checks: Counter[str] = Counter()  # how often each was made
+        self._checks: Counter[str] = Counter()  # times made, by check
         self._arose = Counter({cause.value: 0 for cause in Cause})  # seeds, by cause
         self._writes: Counter[str] = Counter()  # by cause
         self._totals: Counter[str] = Counter()
@@ -53,16 +61,20 @@ class Report:
         """Whether all seeds passed, and each check applied often enough."""
         return not self.failed and not self.rare_checks
 
-    def lines(self) -> Iterator[str]:
-        """Yield the report as lines of text. The last line gives the total and failed seeds."""
-        for title, unit, seeds, counts in (
-            ("check", "times", self._applied, self._checks),
-            ("cause of a loss", "writes", self._arose, self._writes),
-        ):
-            yield f"{title:20}{'seeds':>8}{unit:>10}"
-            for name, count in seeds.items():
-                yield f"  {name:18}{count / self.seeds:8.1%}{counts[name]:10}"
-        yield "in all: " + ", ".join(f"{name} {count}" for name, count in self._totals.items())
+    def checks(self) -> list[Row]:
+        """Return, for each check, the share of seeds in which it applied and how often it did."""
+        return self._rows(self._applied, self._checks)
+
+    def causes(self) -> list[Row]:
+        """Return, for each cause, the share of seeds in which it arose and the writes lost."""
+        return self._rows(self._arose, self._writes)
+
+    def _rows(self, seeds: Counter[str], counts: Counter[str]) -> list[Row]:
+        return [Row(name, count / self.seeds, counts[name]) for name, count in seeds.items()]
+
+    def summary(self) -> Iterator[str]:
+        """Yield the totals and the verdict as lines. The last gives the total and failed seeds."""
+        yield "totals: " + ", ".join(f"{name} {count}" for name, count in self._totals.items())
         if self.rare_checks:
             names = ", ".join(self.rare_checks)
             yield f"FAILED: these checks applied in less than {MIN_SHARE:.0%} of the seeds: {names}"

@@ -12,47 +12,36 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Final, cast
+from typing import Final
 
 from pyredis.client.replies import Failure, Reply, show
 from pyredis.commands.table import command_table
 from pyredis.keyspace.digest import data_digest
 from pyredis.lab.checks.checkers import Checkers
-from pyredis.lab.checks.failover_model import FailoverModel
 from pyredis.lab.checks.loss_checker import VIOLATION
 from pyredis.lab.checks.outcome import Outcome, Violation
-from pyredis.lab.checks.recovery import unsettled
 from pyredis.lab.clients.client import TIMEOUT_US, SimClient
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.program import Tables
 from pyredis.lab.nodes.server import PORT, SimDataNode
-from pyredis.lab.run.kinds import Checks, Kind
+from pyredis.lab.run.kinds import REPLICATION, Kind
+from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, directives, resolve
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
-from pyredis.lab.scenario.groups import SENTINEL_PORT, aimed
+from pyredis.lab.scenario.groups import aimed
 from pyredis.lab.scenario.model import (
     OF_CLIENTS,
     OPERATIONS,
     Expectation,
     Scenario,
-    ScenarioError,
     Step,
 )
 from pyredis.lab.scenario.render import show_action, show_expectation
-from pyredis.lab.world.dns import first_address, spell_addresses
+from pyredis.lab.world.dns import spell_addresses
 from pyredis.lab.world.network import NetworkSettings, SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
-LAB_DIRECTIVES: Final = ("enable-debug-command yes",)
-"""Lines that the lab adds to every configuration, here and on real processes."""
-CLUSTER_DEFAULTS: Final = ("repl-diskless-sync-delay 0",)
-SENTINEL_DIRECTIVES: Final = (f"port {SENTINEL_PORT}",)
-SENTINEL_DEFAULTS: Final = (
-    "hz 1",  # fewer cron events make long runs cheaper
-    "sentinel resolve-hostnames yes",
-    "sentinel announce-hostnames yes",
-)
 _POLL_US: Final = 100 * US_PER_MS
 _SAMPLES: Final = 12
 _COMPARE_US: Final = 250 * US_PER_MS
@@ -68,39 +57,8 @@ _ACTS_ON: Final = {
     "erase": (ProcessState.DOWN,),
 }
 """The states of a process in which an action has an effect."""
-NAMING: Final = ("REPLICAOF", "SLAVEOF", "FAILOVER")
-"""In these commands the name of a node stands for its address."""
 _DEFAULT_SYNC_US: Final = 100
 _EXIT_MAX_US: Final = 50_000  # unrealistically long, so that events arrive while a process exits
-
-
-def resolve(text: str, scenario: Scenario) -> str:
-    """Replace placeholders such as ``{a}``, ``{a.host}`` and ``{a.ip}`` with node addresses."""
-    if "{" not in text:
-        return text
-    hosts = (*scenario.nodes, *(load.name for load in scenario.loads), *scenario.sentinels)
-    for name in scenario.machines:
-        text = spell_addresses(text, name, first_address(hosts.index(name) + 1))
-        port = str(PORT if name in scenario.nodes else SENTINEL_PORT)
-        text = text.replace(f"{{{name}}}", f"{name} {port}")
-        text = text.replace(f"{{{name}.host}}", name)
-        text = text.replace(f"{{{name}.port}}", port)
-    return text
-
-
-def directives(scenario: Scenario, name: str) -> list[str]:
-    """Return the lines of a node's configuration file: lab defaults, scenario lines, fixed lines.
-
-    In scenarios with Sentinels, nodes announce host names, which are easier to read than addresses.
-    """
-    lines = [resolve(each, scenario) for each in scenario.directives(name)]
-    if scenario.is_cluster:
-        return ["hz 1", *CLUSTER_DEFAULTS, *lines, *LAB_DIRECTIVES, "cluster-enabled yes"]
-    if name in scenario.sentinels:
-        return [*SENTINEL_DEFAULTS, f"sentinel announce-ip {name}", *lines, *SENTINEL_DIRECTIVES]
-    if scenario.sentinels:
-        lines = ["hz 1", f"replica-announce-ip {name}", *lines]
-    return [*lines, *LAB_DIRECTIVES]
 
 
 class Simulation:
@@ -112,13 +70,12 @@ class Simulation:
         seed: int,
         trace: Trace | None = None,
         tables: Tables | None = None,
-        kind: Kind | None = None,
+        kind: Kind = REPLICATION,
     ) -> None:
         """Build the network, nodes, clients and checkers.
 
         Runs can share the command ``tables``, which halves the cost of a short run. ``kind``
-        supplies the Sentinel or cluster implementation; a scenario that needs one raises
-        ScenarioError without it.
+        must be the scenario's kind (``Runner`` looks it up); otherwise ValueError is raised.
         """
         self.scenario = draw_faults(scenario, seed)
         self.trace = trace or Trace()
@@ -132,38 +89,30 @@ class Simulation:
         self._undecided: list[Expectation] = []  # not decided yet
         self._without_effect: set[int] = set()  # lines whose steps had no effect
         self._digests: dict[str, tuple[object, str]] = {}  # by node, with the version of its data
-        tables = tables or Tables(command_table)
+        self.tables = tables or Tables(command_table)
         for words in self.scenario.network:
             self.network.settings.set(words)
-        if scenario.kind and (kind is None or kind.name != scenario.kind):
-            raise ScenarioError(f"{scenario.source}: there are no {scenario.kind} here")
+        if kind.name != scenario.kind:
+            raise ValueError(f"{scenario.source} is of the kind {scenario.kind}, not {kind.name}")
         self.nodes: dict[str, SimDataNode] = {}
-        for number, name in enumerate(self.scenario.nodes, 1):
-            lines = directives(self.scenario, name)
-            if kind is not None and scenario.is_cluster:
-                self.nodes[name] = cast(SimDataNode, kind.make(self, name, number, lines))
-            else:
-                self.nodes[name] = SimDataNode(
-                    self.world, self.network, self.trace, tables, name, number, lines
-                )
+        for number, name in enumerate(scenario.nodes, 1):
+            self.nodes[name] = kind.make_node(self, name, number, directives(scenario, name))
             self.nodes[name].exit_max_us = _EXIT_MAX_US
         self.clients: dict[str, SimClient] = {}
         self.machines: dict[str, SimNode] = {**self.nodes}
-        self._succession = kind.succession(self) if kind and scenario.kind else FailoverModel(self)
+        self._succession = kind.failover_model(self)
         self.checkers = Checkers(self._succession, self._report)
-        for load in self.scenario.loads:
-            make = kind.client if kind is not None and load.finds_by_kind else SimClient
+        for load in scenario.loads:
+            make = kind.client if load.finds_by_kind else SimClient
             self.clients[load.name] = make(
                 self.world, self.network, self.trace, load, PORT, self.checkers
             )
-        self.kind_checks: Checks | None = None
-        if kind is not None and scenario.kind:
-            for number, name in enumerate(scenario.sentinels, len(self.nodes) + 1):
-                node = kind.make(self, name, number, directives(scenario, name))
-                node.on_defect = lambda text: self.checkers.fail("defect", text)
-                node.on_request = self.checkers.judge.copies.on_command
-                self.machines[name] = node
-            self.kind_checks = kind.watch(self)
+        for number, name in enumerate(scenario.sentinels, len(self.nodes) + 1):
+            node = kind.make_sentinel(self, name, number, directives(scenario, name))
+            node.on_defect = lambda text: self.checkers.fail("defect", text)
+            node.on_request = self.checkers.judge.copies.on_command
+            self.machines[name] = node
+        self.kind_checks = kind.attach_checks(self)
 
     def run(self) -> Outcome:
         """Run the scenario to its end, or to the first violation."""
@@ -213,8 +162,7 @@ class Simulation:
         )
         complete = outcome.succeeded
         checkers.finish(complete, self.scenario.judged_by_itself())
-        if self.kind_checks is not None:
-            self.kind_checks.finish(complete)
+        self.kind_checks.finish(complete)
         findings = checkers.findings
         outcome.lost = [lost for found in findings.values() for lost in found.lost]
         for lost in outcome.lost:
@@ -297,7 +245,6 @@ class Simulation:
         elif verb == "network":
             self.network.settings.set(args)
         elif verb in OPERATIONS:
-            assert self._kind is not None
             self._kind.operate(self, step.words)
         else:
             self._do_to_node(verb, self.machines[args[0]], args[1:])
@@ -366,7 +313,7 @@ class Simulation:
         """Send a command to ``place`` (node or node/connection); store the reply as ``label``."""
         name, _, connection = place.partition("/")
         arguments = self._arguments(argv)
-        if argv[0].upper() in NAMING:
+        if argv[0].upper() in ADDRESS_COMMANDS:
             by_address = argv[0].upper() == "FAILOVER"  # FAILOVER TO matches replicas by IP address
             arguments = self._arguments(
                 " ".join(self._address(a, by_address) for a in argv).split()
@@ -548,8 +495,6 @@ class Simulation:
 
     def unsettled(self) -> str:
         """Describe what the liveness checks are still waiting for; return "" if nothing."""
-        if self.kind_checks is None:
-            return unsettled(self.nodes, self.node_at)
         return self.kind_checks.unsettled()
 
     def watchers(self) -> list[str]:

@@ -13,8 +13,8 @@ from pyredis.acl.users import Acl, AclError, check_config_user
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config, ConfigError, LineError, encode
 from pyredis.config.file import CommandLine, FatalConfigError, Hook, Loader
-from pyredis.lab.run.kinds import Kind
-from pyredis.lab.run.simulation import resolve
+from pyredis.lab.run.kinds import REPLICATION, Kind
+from pyredis.lab.scenario.configuration import resolve
 from pyredis.lab.scenario.model import Directive, Scenario, ScenarioError
 from pyredis.lab.world.files import SimFiles
 from pyredis.version import REDIS_VERSION
@@ -22,10 +22,10 @@ from pyredis.version import REDIS_VERSION
 _PATH = "/node.conf"
 
 
-def check_config(scenario: Scenario, nodes: Iterable[str], kind: Kind | None = None) -> None:
+def check_config(scenario: Scenario, nodes: Iterable[str], kind: Kind = REPLICATION) -> None:
     """Validate the configuration of these nodes. Raises ScenarioError, which names the line.
 
-    ``sentinel`` directives are checked only if ``kind`` is given.
+    ``sentinel`` directives are checked by ``kind``.
     """
     for node in nodes:
         lines = [each for each in scenario.config if each.node == node]
@@ -37,16 +37,16 @@ def check_config(scenario: Scenario, nodes: Iterable[str], kind: Kind | None = N
         loader = Loader(config, files, "pyredis", REDIS_VERSION, _hooks(config), is_sentinel)
         try:
             loader.load(CommandLine(path=_PATH))
-            if is_sentinel and kind is not None:
+            if is_sentinel:
                 kind.check_config(config)
         except FatalConfigError as error:
-            raise _mistake(scenario, lines[error.line_number - 1], error.reason) from error
+            raise _scenario_error(scenario, lines[error.line_number - 1], error.reason) from error
         except LineError as error:
-            raise _mistake(scenario, lines[error.line.number - 1], str(error)) from error
+            raise _scenario_error(scenario, lines[error.line.number - 1], str(error)) from error
 
 
-def _mistake(scenario: Scenario, wrong: Directive, reason: str) -> ScenarioError:
-    return ScenarioError(f"{scenario.source}, line {wrong.line}: {wrong.text}: {reason}")
+def _scenario_error(scenario: Scenario, directive: Directive, reason: str) -> ScenarioError:
+    return ScenarioError(f"{scenario.source}, line {directive.line}: {directive.text}: {reason}")
 
 
 def _hooks(config: Config) -> dict[str, Hook]:

@@ -130,10 +130,10 @@ class Scenario:
 
     @property
     def kind(self) -> str:
-        """The plug-in that it needs: "cluster", "sentinels", or "" for plain replication."""
+        """The kind of deployment: "replication", "sentinels" or "cluster"."""
         if self.is_cluster:
             return "cluster"
-        return "sentinels" if self.sentinels else ""
+        return "sentinels" if self.sentinels else "replication"
 
     @property
     def machines(self) -> tuple[str, ...]:

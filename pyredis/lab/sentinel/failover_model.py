@@ -20,6 +20,7 @@ from pyredis.sentinel.rules.election import votes_needed
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.server import SimDataNode
+    from pyredis.lab.run.simulation import Simulation
 
 _RECONNECT_US: Final = 4 * US_PER_S  # time until a replica that has returned is eligible again
 
@@ -38,6 +39,7 @@ class _Choice(NamedTuple):
 class SentinelFailoverModel(FailoverModel):
     """The ``FailoverModel`` model for groups that Sentinels monitor."""
 
+    run: Simulation
     is_automatic = True
 
     def election(self, node: SimDataNode, old: SimDataNode | None, since_us: int) -> ElectionRecord:

@@ -1,0 +1,51 @@
+"""The configuration files of a scenario's servers: the lab's defaults, and address placeholders."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyredis.lab.nodes.server import PORT
+from pyredis.lab.scenario.groups import SENTINEL_PORT
+from pyredis.lab.scenario.model import Scenario
+from pyredis.lab.world.dns import first_address, spell_addresses
+
+LAB_DIRECTIVES: Final = ("enable-debug-command yes",)
+"""Lines that the lab adds to every configuration, in the simulator and on real processes."""
+CLUSTER_DEFAULTS: Final = ("repl-diskless-sync-delay 0",)
+SENTINEL_DIRECTIVES: Final = (f"port {SENTINEL_PORT}",)
+SENTINEL_DEFAULTS: Final = (
+    "hz 1",  # fewer cron events make long runs cheaper
+    "sentinel resolve-hostnames yes",
+    "sentinel announce-hostnames yes",
+)
+ADDRESS_COMMANDS: Final = ("REPLICAOF", "SLAVEOF", "FAILOVER")
+"""In these commands the name of a node stands for its address."""
+
+
+def resolve(text: str, scenario: Scenario) -> str:
+    """Replace placeholders such as ``{a}``, ``{a.host}`` and ``{a.ip}`` with node addresses."""
+    if "{" not in text:
+        return text
+    hosts = (*scenario.nodes, *(load.name for load in scenario.loads), *scenario.sentinels)
+    for name in scenario.machines:
+        text = spell_addresses(text, name, first_address(hosts.index(name) + 1))
+        port = str(PORT if name in scenario.nodes else SENTINEL_PORT)
+        text = text.replace(f"{{{name}}}", f"{name} {port}")
+        text = text.replace(f"{{{name}.host}}", name)
+        text = text.replace(f"{{{name}.port}}", port)
+    return text
+
+
+def directives(scenario: Scenario, name: str) -> list[str]:
+    """Return the lines of a node's configuration file: lab defaults, scenario lines, fixed lines.
+
+    In scenarios with Sentinels, nodes announce host names, which are easier to read than addresses.
+    """
+    lines = [resolve(each, scenario) for each in scenario.directives(name)]
+    if scenario.is_cluster:
+        return ["hz 1", *CLUSTER_DEFAULTS, *lines, *LAB_DIRECTIVES, "cluster-enabled yes"]
+    if name in scenario.sentinels:
+        return [*SENTINEL_DEFAULTS, f"sentinel announce-ip {name}", *lines, *SENTINEL_DIRECTIVES]
+    if scenario.sentinels:
+        lines = ["hz 1", f"replica-announce-ip {name}", *lines]
+    return [*lines, *LAB_DIRECTIVES]
