@@ -37,7 +37,7 @@ from pyredis.lab.run.kinds import Kind
 from pyredis.lab.run.report import Report
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.run.validation import check_config
-from pyredis.lab.runner import KINDS, Runner, few_collections
+from pyredis.lab.runner import KINDS, Runner, reduced_gc
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render, show_time
@@ -58,7 +58,7 @@ def main(arguments: Sequence[str] | None = None, program: str = "pyredis lab") -
     """Run ``pyredis lab`` and return the exit status."""
     options = _parser(program).parse_args(arguments)
     try:
-        with few_collections():
+        with reduced_gc():
             status: int = options.run(options)
     except (LabError, ScenarioError) as error:
         print(f"{program}: {error}", file=sys.stderr)

@@ -80,7 +80,7 @@ class Runner(NamedTuple):
 
 
 @contextlib.contextmanager
-def few_collections() -> Iterator[None]:
+def reduced_gc() -> Iterator[None]:
     """Keep the garbage collector from visiting the command tables: saves a tenth of the time."""
     thresholds = gc.get_threshold()
     gc.freeze()

@@ -249,7 +249,7 @@ def test_a_slow_route_delays_one_direction_until_it_is_healed() -> None:
     net.other.send(b"back")
     net.run_ms(290)
     assert (net.server.data, net.client.data) == (b"", b"back")
-    assert not net.network.is_calm("c", "s", net.world.now_us)
+    assert not net.network.is_fault_free("c", "s", net.world.now_us)
     net.network.heal()
     net.run_ms(20)
     net.side.send(b"!")

@@ -252,7 +252,7 @@ def test_a_configuration_that_cannot_be_read_again_is_a_defect() -> None:
     machine.node.kill()
     machine.node.boot()
     assert machine.node.state is ProcessState.DOWN
-    assert machine.node.ended_by_itself
+    assert machine.node.exited_unexpectedly
     assert machine.defects[0].startswith("a cannot start again: ")
     machine.node.files.install(machine.node.path, b"hz 20\n")
     machine.node.boot()

@@ -184,4 +184,4 @@ def test_its_defects_are_reported(pair: Pair) -> None:
     pair.run_ms(1000)
     assert "Input/output error" in defects[0]
     assert pair.watcher.state is ProcessState.DOWN
-    assert pair.watcher.ended_by_itself
+    assert pair.watcher.exited_unexpectedly

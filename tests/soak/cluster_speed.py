@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 
 from pyredis.lab.cluster.kind import CLUSTERS
-from pyredis.lab.runner import Runner, few_collections
+from pyredis.lab.runner import Runner, reduced_gc
 from pyredis.lab.scenario.parser import parse_scenario
 
 STORY = """\
@@ -37,5 +37,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    with few_collections():
+    with reduced_gc():
         main()

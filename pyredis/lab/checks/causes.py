@@ -43,7 +43,7 @@ class LossAnalysis:
         self, copies: Copies, succession: FailoverModel, client: SimClient, number: int
     ) -> None:
         self._copies = copies
-        self._succession = succession
+        self._failover_model = succession
         self._client = client
         self._number = number
         self._write = client.name, number
@@ -55,13 +55,13 @@ class LossAnalysis:
         Return None if that is no loss, because the primary has not replaced one that had the write.
         """
         if not self._trail:
-            return self._never_on_a_primary()
+            return self._never_executed()
         since: list[Term] = []  # the terms after the last one that had it, oldest first
         for term in primary.lineage():
             if self._is_in(term.held):
-                return self._after(term, since) or self._by_rival(since)
+                return self._after(term, since) or self._by_other_primary(since)
             since.insert(0, term)
-        return self._by_rival(since)
+        return self._by_other_primary(since)
 
     def deleted(self) -> Verdict | None:
         """Return the verdict if the last primary with the write deleted it, and None otherwise."""
@@ -73,7 +73,7 @@ class LossAnalysis:
     def missing_everywhere(self) -> Verdict:
         """Return the verdict on a write that no server has, if no serving primary explains it."""
         if not self._trail:
-            return self._never_on_a_primary()
+            return self._never_executed()
         end = self._last_end()
         if end.verdict is not None:
             return end.verdict
@@ -88,7 +88,7 @@ class LossAnalysis:
             f"{node.name} went down at {seconds(node.ended_us)} ({node.end}), and no file has them",
         )
 
-    def _never_on_a_primary(self) -> Verdict:
+    def _never_executed(self) -> Verdict:
         node = self._copies.of[self._client.acknowledged[self._number].node].node
         if not node.engine.config.replica_read_only:
             return Verdict(Cause.ORDERED, f"the operator made the replica {node.name} writable")
@@ -103,7 +103,7 @@ class LossAnalysis:
         """Judge the event that followed the term of the last primary with the write."""
         deletion = holder.deleted.get(self._write)
         if deletion is not None and (not since or deletion.time_us <= since[0].start_us):
-            return self._by_move() if self._succession.moves_keys else self._deletion(holder)
+            return self._by_move() if self._failover_model.moves_keys else self._deletion(holder)
         if not since:
             return None
         if since[0].start is TermStart.RESTART:
@@ -181,12 +181,12 @@ class LossAnalysis:
 
     # The write was never in the lineage of the primary
 
-    def _by_rival(self, since: list[Term]) -> Verdict | None:
+    def _by_other_primary(self, since: list[Term]) -> Verdict | None:
         """Judge how these primaries, which never had the write, displaced a primary that had it."""
         writer = self._trail[-1]
         victor = next((each for each in since if self._write in each.overwrote), None)
         if victor is None or victor.shard != writer.shard:
-            return self._by_move() if self._succession.moves_keys else None
+            return self._by_move() if self._failover_model.moves_keys else None
         # If the primary itself was overwritten, that decides. The overwritten data of a replica
         # matter only if no later failover passed over the write.
         node, time_us, order, is_configured = victor.overwrote[self._write]
@@ -196,7 +196,7 @@ class LossAnalysis:
         why = f"{node} made a full sync from {victor.node} at {seconds(time_us)}"
         if order is not None:
             return Verdict(Cause.ORDERED, f"{order}; {why}")
-        if not self._succession.is_automatic:
+        if not self._failover_model.is_automatic:
             if is_configured:
                 return Verdict(Cause.ORDERED, f"{why}, as the operator had configured it")
             return Verdict(None, f"{why}, which no operator had ordered")
@@ -251,9 +251,9 @@ class LossAnalysis:
             return Verdict(Cause.TWO_PRIMARIES, f"{end.term.node} was a second primary")
         if not copy.is_primary:
             return None  # a replica that still has the write
-        if self._succession.serves(copy.node, self._client):
+        if self._failover_model.serves(copy.node, self._client):
             return None
-        return self._succession.move_excuse(self._client, None) or Verdict(
+        return self._failover_model.migration_verdict(self._client, None) or Verdict(
             None, f"{end.term.node} has them, and another node serves their slot without them"
         )
 

@@ -96,13 +96,13 @@ class Checkers:
     def on_history(self, node: SimDataNode) -> None:
         """Check new full syncs. Called when a server grants one or changes replication ID."""
         if node.parts.replication.primary.full_syncs != self._full_syncs.get(node.name, 0):
-            self._check_need(node)
+            self._check_full_syncs(node)
 
     def on_copy(self, node: SimDataNode) -> None:
         """Record that a replica has completed a full synchronization."""
         self._copied[node.name] = node.life
 
-    def _check_need(self, node: SimDataNode) -> None:
+    def _check_full_syncs(self, node: SimDataNode) -> None:
         """Check that a partial resynchronization was impossible for each full sync just granted."""
         primary = node.parts.replication.primary
         self._full_syncs[node.name] = primary.full_syncs
@@ -154,7 +154,7 @@ class Checkers:
         """Check that a server that has loaded its files has the writes that it had to keep."""
         self.checks_made["defect"] += 1
         before = self._before.get(node.name)
-        self.judge.copies.on_ready(node, "" if before is None else self._what_a_restart_lost(node))
+        self.judge.copies.on_ready(node, "" if before is None else self._describe_restart(node))
         if before is None or not self._on_disk[node.name] or self._is_erased(node):
             return
         self.checks_made["restart"] += 1
@@ -175,12 +175,12 @@ class Checkers:
                     f"{node.name} has lost write {missing[0]} of {client} though it ended in order "
                     "and its data were saved",
                 )
-            self._check_promised(node, client, missing, power)
+            self._check_fsync_policy(node, client, missing, power)
 
     def _is_erased(self, node: SimDataNode) -> bool:
         return self._disks[node.name] is not node.disk
 
-    def _what_a_restart_lost(self, node: SimDataNode) -> str:
+    def _describe_restart(self, node: SimDataNode) -> str:
         """Describe how a server went down, and why its files may lack writes."""
         config = node.engine.config
         if self._is_erased(node):
@@ -194,7 +194,7 @@ class Checkers:
             policy = "without an append-only file or a snapshot"
         return f"{node.name} went down at {seconds(node.ended_us)} ({node.end}) {policy}"
 
-    def _check_promised(
+    def _check_fsync_policy(
         self, node: SimDataNode, client: str, missing: list[int], power: bool
     ) -> None:
         """Check that a restart with an append-only file lost no more than appendfsync allows."""
@@ -218,7 +218,7 @@ class Checkers:
             # that brought them is over.
             is_own = mark.node == node.name
             is_last = not is_own and arrived_us[number] == max(arrived_us.values())
-            if is_last and node.ended_by_itself:
+            if is_last and node.exited_unexpectedly:
                 continue  # the batch that found the disk full ended the process
             if (mark.time_us if is_own else arrived_us[number] + node.sync_us + 1) <= limit_us:
                 self.fail(
@@ -399,7 +399,11 @@ class Checkers:
         """Check that no server has exited without a fault or command that caused it."""
         self.checks_made["down"] += len(self._nodes)
         for node in self._nodes.values():
-            if node.state is ProcessState.DOWN and node.ended_by_itself and node.name not in exempt:
+            if (
+                node.state is ProcessState.DOWN
+                and node.exited_unexpectedly
+                and node.name not in exempt
+            ):
                 self.fail(
                     "down",
                     f"{node.name} has ended by itself at {seconds(node.ended_us)}: {node.end}",

@@ -154,7 +154,7 @@ class Copies:
         self.trails: dict[tuple[str, int], list[Term]] = {}
         """For each write, the term that executed it, and those to which its key was moved."""
         self.takeovers = 0  # promotions with a choice of replicas, or with a handover
-        self._succession = succession
+        self._failover_model = succession
         self._world = run.world
         self._clients = run.clients
         self._on_write = on_write
@@ -170,7 +170,7 @@ class Copies:
             del words[2:]  # the payload
         words[0] = words[0].replace("SLAVEOF", "REPLICAOF")
         command = OperatorCommand(node.name, self._world.now_us, tuple(words))
-        self._succession.commands.append(command)
+        self._failover_model.commands.append(command)
         if node.name in self.of:
             self.of[node.name].commands.append(command)
 
@@ -189,7 +189,7 @@ class Copies:
         if copy.is_primary:
             self._begin_term(copy, TermStart.RESTART if was_primary else TermStart.BOOT, None)
             if before is not None:
-                self._succession.on_term(node, self.of[before.node].node)
+                self._failover_model.on_term(node, self.of[before.node].node)
         self.observe(node)
 
     def on_end(self, node: SimDataNode) -> None:
@@ -197,7 +197,7 @@ class Copies:
         self.observe(node)
         copy, config = self.of[node.name], node.engine.config
         if copy.is_ready:
-            self._succession.on_end(node)
+            self._failover_model.on_end(node)
             has_files = config.appendonly or node.disk.exists(config.dbfilename)
             copy.is_ready, copy.disk = False, node.disk if has_files else None
 
@@ -206,7 +206,7 @@ class Copies:
         copy = self.of[node.name]
         if not copy.is_ready:
             return
-        self._succession.on_batch(node)
+        self._failover_model.on_batch(node)
         server = node.server
         engine, replication = server.engine, server.parts.replication
         position = engine.role, replication.history.replid, replication.address, replication.link_up
@@ -214,7 +214,7 @@ class Copies:
         # for clients' writes, which waited for the promotion, and for the keys of moved slots,
         # which a cluster node deletes as the new primary.
         was_primary = copy.is_primary
-        may_trim = engine.role == "master" and not was_primary and self._succession.moves_keys
+        may_trim = engine.role == "master" and not was_primary and self._failover_model.moves_keys
         data, values, trimmed = engine.ks.dbs[0].data, copy.values, []
         for client in self._clients.values():
             if data.get(client.ledger) == values.get(client.ledger):
@@ -233,7 +233,7 @@ class Copies:
             self._note_full_sync(copy)
         if copy.commands:
             for command in copy.commands:
-                self._succession.on_command(command)
+                self._failover_model.on_command(command)
             copy.commands.clear()
 
     # Roles
@@ -250,7 +250,7 @@ class Copies:
                 copy.role_us = self._world.now_us
                 assert copy.term is not None
                 for name, client in self._clients.items():
-                    copy.term.excuses[name] = self._succession.move_excuse(client, None)
+                    copy.term.excuses[name] = self._failover_model.migration_verdict(client, None)
             own, copy.term = copy.term, self._terms.get(replid, copy.term)
             if own is not None and own is not copy.term and own.node == copy.node.name:
                 own.joined = own.joined or copy.term
@@ -263,10 +263,10 @@ class Copies:
     def _note_promotion(self, copy: DataCopy) -> None:
         node = copy.node
         old = None if copy.term is None else self.of[copy.term.node].node
-        election = self._succession.election(node, old, copy.role_us)
+        election = self._failover_model.election(node, old, copy.role_us)
         copy.flushed, copy.role_us = {}, self._world.now_us
         self._begin_term(copy, TermStart.PROMOTION, election)
-        self._succession.on_term(node, old)
+        self._failover_model.on_term(node, old)
         for client in self._clients.values():
             held = numbers(copy.held[client.name])
             new = sum(1 << number for number in held if (client.name, number) not in self.trails)
@@ -275,7 +275,7 @@ class Copies:
     def _begin_term(
         self, copy: DataCopy, start: TermStart, election: ElectionRecord | None
     ) -> None:
-        node, parent, shard = copy.node, copy.term, self._succession.shard(copy.node)
+        node, parent, shard = copy.node, copy.term, self._failover_model.shard(copy.node)
         if election is not None and election.is_detached:
             start, parent = TermStart.BOOT, None
         elif parent is not None and election is not None and parent.shard != shard:
@@ -311,7 +311,7 @@ class Copies:
 
     def _trouble(self, copy: DataCopy, since_us: int) -> str:
         """Describe how a server has failed or been cut off since ``since_us``; "" if it has not."""
-        node, calm, run = copy.node, self._succession.calm, self._succession.run
+        node, calm, run = copy.node, self._failover_model.calm, self._failover_model.run
         if node.state is ProcessState.DOWN:
             return f"{node.name} went down at {seconds(node.ended_us)} ({node.end})"
         if node.state is ProcessState.PAUSED:
@@ -323,25 +323,25 @@ class Copies:
             return f"{node.name} had a new address, or a full or slow disk"
         if calm.since_us(node, run.machines.values()) >= max(since_us, copy.role_us + 1):
             return f"{node.name} was cut off or stalled"
-        if calm.prompt_since_us(node, run.machines.values()) > since_us:
+        if calm.reliable_since_us(node, run.machines.values()) > since_us:
             return f"the network of {node.name} was unreliable"
         if any(calm.resolves_since_us(run.machines[n]) > since_us for n in run.scenario.sentinels):
             return f"a Sentinel could not resolve the name of {node.name}"
         if not copy.is_primary and copy.order is None:
             return f"{node.name} had become a replica"
-        if self._succession.is_automatic and self.is_stalled(node, since_us):
-            return f"{node.name} was disturbed by a command at {seconds(node.commanded_us)}"
+        if self._failover_model.is_automatic and self.is_stalled(node, since_us):
+            return f"{node.name} was disturbed by a command at {seconds(node.last_command_us)}"
         return ""
 
     def _steps(self, copy: DataCopy) -> Iterator[Step]:
         """Yield the scenario's steps since a server took its current role."""
-        steps = self._succession.run.scenario.steps
+        steps = self._failover_model.run.scenario.steps
         return (step for step in steps if copy.role_us <= step.time_us <= self._world.now_us)
 
     def is_stalled(self, node: SimDataNode, since_us: int) -> bool:
         """Return whether a server has received a command that can stall it since ``since_us``."""
-        return node.commanded_us > since_us and any(
-            self._succession.last_command(node.name, since_us, verb) for verb in _STALLING
+        return node.last_command_us > since_us and any(
+            self._failover_model.last_command(node.name, since_us, verb) for verb in _STALLING
         )
 
     # Data
@@ -383,13 +383,13 @@ class Copies:
             command = self._discarding(copy, client)
             trails = (self.trails.get((name, number), ()) for number in numbers(dropped))
             is_sent = all(any(each.shard != term.shard for each in trail) for trail in trails)
-            excuse = self._succession.move_excuse(client, copy.node, is_sent)
+            excuse = self._failover_model.migration_verdict(client, copy.node, is_sent)
             if command is not None:
                 excuse = Verdict(Cause.ORDERED, str(command))
             deletion = Deletion(self._world.now_us, excuse)
             term.dropped[name] = term.dropped.get(name, 0) | dropped
             term.deleted.update(((name, number), deletion) for number in numbers(dropped))
-        term.shard = self._succession.shard(copy.node)  # a new node joins its shard later
+        term.shard = self._failover_model.shard(copy.node)  # a new node joins its shard later
         term.held[name] = term.held.get(name, 0) | gained
         is_new = False
         for number in numbers(gained):
@@ -408,8 +408,8 @@ class Copies:
         key = client.ledger.decode().upper()
         commands = copy.commands
         if any(each.words == ("EXEC",) for each in commands):
-            multi = self._succession.last_command(copy.node.name, 0, "MULTI")
-            history = self._succession.commands
+            multi = self._failover_model.last_command(copy.node.name, 0, "MULTI")
+            history = self._failover_model.commands
             queued = history[history.index(multi) :] if multi else []
             commands = [each for each in queued if each.node == copy.node.name]
         for command in commands:
@@ -440,7 +440,7 @@ class Copies:
             return
         source = self.of[copy.term.node]
         if source.term is copy.term and source.is_primary:
-            election = self._succession.reelection(source.node, copy.term.start_us)
+            election = self._failover_model.reelection(source.node, copy.term.start_us)
             if election is not None:
                 # The election saw this server with the data that it had before the sync.
                 held, copy.held = copy.held, {**copy.held, **flushed}

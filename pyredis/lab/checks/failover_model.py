@@ -94,7 +94,9 @@ class FailoverModel:
         """Return whether a FAILOVER ended so long ago that no request of it is in flight."""
         if old.engine.role != "master" or old.parts.replication.failover.active:
             return False
-        felt_us = max(self.calm.prompt_since_us(old, [node]), node.calm_us, node.commanded_us)
+        felt_us = max(
+            self.calm.reliable_since_us(old, [node]), node.fault_free_us, node.last_command_us
+        )
         ended_us = self._failover_ended_us.get(old.name, 0)
         return max(failover.time_us, ended_us, felt_us) < self.run.world.now_us - US_PER_S
 
@@ -109,11 +111,11 @@ class FailoverModel:
         """Return why no failover can give the client a primary now, or "" if that is not known."""
         return "plain replication has no automatic failover"
 
-    def is_in_one_place(self, client: SimClient) -> bool:
+    def has_keys_on_one_node(self, client: SimClient) -> bool:
         """Return whether all keys of the client must be on the primary that has its ledger."""
         return True
 
-    def move_excuse(
+    def migration_verdict(
         self, client: SimClient, deleter: SimDataNode | None, is_sent: bool = False
     ) -> Verdict | None:
         """Return why a slot migration may have separated the client's slot from its keys, or None.

@@ -37,9 +37,9 @@ class FaultHistory:
     def changed_us(self) -> int:
         """Return the latest time at which a fault or an operator's command affected the run."""
         return max(
-            *(max(each.calm_us, each.commanded_us) for each in self._machines.values()),
+            *(max(each.fault_free_us, each.last_command_us) for each in self._machines.values()),
             *(each.host.resolver.changed_us for each in self._machines.values()),
-            *(route.calm_us for route in self._network.routes.values()),
+            *(route.fault_free_us for route in self._network.routes.values()),
         )
 
     def since_us(self, node: SimNode, others: Iterable[SimNode]) -> int:
@@ -48,9 +48,14 @@ class FaultHistory:
         if node.state is not ProcessState.UP:
             return now_us
         felt = self._routes(node, others)
-        return max([node.calm_us, *(now_us if each.is_faulty else each.calm_us for each in felt)])
+        return max(
+            [
+                node.fault_free_us,
+                *(now_us if each.is_faulty else each.fault_free_us for each in felt),
+            ]
+        )
 
-    def prompt_since_us(self, node: SimNode, others: Collection[SimNode]) -> int:
+    def reliable_since_us(self, node: SimNode, others: Collection[SimNode]) -> int:
         """Return the time of ``since_us``, but also count lost or slow packets as faults."""
         late = (each.late_us for each in self._routes(node, others))
         return max([self.since_us(node, others), *late])
@@ -84,13 +89,14 @@ class FaultHistory:
             each.name
             for each in self._machines.values()
             if each.state is ProcessState.UP
-            and max(each.calm_us, each.commanded_us, self.resolves_since_us(each)) <= since_us
+            and max(each.fault_free_us, each.last_command_us, self.resolves_since_us(each))
+            <= since_us
         }
         while True:
             apart = [
                 pair
                 for pair in combinations(sorted(left), 2)
-                if not self._network.is_calm(*pair, since_us)
+                if not self._network.is_fault_free(*pair, since_us)
             ]
             if not apart:
                 return left

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from pyredis.lab.checks.causes import LossAnalysis
 from pyredis.lab.checks.copies import DISCARDING, Copies, DataCopy, Term, numbers
 from pyredis.lab.checks.losses import LostWrites, Verdict, seconds
-from pyredis.lab.clients.workload import lasting_keys
+from pyredis.lab.clients.workload import permanent_keys
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class LossChecker:
     def __init__(self, succession: FailoverModel, fail: Callable[[str], None]) -> None:
         """``fail`` reports a violation."""
         self.copies = Copies(succession, self._on_write, fail)
-        self._succession = succession
+        self._failover_model = succession
         self._fail = fail
         self._seen: dict[tuple[Term, str], int] = {}  # missing writes that were judged, by client
         self._excused: dict[tuple[str, int], Verdict] = {}  # by client and number
@@ -69,7 +69,7 @@ class LossChecker:
 
         Otherwise the cause ``not-replicated`` would excuse a primary that has stopped replicating.
         """
-        node, calm, name = copy.node, self._succession.calm, client.name
+        node, calm, name = copy.node, self._failover_model.calm, client.name
         for other in self.copies.of.values():
             replica = other.node
             if other.is_primary or not other.is_ready or other.term is not copy.term:
@@ -84,8 +84,8 @@ class LossChecker:
             address = replica.parts.replication.address
             if (
                 address is not None
-                and self._succession.run.node_at(address[0], str(address[1])) == node.name
-                and max(calm.prompt_since_us(replica, [node]), node.calm_us) < since_us
+                and self._failover_model.run.node_at(address[0], str(address[1])) == node.name
+                and max(calm.reliable_since_us(replica, [node]), node.fault_free_us) < since_us
                 and not any(
                     self.copies.is_stalled(each, other.position_us) for each in (node, replica)
                 )
@@ -101,14 +101,16 @@ class LossChecker:
         data, held = copy.node.engine.ks.dbs[0].data, copy.held[client.name]
         known, last = self._keys.setdefault(client.name, {}), held.bit_length() - 1
         before = known.get((held ^ 1 << last).bit_length() - 1, frozenset())
-        present = frozenset(key for key in lasting_keys(client.hash_tag()) if key in data)
+        present = frozenset(key for key in permanent_keys(client.hash_tag()) if key in data)
         known[last] = present
         if before <= present or copy.node.engine.config.maxmemory:
             return
-        if not self._succession.is_in_one_place(client):
+        if not self._failover_model.has_keys_on_one_node(client):
             known[last] |= before  # look again after the move
             return
-        commands = (each.words for each in self._succession.commands if each.words[0] in DISCARDING)
+        commands = (
+            each.words for each in self._failover_model.commands if each.words[0] in DISCARDING
+        )
         named = {word for words in commands for word in words}
         for key in sorted(before - present):
             if key.decode().upper() not in named:
@@ -131,8 +133,10 @@ class LossChecker:
                 return
 
     def _verdict(self, primary: Term, client: SimClient, number: int) -> Verdict | None:
-        verdict = LossAnalysis(self.copies, self._succession, client, number).missing_on(primary)
-        if verdict is None or not self._succession.moves_keys:
+        verdict = LossAnalysis(self.copies, self._failover_model, client, number).missing_on(
+            primary
+        )
+        if verdict is None or not self._failover_model.moves_keys:
             return verdict
         # A key that has lost a write takes the gap with it when it moves. Its new node has no
         # record of that, so the first verdict stays.
@@ -148,7 +152,7 @@ class LossChecker:
         serving = [
             copy
             for copy in copies
-            if copy.is_ready and copy.is_primary and self._succession.serves(copy.node, client)
+            if copy.is_ready and copy.is_primary and self._failover_model.serves(copy.node, client)
         ]
         everywhere = client.acknowledged_set if serving else 0
         for copy in serving:
@@ -163,7 +167,7 @@ class LossChecker:
             split += any(_root(one) is _root(other) for one in keeping for other in lacking)
             verdict = self._judge(client, number, lacking, bool(keeping))
             if verdict is None and not keeping:
-                inquiry = LossAnalysis(self.copies, self._succession, client, number)
+                inquiry = LossAnalysis(self.copies, self._failover_model, client, number)
                 verdict = inquiry.deleted() if having else inquiry.missing_everywhere()
             verdicts[number] = verdict
             if verdict is None and not keeping:

@@ -32,9 +32,16 @@ TIMEOUT_US: Final = 1 * US_PER_S
 NEVER_US: Final = 1 << 62
 LEDGER: Final = b"ledger:"
 """The keys of ledgers begin with this."""
-_TRY_ANOTHER: Final = ("READONLY", "MASTERDOWN", "LOADING", "NOREPLICAS", "UNBLOCKED", "MISCONF")
+_RECONNECT_ERRORS: Final = (
+    "READONLY",
+    "MASTERDOWN",
+    "LOADING",
+    "NOREPLICAS",
+    "UNBLOCKED",
+    "MISCONF",
+)
 """After these errors a client searches for the primary again."""
-_CUT_WAITS_MAX: Final = 3
+_UNANSWERED_WAITS_MAX: Final = 3
 """Up to this many unanswered WAITs are tolerated, since faults may have interrupted them all."""
 
 
@@ -73,7 +80,7 @@ class Load(NamedTuple):
     slot: int | None = None  # in a cluster: the hash slot of its keys
 
     @property
-    def finds_by_kind(self) -> bool:
+    def uses_discovery(self) -> bool:
         """Whether the client finds its server through Sentinels or cluster nodes."""
         return bool(self.group) or self.slot is not None
 
@@ -240,7 +247,7 @@ class SimClient:
         if isinstance(reply, Failure):
             kind = reply.split(" ", 1)[0]
             self.errors[kind] = self.errors.get(kind, 0) + 1
-            if kind in _TRY_ANOTHER and self.load.finds_primary:
+            if kind in _RECONNECT_ERRORS and self.load.finds_primary:
                 self._leave()
 
     def _on_ledger_reply(self, reply: Reply) -> None:
@@ -278,7 +285,7 @@ class SimClient:
             return (
                 f"none of the {self.attempted} ledger writes of {self.name} was acknowledged{said}"
             )
-        if self.waits_asked > _CUT_WAITS_MAX and not self.waits:
+        if self.waits_asked > _UNANSWERED_WAITS_MAX and not self.waits:
             return f"none of the {self.waits_asked} WAITs of {self.name} got a reply{said}"
         return ""
 

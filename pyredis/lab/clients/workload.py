@@ -234,7 +234,7 @@ CLUSTER_MIX: Final = tuple(name for name in DEFAULT_MIX if name not in ("others"
 """The families that work in a cluster: they use only database 0, and all keys have the hash tag."""
 
 
-def lasting_keys(tag: str) -> list[bytes]:
+def permanent_keys(tag: str) -> list[bytes]:
     """Return the keys of database 0 that no operation deletes and that never expire."""
     prefixes = ("ns", "fs", "bs", "gz")
     return [f"{prefix}{n}{tag}".encode() for prefix in prefixes for n in range(KEYS)]

@@ -56,7 +56,7 @@ def nodes_conf(shards: Sequence[Sequence[InitialNode]], own_id: str) -> str:
     return "\n".join(lines) + "\n"
 
 
-def first_nodes_conf(run: Simulation | RealRun, node: str, port: int) -> str:
+def initial_nodes_conf(run: Simulation | RealRun, node: str, port: int) -> str:
     """Return a node's initial ``nodes.conf``; empty if it is not in the initial cluster."""
 
     def place(name: str) -> InitialNode:
@@ -71,5 +71,5 @@ def first_nodes_conf(run: Simulation | RealRun, node: str, port: int) -> str:
 
 def install(run: Simulation, node: SimClusterNode) -> None:
     """Put a ``nodes.conf`` on a node's disk, if it is in the initial cluster."""
-    if text := first_nodes_conf(run, node.name, PORT):
+    if text := initial_nodes_conf(run, node.name, PORT):
         node.files.install(NODES_CONF, encode(text))

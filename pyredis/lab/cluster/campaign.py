@@ -148,13 +148,13 @@ class _Draw(Maintenance):
     def _episodes(self) -> Iterator[Step]:
         time_us = self.soon(self.start_us, 1000)
         if self.theme is Theme.ONE_LOSS:
-            yield from self.one_of(self.lag, self.lag, self.lose_for_good, *[self.lose_source] * 2)(
-                time_us
-            )
+            yield from self.one_of(
+                self.lag, self.lag, self.lose_permanently, *[self.lose_source] * 2
+            )(time_us)
             return
         moves: list[Episode] = [self.trade, *[self.rebalance] * 3, self.give_up]
         maintenance: list[Episode] = [
-            *(self.switch, self.restart_in_turn) * 2,
+            *(self.switch, self.rolling_restart) * 2,
             *(self.grow, self.shrink, self.rejoin, self.replace_disk, self.relocate),
             *(self.drain, self.move_and_lose, self.bump_epoch),
         ]
@@ -183,7 +183,7 @@ class _Draw(Maintenance):
         if self.chance(4):
             yield from self.split(election_us - self.rng.randrange(500) * US_PER_MS)
         for _ in range(self.one_of(0, 0, 1, 2)):
-            yield from self.hurt_voter(self.soon(election_us - 20 * US_PER_MS, 80))
+            yield from self.crash_voter(self.soon(election_us - 20 * US_PER_MS, 80))
 
     def _repairs(self) -> Iterator[Step]:
         """End all faults. ``repair`` then waits for the liveness checks."""

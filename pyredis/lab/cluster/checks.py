@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
 _PERIOD_US: Final = 200 * US_PER_MS
 _SLACK_US: Final = 600 * US_PER_MS
-_NEWS_US: Final = 50 * US_PER_MS  # enough for a primary's announcement to reach its replicas
+_PROPAGATION_US: Final = 50 * US_PER_MS  # enough for a primary's announcement to reach its replicas
 
 
 class ClusterChecks:
@@ -59,8 +59,8 @@ class ClusterChecks:
         self._world = run.world
         self._faults = FaultHistory(run.machines, run.network)
         self._fail = run.checkers.fail
-        self._looked = run.checkers.checks_made
-        self._looked.update(dict.fromkeys(CLUSTER_CHECKS, 0))
+        self._checks_made = run.checkers.checks_made
+        self._checks_made.update(dict.fromkeys(CLUSTER_CHECKS, 0))
         self._nodes = cast(dict[str, SimClusterNode], run.nodes)
         self._read: dict[str, int] = {}  # lines of the log, by node
         self._votes: dict[tuple[str, int], str] = {}  # by voter and epoch
@@ -71,7 +71,7 @@ class ClusterChecks:
         self._told: dict[str, int] = {}  # node ID -> largest epoch of its votes and claims
         self._followed: dict[str, str] = {}  # the node that each one had as its primary
         self._handed: dict[str, bool] = {}  # replica in a manual failover -> whether it caught up
-        self._alone_us: dict[str, int] = {}  # since when a node reaches no majority
+        self._in_minority_us: dict[str, int] = {}  # since when a node reaches no majority
         self._replaced_us: dict[str, int] = {}  # when a successor took over its slots
         self._claims: dict[str, tuple[int, int]] = {}  # that successor's config epoch and slots
         self._failed_us: dict[str, int] = {}  # when any node last flagged it FAIL
@@ -127,7 +127,7 @@ class ClusterChecks:
         self._voted[own_id] = epoch
         key = own_id, epoch
         if key not in self._votes:
-            self._looked["vote"] += 1
+            self._checks_made["vote"] += 1
             if candidate != own_id:
                 voters = self._voters.setdefault((epoch, candidate), {})
                 voters[node.cluster.myself.shard_id] = own_id
@@ -142,7 +142,7 @@ class ClusterChecks:
         myself, epoch = cluster.myself, cluster.current_epoch
         life, before = self._epochs.get(myself.id, (0, 0))
         self._epochs[myself.id] = node.life, epoch
-        self._looked["epoch"] += 1
+        self._checks_made["epoch"] += 1
         if life == node.life and epoch < before:
             self._fail("epoch", f"{node.name} goes back from epoch {before} to {epoch}")
         largest = max(each.config_epoch for each in cluster.nodes.values())
@@ -166,7 +166,7 @@ class ClusterChecks:
         self._replaced_us.pop(node.name, None)
         for name in list(self._replaced_us):
             route = self._run.network.route(node.host, self._nodes[name].host)
-            if name in self._alone_us and not route.blocked:
+            if name in self._in_minority_us and not route.blocked:
                 del self._replaced_us[name]
 
     def _on_complete(self, node: SimClusterNode, _: str) -> None:
@@ -179,7 +179,7 @@ class ClusterChecks:
         member = node.cluster.nodes.get(failed_id)
         failed = None if member is None else self._nodes.get(self._name_of(member))
         if failed is not None:
-            if self._is_well(failed, node):
+            if self._is_healthy(failed, node):
                 self._fail("false-alarm", f"{node.name} gives up {failed.name}, which is well")
             self._on_fail_message(node, failed_id)
 
@@ -196,7 +196,7 @@ class ClusterChecks:
             return
         # The owner of slots stays failed for twice the node timeout, though it answers.
         failed_us = self._failed_us.get(primary.name, LONG_AGO) + 2 * _timeout_us(node) + _SLACK_US
-        if failed_us < self._world.now_us and self._is_well(primary, node):
+        if failed_us < self._world.now_us and self._is_healthy(primary, node):
             self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
         if member is None:
             return  # it has ended in the same batch: the age of the data is not known any more
@@ -208,22 +208,24 @@ class ClusterChecks:
         if factor and age_ms > (1 + factor) * config.cluster_node_timeout + ping_ms:
             self._fail("choice", f"{node.name} asks for votes, and its data are too old")
 
-    def _is_well(self, node: SimClusterNode, judge: SimClusterNode) -> bool:
+    def _is_healthy(self, node: SimClusterNode, judge: SimClusterNode) -> bool:
         """Return whether ``node`` has been up and reachable by a majority of ``judge``'s voters.
 
         If it was ever flagged FAIL, ``judge`` must reach it too: only its answer clears the flag.
         """
         if self._faults.is_lossy:
             return False
-        self._looked["false-alarm"] += 1
+        self._checks_made["false-alarm"] += 1
         since_us = self._world.now_us - 3 * _timeout_us(judge) - _SLACK_US
-        calm_us = self._faults.since_us(node, [judge] if node.name in self._failed_us else [])
+        fault_free_us = self._faults.since_us(node, [judge] if node.name in self._failed_us else [])
         voters = [self._nodes.get(self._name_of(voter)) for voter in judge.cluster.voters()]
         reached = sum(
             voter is not None and self._faults.since_us(voter, [node]) <= since_us
             for voter in voters
         )
-        return max(calm_us, node.commanded_us) <= since_us and reached >= majority(len(voters))
+        return max(fault_free_us, node.last_command_us) <= since_us and reached >= majority(
+            len(voters)
+        )
 
     def _check_replaced(self, node: SimClusterNode) -> None:
         """Fail if a primary would accept a write long after it was replaced."""
@@ -235,7 +237,7 @@ class ClusterChecks:
         if cluster.myself.config_epoch >= epoch or not cluster.myself.slots & slots:
             del self._replaced_us[node.name]  # an operator has given it a new claim
             return
-        self._looked["replaced"] += 1
+        self._checks_made["replaced"] += 1
         spent_us = self._world.now_us - since_us - _held_us(node)
         is_ready = cluster.is_ok and not node.engine.pause.pauses_writes
         if is_ready and spent_us > _timeout_us(node) * 3 // 2 + _SLACK_US:
@@ -244,7 +246,7 @@ class ClusterChecks:
 
     def _on_win(self, node: SimClusterNode, text: str) -> None:
         epoch, own_id = int(text), node.cluster.myself.id
-        self._looked["winner"] += 1
+        self._checks_made["winner"] += 1
         self._unelected.discard(node.name)
         first = self._winners.setdefault(epoch, own_id)
         if first != own_id and not self._has_shard_voted_for_both(epoch, first, own_id):
@@ -252,14 +254,14 @@ class ClusterChecks:
         is_complete = self._handed.pop(node.name, None)
         old = self._nodes.get(self._followed.get(node.name, ""))
         self._replaced_us.pop(node.name, None)
-        self._alone_us.pop(node.name, None)
+        self._in_minority_us.pop(node.name, None)
         if old is None or not old.life:
             return
         if not self._has_second_majority(node, epoch):
             self._replaced_us[old.name], old.is_watched = self._world.now_us, True
             self._claims[old.name] = epoch, node.cluster.myself.slots
         if is_complete is None:
-            self._looked["choice"] += 1
+            self._checks_made["choice"] += 1
             if node.engine.config.cluster_replica_no_failover:
                 self._fail("choice", f"{node.name} is elected and was never to be")
             if old.state is ProcessState.DOWN:
@@ -286,14 +288,14 @@ class ClusterChecks:
         timeout_us = _timeout_us(new)
         since_us = old.ended_us - 2 * timeout_us - _SLACK_US
         others = [each for each in self._nodes.values() if each is not old]
-        if self._faults.is_lossy or not 0 <= self._liveness.last_well_us <= since_us:
+        if self._faults.is_lossy or not 0 <= self._liveness.last_healthy_since_us <= since_us:
             return
         if any(
-            self._faults.since_us(each, others) > since_us or each.commanded_us > since_us
+            self._faults.since_us(each, others) > since_us or each.last_command_us > since_us
             for each in others
         ):
             return
-        self._looked["failover-time"] += 1
+        self._checks_made["failover-time"] += 1
         spent_us = self._world.now_us - old.ended_us
         # A host without power is noticed only at the next PING, up to half a node timeout later.
         limit_us = timeout_us * (3 if old.end == "power off" else 2) // 2 + _SLACK_US
@@ -312,25 +314,29 @@ class ClusterChecks:
         if task_id not in self._imported:
             return
         target, since_us = self._imported.pop(task_id)
-        trouble_us = max(target.calm_us, self._failed_us.get(target.name, LONG_AGO))
+        trouble_us = max(target.fault_free_us, self._failed_us.get(target.name, LONG_AGO))
         if trouble_us >= since_us or target.cluster.myself.is_replica:
             return  # the claim of the target may never have left it
-        self._looked["whole-move"] += 1
+        self._checks_made["whole-move"] += 1
         if node.cluster.myself.slots & parse(ranges):
             said = f"has completed the import of {ranges}, and {node.name} has kept them"
             self._fail("whole-move", f"{target.name} {said}")
 
     def _check_moved_keys(self, old: SimClusterNode, new: SimClusterNode) -> None:
         """Fail if the new primary would recreate a key that the old one had migrated away."""
-        calm_us, cluster = self._faults.since_us(new, self._nodes.values()), new.cluster
+        fault_free_us, cluster = self._faults.since_us(new, self._nodes.values()), new.cluster
         copies = self._run.checkers.judge.copies
         for client in self._run.clients.values():
             slot, trail = slot_of(client.ledger), copies.trails.get((client.name, 0), [])
             if self._faults.is_lossy or slot not in old.cluster.migrating or len(trail) < 2:
                 continue
             target = copies.of[trail[-1].node]
-            if calm_us + _SLACK_US < target.arrived_us[client.name][0] < old.ended_us - _NEWS_US:
-                self._looked["moved-write"] += 1
+            if (
+                fault_free_us + _SLACK_US
+                < target.arrived_us[client.name][0]
+                < old.ended_us - _PROPAGATION_US
+            ):
+                self._checks_made["moved-write"] += 1
                 is_served = cluster.myself.slots >> slot & 1 and slot not in cluster.migrating
                 if is_served and client.name not in ledgers(new.engine):
                     said = f"does not know that keys of {client.name} are on {target.node.name}"
@@ -345,12 +351,12 @@ class ClusterChecks:
         self._liveness.check()
 
     def _find_minorities(self) -> None:
-        if self._alone_us or not self._faults.is_whole:
+        if self._in_minority_us or not self._faults.is_whole:
             for node in self._nodes.values():
                 if node.state is ProcessState.DOWN or self._reaches_majority(node):
-                    self._alone_us.pop(node.name, None)
+                    self._in_minority_us.pop(node.name, None)
                 else:
-                    self._alone_us.setdefault(node.name, self._world.now_us)
+                    self._in_minority_us.setdefault(node.name, self._world.now_us)
 
     def _check_collisions(self) -> None:
         now_us, before, self._collided_us = self._world.now_us, self._collided_us, {}
@@ -362,24 +368,24 @@ class ClusterChecks:
             if other is node or myself.id not in other.cluster.nodes or self._faults.is_lossy:
                 continue
             pair = other.name, node.name
-            calm_us = max(self._faults.since_us(node, [other]), other.calm_us)
-            self._collided_us[pair] = max(calm_us, before.get(pair, now_us))
+            fault_free_us = max(self._faults.since_us(node, [other]), other.fault_free_us)
+            self._collided_us[pair] = max(fault_free_us, before.get(pair, now_us))
             if now_us - self._collided_us[pair] > 2 * _timeout_us(node) + 2 * US_PER_S:
                 self._fail("agreement", f"{other.name} and {node.name} keep the same config epoch")
 
     def _on_served(self, client: SimClusterClient, mark: ReplyPosition) -> None:
         """Fail if a write was acknowledged by a primary that has long been cut off or replaced."""
         node = self._nodes[mark.node]
-        if mark.node not in self._alone_us and mark.node not in self._replaced_us:
+        if mark.node not in self._in_minority_us and mark.node not in self._replaced_us:
             return
         timeout_us = _timeout_us(node)
         for kind, since, factor, what in (
-            ("minority", self._alone_us, 5, "it was cut off from the majority"),
+            ("minority", self._in_minority_us, 5, "it was cut off from the majority"),
             ("replaced", self._replaced_us, 3, "another node was elected in its place"),
         ):
             since_us = since.get(mark.node, mark.time_us)
             if mark.time_us > since_us:
-                self._looked[kind] += 1
+                self._checks_made[kind] += 1
                 if mark.time_us - since_us > timeout_us * factor // 2 + _SLACK_US:
                     after = seconds(mark.time_us - since_us)
                     said = f"{mark.node} acknowledges a write to {client.name} {after} after {what}"

@@ -31,7 +31,7 @@ class SimClusterClient(SimClient):
     """A client whose keys are in one slot."""
 
     _owner: _Address | None = None  # of the slot, as far as it knows
-    _is_guest = False  # connected here because of an ASK
+    _follows_ask = False  # connected here because of an ASK
     _redirections = 0  # since the last operation that was served
     _sent: tuple[Operation, Callable[[Reply], None]]  # the last operation, and its callback
     _again: Operation | None = None  # to resend once connected
@@ -47,7 +47,7 @@ class SimClusterClient(SimClient):
     # Finding the owner
 
     def _connect(self) -> None:
-        self._is_guest = False
+        self._follows_ask = False
         if self._owner is None:
             super()._connect()
         else:
@@ -90,7 +90,7 @@ class SimClusterClient(SimClient):
 
     def _operate(self) -> None:
         self._redirections = 0
-        if self._is_guest:
+        if self._follows_ask:
             owner = self._owner
             self._leave()
             self._owner = owner
@@ -124,7 +124,7 @@ class SimClusterClient(SimClient):
         host, _, port = words[1].rpartition(":")
         address = _Address(host or side.peer.host.address, int(port))
         self._leave()
-        self._redirections, self._is_guest = redirections, kind == "ASK"
-        self._owner = owner if self._is_guest else address
-        self._again = [_ASKING, *self._sent[0]] if self._is_guest else self._sent[0]
+        self._redirections, self._follows_ask = redirections, kind == "ASK"
+        self._owner = owner if self._follows_ask else address
+        self._again = [_ASKING, *self._sent[0]] if self._follows_ask else self._sent[0]
         self._open(*address)

@@ -107,7 +107,7 @@ class ClusterFailoverModel(FailoverModel):
         now_us, calm = self.run.world.now_us, self.calm
         timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
         # Replicas learn each other's offsets by gossip, which may be a node timeout old.
-        lost_us = old.calm_us if old.state is not ProcessState.UP else now_us - 2 * timeout_us
+        lost_us = old.fault_free_us if old.state is not ProcessState.UP else now_us - 2 * timeout_us
         voters = [
             each
             for each in self._nodes.values()
@@ -116,7 +116,9 @@ class ClusterFailoverModel(FailoverModel):
         shard_id = self.shard(node)
         # A voter that was down all the time has favored no replica.
         voters = [
-            each for each in voters if each.state is not ProcessState.DOWN or each.calm_us > lost_us
+            each
+            for each in voters
+            if each.state is not ProcessState.DOWN or each.fault_free_us > lost_us
         ]
         if any(calm.since_us(each, []) >= lost_us for each in voters) or any(
             time_us >= lost_us and line.startswith("Starting a failover election")
@@ -132,7 +134,7 @@ class ClusterFailoverModel(FailoverModel):
             if each is not old
             and self._nodes[each.name].cluster.myself.shard_id == shard_id
             and not each.engine.config.cluster_replica_no_failover
-            and calm.prompt_since_us(each, [node, *voters]) < lost_us
+            and calm.reliable_since_us(each, [node, *voters]) < lost_us
         }
 
     def obstacle(self, client: SimClient) -> str:
@@ -150,12 +152,12 @@ class ClusterFailoverModel(FailoverModel):
 
     # Slots that move
 
-    def is_in_one_place(self, client: SimClient) -> bool:
+    def has_keys_on_one_node(self, client: SimClient) -> bool:
         """Return whether the client's slot is stable, and was never separated from its keys."""
         ends = [each for each in self._primaries() if _is_involved(each, client)]
         return client.name not in self._separated and not _is_moving(ends, slot_of(client.ledger))
 
-    def move_excuse(
+    def migration_verdict(
         self, client: SimClient, deleter: SimDataNode | None, is_sent: bool = False
     ) -> Verdict | None:
         """Return why the client's slot may now be separated from its keys; None if it may not."""

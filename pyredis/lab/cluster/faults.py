@@ -37,7 +37,7 @@ class ClusterFaults(FaultGenerator):
         """Take down one node, usually a primary."""
         yield from self.lose(self.likely_primary(), time_us)
 
-    def lose_for_good(self, time_us: int) -> Iterator[Step]:
+    def lose_permanently(self, time_us: int) -> Iterator[Step]:
         """Kill or power off a primary until the final repairs."""
         yield Step(time_us, (self.one_of("kill", "power-off"), self.one_of(*self.shards)[0]))
 
@@ -87,7 +87,7 @@ class ClusterFaults(FaultGenerator):
         for node in self.rng.sample([node for shard in self.shards for node in shard[1:]], 2):
             yield Step(time_us, ("command", node, "", "CLUSTER", "FAILOVER", mode))
         if self.one_of(True, False):
-            yield from self.hurt_voter(time_us + self.rng.randrange(30) * US_PER_MS)
+            yield from self.crash_voter(time_us + self.rng.randrange(30) * US_PER_MS)
 
     def lag(self, time_us: int) -> Iterator[Step]:
         """Make a replica miss the last writes of a primary, then power the primary off."""
@@ -110,7 +110,7 @@ class ClusterFaults(FaultGenerator):
                 change_us = self.rng.randrange(-3600, 3600) * US_PER_S
                 yield Step(time_us, ("clock", node, str(change_us)))
 
-    def hurt_voter(self, time_us: int) -> Iterator[Step]:
+    def crash_voter(self, time_us: int) -> Iterator[Step]:
         """Briefly crash a likely voter or fill its disk, possibly while it saves its vote."""
         node = self.likely_primary()
         how = self.one_of("kill", "power-off", "cut-write", "fill-disk")

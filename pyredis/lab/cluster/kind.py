@@ -52,9 +52,9 @@ class ClusterKind(Kind):
         """Run an operator procedure on real processes, yielding after each command."""
         return real.perform(run, words)
 
-    def first_files(self, run: RealRun, name: str) -> dict[str, str]:
+    def initial_files(self, run: RealRun, name: str) -> dict[str, str]:
         """Return the initial files of a real node, by name: its ``nodes.conf``, if any."""
-        return real.first_files(run, name)
+        return real.initial_files(run, name)
 
     def random_scenario(self, seed: int) -> Scenario:
         """Return the random scenario for a seed."""

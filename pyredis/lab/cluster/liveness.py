@@ -81,10 +81,10 @@ class Liveness:
         self._world = run.world
         self._faults = faults
         self._nodes = cast("dict[str, SimClusterNode]", run.nodes)
-        self.well_us = -1  # since when all properties hold; -1 if they do not
-        self.last_well_us = -1  # like well_us, but not reset by the next fault
+        self.healthy_since_us = -1  # since when all properties hold; -1 if they do not
+        self.last_healthy_since_us = -1  # like healthy_since_us, but not reset by the next fault
         self._disturbed_us = 0  # the last fault or command
-        self._looked_us = -1
+        self._checked_us = -1
         self._held_us: dict[str, int] = {}  # when each property was last true
         self._unassigned = 0 if run.scenario.shards else ALL  # slots that need no owner
         self._expelled: set[str] = set()  # IDs that some node was told to forget
@@ -97,7 +97,7 @@ class Liveness:
 
     def is_settled(self) -> bool:
         """Return whether all properties have been found true since the last fault or command."""
-        return self.well_us >= 0 and self._faults.is_whole
+        return self.healthy_since_us >= 0 and self._faults.is_whole
 
     def on_repaired(self, error: str) -> None:
         """Record the end of the operator's ``repair``; a nonempty ``error`` fails the run."""
@@ -106,7 +106,7 @@ class Liveness:
             self._run.checkers.fail("repair", error)
 
     def _disturb(self) -> None:
-        self._disturbed_us, self.well_us = self._world.now_us, -1
+        self._disturbed_us, self.healthy_since_us = self._world.now_us, -1
 
     def _on_command(self, node: SimClusterNode, argv: list[bytes]) -> None:
         """Record which slots and nodes an operator's command, about to run, exempts from checks."""
@@ -139,11 +139,11 @@ class Liveness:
         for name, slot in list(self._imports):
             if self._nodes[name].cluster.myself.is_replica:
                 del self._imports[name, slot]
-        if not self._faults.is_whole or any(node.booted_us > self._looked_us for node in nodes):
+        if not self._faults.is_whole or any(node.booted_us > self._checked_us for node in nodes):
             self._disturb()
-        elif self.well_us >= 0 and now_us < self._looked_us + _AGAIN_US:
+        elif self.healthy_since_us >= 0 and now_us < self._checked_us + _AGAIN_US:
             return
-        self._looked_us = now_us
+        self._checked_us = now_us
         if self._disturbed_us == now_us or not (members := self._members()):
             return
         survey = _Survey(members, self._exempt_slots(members), self._has_mark)
@@ -155,16 +155,16 @@ class Liveness:
         for kind, problem in problems.items():
             self._judge(kind, problem, survey)
         if any(problems.values()):
-            self.well_us = self.last_well_us = -1
-        elif self.well_us < 0:
-            self.well_us = self.last_well_us = now_us
+            self.healthy_since_us = self.last_healthy_since_us = -1
+        elif self.healthy_since_us < 0:
+            self.healthy_since_us = self.last_healthy_since_us = now_us
             self._unassigned &= survey.unclaimed
 
     def _judge(self, kind: str, problem: str, survey: _Survey) -> None:
         now_us, held_us = self._world.now_us, self._held_us.get(kind, -1)
         if not problem:
             self._run.checkers.checks_made[kind] += held_us < self._disturbed_us
-            self._held_us[kind] = now_us + (_AGAIN_US if self.well_us >= 0 else 0)
+            self._held_us[kind] = now_us + (_AGAIN_US if self.healthy_since_us >= 0 else 0)
             return
         spent_us = now_us - max(held_us, self._disturbed_us)
         bound_us = (survey.bound_ms(kind) + _SLACK_MS) * US_PER_MS

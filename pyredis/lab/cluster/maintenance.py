@@ -136,7 +136,7 @@ class Maintenance(ClusterFaults):
         elif fault == "link":
             yield from self.cut_off(self.one_of(primary, replica), fault_us, (1000, 7000))
 
-    def restart_in_turn(self, time_us: int) -> Iterator[Step]:
+    def rolling_restart(self, time_us: int) -> Iterator[Step]:
         """Shut down one shard or all nodes in turn, restarting each at once or all at the end."""
         nodes = list(self.one_of(self.one_of(*self.shards), self.nodes))
         if self.chance(2):

@@ -31,7 +31,7 @@ from pyredis.lab.cluster.operator_context import (
     OperatorContext,
     ProcedureError,
     arguments,
-    tell_all,
+    send_to_all,
 )
 from pyredis.lab.nodes.server import PORT
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from pyredis.lab.cluster.process import SimClusterNode
     from pyredis.lab.run.simulation import Simulation
 
-_PATIENCE_US: Final = 5 * US_PER_S  # for a reply
+_REPLY_TIMEOUT_US: Final = 5 * US_PER_S  # for a reply
 _JOIN_WAITS: Final = 20
 _REPAIR_ROUNDS: Final = 8
 
@@ -164,7 +164,7 @@ def _forget(site: OperatorContext, node_id: str) -> Work:
     for name, view in site.members().items():
         if view.primary_id == node_id:
             yield from _attach(site, name)
-    yield from tell_all(site.members(), f"CLUSTER FORGET {node_id}")
+    yield from send_to_all(site.members(), f"CLUSTER FORGET {node_id}")
 
 
 # Repair
@@ -268,7 +268,7 @@ class Operator:
                 argv = [word.encode() for word in arguments(command)]
                 if not node.ask(argv, (lambda _: None) if left else on_reply, connection):
                     on_reply(Failure("ERR the node is down"))
-            world.after(_PATIENCE_US, on_reply, Failure("ERR no reply"))
+            world.after(_REPLY_TIMEOUT_US, on_reply, Failure("ERR no reply"))
 
     def _on_reply(self, job: Progress, number: int, reply: Reply) -> None:
         if self._awaited.get(job) == number:

@@ -82,7 +82,7 @@ class OperatorContext(NamedTuple):
         return f"{self.run.network.host(name).address} {self.port}"
 
 
-def tell_all(names: Collection[str], command: str) -> Work:
+def send_to_all(names: Collection[str], command: str) -> Work:
     """Send a command to each of these nodes, and ignore errors."""
     for name in names:
         with suppress(ProcedureError):

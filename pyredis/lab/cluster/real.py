@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from pyredis.lab.real.run import RealRun
 
 
-def first_files(run: RealRun, name: str) -> dict[str, str]:
+def initial_files(run: RealRun, name: str) -> dict[str, str]:
     """Return a node's initial files by name: a ``nodes.conf`` if it is in the initial cluster."""
-    content = bootstrap.first_nodes_conf(run, name, PORT)
+    content = bootstrap.initial_nodes_conf(run, name, PORT)
     if name in run.setup.programs:  # Redis 7.0 would take the id of a shard for a host name
         content = re.sub(r",,shard-id=\w+", "", content)
     return {"nodes.conf": content} if content else {}

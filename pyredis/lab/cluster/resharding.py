@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.lab.cluster.operator_context import ProcedureError, tell_all
+from pyredis.lab.cluster.operator_context import ProcedureError, send_to_all
 
 if TYPE_CHECKING:
     from pyredis.lab.cluster.operator_context import NodeView, OperatorContext, Request, Work
@@ -67,7 +67,7 @@ def _move_slot(
     yield from _move_keys(site, slot, source, target, replaces)
     command = f"CLUSTER SETSLOT {slot} NODE {target_id}"
     yield target, command
-    yield from tell_all([source], command)  # it is a replica by now if that was its last slot
+    yield from send_to_all([source], command)  # it is a replica by now if that was its last slot
     for name in site.primaries():
         if name not in (source, target):
             yield name, command
@@ -158,7 +158,7 @@ def _reassign(slot: int, owner: str, owner_id: str, claimants: Iterable[str]) ->
     yield owner, "MULTI", delete, f"CLUSTER ADDSLOTS {slot}", "CLUSTER BUMPEPOCH", "EXEC"
     for name in claimants:
         if name != owner:
-            yield from tell_all([name], delete)
+            yield from send_to_all([name], delete)
             yield name, f"CLUSTER SETSLOT {slot} NODE {owner_id}"
             yield name, f"CLUSTER SETSLOT {slot} IMPORTING {owner_id}"
 

@@ -31,17 +31,17 @@ class BlockingCall:
         self._target = found.machine
         self._lines: list[bytes] = []
         if not found.powered or any(way.blocked for way in self._ways):
-            self._wait_in_vain()
+            self._time_out()
         if port not in found.ports:
             raise ConnectionRefusedError
-        self._pass_through()
+        self._wait_round_trip()
 
-    def _wait_in_vain(self) -> None:
+    def _time_out(self) -> None:
         self._caller.hold(self._timeout_us)
         self._caller.disturb(self._timeout_us)
         raise TimeoutError
 
-    def _pass_through(self) -> None:
+    def _wait_round_trip(self) -> None:
         """Suspend the caller for one network round trip."""
         self._caller.hold(sum(way.delay_us(way.draw(), 0) for way in self._ways))
 
@@ -57,9 +57,9 @@ class BlockingCall:
     def read_line(self) -> bytes:
         """Return the next reply: an error line, or b"+" for success. Raises TimeoutError."""
         if not self._lines:
-            self._wait_in_vain()
+            self._time_out()
         return self._lines.pop(0)
 
     def close(self) -> None:
         """End the call, charging the caller one round trip for the requests and replies."""
-        self._pass_through()
+        self._wait_round_trip()

@@ -85,7 +85,7 @@ class SimLinks:
 
     def _resolved(self, name: str, address: str | None) -> None:
         node = self._node
-        if not node.is_in_life(self._life):
+        if not node.is_same_process(self._life):
             return
         waiting = [action for action in self._resolving.values() if action.host == name]
         if address is not None and not waiting:
@@ -98,7 +98,7 @@ class SimLinks:
                 self._connect(action, address)
 
     def _unresolved(self, number: int) -> None:
-        if number in self._resolving and self._node.is_in_life(self._life):
+        if number in self._resolving and self._node.is_same_process(self._life):
             del self._resolving[number]
             self._deliver(Lost(number, UNKNOWN_HOST))
 

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from pyredis.lab.world.trace import Trace
 
 _DEFECTS: Final = ("=== BUG REPORT", "== CRITICAL ==")
-_MOMENT_US: Final = US_PER_MS
+_SHORT_BLOCK_US: Final = US_PER_MS
 _SYNCING: Final = frozenset(("sync", "sync_folder"))
 
 OnReply = Callable[[Reply], None]
@@ -152,9 +152,9 @@ class SimNode:
         self.ended_us = 0  # when it ended
         self.paused_us = self.resumed_us = 0  # when its last pause began, and ended
         self.end = "it was never started"  # how the last life ended
-        self.commanded_us = -1  # when the scenario last gave it a command
-        self.calm_us = 0  # the time from which no fault affects it; during a fault, its start
-        self.ended_by_itself = False  # no fault, command or signal has ended it
+        self.last_command_us = -1  # when the scenario last gave it a command
+        self.fault_free_us = 0  # the time from which no fault affects it; during a fault, its start
+        self.exited_unexpectedly = False  # no fault, command or signal has ended it
         self.lines: list[tuple[int, str, str]] = []  # time, level and text of the log
         self.on_defect: Callable[[str], None] = lambda text: None
         self.on_request: Callable[[SimNode, list[bytes]], None] | None = None  # before each command
@@ -179,7 +179,9 @@ class SimNode:
         self.life += 1
         self.booted_us = self.world.now_us
         self.state = _UP
-        self.calm_us = recovered_us(self.calm_us, self.world.now_us) if self.life > 1 else 0
+        self.fault_free_us = (
+            recovered_us(self.fault_free_us, self.world.now_us) if self.life > 1 else 0
+        )
         self.trace.add(self.world.now_us, "up", self.name, self.life)
         self._cron_missed = False
         self._held_until_us = 0
@@ -194,14 +196,14 @@ class SimNode:
         self.world.after(self.rng.randrange(100_000), self._on_cron, self.life)
         self._run_batch(self.program.start)
 
-    def is_in_life(self, life: int) -> bool:
+    def is_same_process(self, life: int) -> bool:
         """Return whether the process that was started by boot number ``life`` still exists."""
         return life == self.life and self.state is not _DOWN
 
     def _cannot_start(self, error: Exception) -> None:
         """Report as a defect that the program rejects the files it wrote before a restart."""
         self.state = _DOWN
-        self.end, self.ended_us, self.ended_by_itself = "cannot start", self.world.now_us, True
+        self.end, self.ended_us, self.exited_unexpectedly = "cannot start", self.world.now_us, True
         self.trace.add(self.world.now_us, "down", self.name, self.end)
         self.on_defect(f"{self.name} cannot start again: {error}")
 
@@ -245,7 +247,7 @@ class SimNode:
         self.disk.room_bytes = self.files.disk.room_bytes = 0 if is_full else None
 
     def _stop(self, how: str, on_purpose: bool) -> None:
-        self.end, self.ended_us, self.ended_by_itself = how, self.world.now_us, not on_purpose
+        self.end, self.ended_us, self.exited_unexpectedly = how, self.world.now_us, not on_purpose
         if self.state is _PAUSED:
             self.resumed_us = self.ended_us
         self.disturb()
@@ -268,7 +270,7 @@ class SimNode:
         """Continue a paused process (SIGCONT) and handle its queued events."""
         if self.state is _PAUSED:
             self.state, self.resumed_us = _UP, self.world.now_us
-            self.calm_us = recovered_us(self.calm_us, self.world.now_us)
+            self.fault_free_us = recovered_us(self.fault_free_us, self.world.now_us)
             self.trace.add(self.world.now_us, "resume", self.name)
             self._run_inbox()
 
@@ -277,7 +279,7 @@ class SimNode:
 
         ``duration_us`` is its length, if known. The checks use the record to excuse timeouts.
         """
-        self.calm_us = self.world.now_us + duration_us
+        self.fault_free_us = self.world.now_us + duration_us
 
     def release(self) -> None:
         """Return the program's shared objects at the end of the run."""
@@ -477,5 +479,5 @@ class SimNode:
         return found[0] if found else NO_ANSWER
 
     def _can_reply(self) -> bool:
-        is_free = self._held_until_us <= self.world.now_us + _MOMENT_US
+        is_free = self._held_until_us <= self.world.now_us + _SHORT_BLOCK_US
         return self.state is _UP and is_free and not self._in_batch

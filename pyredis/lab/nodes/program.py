@@ -176,7 +176,7 @@ class EngineProgram:
         session = side.state
         if type(session) is Session:
             side.acknowledge(len(data))
-            batch.serve(self.engine, ((session, data),), _raise_again)
+            batch.serve(self.engine, ((session, data),), _reraise)
         else:
             self._links_of(side).received(side, data)
 
@@ -323,7 +323,7 @@ class EngineProgram:
             on_reply(reply)
 
 
-def _raise_again(session: Session) -> None:
+def _reraise(session: Session) -> None:
     """Re-raise a command's exception to fail the run; a real server would only close the client."""
     raise
 

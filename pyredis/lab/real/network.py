@@ -89,9 +89,9 @@ class RealNetwork:
         for name in list(self._proxies):
             self.refuse(name)
         self.cut()
-        self.dismiss_clients()
+        self.disconnect_clients()
 
-    def dismiss_clients(self) -> None:
+    def disconnect_clients(self) -> None:
         """Close the connections of the clients."""
         for side in list(self.sides):
             side.close()

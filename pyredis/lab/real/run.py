@@ -39,7 +39,7 @@ from pyredis.lab.real.world import RealWorld
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import aimed
-from pyredis.lab.scenario.model import OF_CLIENTS, OPERATIONS, Expectation, Scenario, Step
+from pyredis.lab.scenario.model import CLIENT_COUNTERS, OPERATIONS, Expectation, Scenario, Step
 from pyredis.lab.scenario.render import render, show_action, show_expectation
 from pyredis.lab.scenario.shards import disagreement
 from pyredis.lab.world.network import SimNetwork
@@ -60,7 +60,7 @@ _IMPOSSIBLE: Final = {
 _UNKNOWN: Final = ("unexplained-writes", "unavailable-writes", "split-writes", "checks", "settled")
 """Conditions that only the simulator can evaluate."""
 _FOLLOWING: Final = ("replicaof", "slaveof")
-_SILENCING: Final = ("kill", "power-off", "stop", "restart", "pause")
+_STOPPING_ACTIONS: Final = ("kill", "power-off", "stop", "restart", "pause")
 """The actions before which a server's sync counters are read."""
 _POLL_S: Final = 0.1
 _PROGRESS_S: Final = 5.0
@@ -81,7 +81,7 @@ class RealKind(Protocol):
     def operate_real(self, run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
         """Run an operator procedure, yielding after each command."""
 
-    def first_files(self, run: RealRun, name: str) -> dict[str, str]:
+    def initial_files(self, run: RealRun, name: str) -> dict[str, str]:
         """Return a server's initial files other than its configuration file, as text by name."""
 
 
@@ -172,7 +172,9 @@ class RealRun(Servers):
             if each not in self._undecided
         )
         loop.set_exception_handler(
-            lambda _, context: self._fail_itself(context.get("exception") or context["message"])
+            lambda _, context: self._report_lab_error(
+                context.get("exception") or context["message"]
+            )
         )
 
     def run(self) -> Outcome:
@@ -186,9 +188,9 @@ class RealRun(Servers):
         except StartError as error:
             self._report("start", str(error))
         except Exception as error:
-            self._fail_itself(error)
+            self._report_lab_error(error)
         with self.world.stopped():
-            self._sum_up()
+            self._collect_results()
         return self._outcome
 
     def close(self) -> None:
@@ -221,7 +223,7 @@ class RealRun(Servers):
 
     def _install(self, name: str, is_first: bool) -> None:
         kind = self.setup.kind
-        files = kind.first_files(self, name) if kind is not None and is_first else {}
+        files = kind.initial_files(self, name) if kind is not None and is_first else {}
         self.processes[name].install({CONFIG_FILE: self.configuration(name), **files})
 
     def _start_together(self, names: Sequence[str]) -> bool:
@@ -249,7 +251,7 @@ class RealRun(Servers):
             cast(SimNetwork, self.network),
         )
         for load in self.scenario.loads:
-            make = kind.client if kind is not None and load.finds_by_kind else SimClient
+            make = kind.client if kind is not None and load.uses_discovery else SimClient
             self._clients.append(make(world, network, self._trace, load, PORT, self))
 
     # Time
@@ -333,7 +335,7 @@ class RealRun(Servers):
             return words[: 2 if words[0] == "command" else 1]
 
         taken = [words for step in steps if (words := aimed(self, step.words))]
-        self.count_syncs(words[1] for words in taken if words[0] in _SILENCING)
+        self.count_syncs(words[1] for words in taken if words[0] in _STOPPING_ACTIONS)
         for (verb, *place), group in itertools.groupby(taken, batch):
             actions = list(group)
             for words in actions:
@@ -366,9 +368,9 @@ class RealRun(Servers):
             assert self.setup.kind is not None
             self._operations.append(self.setup.kind.operate_real(self, (verb, *args)))
         else:
-            self._do_to_server(verb, args[0])
+            self._apply_to_server(verb, args[0])
 
-    def _do_to_server(self, verb: str, name: str) -> None:
+    def _apply_to_server(self, verb: str, name: str) -> None:
         process = self.processes[name]
         if verb in ("kill", "power-off"):
             if verb == "power-off":
@@ -424,7 +426,7 @@ class RealRun(Servers):
     def _on_answered(self, task: asyncio.Task[None]) -> None:
         self._commands.remove(task)
         if not task.cancelled() and task.exception():
-            self._fail_itself(task.exception())
+            self._report_lab_error(task.exception())
 
     def _on_reply(self, name: str, label: str, argv: Sequence[str], reply: Reply) -> None:
         if reply is NO_ANSWER:
@@ -475,7 +477,7 @@ class RealRun(Servers):
 
     def count(self, what: str, name: str = "") -> int | str:
         """Return the counter ``what``, or a string that explains why there is nothing to count."""
-        if what not in OF_CLIENTS:
+        if what not in CLIENT_COUNTERS:
             return self.count_syncs(self.scenario.nodes)[what]
         clients = [each for each in self._clients if name in ("", each.name)]
         acked = sum(len(client.acknowledged) for client in clients)
@@ -518,17 +520,17 @@ class RealRun(Servers):
     def _fail(self, each: Expectation, reason: str) -> None:
         self._report("expectation", f"{show_expectation(each)}: {reason}", each.line)
 
-    def _fail_itself(self, error: object) -> None:
+    def _report_lab_error(self, error: object) -> None:
         self._report("lab", f"the lab itself failed: {error!r}")
 
-    def _sum_up(self) -> None:
+    def _collect_results(self) -> None:
         """Make the last checks and collect all results, also after a violation."""
         outcome = self._outcome
         outcome.remarks += (
             f"not checked, since the run was stopped: {show_expectation(each)}"
             for each in self._undecided
         )
-        excused = self.scenario.judged_by_itself()
+        excused = self.scenario.exempt_from_final_checks()
         for client in self._clients if outcome.succeeded else ():
             if client.problem() and client.name not in excused:
                 self._report("client", client.problem())
@@ -538,7 +540,7 @@ class RealRun(Servers):
             if defects := [line for line in process.log() if "BUG REPORT:" in line]:
                 self._report("defect", f"{name}: {defects[0]}")
         self.world.end()
-        self.network.dismiss_clients()  # no write is acknowledged while the others are counted
+        self.network.disconnect_clients()  # no write is acknowledged while the others are counted
         lost = []
         for client in self._clients:
             found = lost_writes(self, client)

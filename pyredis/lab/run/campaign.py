@@ -52,7 +52,7 @@ def random_scenario(seed: int) -> Scenario:
         nodes,
     )
     config = tuple(Directive(*each) for each in _config(nodes, rng))
-    calm_us = end_us + US_PER_S // 2
+    fault_free_us = end_us + US_PER_S // 2
     bound_us = _bound_us(config, count)
     scenario = Scenario(
         source=f"campaign, seed {seed}",
@@ -63,17 +63,17 @@ def random_scenario(seed: int) -> Scenario:
         loads=tuple(_loads(nodes, rng, end_us)),
         faults=(faults,),
         expectations=(
-            Expectation(("settled",), calm_us, within_us=bound_us, line=4),
+            Expectation(("settled",), fault_free_us, within_us=bound_us, line=4),
             Expectation(("equal", *nodes), within_us=_RECOVERY_US, line=1),
             Expectation(("offsets", *nodes), within_us=_RECOVERY_US, line=2),
             *_saved(config),
         ),
-        end_us=calm_us + bound_us + US_PER_S,
+        end_us=fault_free_us + bound_us + US_PER_S,
     )
     steps = [
         *_operations(nodes, rng, end_us),
-        *(Step(calm_us, ("start", node)) for node in nodes),
-        *_repair(nodes, rng, calm_us + bound_us + US_PER_S // 2),
+        *(Step(fault_free_us, ("start", node)) for node in nodes),
+        *_repair(nodes, rng, fault_free_us + bound_us + US_PER_S // 2),
     ]
     return with_steps(draw_faults(scenario, seed), steps)
 
@@ -86,7 +86,7 @@ def _bound_us(config: Iterable[Directive], count: int) -> int:
 
 def _operations(nodes: tuple[str, ...], rng: Random, end_us: int) -> Iterator[Step]:
     """Yield up to two random operator procedures that overlap with the faults."""
-    operations = (_switch, _switch, _restart_in_turn, _replace_disk)
+    operations = (_switch, _switch, _rolling_restart, _replace_disk)
     for _ in range(rng.randrange(3)):
         time_us = rng.randrange(_FAULTS_FROM_US, end_us - 2 * US_PER_S)
         yield from operations[rng.randrange(len(operations))](nodes, rng, time_us)
@@ -108,7 +108,7 @@ def _switch(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]
         yield Step(abort_us, ("command", primary, "", "FAILOVER", "ABORT"))
 
 
-def _restart_in_turn(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
+def _rolling_restart(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
     """Yield a rolling restart, as in an upgrade, that does not wait for servers to catch up."""
     order = list(nodes)
     rng.shuffle(order)

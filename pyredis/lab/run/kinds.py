@@ -86,7 +86,7 @@ class Kind:
         """Run an operator procedure, yielding after each command; see ``operate``."""
         raise NotImplementedError
 
-    def first_files(self, run: RealRun, name: str) -> dict[str, str]:
+    def initial_files(self, run: RealRun, name: str) -> dict[str, str]:
         """Return a server's initial files other than its configuration file, as text by name."""
         return {}
 

@@ -47,7 +47,7 @@ _ENDS: Final = {
     "clock": (),
 }
 _NUMBER: Final = re.compile(r"found '(-?\d+(?:\.\d+)?)'")
-_GRAINS_US: Final = (US_PER_S, 100 * US_PER_MS, 10 * US_PER_MS, US_PER_MS)
+_ROUNDING_STEPS_US: Final = (US_PER_S, 100 * US_PER_MS, 10 * US_PER_MS, US_PER_MS)
 
 
 def signature(violation: Violation, scenario: Scenario) -> tuple[str, ...]:
@@ -92,7 +92,7 @@ class Shrinker:
 
     def shrink(self) -> Scenario:
         """Return the smallest scenario found that fails in the same way."""
-        self._drop_what_follows()
+        self._drop_after_failure()
         while True:
             before = self.scenario
             self._drop_faults()
@@ -101,7 +101,7 @@ class Shrinker:
             self._drop_config()
             self._simplify_clients()
             self._round_times()
-            self._drop_what_follows()
+            self._drop_after_failure()
             if self.scenario == before or self.runs >= self._runs_max:
                 return self.scenario
 
@@ -121,7 +121,7 @@ class Shrinker:
 
     # What is removed
 
-    def _drop_what_follows(self) -> None:
+    def _drop_after_failure(self) -> None:
         kept = tuple(
             each
             for each in self.scenario.expectations
@@ -191,7 +191,7 @@ class Shrinker:
         return self._fails(self._with_load(at, **changes))
 
     def _round_times(self) -> None:
-        for grain_us in _GRAINS_US:
+        for grain_us in _ROUNDING_STEPS_US:
             rounded = tuple(
                 replace(step, time_us=round(step.time_us / grain_us) * grain_us)
                 for step in self.scenario.steps

@@ -30,14 +30,14 @@ from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import aimed
 from pyredis.lab.scenario.model import (
-    OF_CLIENTS,
+    CLIENT_COUNTERS,
     OPERATIONS,
     Expectation,
     Scenario,
     Step,
 )
 from pyredis.lab.scenario.render import show_action, show_expectation
-from pyredis.lab.world.dns import spell_addresses
+from pyredis.lab.world.dns import expand_addresses
 from pyredis.lab.world.network import NetworkSettings, SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
@@ -100,10 +100,10 @@ class Simulation:
             self.nodes[name].exit_max_us = _EXIT_MAX_US
         self.clients: dict[str, SimClient] = {}
         self.machines: dict[str, SimNode] = {**self.nodes}
-        self._succession = kind.failover_model(self)
-        self.checkers = Checkers(self._succession, self._report)
+        self._failover_model = kind.failover_model(self)
+        self.checkers = Checkers(self._failover_model, self._report)
         for load in scenario.loads:
-            make = kind.client if load.finds_by_kind else SimClient
+            make = kind.client if load.uses_discovery else SimClient
             self.clients[load.name] = make(
                 self.world, self.network, self.trace, load, PORT, self.checkers
             )
@@ -145,12 +145,12 @@ class Simulation:
                 self._expect(each)
             else:
                 self._await(each, each.within_us)
-        self._sum_up()
+        self._collect_results()
         for node in self.machines.values():
             node.release()
         return outcome
 
-    def _sum_up(self) -> None:
+    def _collect_results(self) -> None:
         """Make the last checks and collect all results, also after a violation."""
         outcome, checkers = self._outcome, self.checkers
         late = sum(step.time_us > self.world.now_us for step in self.scenario.steps)
@@ -161,7 +161,7 @@ class Simulation:
             for each in self._undecided
         )
         complete = outcome.succeeded
-        checkers.finish(complete, self.scenario.judged_by_itself())
+        checkers.finish(complete, self.scenario.exempt_from_final_checks())
         self.kind_checks.finish(complete)
         findings = checkers.findings
         outcome.lost = [lost for found in findings.values() for lost in found.lost]
@@ -194,13 +194,13 @@ class Simulation:
     def _has_primary(self, client: SimClient) -> bool:
         copies = self.checkers.judge.copies.of.values()
         primaries = (copy.node for copy in copies if copy.is_ready and copy.is_primary)
-        return any(self._succession.serves(node, client) for node in primaries)
+        return any(self._failover_model.serves(node, client) for node in primaries)
 
     def _outage(self, client: SimClient, has_lost: bool) -> str:
         """Describe why, and for how long, a client with acknowledged writes has had no primary."""
         last_us = next(reversed(client.acknowledged.values())).time_us
         spent_us = min(self.world.now_us, client.load.end_us) - last_us
-        obstacle = self._succession.obstacle(client)
+        obstacle = self._failover_model.obstacle(client)
         parts = [f"no failover for {client.name}" + (f": {obstacle}" if obstacle else "")]
         if spent_us > TIMEOUT_US:
             parts.append(f"no writes for {spent_us / US_PER_S:.1f} s")
@@ -247,9 +247,9 @@ class Simulation:
         elif verb in OPERATIONS:
             self._kind.operate(self, step.words)
         else:
-            self._do_to_node(verb, self.machines[args[0]], args[1:])
+            self._apply_to_node(verb, self.machines[args[0]], args[1:])
 
-    def _do_to_node(self, verb: str, node: SimNode, args: list[str]) -> None:
+    def _apply_to_node(self, verb: str, node: SimNode, args: list[str]) -> None:
         if verb == "kill":
             node.kill()
         elif verb == "power-off":
@@ -326,7 +326,7 @@ class Simulation:
             elif isinstance(reply, Failure):
                 self._outcome.refused(self.world.now_us, name, argv, reply)
 
-        self.machines[name].commanded_us = self.world.now_us
+        self.machines[name].last_command_us = self.world.now_us
         wire = [arg.encode("utf-8", "surrogateescape") for arg in arguments]
         if not self.machines[name].ask(wire, on_reply, connection):
             self._outcome.refused(self.world.now_us, name, argv, f"{name} is down")
@@ -349,7 +349,7 @@ class Simulation:
     def resolve(self, text: str) -> str:
         """Replace placeholders with the current addresses of nodes and the IDs of cluster nodes."""
         for name, machine in self.machines.items() if "{" in text else ():
-            text = spell_addresses(text, name, machine.host.address)
+            text = expand_addresses(text, name, machine.host.address)
         if self.scenario.is_cluster and "{" in text:
             for name, node in self.nodes.items():
                 text = text.replace(f"{{{name}}}", f"{node.host.address} {PORT}")
@@ -457,7 +457,7 @@ class Simulation:
             return self.checkers.judge.copies.takeovers
         if what == "checks":
             return self.checkers.checks_made[name]
-        if what not in OF_CLIENTS:
+        if what not in CLIENT_COUNTERS:
             return self.nodes_count(what)
         clients = [each for each in self.clients.values() if name in ("", each.name)]
         acked = sum(len(client.acknowledged) for client in clients)

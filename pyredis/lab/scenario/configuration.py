@@ -7,7 +7,7 @@ from typing import Final
 from pyredis.lab.nodes.server import PORT
 from pyredis.lab.scenario.groups import SENTINEL_PORT
 from pyredis.lab.scenario.model import Scenario
-from pyredis.lab.world.dns import first_address, spell_addresses
+from pyredis.lab.world.dns import expand_addresses, initial_address
 
 LAB_DIRECTIVES: Final = ("enable-debug-command yes",)
 """Lines that the lab adds to every configuration, in the simulator and on real processes."""
@@ -28,7 +28,7 @@ def resolve(text: str, scenario: Scenario) -> str:
         return text
     hosts = (*scenario.nodes, *(load.name for load in scenario.loads), *scenario.sentinels)
     for name in scenario.machines:
-        text = spell_addresses(text, name, first_address(hosts.index(name) + 1))
+        text = expand_addresses(text, name, initial_address(hosts.index(name) + 1))
         port = str(PORT if name in scenario.nodes else SENTINEL_PORT)
         text = text.replace(f"{{{name}}}", f"{name} {port}")
         text = text.replace(f"{{{name}.host}}", name)

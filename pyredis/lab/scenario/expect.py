@@ -58,17 +58,17 @@ def check_condition(words: tuple[str, ...], lab: RunQueries) -> str:
             return ""
         return f"{args[0]} is {'down' if kind == 'up' else 'up'}"
     if kind == "log":
-        return _judge_log(lab.log(args[0]), *args)
+        return _check_log(lab.log(args[0]), *args)
     if kind == "command":
         node, operator, value, *argv = args
-        return _judge_reply(lab.ask(node, argv), operator, value)
+        return _check_reply(lab.ask(node, argv), operator, value)
     if kind == "info":
         node, section, field, operator, value = args
-        return _judge_field(lab.ask(node, ["INFO", section]), field, operator, value)
+        return _check_field(lab.ask(node, ["INFO", section]), field, operator, value)
     if kind == "reply":
         label, operator, value = args
         try:
-            return _judge_reply(lab.labelled(label), operator, value)
+            return _check_reply(lab.labelled(label), operator, value)
         except KeyError:
             return f"there is no reply {label} yet"
     if kind == "agree":
@@ -126,7 +126,7 @@ def _shown(position: tuple[str, int] | None) -> str:
     return "" if position is None else f"{position[0][:8]}:{position[1]}"
 
 
-def _judge_log(lines: list[str], node: str, operator: str, value: str) -> str:
+def _check_log(lines: list[str], node: str, operator: str, value: str) -> str:
     if not lines:
         return f"{node} has no log"
     found = any(value in line for line in lines)
@@ -135,7 +135,7 @@ def _judge_log(lines: list[str], node: str, operator: str, value: str) -> str:
     return f"{'a' if found else 'no'} line of {node}'s log has it"
 
 
-def _judge_reply(reply: Reply, operator: str, value: str) -> str:
+def _check_reply(reply: Reply, operator: str, value: str) -> str:
     """Compare a reply with a value. Return "" if the condition holds, and the reason otherwise.
 
     A missing reply fails every condition, even ``lacks``, unless the value contains NOANSWER. An
@@ -150,9 +150,9 @@ def _judge_reply(reply: Reply, operator: str, value: str) -> str:
     )
 
 
-def _judge_field(reply: Reply, field: str, operator: str, value: str) -> str:
+def _check_field(reply: Reply, field: str, operator: str, value: str) -> str:
     if isinstance(reply, Failure):
-        return _judge_reply(reply, operator, value)
+        return _check_reply(reply, operator, value)
     for line in text(reply).splitlines():
         name, _, found = line.partition(":")
         if name == field:

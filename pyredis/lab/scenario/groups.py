@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol
 from pyredis.client.replies import Reply, text
 
 SENTINEL_PORT: Final = 26379
-OF_GROUPS: Final = ("agree", "primary", "config-epoch")
+GROUP_CONDITIONS: Final = ("agree", "primary", "config-epoch")
 """Conditions about one group."""
 _MONITOR: Final = re.compile(r"sentinel\s+monitor\s+(\S+)", re.IGNORECASE)
 

@@ -17,7 +17,7 @@ from pyredis.lab.clients.client import Load
 ORDER: Final = ("<", "<=", ">", ">=")
 TEXT: Final = ("contains", "lacks")
 OPERATORS: Final = ("==", "!=", *ORDER, *TEXT, "in")
-OF_CLIENTS: Final = (
+CLIENT_COUNTERS: Final = (
     "lost-writes",
     "unexplained-writes",
     "unavailable-writes",
@@ -25,7 +25,7 @@ OF_CLIENTS: Final = (
     "acked",
 )
 """Counters that exist for each client."""
-COUNTERS: Final = ("full-syncs", "partial-syncs", *OF_CLIENTS, "checks")
+COUNTERS: Final = ("full-syncs", "partial-syncs", *CLIENT_COUNTERS, "checks")
 FAULT_KINDS: Final = (
     *("cut", "partition", "one-way", "kill", "power-off", "stop", "pause", "clock", "slow-disk"),
     "promote",
@@ -144,7 +144,7 @@ class Scenario:
         """Return the scenario's configuration lines for a node."""
         return [each.text for each in self.config if each.node == node]
 
-    def judged_by_itself(self) -> set[str]:
+    def exempt_from_final_checks(self) -> set[str]:
         """Return the nodes and clients that are exempt from the default checks at the end of a run.
 
         These are the nodes in a ``down`` expectation and the clients in an ``acked`` expectation.

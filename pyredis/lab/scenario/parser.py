@@ -15,14 +15,14 @@ from typing import Final, NoReturn
 
 from pyredis.lab.clients.client import NEVER_US, Load
 from pyredis.lab.clients.workload import CLUSTER_MIX, DEFAULT_MIX, FAMILIES
-from pyredis.lab.scenario.groups import OF_GROUPS, monitored
+from pyredis.lab.scenario.groups import GROUP_CONDITIONS, monitored
 from pyredis.lab.scenario.model import (
     CHECKS,
+    CLIENT_COUNTERS,
     CLUSTER_CHECKS,
     COUNTERS,
     FAULT_KINDS,
     GROUP_CHECKS,
-    OF_CLIENTS,
     OPERATIONS,
     OPERATORS,
     ORDER,
@@ -59,7 +59,7 @@ _GROUP_OPTIONS: Final = {
 }
 """Options of ``monitor``, and the directives of Sentinel that they stand for."""
 _NETWORK: Final = "delay, loss, rate, buffer or timeout"
-_AFTERWARDS_US: Final = 10 * US_PER_S  # the run goes on for so long after the last step
+_DEFAULT_TAIL_US: Final = 10 * US_PER_S  # the run goes on for so long after the last step
 _STEPS_MAX: Final = 100_000
 _SHARD_LETTERS: Final = "abcdefghijklmnopqrstuvwxyz"
 _SHARD_MAX: Final = 50
@@ -145,7 +145,7 @@ class _Parser:
             tuple(sorted(self.steps, key=lambda step: step.time_us)),
             tuple(self.faults),
             tuple(self.expectations),
-            self.end_us or self._last_us() + _AFTERWARDS_US,
+            self.end_us or self._last_us() + _DEFAULT_TAIL_US,
             self.is_cluster,
             tuple(self.shards),
         )
@@ -575,7 +575,7 @@ class _Parser:
         if self.is_cluster and first == "owner":
             slot = str(self._slot(words.next("a slot")))
             return first, slot, *self._comparison(words.rest())
-        if first in OF_GROUPS:
+        if first in GROUP_CONDITIONS:
             group = self._group_name(words.next("a group's name"))
             return first, group, *(() if first == "agree" else self._comparison(words.rest()))
         if first == "events":
@@ -597,7 +597,7 @@ class _Parser:
             return ("info", first, section, name, *self._comparison(words.rest()))
         self._fail(
             "a condition (equal, offsets, up, down, reply, log, NODE INFO, NODE: COMMAND, events, "
-            + ", ".join((*OF_GROUPS, *COUNTERS))
+            + ", ".join((*GROUP_CONDITIONS, *COUNTERS))
             + ")",
             first,
         )
@@ -611,7 +611,7 @@ class _Parser:
             known += CLUSTER_CHECKS if self.is_cluster else ()
             if name not in known:
                 self._fail("one of " + ", ".join(known), name)
-        elif counter in OF_CLIENTS and words.accept("of"):
+        elif counter in CLIENT_COUNTERS and words.accept("of"):
             name = words.next("a client's name")
             self.counted.append((name, self.line))
         else:

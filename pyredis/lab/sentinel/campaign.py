@@ -62,7 +62,7 @@ class _Draw(Deployment):
     def scenario(self, seed: int) -> Scenario:
         """Generate all phases and return the scenario."""
         is_single = len(self.groups) == 1
-        steps = list(self.first_steps())
+        steps = list(self.initial_steps())
         if self.chance(1, 2):
             steps += self._maintenance()
         has_crises = self.chance(3 if is_single else 1, 4)
@@ -71,7 +71,7 @@ class _Draw(Deployment):
         if not has_crises or self.chance(1, 2):
             self.end_us += self._ms(1100, 4000)
             if self.chance(1, 3):
-                steps += self._failed_switch(self.end_us)
+                steps += self._failing_manual_failover(self.end_us)
             steps += self._final_loss(self.end_us)
         scenario = Scenario(
             source=f"group, seed {seed}",
@@ -105,10 +105,10 @@ class _Draw(Deployment):
         """Yield one or two consecutive maintenance operations."""
         harmless: list[Episode] = [self._forget]  # must not cause a failover
         if self.naming != "address":
-            harmless.append(self._respell)
+            harmless.append(self._change_announced_name)
         if self.naming in NAMED:
             harmless.append(self._disturb_resolvers)
-        episodes = [*harmless, self._replace_disk, self._restart_in_turn]
+        episodes = [*harmless, self._replace_disk, self._rolling_restart]
         if self.naming != "ipv6":
             episodes.append(self._move)
         for number in range(self.one_of(1, 1, 2)):
@@ -147,14 +147,14 @@ class _Draw(Deployment):
         yield Step(time_us + 1, ("erase", machine))
         yield Step(self.until(time_us, 300, 3000), ("start", machine))
 
-    def _restart_in_turn(self, time_us: int) -> Iterator[Step]:
+    def _rolling_restart(self, time_us: int) -> Iterator[Step]:
         """Perform a rolling restart of the data nodes, the Sentinels, or both."""
         machines = self.one_of(self.nodes, self.sentinels, (*self.nodes, *self.sentinels))
         for machine in self._some(machines, len(machines)):
             yield Step(time_us, ("restart", machine))
             time_us += self._ms(150, 1500)
 
-    def _respell(self, time_us: int) -> Iterator[Step]:
+    def _change_announced_name(self, time_us: int) -> Iterator[Step]:
         """Make some hosts announce another of their names or addresses."""
         for machine in self._some((*self.nodes, *self.sentinels)):
             host = f"{{{machine}.host}}.lab" if self.naming == "name" else self.spelled(machine)
@@ -218,7 +218,7 @@ class _Draw(Deployment):
         if self.naming in NAMED and self.chance(1, 8):
             yield from self._disturb_resolvers(election_us - self._ms(0, 1000))
         for _ in range(self.one_of(0, 0, 1, 2)):
-            yield from self._hurt_sentinel(election_us + self._ms(-20, 80))
+            yield from self._crash_sentinel(election_us + self._ms(-20, 80))
 
     def _lose(self, time_us: int) -> Iterator[Step]:
         return self.lose(self.primary, time_us)
@@ -253,16 +253,16 @@ class _Draw(Deployment):
             time_us += self._ms(20, 1500)
             yield Step(time_us, ("start", machine))
 
-    def _ask_for_switch(self, time_us: int, sentinel: str, *mode: str) -> Step:
+    def _request_failover(self, time_us: int, sentinel: str, *mode: str) -> Step:
         return command(time_us, sentinel, "SENTINEL", "FAILOVER", self.name, *mode)
 
     def _switch(self, time_us: int) -> Iterator[Step]:
         """Request one or two manual failovers at once, and possibly crash a Sentinel meanwhile."""
         for _ in range(self.one_of(1, 2, 2)):
             sentinel, mode = self.one_of(*self.sentinels), self.one_of((), ("COORDINATED",))
-            yield self._ask_for_switch(time_us + self.rng.randrange(3000), sentinel, *mode)
+            yield self._request_failover(time_us + self.rng.randrange(3000), sentinel, *mode)
         if self.chance(1, 2):
-            yield from self._hurt_sentinel(time_us + self.rng.randrange(8000))
+            yield from self._crash_sentinel(time_us + self.rng.randrange(8000))
 
     def _compete(self, time_us: int) -> Iterator[Step]:
         """Make two partitioned Sentinels request the same voter's vote, and crash that voter."""
@@ -270,7 +270,7 @@ class _Draw(Deployment):
         rest = [each for each in self.machines if each not in (other, voter)]
         yield Step(time_us, ("partition", other, ",".join(rest)))
         for sentinel in (one, other):
-            yield self._ask_for_switch(time_us + self.rng.randrange(self.delay_us), sentinel)
+            yield self._request_failover(time_us + self.rng.randrange(self.delay_us), sentinel)
         yield from self._crash(voter, time_us + self.rng.randrange(2, 12) * self.delay_us, 40)
         yield Step(self.until(time_us, 1000, 8000), ("heal",))
 
@@ -292,7 +292,7 @@ class _Draw(Deployment):
                     yield Step(time_us, ("clock", sentinel, str(change_us)))
             time_us = until_us + self.rng.randrange(1, 4) * round_us  # the rounds begin anew
 
-    def _hurt_sentinel(self, time_us: int) -> Iterator[Step]:
+    def _crash_sentinel(self, time_us: int) -> Iterator[Step]:
         yield from self._crash(self.one_of(*self.sentinels), time_us, 40, 400, 4000)
 
     def _crash(self, sentinel: str, time_us: int, *longest_ms: int) -> Iterator[Step]:
@@ -302,7 +302,7 @@ class _Draw(Deployment):
 
     # The last two phases
 
-    def _failed_switch(self, time_us: int) -> Iterator[Step]:
+    def _failing_manual_failover(self, time_us: int) -> Iterator[Step]:
         """Request a manual failover that cannot succeed, and remove the obstacle later."""
         self.end_us = until_us = time_us + self.one_of(self._ms(300, 1000), self._ms(1000, 7000))
         mode: tuple[str, ...] = ("COORDINATED",)
@@ -322,7 +322,7 @@ class _Draw(Deployment):
                 yield command(until_us, node, *end)
                 # A failover in between has written the obstacle to the file.
                 yield command(until_us, node, "CONFIG", "REWRITE")
-        yield self._ask_for_switch(time_us, self.one_of(*self.sentinels), *mode)
+        yield self._request_failover(time_us, self.one_of(*self.sentinels), *mode)
         self.end_us += self._ms(1100, 4000)
 
     def _final_loss(self, time_us: int) -> Iterator[Step]:

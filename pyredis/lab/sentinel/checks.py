@@ -32,7 +32,9 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
     from pyredis.sentinel.model.group import Group
 
-_BELIEF_US: Final = 6 * US_PER_S  # how long an SDOWN that has ended may still count toward ODOWN
+_SDOWN_VALIDITY_US: Final = (
+    6 * US_PER_S
+)  # how long an SDOWN that has ended may still count toward ODOWN
 _SPLITS_MAX: Final = 3  # elections without a winner that are tolerated within a second
 
 
@@ -44,8 +46,8 @@ class GroupChecks:
         self._world = run.world
         self._faults = FaultHistory(run.machines, run.network)
         self._fail = run.checkers.fail
-        self._looked = run.checkers.checks_made
-        self._looked.update(dict.fromkeys(GROUP_CHECKS, 0))
+        self._checks_made = run.checkers.checks_made
+        self._checks_made.update(dict.fromkeys(GROUP_CHECKS, 0))
         self._sentinels = [cast(SimSentinelNode, run.machines[name]) for name in run.watchers()]
         self._liveness = Liveness(run, self._faults, self._sentinels)
         self._read: dict[str, int] = {}  # by Sentinel: the number of log lines processed
@@ -103,7 +105,7 @@ class GroupChecks:
             return  # no vote yet, or one loaded from the file, which has no candidate ID
         key = node.sentinel.settings.my_id, group.name, epoch
         if key not in self._votes:
-            self._looked["vote"] += 1
+            self._checks_made["vote"] += 1
             self._check_candidacy(node, group)
         given = self._votes.setdefault(key, leader)
         if given != leader:
@@ -113,7 +115,7 @@ class GroupChecks:
         """Check that a vote is in its candidate's epoch; in any other it would not be counted."""
         leader, epoch = group.vote
         if leader in self._candidacies:  # else a client has asked for the vote
-            self._looked["candidacy"] += 1
+            self._checks_made["candidacy"] += 1
             if self._candidacies[leader].get(epoch) not in (group.name, ""):
                 said = f"{leader[:8]}, which is no candidate for {group.name} in epoch {epoch}"
                 self._fail("candidacy", f"{node.name} votes for {said}")
@@ -125,7 +127,7 @@ class GroupChecks:
         if epoch < before:
             self._fail("config-epoch", f"{node.name} goes back from epoch {before} to {epoch}")
         if epoch > before:
-            self._looked["config-epoch"] += 1
+            self._checks_made["config-epoch"] += 1
         if epoch:
             name = self._name_of(group)
             first = self._primaries.setdefault((group.name, epoch), name)
@@ -134,7 +136,7 @@ class GroupChecks:
 
     def _on_leader(self, node: SimSentinelNode, group: Group, words: list[str]) -> None:
         epoch = group.failover.epoch
-        self._looked["leader"] += 1
+        self._checks_made["leader"] += 1
         first = self._leaders.setdefault((group.name, epoch), node.name)
         if first != node.name:
             self._fail("leader", f"epoch {epoch} has two leaders, {first} and {node.name}")
@@ -154,11 +156,11 @@ class GroupChecks:
         failover, now_us = group.failover, self._world.now_us
         if not failover.is_active or failover.is_forced or failover.is_coordinated:
             return  # a manual failover, or one that has already ended
-        self._looked["quorum"] += 1
+        self._checks_made["quorum"] += 1
         agreeing = [
             name
             for (name, of), until_us in self._down.items()
-            if of == group.name and (until_us is None or until_us >= now_us - _BELIEF_US)
+            if of == group.name and (until_us is None or until_us >= now_us - _SDOWN_VALIDITY_US)
         ]
         if len(agreeing) < group.settings.quorum:
             said = f"only {', '.join(agreeing)} of {group.settings.quorum} have seen it down"
@@ -167,19 +169,19 @@ class GroupChecks:
         primary = self._run.nodes.get(self._run.node_at(words[2], words[3]))
         if primary is None or self._faults.is_lossy:
             return
-        self._looked["false-alarm"] += 1
+        self._checks_made["false-alarm"] += 1
         if not serves(primary):
             return
         since_us = now_us - 2 * group.settings.down_after_ms * US_PER_MS - SLACK_US
-        is_asked = max(each.commanded_us for each in self._run.machines.values()) > since_us
-        calm_us = self._faults.since_us(primary, self._sentinels)
+        is_asked = max(each.last_command_us for each in self._run.machines.values()) > since_us
+        fault_free_us = self._faults.since_us(primary, self._sentinels)
         for each in self._sentinels:
             its = each.sentinel.groups.get(group.name) if each.life else None
             needs_lookup = its is not None and not is_ip(its.primary.host)
             # The cache has the right address unless the Sentinel or the primary had a fault.
-            if needs_lookup and (each.life > 1 or primary.calm_us):
-                calm_us = max(calm_us, self._faults.resolves_since_us(each))
-        if not is_asked and calm_us <= since_us:
+            if needs_lookup and (each.life > 1 or primary.fault_free_us):
+                fault_free_us = max(fault_free_us, self._faults.resolves_since_us(each))
+        if not is_asked and fault_free_us <= since_us:
             self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
 
     def _check_splits(self, node: SimSentinelNode, group: Group) -> None:
@@ -189,10 +191,12 @@ class GroupChecks:
         attempts = {epoch: at_us for epoch, at_us in before.items() if at_us > now_us - US_PER_S}
         attempts.setdefault(group.failover.epoch, now_us)
         self._attempts[group.name] = attempts
-        calm_us = max(self._faults.since_us(each, self._sentinels) for each in self._sentinels)
-        if self._faults.is_lossy or calm_us > now_us - 2 * US_PER_S:
+        fault_free_us = max(
+            self._faults.since_us(each, self._sentinels) for each in self._sentinels
+        )
+        if self._faults.is_lossy or fault_free_us > now_us - 2 * US_PER_S:
             return
-        self._looked["split-vote"] += 1
+        self._checks_made["split-vote"] += 1
         if len(attempts) > _SPLITS_MAX:
             said = f"epoch {group.failover.epoch}, though nobody has won {sorted(attempts)[:-1]}"
             self._fail("split-vote", f"{node.name} asks for votes in {said}")
@@ -204,9 +208,9 @@ class GroupChecks:
         known = group.replicas.get(words[1], group.primary)  # the switch may be done already
         # The INFO of a server that takes itself for a primary does not tell its priority, and
         # a Sentinel forgets the last one in a restart or a reset.
-        may_not_know = known.report.is_primary and (node.life > 1 or node.commanded_us >= 0)
+        may_not_know = known.report.is_primary and (node.life > 1 or node.last_command_us >= 0)
         if chosen is not None and chosen.life and not may_not_know:
-            self._looked["choice"] += 1
+            self._checks_made["choice"] += 1
             if chosen.engine.config.replica_priority == 0:
                 self._fail("choice", f"{node.name} promotes {chosen.name}, whose priority is 0")
 

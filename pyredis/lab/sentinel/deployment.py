@@ -125,7 +125,7 @@ class Deployment(FaultGenerator):
             yield f"sentinel monitor {name} {address} {self.quorum}"
             yield from (f"sentinel {option} {name} {value}" for option, value in options.items())
 
-    def first_steps(self) -> Iterator[Step]:
+    def initial_steps(self) -> Iterator[Step]:
         """Yield the REPLICAOF commands for the replicas that have no ``replicaof`` directive."""
         for primary, *replicas in self.groups.values():
             for node in (each for each in replicas if each in self.attached):

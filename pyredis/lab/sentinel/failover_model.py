@@ -75,9 +75,9 @@ class SentinelFailoverModel(FailoverModel):
         if is_handover and choice.is_odown:  # an automatic failover now: the order excuses nothing
             order, is_handover = None, False
         old = self.run.nodes.get(choice.old)
-        calm_us = choice.begun_us - _RECONNECT_US
+        fault_free_us = choice.begun_us - _RECONNECT_US
         if old is not None and old.state is ProcessState.DOWN:
-            calm_us = max(calm_us, min(old.ended_us, choice.begun_us))
+            fault_free_us = max(fault_free_us, min(old.ended_us, choice.begun_us))
         known = self._replicas_known_to(choice)
         candidates = [
             each
@@ -85,8 +85,8 @@ class SentinelFailoverModel(FailoverModel):
             if each not in (node, old)
             and each.name in known
             and each.engine.config.replica_priority
-            and self.calm.since_us(each, [choice.sentinel]) <= max(0, calm_us)
-            and each.commanded_us <= calm_us
+            and self.calm.since_us(each, [choice.sentinel]) <= max(0, fault_free_us)
+            and each.last_command_us <= fault_free_us
         ]
         priority = node.engine.config.replica_priority
         return ElectionRecord(

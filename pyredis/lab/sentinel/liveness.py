@@ -119,7 +119,9 @@ class Liveness:
         elif event in ("+monitor", "+reset-master", "+switch-master"):
             record.watched_us[node.name] = now_us
         # SENTINEL MONITOR starts from nothing; the same event at a restart follows the file.
-        if event == "+reset-master" or (event == "+monitor" and node.commanded_us > node.booted_us):
+        if event == "+reset-master" or (
+            event == "+monitor" and node.last_command_us > node.booted_us
+        ):
             record.seen.pop(node.sentinel.settings.my_id, None)
 
     def _record(self, name: str) -> _Record:
@@ -160,7 +162,7 @@ class Liveness:
         if old is not None and old.state is not ProcessState.UP:
             if record.timed_us < record.healthy_us:
                 record.timed_us = record.healthy_us
-                at_us = old.calm_us + _failover_limit_us(view)
+                at_us = old.fault_free_us + _failover_limit_us(view)
                 self._world.at(at_us, self._time_failover, record, record.healthy_us, False)
         elif self._is_healthy(view):
             record.primary = self._run.nodes[self._name_of(view.any_group)]
@@ -187,15 +189,15 @@ class Liveness:
         if old is None or record.healthy_us != healthy_us:
             return
         record.primary = None
-        view, failed_us = self._view(record, self._running()), old.calm_us
+        view, failed_us = self._view(record, self._running()), old.fault_free_us
         if old.state is ProcessState.UP or self._faults.is_lossy or not view.groups:
             return
         others = [*self._sentinels, *self._members(record, view.groups)]
         others = [each for each in others if each is not old]
         if (
             not healthy_us <= failed_us <= healthy_us + _PERIOD_US
-            or self._felt_us(others, 2 * view.down_after_us) > healthy_us
-            or max(each.commanded_us for each in others) >= healthy_us
+            or self._last_fault_us(others, 2 * view.down_after_us) > healthy_us
+            or max(each.last_command_us for each in others) >= healthy_us
             or record.tilt_us > failed_us
         ):
             return
@@ -205,7 +207,7 @@ class Liveness:
             said = f"{record.name} has no new primary {seconds(limit_us)} after {old.name} failed"
             self._run.checkers.fail("failover-time", said)
 
-    def _felt_us(self, machines: Sequence[SimNode], detection_us: int) -> int:
+    def _last_fault_us(self, machines: Sequence[SimNode], detection_us: int) -> int:
         """Return the last time at which a fault affected these hosts.
 
         A host that is down counts as a fault until ``detection_us`` after its failure.
@@ -214,7 +216,7 @@ class Liveness:
         return max(
             max(self._faults.since_us(each, running), self._faults.resolves_since_us(each))
             if each.state is ProcessState.UP
-            else each.calm_us + detection_us
+            else each.fault_free_us + detection_us
             for each in machines
         )
 
@@ -227,7 +229,10 @@ class Liveness:
         """
         record, now_us = running.record, self._world.now_us
         changed_us = self._faults.changed_us()
-        for check, find_problem in (("liveness", self._outage), ("agreement", self._disorder)):
+        for check, find_problem in (
+            ("liveness", self._outage),
+            ("agreement", self._replication_problem),
+        ):
             bound_us = max(_bound_us(check, each) for each in running.groups.values())
             since_us = now_us - bound_us
             is_counted = record.counted_us.get(check) == changed_us
@@ -258,7 +263,9 @@ class Liveness:
         missing = [
             each for each in self._members(view.record, view.groups) if each not in view.nodes
         ]
-        if any(each.state is not ProcessState.DOWN or each.calm_us > since_us for each in missing):
+        if any(
+            each.state is not ProcessState.DOWN or each.fault_free_us > since_us for each in missing
+        ):
             return False
         primary = self._latest_primary(view)
         replicas = [
@@ -270,7 +277,7 @@ class Liveness:
             return primary.engine.role == "master" or bool(replicas)
         # A Sentinel promotes no replica that lost its primary long before the Sentinel did.
         lost_us = min(view.record.watched_us[node.name] for node in view.groups)
-        lost_us = max(lost_us, since_us if primary is None else primary.calm_us)
+        lost_us = max(lost_us, since_us if primary is None else primary.fault_free_us)
         oldest_us = lost_us - _LINK_DOWN_FACTOR * view.down_after_us
         current_us = [self._was_current_us(each) for each in replicas]
         if len(current_us) == len(view.nodes) and max(current_us, default=0) < 0:
@@ -282,7 +289,8 @@ class Liveness:
         return all(
             len(self._known(group)) == len(group.nodes())  # else an address has no machine
             and all(
-                each.host.powered and self._run.network.is_calm(node.name, each.name, since_us)
+                each.host.powered
+                and self._run.network.is_fault_free(node.name, each.name, since_us)
                 for each in missing
             )
             for node, group in view.groups.items()
@@ -314,7 +322,7 @@ class Liveness:
                 return f"all name {name}, but {node.name} is a primary too"
         return ""
 
-    def _disorder(self, view: _View) -> str:
+    def _replication_problem(self, view: _View) -> str:
         """Return why the group has an outage or a server that does not follow its primary.
 
         Return "" if it has neither.
@@ -351,7 +359,7 @@ class Liveness:
             return ""
         if any(group.failover.is_active for group in view.groups.values()):
             return f"a failover of {record.name} is in progress"
-        if problem := self._disorder(view):
+        if problem := self._replication_problem(view):
             return problem
         is_equal = len({self._run.position(node.name) for node in view.nodes}) == 1
         return "" if is_equal else f"the offsets in {record.name} differ"

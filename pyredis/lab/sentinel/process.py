@@ -46,16 +46,16 @@ class SimSentinelNode(SimNode):
         self.on_news: Callable[[SimSentinelNode], None] | None = (
             None  # it has logged or saved something
         )
-        self.life_program: SentinelProgram
+        self.current_program: SentinelProgram
 
     def _run(self) -> SentinelProgram:
-        self.life_program = SentinelProgram(self, _TABLES)
-        return self.life_program
+        self.current_program = SentinelProgram(self, _TABLES)
+        return self.current_program
 
     @property
     def sentinel(self) -> Sentinel:
         """The state machine of the running Sentinel process, or of the last one if none runs."""
-        return self.life_program.machine
+        return self.current_program.machine
 
 
 class SentinelProgram(EngineProgram):
@@ -100,7 +100,7 @@ class SentinelProgram(EngineProgram):
         life = node.life
 
         def deliver(address: str | None) -> None:
-            if node.is_in_life(life):
+            if node.is_same_process(life):
                 node.later(self.service.deliver, Resolved(name, (address,) if address else ()))
 
         node.network.look_up(node.host, name, deliver)

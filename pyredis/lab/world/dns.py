@@ -36,7 +36,7 @@ class SimResolver:
         return not (self.delay_us or self.fails)
 
 
-def first_address(number: int) -> str:
+def initial_address(number: int) -> str:
     """Return the initial IPv4 address of the ``number``-th host, counted from 1."""
     return f"10.0.{number >> 8}.{number & 255}"
 
@@ -67,7 +67,7 @@ def canonical(text: str) -> str:
     return next((name.removesuffix(each) for each in DOMAINS if name.endswith(each)), name)
 
 
-def spell_addresses(text: str, name: str, address: str) -> str:
+def expand_addresses(text: str, name: str, address: str) -> str:
     """Replace ``{name.ip}``, ``{name.ip6}`` and ``{name.ip6-long}`` in a line of a scenario."""
     if f"{{{name}.ip" not in text:
         return text

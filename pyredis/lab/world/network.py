@@ -34,7 +34,7 @@ from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from pyredis.lab.world.dns import SimResolver, canonical, first_address
+from pyredis.lab.world.dns import SimResolver, canonical, initial_address
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
 if TYPE_CHECKING:
@@ -129,8 +129,8 @@ class Route:
         "_bits",
         "_free_us",
         "blocked",
-        "calm_us",
         "draw",
+        "fault_free_us",
         "lag_us",
         "late_us",
         "settings",
@@ -143,7 +143,7 @@ class Route:
         self.settings = settings
         self.blocked = False
         self.lag_us = 0  # added to every delay while the route is slow
-        self.calm_us = 0  # the time from which no fault affects this route
+        self.fault_free_us = 0  # the time from which no fault affects this route
         self.late_us = 0  # when the last bytes arrive that took longer than SLOW_US
         self.stalled: dict[Endpoint, None] = {}
         self._bits = world.stream(f"route {source} {target}").getrandbits
@@ -480,7 +480,7 @@ class SimNetwork:
     def host(self, name: str) -> NetworkHost:
         """Return the host with this name, creating it if necessary."""
         if name not in self.hosts:
-            host = NetworkHost(name, first_address(len(self.hosts) // 2 + 1))
+            host = NetworkHost(name, initial_address(len(self.hosts) // 2 + 1))
             self.hosts[name] = self.hosts[host.address] = host
         return self.hosts[name]
 
@@ -554,7 +554,7 @@ class SimNetwork:
                 if source != target:
                     route = self.route(self.host(source), self.host(target))
                     if not route.blocked:
-                        route.blocked, route.calm_us = True, self.world.now_us
+                        route.blocked, route.fault_free_us = True, self.world.now_us
 
     def delay(self, sources: Iterable[str], targets: Iterable[str], lag_us: int) -> None:
         """Add ``lag_us`` to the delay of the routes from each of ``sources`` to each of
@@ -568,12 +568,12 @@ class SimNetwork:
         for route in self.routes.values():
             if route.blocked:
                 route.blocked = False
-                route.calm_us = recovered_us(route.calm_us, self.world.now_us)
+                route.fault_free_us = recovered_us(route.fault_free_us, self.world.now_us)
                 stalled, route.stalled = route.stalled, {}
                 for side in stalled:
                     side.route_opened()
             if route.lag_us:  # bytes that were sent just now are still late
-                route.calm_us = max(route.calm_us, self.world.now_us + route.lag_us)
+                route.fault_free_us = max(route.fault_free_us, self.world.now_us + route.lag_us)
                 route.lag_us = 0
 
     def cut(self, one: str, other: str) -> int:
@@ -582,15 +582,15 @@ class SimNetwork:
             side for side in self.host(one).sides if side.peer.host.name == other != side.host.name
         ]
         for side in found:
-            side.route.calm_us = side.peer.route.calm_us = self.world.now_us
+            side.route.fault_free_us = side.peer.route.fault_free_us = self.world.now_us
             side.reset()
         return len(found)
 
-    def is_calm(self, one: str, other: str, since_us: int) -> bool:
+    def is_fault_free(self, one: str, other: str, since_us: int) -> bool:
         """Return whether both routes between two hosts have been fault-free since ``since_us``."""
         there = self.route(self.host(one), self.host(other))
         back = self.route(self.host(other), self.host(one))
-        return all(not way.is_faulty and way.calm_us <= since_us for way in (there, back))
+        return all(not way.is_faulty and way.fault_free_us <= since_us for way in (there, back))
 
 
 def recovered_us(since_us: int, now_us: int) -> int:
