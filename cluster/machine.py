@@ -25,11 +25,11 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from pyredis.cluster import configuration
-from pyredis.cluster.model.actions import OVERFLOW, Accepted, Action, Event, Persist
+from pyredis.cluster.model.actions import OVERFLOW, Action
 from pyredis.cluster.model.packets import StreamError
 from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS, Cluster, ServerQueries
 from pyredis.cluster.rules import cron, dispatch, heartbeats
-from pyredis.ports.machine import Connected, Lost, Received, Tick
+from pyredis.ports.machine import Accepted, Connected, Event, Lost, Persist, Received, Tick
 from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ class Machine:
         self._due_ms = cron.deadline(cluster)
         return actions
 
-    def take_persist(self) -> Persist | None:
+    def take_persist(self) -> Persist[str] | None:
         """Return the write of ``nodes.conf`` that is due, if any.
 
         A driver calls this once for a batch of steps, before their packets and replies leave.
@@ -120,7 +120,7 @@ class Machine:
         self._due_ms = cron.deadline(cluster)
         return Persist(configuration.write(cluster), votes, is_synced)
 
-    def not_saved(self, action: Persist) -> None:
+    def not_saved(self, action: Persist[str]) -> None:
         """Schedule a retry of a failed ``nodes.conf`` write; its votes stay unsent until then."""
         cluster = self.cluster
         cluster.after_save = {send.link: send for send in action.then} | cluster.after_save

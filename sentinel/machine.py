@@ -23,10 +23,10 @@ import heapq
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from pyredis.ports.machine import Connected, Lost, Received, Tick
+from pyredis.ports.machine import Connected, Lost, Persist, Received, Tick
 from pyredis.ports.machine import Event as LinkEvent
 from pyredis.sentinel import configuration
-from pyredis.sentinel.model.actions import Action, Persist, Resolved, ScriptEnded, ScriptStarted
+from pyredis.sentinel.model.actions import Action, Resolved, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.names import RETRY_MS
 from pyredis.sentinel.model.settings import GroupSettings, Settings

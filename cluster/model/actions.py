@@ -1,4 +1,4 @@
-"""The actions and events of the cluster state machine, beyond those for outbound links.
+"""The actions of the cluster state machine, beyond those of ``ports/machine.py``.
 
 Actions are performed in order. ``Persist`` is requested separately (``Machine.take_persist``) and
 precedes every send: a vote must be on disk before it is given, or a restarted node could vote twice
@@ -7,42 +7,13 @@ in one epoch. ``Persist.then`` holds the packets that depend on a successful wri
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from pyredis.ports.machine import Action as LinkAction
-from pyredis.ports.machine import Event as LinkEvent
-from pyredis.ports.machine import Send
-from pyredis.replication.outcomes import Log
-
-if TYPE_CHECKING:
-    from pyredis.ports.machine import Address
-
+from pyredis.ports.machine import Log
 
 OVERFLOW: Final = "cluster-link-sendbuf-limit"
 """The reason in ``Lost`` when the driver closes a link because its send buffer is too large."""
-
-
-class Accepted(NamedTuple):
-    """An event: another node has opened a link to this one.
-
-    The driver numbers inbound links -1, -2, -3 and so on. Otherwise they work like outbound links.
-    """
-
-    link: int
-    address: Address
-
-
-class Persist(NamedTuple):
-    """An action: replace the contents of ``nodes.conf`` with ``text`` now.
-
-    With ``is_synced`` the write must survive a power failure; without, only a crash of the process.
-    The driver sends ``then`` only if the write succeeds. If it fails, the driver logs the error,
-    calls ``Machine.not_saved`` and continues.
-    """
-
-    text: str
-    then: tuple[Send, ...] = ()
-    is_synced: bool = True
 
 
 class Follow(NamedTuple):
@@ -107,7 +78,6 @@ class RoutesChanged(NamedTuple):
     """
 
 
-Event = LinkEvent | Accepted
 Action = (
     LinkAction
     | Log

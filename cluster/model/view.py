@@ -32,7 +32,7 @@ from pyredis.cluster.model.nodes import LONG_AGO, Handshake, KnownNode, Peer
 from pyredis.cluster.model.table import SlotTable
 from pyredis.cluster.model.timers import TimerHeap
 from pyredis.cluster.rules.members import BUS_PORT_OFFSET
-from pyredis.replication.outcomes import Log
+from pyredis.ports.machine import Log
 from pyredis.timers import NEVER
 
 if TYPE_CHECKING:

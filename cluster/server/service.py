@@ -13,14 +13,12 @@ later.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 
 from pyredis.cluster import configuration
 from pyredis.cluster.machine import Machine
 from pyredis.cluster.model.actions import (
     OVERFLOW,
-    Accepted,
     DeferWrites,
     Deliver,
     DropData,
@@ -28,7 +26,6 @@ from pyredis.cluster.model.actions import (
     Follow,
     Lead,
     PauseWrites,
-    Persist,
     ResumeWrites,
     RoutesChanged,
     Switched,
@@ -48,16 +45,16 @@ from pyredis.engine.hooks import Due, Last
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.node.context import DataContext
 from pyredis.node.node import DataNode
-from pyredis.ports.machine import Connected
+from pyredis.ports.machine import Persist
 from pyredis.protocol.resp import PushReply, encode
-from pyredis.replication.outcomes import Log
 from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.actions import Action, Event
+    from pyredis.cluster.model.actions import Action
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
     from pyredis.engine.engine import Engine
+    from pyredis.ports.machine import Event
 
 PAUSE: Final = "cluster failover"
 STALL_PAUSE: Final = "cluster stall"
@@ -99,7 +96,18 @@ class Service(StateMachineComponent):
         self.trimmer = Trimmer(self.engine)
         self.migration = Migration(self)
         self.notices = Notices(self.engine, self.cluster)
-        self.save_error = ""  # why the last attempt to write nodes.conf has failed
+        self.handlers |= {
+            Follow: self._follow,
+            Lead: self._lead,
+            PauseWrites: self._pause,
+            ResumeWrites: self._resume,
+            DeferWrites: self._defer_writes,
+            Deliver: self._deliver,
+            DropKeys: self._drop_keys,
+            DropData: self._drop_data,
+            RoutesChanged: self._reroute,
+            Switched: self._notify_switch,
+        }
         self._is_complete = False  # on a replica: it has synchronized with its shard at some time
         self._shard_id = ""  # the shard that the dataset belongs to
         self._primary: KnownNode | None = None  # the node that this replica followed last
@@ -135,9 +143,6 @@ class Service(StateMachineComponent):
 
     def deliver(self, event: Event) -> None:
         """Pass a link event or a tick to the state machine, and perform its actions."""
-        if isinstance(event, Connected) and event.link < 0:
-            assert event.address is not None
-            event = Accepted(event.link, event.address)
         self._carry_out(self.machine.step(self.engine.monotonic_ms, event))
 
     def deadline(self) -> int | None:
@@ -155,7 +160,7 @@ class Service(StateMachineComponent):
     def _end(self) -> None:
         """Write any pending change of ``nodes.conf`` at shutdown."""
         if self._is_started and min(self.cluster.save_at_ms, self.cluster.sync_at_ms) != NEVER:
-            self._save(Persist(configuration.write(self.cluster)))
+            self.perform([Persist(configuration.write(self.cluster))])
 
     def finish(self) -> None:
         """Perform the actions that a command has caused. Before ``start`` they stay queued."""
@@ -165,7 +170,7 @@ class Service(StateMachineComponent):
     def persist(self) -> None:
         """Write ``nodes.conf`` if a write is due."""
         if self._is_started and (action := self.machine.take_persist()) is not None:
-            self._save(action)
+            self.perform([action])
             self._due_ms = self.machine.deadline()
 
     def _limit_links(self) -> None:
@@ -181,12 +186,7 @@ class Service(StateMachineComponent):
     def _carry_out(self, actions: list[Action]) -> None:
         if DropKeys in map(type, actions) and self.engine.role == "master":
             actions = self._drop_keys_first(actions)
-        for action in actions:
-            job = _JOBS.get(type(action))
-            if job is not None:
-                job(self, action)
-            else:
-                self.link_actions.append(action)  # type: ignore[arg-type]
+        self.perform(actions)
         self._due_ms = self.machine.deadline()
 
     def _drop_keys_first(self, actions: list[Action]) -> list[Action]:
@@ -201,23 +201,18 @@ class Service(StateMachineComponent):
         self.node.flush()
         return [action for action in actions if type(action) is not DropKeys]
 
-    def _log(self, action: Log) -> None:
-        self.engine.log(action.level, action.text)
+    def write_state(self, action: Persist[str]) -> None:
+        """Write ``nodes.conf``. Raises OSError."""
+        self.shell.save(action.content, action.is_synced)
 
-    def _save(self, action: Persist) -> None:
-        try:
-            self.shell.save(action.text, action.is_synced)
-        except OSError as error:
-            self.save_error = error.strerror or str(error)
-            self.engine.log(
-                "warning",
-                f"The cluster configuration file cannot be written: {self.save_error}. "
-                "This node gives no votes, and a restart would forget what has changed.",
-            )
-            self.machine.not_saved(action)
-            return
-        self.save_error = ""
-        self.link_actions += action.then
+    def on_save_error(self, action: Persist[str]) -> None:
+        """Log the failed write; the state machine keeps its votes back and retries."""
+        self.engine.log(
+            "warning",
+            f"The cluster configuration file cannot be written: {self.save_error}. "
+            "This node gives no votes, and a restart would forget what has changed.",
+        )
+        self.machine.not_saved(action)
 
     def _follow(self, action: Follow) -> None:
         replication = self.node.replication
@@ -399,21 +394,6 @@ class Service(StateMachineComponent):
         """Return the allocated and used bytes of a link's send buffer, which are equal here."""
         unsent = self.shell.unsent_bytes(link)
         return unsent, unsent
-
-
-_JOBS: Final[dict[type, Callable[..., None]]] = {
-    Log: Service._log,
-    Follow: Service._follow,
-    Lead: Service._lead,
-    PauseWrites: Service._pause,
-    ResumeWrites: Service._resume,
-    DeferWrites: Service._defer_writes,
-    Deliver: Service._deliver,
-    DropKeys: Service._drop_keys,
-    DropData: Service._drop_data,
-    RoutesChanged: Service._reroute,
-    Switched: Service._notify_switch,
-}
 
 
 class ClusterNode(DataNode):

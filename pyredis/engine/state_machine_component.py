@@ -1,22 +1,24 @@
 """The base class of components that communicate with other nodes.
 
 Replication, Sentinel and the cluster each contain a state machine (``ports/machine.py``). This
-module has what they share: link actions are buffered until the end of the batch, and the state
-machine receives a ``Tick`` when its deadline arrives.
+module has what they share: ``perform``, the one loop over a state machine's actions; the buffer in
+which link actions wait for the end of the batch; and the ``Tick`` at the state machine's deadline.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final, get_args
 
 from pyredis.engine.hooks import Due
-from pyredis.ports.machine import Tick
+from pyredis.ports.machine import Action, Decision, Log, Persist, Tick
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from pyredis.engine.engine import Engine
-    from pyredis.ports.machine import Action, Decision, Event
+    from pyredis.ports.machine import Event
+
+_LINK_ACTIONS: Final = frozenset(get_args(Action))
 
 
 class StateMachineComponent:
@@ -26,6 +28,9 @@ class StateMachineComponent:
         self.engine = engine
         self.link_actions: list[Action] = []
         self.observers: list[Callable[[Decision], None]] = []  # called with each decision
+        # By type of action. Subclasses add the actions that are specific to their protocol.
+        self.handlers: dict[type, Callable[[Any], None]] = {Log: self._log, Persist: self._persist}
+        self.save_error = ""  # why the last ``Persist`` has failed; "" if it has succeeded
         self._due_ms: int | None = None  # the latest result of ``deadline``
 
     def deliver(self, event: Event) -> None:
@@ -35,6 +40,39 @@ class StateMachineComponent:
     def deadline(self) -> int | None:
         """Return the monotonic time at which the state machine needs its next ``Tick``, or None."""
         raise NotImplementedError
+
+    def write_state(self, action: Persist[Any]) -> None:
+        """Write the state machine's file, if it has one. Raises OSError."""
+        raise NotImplementedError
+
+    def on_save_error(self, action: Persist[Any]) -> None:
+        """Log ``save_error``, withhold the votes that depend on the write, and plan a retry."""
+        raise NotImplementedError
+
+    def perform(self, actions: Iterable[object]) -> None:
+        """Perform a state machine's actions, in order."""
+        for action in actions:
+            kind = type(action)
+            if kind in _LINK_ACTIONS:
+                self.link_actions.append(action)  # type: ignore[arg-type]
+            elif isinstance(action, Decision):
+                for observe in self.observers:
+                    observe(action)
+            else:
+                self.handlers[kind](action)
+
+    def _log(self, action: Log) -> None:
+        self.engine.log(action.level, action.text)
+
+    def _persist(self, action: Persist[Any]) -> None:
+        try:
+            self.write_state(action)
+        except OSError as error:
+            self.save_error = error.strerror or str(error)
+            self.on_save_error(action)
+        else:
+            self.save_error = ""
+            self.link_actions += action.then
 
     def schedule(self, wanted: bool = True) -> None:
         """Register or remove the hooks that call ``catch_up`` after each batch and at each

@@ -20,8 +20,8 @@ peer resets the connection while unread data remains.
 With TLS, OpenSSL works on memory buffers between the socket and the state machine, and
 ``Connected`` is delivered after the handshake.
 
-``Driver.listen`` accepts inbound links. They are numbered -1, -2, -3 and so on, and are also
-reported with ``Connected``.
+``Driver.listen`` accepts inbound links. They are numbered -1, -2, -3 and so on, and are
+reported with ``Accepted``.
 """
 
 from __future__ import annotations
@@ -42,6 +42,7 @@ from pyredis.net.poller import SMALL_BATCH, WRITABLE, Ready, best_poller
 from pyredis.net.resolver import Resolver
 from pyredis.net.tls import TLSError, client_context, server_context
 from pyredis.ports.machine import (
+    Accepted,
     Action,
     Address,
     Close,
@@ -377,7 +378,8 @@ class Link:
             self.lose(_reason(error))
             return
         ends = Address(joined(*peer[:2]), joined(*local[:2]), self.fd)
-        self._driver.report(Connected(self.number, ends))
+        opened = Accepted if self.number < 0 else Connected
+        self._driver.report(opened(self.number, ends))
 
     # Open
 

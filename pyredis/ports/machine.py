@@ -5,14 +5,13 @@ A state machine uses no sockets and reads no clock. It receives an event and ret
     for action in machine.step(now_ms, event):
         perform(action)
 
-The component around it (a ``LinkUser``) performs the actions that concern the server itself:
-logging, writing files, messages to clients. The actions defined here go to its driver
-(``net/driver.py`` for real sockets, ``lab/nodes/links.py`` in simulation), which performs them at
-the end of the batch (one event loop iteration).
+Replication, Sentinel and the cluster all follow this contract. The component around a state machine
+(``engine/state_machine_component.py``) performs its actions in order. It queues the link actions
+for its driver (``net/driver.py`` for real sockets, ``lab/nodes/links.py`` in simulation), which
+performs them at the end of the batch (one event loop iteration).
 
-A file that a state machine asks to persist is durable before its next action is performed. Since
-link actions and replies are sent only at the end of the batch, no other node can learn of a vote
-that a restart could lose.
+A ``Persist`` is complete before the next action is performed. Since link actions and replies are
+sent only at the end of the batch, no other node can learn of a vote that a restart could lose.
 
 A *link* is an outbound connection, identified by a number that the state machine chooses. Each
 component has its own driver, so different state machines may use the same numbers. A closed or lost
@@ -23,14 +22,15 @@ the next ``Tick``, and must be called again after every step.
 wall clock. One that must detect such changes (Sentinel's TILT mode) is given the ``Clock`` along
 with its settings, and compares the two clocks.
 
-Inbound connections to the client port are not links but sessions: they carry commands.
+Inbound connections to the client port are not links but sessions: they carry commands. Those to a
+component's own port, such as the cluster bus, are links, and begin with ``Accepted``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, Protocol
+from typing import Generic, NamedTuple, Protocol, TypeVar
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +52,16 @@ class Connected(NamedTuple):
     address: Address | None = None  # of both ends, as far as the driver knows
 
 
+class Accepted(NamedTuple):
+    """Event: another node has opened a link to the component's own port.
+
+    The driver numbers inbound links -1, -2, -3 and so on. Otherwise they work like outbound links.
+    """
+
+    link: int
+    address: Address
+
+
 class Received(NamedTuple):
     """Event: at least one byte has arrived on a link."""
 
@@ -71,7 +81,7 @@ class Tick(NamedTuple):
     """Event: time has passed, so timers may be due."""
 
 
-Event = Connected | Received | Lost | Tick
+Event = Connected | Accepted | Received | Lost | Tick
 
 
 class Connect(NamedTuple):
@@ -109,6 +119,34 @@ class Resume(NamedTuple):
 
 
 Action = Connect | Send | Close | Hold | Resume
+"""The link actions."""
+
+
+class Log(NamedTuple):
+    """Action: write a line to the server's log. ``level`` is a value of ``loglevel``."""
+
+    level: str
+    text: str
+
+
+Content = TypeVar("Content")
+
+
+class Persist(NamedTuple, Generic[Content]):
+    """Action: replace the state in the state machine's file with ``content``, now.
+
+    With ``is_synced`` the write must survive a power failure; without, only a crash of the process.
+    ``then`` is sent only if the write succeeds.
+
+    If the write fails, Sentinel and the cluster make the same choice. The node logs the error and
+    keeps running, since its clients still need it. It reveals no vote that is not on disk, since it
+    could vote again in that epoch after a restart. And it retries the write later. Differs from
+    Redis: there a Sentinel sends the vote anyway, and a cluster node exits.
+    """
+
+    content: Content
+    then: tuple[Send, ...] = ()
+    is_synced: bool = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from pyredis.ports.machine import Action
+from pyredis.ports.machine import Action, Log
 
 
 class FullSync(NamedTuple):
@@ -67,13 +67,6 @@ class Failed(NamedTuple):
     """The link was closed for ``reason``. A partly received snapshot must be discarded."""
 
     reason: str
-
-
-class Log(NamedTuple):
-    """A line for the log."""
-
-    level: str
-    text: str
 
 
 Effect = (

@@ -22,15 +22,16 @@ Source: redis.io, "Replication"; Redis' ``replicationSetMaster``, ``replicationU
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.config.kinds import PrimaryAddress
 from pyredis.engine.gates import Place, flags_of, link_down, loading_aside, read_only
 from pyredis.engine.hooks import Last
 from pyredis.engine.reads import Reads
 from pyredis.engine.state_machine_component import StateMachineComponent
-from pyredis.ports.machine import Address, Close, Connect, Hold, Resume, Send, Tick
+from pyredis.ports.machine import Address, Tick
 from pyredis.protocol.resp import Error, RequestReader
 from pyredis.replication.attached_replica import Phase
 from pyredis.replication.divergence import Divergence
@@ -46,7 +47,6 @@ from pyredis.replication.outcomes import (
     Failed,
     FailoverRefused,
     FullSync,
-    Log,
     SnapshotData,
     SnapshotEnd,
     SnapshotStart,
@@ -65,7 +65,6 @@ if TYPE_CHECKING:
     from pyredis.persistence.rdb.dataset import Dataset
     from pyredis.persistence.saver import Saver
     from pyredis.ports.machine import Event
-    from pyredis.replication.outcomes import Outcome
     from pyredis.specs.registry import Entry
 
 _PIECE_BYTES: Final = 16384  # the best size for the fast path; the driver reads more at once
@@ -82,6 +81,7 @@ class Replication(StateMachineComponent):
 
     def __init__(self, engine: Engine, saver: Saver) -> None:
         super().__init__(engine)
+        self.handlers |= self._action_handlers()
         reads = Reads(engine.table)
         engine.filter_for = lambda session: reads
         self.saver = saver
@@ -160,12 +160,12 @@ class Replication(StateMachineComponent):
         self.address = host, port
         self.schedule()
         self._set_role("replica")
-        self._do(self.replica.follow(engine.monotonic_ms, host, port, failover))
+        self.perform(self.replica.follow(engine.monotonic_ms, host, port, failover))
         self.apply_gates()
 
     def rest(self, reason: str) -> None:
         """Close the link to the primary, and keep the data until the next ``follow``."""
-        self._do(self.replica.rest(self.engine.monotonic_ms, reason))
+        self.perform(self.replica.rest(self.engine.monotonic_ms, reason))
         self.apply_gates()
 
     def begin_as_replica(self, host: str, port: int) -> None:
@@ -187,7 +187,7 @@ class Replication(StateMachineComponent):
         self.own_writes.forget()
         self.primary.count_good()  # min-replicas-to-write applies before any replica connects
         if self.address is not None and self.replica.state is State.NONE:
-            self._do(self.replica.follow(self.engine.monotonic_ms, *self.address))
+            self.perform(self.replica.follow(self.engine.monotonic_ms, *self.address))
 
     def _delay_write(
         self, end_ms: int, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
@@ -207,7 +207,7 @@ class Replication(StateMachineComponent):
         if self.address is None:
             return
         engine, history = self.engine, self.history
-        self._do(self.replica.unfollow())
+        self.perform(self.replica.unfollow())
         self._drop_session()
         self.address = None
         if self.own_writes.look():
@@ -245,7 +245,7 @@ class Replication(StateMachineComponent):
     def _leave(self) -> None:
         """Close the link at shutdown, so that no further acknowledgement reaches the primary."""
         self._drop_session()
-        self._do(self.replica.unfollow())
+        self.perform(self.replica.unfollow())
 
     def _set_role(self, role: str) -> None:
         engine = self.engine
@@ -291,7 +291,7 @@ class Replication(StateMachineComponent):
         """Pass a link event or a tick to the replica state machine, and apply its outputs."""
         replica = self.replica
         was_up = replica.link_up
-        self._do(replica.step(self.engine.monotonic_ms, event))
+        self.perform(replica.step(self.engine.monotonic_ms, event))
         if replica.link_up != was_up:
             self.apply_gates()
 
@@ -318,7 +318,7 @@ class Replication(StateMachineComponent):
             self.failover.check()
         if self._owes_ack:
             self._owes_ack = False
-            self._do(self.replica.ack(engine.monotonic_ms))
+            self.perform(self.replica.ack(engine.monotonic_ms))
         if self.address is None and not self.failover.active:
             self.schedule(False)
 
@@ -333,29 +333,17 @@ class Replication(StateMachineComponent):
             if self.primary.replicas and self.address is None:
                 self.primary.pass_on(GETACK)
 
-    def _do(self, outcomes: Iterable[Outcome]) -> None:
-        for each in outcomes:
-            kind = type(each)
-            if kind is Stream:
-                self._apply(each.data)  # type: ignore[union-attr]
-            elif isinstance(each, (Connect, Send, Hold, Resume, Close)):
-                self.link_actions.append(each)
-            elif isinstance(each, Log):
-                self.engine.log(each.level, each.text)
-            elif isinstance(each, SnapshotData):
-                self._take_in(each.data)
-            elif isinstance(each, FullSync):
-                self._expect(each)
-            elif isinstance(each, SnapshotStart):
-                self._begin_intake(each.size)
-            elif isinstance(each, SnapshotEnd):
-                self._end_intake()
-            elif isinstance(each, Continue):
-                self._go_on(each.replid)
-            elif isinstance(each, Failed):
-                self._lost()
-            elif isinstance(each, FailoverRefused):
-                self.failover.refused(each.reason)
+    def _action_handlers(self) -> dict[type, Callable[[Any], None]]:
+        return {
+            Stream: lambda action: self._apply(action.data),
+            SnapshotData: lambda action: self._take_in(action.data),
+            FullSync: self._expect,
+            SnapshotStart: lambda action: self._begin_intake(action.size),
+            SnapshotEnd: lambda action: self._end_intake(),
+            Continue: lambda action: self._go_on(action.replid),
+            Failed: lambda action: self._lost(),
+            FailoverRefused: lambda action: self.failover.refused(action.reason),
+        }
 
     def _forgive_silence(self, duration_ms: int) -> None:
         """Postpone the replication timeouts by the time for which a script blocked the server."""
@@ -403,7 +391,7 @@ class Replication(StateMachineComponent):
         if session.closing:
             if session is self.session:
                 self.has_history = False  # the chunk may be partly applied: no partial resync
-                self._do(self.replica.drop(engine.monotonic_ms, "the stream is not understood"))
+                self.perform(self.replica.drop(engine.monotonic_ms, "the stream is not understood"))
             return
         self._pending.append(data)
         self.unapplied_bytes += len(data)
@@ -420,7 +408,9 @@ class Replication(StateMachineComponent):
         if self.divergence.begin_repair(engine.monotonic_ms):
             # Differs from Redis, which only logs the error and keeps its different data.
             engine.log("warning", "A command of the primary has failed here. A full sync follows.")
-            self._do(self.replica.drop(engine.monotonic_ms, "the data differ from the primary's"))
+            self.perform(
+                self.replica.drop(engine.monotonic_ms, "the data differ from the primary's")
+            )
             self.apply_gates()
 
     def _open_session(self) -> None:
@@ -458,7 +448,7 @@ class Replication(StateMachineComponent):
             self.primary.forget(session)
         if session is self.session:
             self._drop_session()
-            self._do(self.replica.drop(self.engine.monotonic_ms, "killed by a client"))
+            self.perform(self.replica.drop(self.engine.monotonic_ms, "killed by a client"))
             self.apply_gates()
 
     def _go_on(self, replid: str) -> None:
@@ -537,7 +527,7 @@ class Replication(StateMachineComponent):
         engine.tracking.flush()
         self._install_history(dataset)
         self._close_intake()
-        self._do(self.replica.loaded(engine.monotonic_ms, True))
+        self.perform(self.replica.loaded(engine.monotonic_ms, True))
         self.apply_gates()
 
     def _install_history(self, dataset: Dataset) -> None:
@@ -583,11 +573,11 @@ class Replication(StateMachineComponent):
                 f"The primary's data cannot be loaded here: {error.content}. Nothing more is tried "
                 "until REPLICAOF is given again.",
             )
-            self._do(self.replica.rest(self.engine.monotonic_ms, error.content))
+            self.perform(self.replica.rest(self.engine.monotonic_ms, error.content))
             return
         for line in str(error).split("\n"):
             self.engine.log("warning", line)
-        self._do(self.replica.loaded(self.engine.monotonic_ms, False))
+        self.perform(self.replica.loaded(self.engine.monotonic_ms, False))
 
     def _close_intake(self) -> None:
         intake, self._intake = self._intake, None

@@ -1,6 +1,6 @@
 """The actions that Sentinel asks its driver to perform, and the events that answer them.
 
-Actions and events for network links are in ``pyredis.ports.machine``.
+``Log``, ``Persist`` and everything about links are in ``pyredis.ports.machine``.
 
 The driver must perform actions in order. A vote must be on disk before it is sent, or a restarted
 Sentinel could vote twice in one epoch. So the driver completes a ``Persist`` durably before it
@@ -13,17 +13,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from pyredis.ports.machine import Action as LinkAction
-from pyredis.ports.machine import Close, Connect, Send
+from pyredis.ports.machine import Close, Connect, Log, Persist, Send
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.links import Connection
-
-
-class Log(NamedTuple):
-    """An action: write a line to the log."""
-
-    level: str
-    text: str
 
 
 class Publish(NamedTuple):
@@ -33,15 +26,13 @@ class Publish(NamedTuple):
     message: str
 
 
-class Persist(NamedTuple):
-    """An action: rewrite the configuration file now, and log the result.
+Lines = Sequence[tuple[str, str]]
+"""The content of Sentinel's ``Persist``: all its own lines of the configuration file.
 
-    ``lines`` holds all of Sentinel's own lines as ``(option, line)`` pairs; an option is, for
-    example, ``sentinel monitor``. Each line replaces an old line of the same option, and the
-    remaining old Sentinel lines are removed. Redis: ``sentinelFlushConfig``.
-    """
-
-    lines: Sequence[tuple[str, str]]
+Each is a pair ``(option, line)``; an option is, for example, ``sentinel monitor``. A line replaces
+an old line of the same option, and the remaining old Sentinel lines are removed. Redis:
+``sentinelFlushConfig``.
+"""
 
 
 class Resolve(NamedTuple):
@@ -91,7 +82,7 @@ class ScriptEnded(NamedTuple):
     signal: int = 0
 
 
-Action = LinkAction | Log | Publish | Persist | Resolve | RunScript | KillScript | Exit
+Action = LinkAction | Log | Publish | Persist[Lines] | Resolve | RunScript | KillScript | Exit
 
 
 class Outbox:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from pyredis.sentinel.model.actions import Log, Outbox, Publish
+from pyredis.ports.machine import Log
+from pyredis.sentinel.model.actions import Outbox, Publish
 from pyredis.sentinel.model.links import Link
 from pyredis.sentinel.model.names import Names, canonical_ip
 from pyredis.sentinel.model.scripts import Scripts

@@ -63,7 +63,7 @@ def _unpack(ctx: SentinelContext) -> tuple[Service, Sentinel, int]:
 def _saved(service: Service) -> Reply:
     """Save the pending changes and return OK, or raise Error if the file cannot be written."""
     service.finish()
-    if service.flush() is not None:
+    if service.flush():
         raise Error("ERR Failed to save config file. Check server logs.")
     return OK
 

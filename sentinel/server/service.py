@@ -14,7 +14,7 @@ The real process and the simulator each provide a ``Shell`` for DNS and scripts.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
 from pyredis.config.config import encode
@@ -24,8 +24,8 @@ from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.node.context import NodeContext
 from pyredis.node.info import Section
 from pyredis.node.node import Node
-from pyredis.ports.machine import Action as LinkAction
-from pyredis.sentinel.model.actions import KillScript, Log, Persist, Publish, Resolve, RunScript
+from pyredis.ports.machine import Persist
+from pyredis.sentinel.model.actions import Exit, KillScript, Lines, Publish, Resolve, RunScript
 from pyredis.sentinel.server import status
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.sentinel.machine import Event, Sentinel
 
-Save = Callable[[Sequence[tuple[str, str]]], None]
+Save = Callable[[Lines], None]
 """Rewrites the configuration file durably with these ``(option, line)`` pairs. Raises OSError."""
 
 
@@ -65,6 +65,13 @@ class Service(StateMachineComponent):
         self._write_file = save
         self.shell = shell
         self.candidates: list[Session] = []  # clients that requested a vote since the last flush
+        self.handlers |= {
+            Publish: self._publish,
+            Resolve: lambda action: shell.resolve(action.name),
+            RunScript: lambda action: shell.run_script(action.job, action.argv),
+            KillScript: lambda action: shell.kill_script(action.job),
+            Exit: lambda action: shell.exit(action.status),
+        }
         self.schedule()
         engine.last.set(Last.LOG, self.flush, True)
         engine.work.endings.append(self._end)
@@ -97,42 +104,29 @@ class Service(StateMachineComponent):
             self.machine.shared.save()
         self.flush()
 
-    def flush(self) -> OSError | None:
-        """Perform all pending actions. Return the error if the file could not be saved."""
-        failure: OSError | None = None
-        for action in self.machine.take():
-            if isinstance(action, LinkAction):
-                self.link_actions.append(action)
-            elif isinstance(action, Persist):
-                failure = self._save(action) or failure
-            elif isinstance(action, Log):
-                self.engine.log(action.level, action.text)
-            elif isinstance(action, Publish):
-                self.engine.pubsub.publish(encode(action.channel), encode(action.message))
-            elif isinstance(action, Resolve):
-                self.shell.resolve(action.name)
-            elif isinstance(action, RunScript):
-                self.shell.run_script(action.job, action.argv)
-            elif isinstance(action, KillScript):
-                self.shell.kill_script(action.job)
-            else:
-                self.shell.exit(action.status)
+    def flush(self) -> str:
+        """Perform all pending actions. Return the error if they fail to save the file, else ""."""
+        self.save_error = ""
+        self.perform(self.machine.take())
         self.candidates.clear()
-        return failure
+        return self.save_error
 
-    def _save(self, action: Persist) -> OSError | None:
-        try:
-            self._write_file(action.lines)
-        except OSError as error:
-            text = "WARNING: Sentinel was not able to save the new configuration on disk!!!: "
-            self.engine.log("warning", f"{text}{error.strerror or error}")
-            if self.machine.saved(str(error.strerror or error)):
-                for session in self.candidates:
-                    self.engine.close(session, "now")  # its buffered reply contains the vote
-            return error
+    def write_state(self, action: Persist[Lines]) -> None:
+        """Rewrite the configuration file. Raise OSError on failure."""
+        self._write_file(action.content)
         self.machine.saved()
         self.engine.log("notice", "Sentinel new configuration saved on disk")
-        return None
+
+    def on_save_error(self, action: Persist[Lines]) -> None:
+        """Log the failed write, and withdraw the votes that it should have saved."""
+        text = "WARNING: Sentinel was not able to save the new configuration on disk!!!: "
+        self.engine.log("warning", f"{text}{self.save_error}")
+        if self.machine.saved(self.save_error):
+            for session in self.candidates:
+                self.engine.close(session, "now")  # its buffered reply contains the vote
+
+    def _publish(self, action: Publish) -> None:
+        self.engine.pubsub.publish(encode(action.channel), encode(action.message))
 
 
 class SentinelNode(Node):
@@ -155,7 +149,7 @@ class SentinelNode(Node):
         """Start monitoring."""
         self.service.start()
 
-    def _rewrite_config(self, lines: Sequence[tuple[str, str]]) -> None:
+    def _rewrite_config(self, lines: Lines) -> None:
         path, config = self.engine.config_path, self.engine.config
         assert path is not None
         rewrite_file(path, config, self._files, users=self.acl.config_lines, sentinel=lines)

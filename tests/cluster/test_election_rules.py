@@ -32,7 +32,7 @@ from pyredis.cluster.rules import (
     roles,
 )
 from pyredis.cluster.rules.redirects import Request, redirect, stable_slots
-from pyredis.replication.outcomes import Log
+from pyredis.ports.machine import Log
 from pyredis.timers import NEVER
 from tests.cluster.rig import A, B, C, Rig
 

@@ -15,9 +15,8 @@ from hypothesis import strategies as st
 from pyredis.cluster.server.migration import exporting, importing, wire
 from pyredis.cluster.server.migration.tasks import IMPORT, MIGRATE, TRANSITIONS, State, Task
 from pyredis.config.config import Config
-from pyredis.ports.machine import Close, Connect, Connected, Lost, Received, Send, Tick
+from pyredis.ports.machine import Close, Connect, Connected, Log, Lost, Received, Send, Tick
 from pyredis.protocol.resp import RequestReader
-from pyredis.replication.outcomes import Log
 
 STEP_MS = 100
 SLOTS = 0b11

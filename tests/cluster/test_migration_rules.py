@@ -24,9 +24,18 @@ from pyredis.cluster.server.migration.importing import Abandon, Claim, Expect, I
 from pyredis.cluster.server.migration.tasks import IMPORT, MIGRATE, State, Task
 from pyredis.cluster.server.migration.trimming import MARK, Trimmer
 from pyredis.config.config import Config
-from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send, Tick
+from pyredis.ports.machine import (
+    Address,
+    Close,
+    Connect,
+    Connected,
+    Log,
+    Lost,
+    Received,
+    Send,
+    Tick,
+)
 from pyredis.protocol.resp import encode_command
-from pyredis.replication.outcomes import Log
 from tests.support import new_client
 
 SLOTS = 0b11

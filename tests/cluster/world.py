@@ -21,7 +21,6 @@ from typing import Any
 from pyredis.cluster.machine import Machine
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.actions import (
-    Accepted,
     DeferWrites,
     DropKeys,
     Follow,
@@ -35,8 +34,18 @@ from pyredis.cluster.rules import members, roles
 from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.cluster.server.admin import set_config_epoch
 from pyredis.config.config import Config
-from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send, Tick
-from pyredis.replication.outcomes import Log
+from pyredis.ports.machine import (
+    Accepted,
+    Address,
+    Close,
+    Connect,
+    Connected,
+    Log,
+    Lost,
+    Received,
+    Send,
+    Tick,
+)
 
 TICK = Tick()
 
@@ -171,7 +180,7 @@ class Member:
         if self.disk_fails:
             self.machine.not_saved(action)
             return
-        self.file = action.text
+        self.file = action.content
         for vote in action.then:
             if wire := self.wires.get(vote.link):  # it may have had to wait for long
                 self.world.voted(self, wire.other.owner)

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pyredis.ports.machine import Tick
+from pyredis.ports.machine import Log, Tick
 from pyredis.protocol.resp import Error
-from pyredis.sentinel.model.actions import Log, Publish
+from pyredis.sentinel.model.actions import Publish
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.info import Report
 from pyredis.sentinel.model.instances import Node

@@ -20,11 +20,22 @@ from random import Random
 from typing import Any
 
 from pyredis.config.config import SentinelLine
-from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send, Tick
+from pyredis.ports.machine import (
+    Address,
+    Close,
+    Connect,
+    Connected,
+    Log,
+    Lost,
+    Persist,
+    Received,
+    Send,
+    Tick,
+)
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import Error, RequestReader, Simple, encode
 from pyredis.sentinel.machine import Sentinel
-from pyredis.sentinel.model.actions import Exit, Log, Persist, Publish, Resolve, Resolved
+from pyredis.sentinel.model.actions import Exit, Publish, Resolve, Resolved
 from pyredis.sentinel.model.settings import Settings
 from pyredis.sentinel.server.status import fields
 
@@ -284,7 +295,7 @@ class Watcher(Server):
                 self.resolve(action.name)
             elif isinstance(action, Persist):
                 self.saves += 1
-                self.file = [line for _, line in action.lines]
+                self.file = [line for _, line in action.content]
                 self.machine.saved()
                 world.saved(self)
             elif isinstance(action, Publish):

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.cluster.server.migration import wire
 from pyredis.cluster.server.migration.tasks import State, Task
-from pyredis.replication.outcomes import Log
+from pyredis.ports.machine import Log
 
 if TYPE_CHECKING:
     from collections.abc import Callable

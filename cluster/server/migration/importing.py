@@ -26,9 +26,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 from pyredis.cluster.model.slots import describe
 from pyredis.cluster.server.migration import wire
 from pyredis.cluster.server.migration.tasks import State, Task
-from pyredis.ports.machine import Close, Connect, Connected, Event, Lost, Received, Send
+from pyredis.ports.machine import Close, Connect, Connected, Event, Log, Lost, Received, Send
 from pyredis.protocol.resp import encode_command
-from pyredis.replication.outcomes import Log
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -13,8 +13,8 @@ from pyredis.cluster.rules import epochs, heartbeats
 from pyredis.cluster.server.migration import exporting
 from pyredis.cluster.server.migration.copying import Copy
 from pyredis.engine.limits import check_output
+from pyredis.ports.machine import Log
 from pyredis.protocol.resp import Error
-from pyredis.replication.outcomes import Log
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -13,9 +13,8 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import epochs, internal
 from pyredis.cluster.server.migration import importing
 from pyredis.cluster.server.migration.tasks import State
-from pyredis.ports.machine import Address, Close, Connect, Send
+from pyredis.ports.machine import Address, Close, Connect, Log, Send
 from pyredis.replication.attached_replica import Phase
-from pyredis.replication.outcomes import Log
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

@@ -11,7 +11,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.cluster.model.slots import describe
-from pyredis.replication.outcomes import Log
+from pyredis.ports.machine import Log
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

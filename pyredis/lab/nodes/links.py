@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from pyredis.lab.world.dns import ipv6_of, is_address
 from pyredis.lab.world.network import REFUSED, UNKNOWN_HOST
 from pyredis.ports.machine import (
+    Accepted,
     Action,
     Address,
     Close,
@@ -124,12 +125,12 @@ class SimLinks:
             self._node.later(self.lost, found, reason)
 
     def accepted(self, side: Endpoint) -> None:
-        """Register an inbound connection as a link and deliver ``Connected``."""
+        """Register an inbound connection as a link and deliver ``Accepted``."""
         if side.open:
             self._accepted -= 1
             side.state = self._accepted
             self._sides[self._accepted] = side
-            self.opened(side)
+            self._deliver(Accepted(self._accepted, address_of(side)))
 
     def opened(self, side: Endpoint) -> None:
         """Deliver ``Connected`` for a link that has been established."""
