@@ -1,4 +1,4 @@
-"""Groups in a known state, and data to fill them with, for the tests of replication."""
+"""Helpers for the replication tests: groups in a known state, and sample data."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ READONLY = b"READONLY You can't write against a read only replica."
 
 
 def fill(member: Member, count: int = 50) -> None:
-    """Some of every type, in several databases."""
+    """Write keys of every type to several databases."""
     for number in range(count):
         member.client.pipeline(
             f"SET string:{number} {number * 7919}",
@@ -29,7 +29,7 @@ def fill(member: Member, count: int = 50) -> None:
 
 
 def held_pair(group: Group, **settings: object) -> tuple[Member, Member]:
-    """A primary whose child is at work for a replica."""
+    """Return a primary and a replica whose full sync is stalled in the child process."""
     primary, replica = group.add("primary", **settings), group.add("replica")
     fill(primary)
     primary.children.auto = False
@@ -41,7 +41,7 @@ def held_pair(group: Group, **settings: object) -> tuple[Member, Member]:
 
 
 def let_go(group: Group, primary: Member) -> None:
-    """The child can end."""
+    """Let the stalled child process finish."""
     primary.children.room = None
     primary.children.auto = True
     group.settle()
@@ -52,7 +52,7 @@ def downstream_phases(primary: Member) -> list[Phase]:
 
 
 def syncs(*members: Member) -> tuple[int, int]:
-    """How many full and partial ones they have served."""
+    """Return the numbers of full and partial syncs that these nodes have served."""
     return (
         sum(each.replication.primary.full_syncs for each in members),
         sum(each.replication.primary.partial_syncs for each in members),
@@ -60,7 +60,7 @@ def syncs(*members: Member) -> tuple[int, int]:
 
 
 def trio(group: Group) -> tuple[Member, Member, Member]:
-    """A primary with two replicas, all equal."""
+    """Return a primary and two synchronized replicas."""
     primary, first = group.pair()
     second = group.add("second")
     second.follow(primary)

@@ -1,4 +1,4 @@
-"""The backlog beside a dumb twin: one string that holds the whole stream."""
+"""The replication backlog, compared with a model: one string that holds the whole stream."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ _STEPS = st.lists(st.one_of(_DATA, st.integers(1, 60)), max_size=60)
 
 
 @given(start=st.integers(0, 1000), size=st.integers(1, 60), steps=_STEPS)
-def test_it_is_the_end_of_the_stream(start: int, size: int, steps: list[bytes | int]) -> None:
+def test_backlog_holds_the_tail_of_the_stream(
+    start: int, size: int, steps: list[bytes | int]
+) -> None:
     backlog = Backlog(size, start)
     stream = b""
     for step in steps:
@@ -33,7 +35,7 @@ def test_it_is_the_end_of_the_stream(start: int, size: int, steps: list[bytes | 
 
 
 @given(size=st.integers(1, 100), pieces=st.lists(_DATA, min_size=1))
-def test_it_holds_as_much_as_promised_and_hardly_more(size: int, pieces: list[bytes]) -> None:
+def test_backlog_size_stays_close_to_the_configured_size(size: int, pieces: list[bytes]) -> None:
     backlog = Backlog(size, 0)
     for piece in pieces:
         backlog.append(piece)
@@ -49,7 +51,7 @@ def test_it_holds_as_much_as_promised_and_hardly_more(size: int, pieces: list[by
     more=st.lists(_DATA),
     pinned=st.integers(1, 200),
 )
-def test_what_is_pinned_stays_until_it_is_released(
+def test_pinned_bytes_are_kept_until_released(
     size: int, pieces: list[bytes], more: list[bytes], pinned: int
 ) -> None:
     backlog = Backlog(size, 0)
@@ -67,7 +69,7 @@ def test_what_is_pinned_stays_until_it_is_released(
     assert backlog.length <= 2 * size
 
 
-def test_the_next_byte_may_be_asked_for_and_no_later_one() -> None:
+def test_backlog_serves_the_next_offset_but_no_later_one() -> None:
     backlog = Backlog(100, 0)
     assert backlog.holds(1)
     assert backlog.since(1) == b""

@@ -1,4 +1,4 @@
-"""Replicas of replicas: the same bytes go down, whatever is cut."""
+"""Chained replication: sub-replicas receive the same bytes, wherever a link is interrupted."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.group import Group
 # Chains
 
 
-def test_a_chain_passes_the_very_bytes_on() -> None:
+def test_chain_forwards_the_stream_byte_for_byte() -> None:
     group = Group()
     top, middle, bottom = chain(group)
     above, below = group.wire(middle, top), group.wire(bottom, middle)
@@ -32,7 +32,7 @@ def test_a_chain_passes_the_very_bytes_on() -> None:
 
 
 @pytest.mark.parametrize("size", [1, 3, 50])
-def test_a_chain_whatever_the_cuts(size: int) -> None:
+def test_chain_converges_however_the_stream_is_fragmented(size: int) -> None:
     group = Group()
     top, middle, bottom = chain(group)
     rng = random.Random(size)
@@ -44,7 +44,7 @@ def test_a_chain_whatever_the_cuts(size: int) -> None:
     assert top.position == middle.position == bottom.position
 
 
-def test_a_transaction_that_is_cut_goes_down_whole() -> None:
+def test_interrupted_transaction_is_forwarded_atomically() -> None:
     group = Group()
     top, middle, bottom = chain(group)
     wire = group.wire(middle, top)
@@ -62,7 +62,7 @@ def test_a_transaction_that_is_cut_goes_down_whole() -> None:
     assert not below.sent_down.endswith(b"a\r\n")
     group.cut(middle, top)
     group.wait_for_links()
-    assert bottom("GET", "before") == b"2", "it is not applied twice"
+    assert bottom("GET", "before") == b"2", "the command must not be applied twice"
     assert bottom("GET", "b") == b"1"
     assert top.digest() == middle.digest() == bottom.digest()
     assert syncs(top, middle) == (2, 1)
@@ -76,7 +76,9 @@ def test_a_transaction_that_is_cut_goes_down_whole() -> None:
     ),
     cuts=st.lists(st.integers(1, 400), min_size=1, max_size=4),
 )
-def test_any_loss_at_any_byte_applies_everything_once(commands: list[str], cuts: list[int]) -> None:
+def test_link_loss_at_any_byte_applies_each_command_once(
+    commands: list[str], cuts: list[int]
+) -> None:
     group = Group()
     top, middle, bottom = chain(group)
     top("SET", "a", "0")
@@ -94,7 +96,7 @@ def test_any_loss_at_any_byte_applies_everything_once(commands: list[str], cuts:
     assert syncs(top, middle)[0] == 2
 
 
-def test_a_new_name_at_the_top_goes_down() -> None:
+def test_new_replication_id_propagates_down_the_chain() -> None:
     group = Group()
     top, middle, bottom = chain(group)
     other = group.add("other")
@@ -107,10 +109,10 @@ def test_a_new_name_at_the_top_goes_down() -> None:
     other("SET", "a", "1")
     assert bottom("GET", "a") == b"1"
     assert bottom.position == other.position
-    assert syncs(other, middle) == (1, 2), "a full one for the bottom at first"
+    assert syncs(other, middle) == (1, 2), "only the initial sync of the bottom node is full"
 
 
-def test_sub_replicas_wait_until_the_middle_has_its_own_primary() -> None:
+def test_sub_replicas_wait_until_the_middle_node_is_synchronized() -> None:
     group = Group()
     top, middle, bottom = chain(group)
     group.cut(bottom, middle)
@@ -123,7 +125,7 @@ def test_sub_replicas_wait_until_the_middle_has_its_own_primary() -> None:
     group.wait_for_links()
 
 
-def test_a_full_copy_in_the_middle_goes_down() -> None:
+def test_full_sync_of_the_middle_node_propagates_to_sub_replicas() -> None:
     group = Group()
     _, middle, bottom = chain(group)
     other = group.add("other")

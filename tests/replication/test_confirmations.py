@@ -1,4 +1,4 @@
-"""WAIT and WAITAOF with replicas: confirmations are counted truly, and asked for at once."""
+"""WAIT and WAITAOF with replicas: acknowledgements are requested at once and counted correctly."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from tests.replication.helpers import trio
 from tests.support.group import Group
 
 
-def test_wait_counts_those_who_have_it() -> None:
+def test_wait_counts_replicas_that_acknowledged_the_write() -> None:
     group = Group()
     primary, first, second = trio(group)
     group.wire(second, primary).held = True
@@ -19,18 +19,18 @@ def test_wait_counts_those_who_have_it() -> None:
     primary.client.send("WAIT", 2, 0)
     group.wire(second, primary).held = False
     group.settle()
-    assert primary.client.replies() == [2], "at once: it was asked"
+    assert primary.client.replies() == [2], "GETACK makes the replicas reply immediately"
     assert first.position == second.position
 
 
-def test_wait_in_one_go_with_the_writes() -> None:
+def test_wait_works_in_a_pipeline_with_writes() -> None:
     group = Group()
     primary, _ = group.pair()
     found = primary.client.pipeline("SET a 1", "WAIT 1 0", "SET a 2", "WAIT 1 0", "GET a")
     assert found == [b"OK", 1, b"OK", 1, b"2"]
 
 
-def test_wait_is_about_ones_own_writes() -> None:
+def test_wait_covers_only_the_writes_of_the_calling_client() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).held = True
@@ -43,15 +43,15 @@ def test_wait_is_about_ones_own_writes() -> None:
     assert primary.client.replies() == [0]
 
 
-def test_wait_cannot_wait_in_a_transaction() -> None:
+def test_wait_does_not_block_in_a_transaction() -> None:
     group = Group()
     primary, _ = group.pair()
     primary("SET", "a", "0")
     found = primary.client.pipeline("MULTI", "SET a 1", "WAIT 1 0", "WAITAOF 0 1 0", "EXEC")
-    assert found[-1] == [b"OK", 0, [0, 0]], "nobody was asked"
+    assert found[-1] == [b"OK", 0, [0, 0]], "no GETACK was sent"
 
 
-def test_wait_for_disks() -> None:
+def test_waitaof_counts_replicas_that_synced_their_aof() -> None:
     group = Group()
     settings = {"appendonly": "yes", "appendfsync": "always"}
     primary, replica = group.add("primary", **settings), group.add("replica", **settings)
@@ -71,10 +71,10 @@ def test_wait_for_disks() -> None:
     primary("SET", "a", "3")
     primary.client.send("WAITAOF", 1, 1, 300)
     group.wait(400)
-    assert primary.client.replies() == [[1, 0]], "it has no file"
+    assert primary.client.replies() == [[1, 0]], "the replica has no AOF"
 
 
-def test_wait_for_a_replica_that_leaves() -> None:
+def test_wait_handles_a_replica_that_disconnects() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).held = True
@@ -88,7 +88,7 @@ def test_wait_for_a_replica_that_leaves() -> None:
     assert primary.client.replies() in ([0], [1])
 
 
-def test_wait_for_disks_that_are_synced_each_second() -> None:
+def test_waitaof_waits_for_the_fsync_with_everysec() -> None:
     group = Group()
     primary = group.add("primary")
     replica = group.add("replica", appendonly="yes", appendfsync="everysec")
@@ -106,7 +106,7 @@ def test_wait_for_disks_that_are_synced_each_second() -> None:
     assert primary.client.replies() == [[0, 1]]
 
 
-def test_a_lone_primary_waits_for_its_own_disk() -> None:
+def test_waitaof_without_replicas_waits_for_the_local_fsync() -> None:
     group = Group()
     primary = group.add("primary", appendonly="yes", appendfsync="everysec")
     group.wait(3000)

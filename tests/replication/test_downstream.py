@@ -1,4 +1,4 @@
-"""What is known of a replica: its address, its name for the log, its phase and its lag."""
+"""The primary's record of a replica: address, name in the log, phase and lag."""
 
 from __future__ import annotations
 
@@ -23,14 +23,16 @@ def a_replica(peer: str = "10.0.0.7:50000", now_ms: int = 5000) -> AttachedRepli
         ("[::1]:50000", "", 6380, "::1:6380"),
     ],
 )
-def test_where_it_can_be_reached(peer: str, announced: str, port: int, name: str) -> None:
+def test_replica_address_reflects_what_it_announced(
+    peer: str, announced: str, port: int, name: str
+) -> None:
     replica = a_replica(peer)
     replica.announced_host, replica.port = announced, port
     assert replica.name == name
     assert replica.host == name.rpartition(":")[0]
 
 
-def test_a_session_that_has_said_something_is_no_replica_yet() -> None:
+def test_replconf_alone_does_not_make_a_session_a_replica() -> None:
     replica = a_replica()
     assert not replica.attached
     assert not replica.online
@@ -41,12 +43,12 @@ def test_a_session_that_has_said_something_is_no_replica_yet() -> None:
     assert replica.online
 
 
-def test_words_for_the_phases() -> None:
+def test_each_phase_has_a_state_name() -> None:
     shown = [phase.shown for phase in Phase]
     assert shown == ["", "wait_bgsave", "wait_bgsave", "send_bulk", "online"]
 
 
-def test_lag_is_told_in_seconds_and_never_negative() -> None:
+def test_lag_is_reported_in_seconds_and_never_negative() -> None:
     replica = a_replica(now_ms=5900)
     assert replica.lag_s(6000) == 1
     assert replica.lag_s(5999) == 0

@@ -1,4 +1,4 @@
-"""What is written at the primary has the same effect on every replica."""
+"""A write on the primary has the same effect on every replica."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.support.group import Group
 # Time to live
 
 
-def test_a_replica_hides_what_is_past_its_time_and_keeps_it() -> None:
+def test_replica_hides_expired_keys_without_deleting_them() -> None:
     group = Group()
     primary, replica = group.pair()
     primary("SET", "a", "1", "PX", 1000)
@@ -28,7 +28,7 @@ def test_a_replica_hides_what_is_past_its_time_and_keeps_it() -> None:
     assert replica("DBSIZE") == 0
 
 
-def test_the_stream_is_applied_to_what_is_past_its_time_here() -> None:
+def test_stream_is_applied_to_keys_that_have_expired_on_the_replica() -> None:
     group = Group()
     primary, replica = group.pair()
     primary("SET", "a", "1", "PX", 1000)
@@ -44,10 +44,10 @@ def test_the_stream_is_applied_to_what_is_past_its_time_here() -> None:
     assert replica("GET", "a") == b"12"
 
 
-# The same effects everywhere
+# Identical effects on all nodes
 
 
-def test_digests_are_equal_whatever_was_written() -> None:
+def test_digests_are_equal_after_any_writes() -> None:
     group = Group()
     top, middle, bottom = chain(group)
     fill(top)
@@ -91,7 +91,7 @@ def test_digests_are_equal_whatever_was_written() -> None:
     assert middle("FUNCTION", "LIST") == top("FUNCTION", "LIST")
 
 
-def test_flushes_and_functions() -> None:
+def test_flushes_and_functions_are_replicated() -> None:
     group = Group()
     top, middle, bottom = chain(group)
     fill(top)
@@ -115,4 +115,4 @@ def test_messages_reach_subscribers_of_replicas() -> None:
     assert top("PUBLISH", "news", "hello") == 0
     assert subscriber.replies() == [[b"message", b"news", b"hello"]]
     middle("PUBLISH", "news", "local")
-    assert subscriber.replies() == [], "a replica's messages are its own"
+    assert subscriber.replies() == [], "a message published on a replica is not propagated"

@@ -1,4 +1,4 @@
-"""FAILOVER: nothing is lost, and whatever goes wrong leaves one primary."""
+"""FAILOVER loses no writes, and any failure leaves exactly one primary."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ def state(member: Member) -> str:
     return member.info()["master_failover_state"]
 
 
-def test_to_the_only_replica() -> None:
+def test_failover_promotes_the_only_replica() -> None:
     group = Group()
     primary, replica = group.pair()
     fill(primary, 5)
@@ -28,21 +28,23 @@ def test_to_the_only_replica() -> None:
     assert syncs(primary, replica) == (1, 1)
 
 
-def test_to_a_chosen_one() -> None:
+def test_failover_promotes_the_chosen_replica() -> None:
     group = Group()
     primary, first, second = trio(group)
     assert primary("FAILOVER", "TO", second.host, second.port) == b"OK"
     group.wait(2000)
     assert second.info()["role"] == "master"
-    assert first.info()["master_host"] == primary.host, "it follows the old one, which follows on"
+    assert first.info()["master_host"] == primary.host, (
+        "it stays attached to the old primary, which is now a replica"
+    )
     group.wait_for_links()
     second("SET", "a", "1")
     assert first("GET", "a") == b"1"
     assert syncs(primary, second) == (2, 2)
 
 
-def test_writes_wait_for_as_long_as_somebody_wants() -> None:
-    """A pause of its own outlasts that of the failover: nobody is refused meanwhile."""
+def test_writes_stay_paused_until_the_last_pause_ends() -> None:
+    """A CLIENT PAUSE outlasts the pause of the failover, and no write is rejected meanwhile."""
     group = Group()
     primary, _ = group.pair()
     primary("CLIENT", "PAUSE", "60000", "WRITE")
@@ -58,7 +60,7 @@ def test_writes_wait_for_as_long_as_somebody_wants() -> None:
     assert (writer.replies(), late.replies()) == ([READONLY], [READONLY])
 
 
-def test_a_pause_from_before_the_hand_over_does_not_hold_the_stream() -> None:
+def test_pause_from_before_the_failover_does_not_block_the_stream() -> None:
     group = Group()
     former, successor = group.pair()
     former("CLIENT", "PAUSE", "60000", "WRITE")
@@ -66,14 +68,14 @@ def test_a_pause_from_before_the_hand_over_does_not_hold_the_stream() -> None:
     group.wait(2000)
     successor("SET", "a", "1")
     assert former("GET", "a") == b"1"
-    former("CLIENT", "PAUSE", "1000", "WRITE")  # a pause of the replica holds it, as in Redis
+    former("CLIENT", "PAUSE", "1000", "WRITE")  # pausing a replica blocks the stream, as in Redis
     successor("SET", "a", "2")
     assert former("GET", "a") == b"1"
     former("CLIENT", "UNPAUSE")
     assert former("GET", "a") == b"2"
 
 
-def test_writes_wait_and_then_learn_where_to_go() -> None:
+def test_paused_writes_resume_after_the_role_change() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).held = True
@@ -82,7 +84,7 @@ def test_writes_wait_and_then_learn_where_to_go() -> None:
     assert primary("FAILOVER") == b"OK"
     writer.send("SET", "b", "2")
     assert writer.replies() == []
-    assert primary("GET", "a") == b"1", "reads go on"
+    assert primary("GET", "a") == b"1", "reads are still served"
     assert state(primary) == "waiting-for-sync"
     group.wait(3000)
     assert writer.replies() == []
@@ -93,7 +95,7 @@ def test_writes_wait_and_then_learn_where_to_go() -> None:
     assert replica("EXISTS", "b") == 0
 
 
-def test_a_timeout_gives_up() -> None:
+def test_timeout_aborts_the_failover() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).held = True
@@ -110,7 +112,7 @@ def test_a_timeout_gives_up() -> None:
     assert primary.info()["role"] == "master"
 
 
-def test_a_timeout_with_force_loses_what_is_late() -> None:
+def test_timeout_with_force_loses_unreplicated_writes() -> None:
     group = Group()
     primary, replica = group.pair()
     primary("SET", "early", "1")
@@ -125,10 +127,10 @@ def test_a_timeout_with_force_loses_what_is_late() -> None:
     group.wait_for_links()
     assert replica("MGET", "early", "late") == [b"1", None]
     assert primary("MGET", "early", "late") == [b"1", None]
-    assert syncs(replica) == (1, 0), "it had gone further than the new primary"
+    assert syncs(replica) == (1, 0), "the old primary was ahead of the new one"
 
 
-def test_abort_while_waiting() -> None:
+def test_abort_while_waiting_for_the_replica_ends_the_failover() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).held = True
@@ -142,7 +144,7 @@ def test_abort_while_waiting() -> None:
     assert primary("FAILOVER", "ABORT") == b"ERR No failover in progress."
 
 
-def test_abort_while_handing_over() -> None:
+def test_abort_during_the_role_switch_ends_the_failover() -> None:
     group = Group()
     primary, replica = group.pair()
     replid = primary.position[0]
@@ -152,7 +154,7 @@ def test_abort_while_handing_over() -> None:
     assert state(primary) == "failover-in-progress"
     writer = primary.connect()
     writer.send("SET", "a", "1")
-    assert writer.replies() == [], "it may be the primary again in a moment"
+    assert writer.replies() == [], "the node may become the primary again"
     assert primary("REPLICAOF", "NO", "ONE") == b"ERR REPLICAOF not allowed while failing over."
     assert primary.connect()("FAILOVER", "ABORT") == b"OK"
     assert state(primary) == "no-failover"
@@ -166,7 +168,7 @@ def test_abort_while_handing_over() -> None:
     assert syncs(primary) == (1, 1)
 
 
-def test_a_target_that_refuses() -> None:
+def test_node_stays_primary_if_the_target_refuses() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wait(1000)
@@ -180,7 +182,7 @@ def test_a_target_that_refuses() -> None:
     group.wait_for_links()
 
 
-def test_the_target_dies_while_it_is_waited_for() -> None:
+def test_node_stays_primary_if_the_target_dies_while_catching_up() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).held = True
@@ -192,7 +194,7 @@ def test_the_target_dies_while_it_is_waited_for() -> None:
     assert primary("SET", "a", "2") == b"OK"
 
 
-def test_one_that_is_not_online() -> None:
+def test_failover_to_a_replica_that_is_not_online_is_rejected() -> None:
     group = Group()
     primary, replica = group.pair()
     other = group.add("other")
@@ -211,7 +213,7 @@ def test_one_that_is_not_online() -> None:
     assert replica("FAILOVER") == b"ERR FAILOVER is not valid when server is a replica."
 
 
-def test_one_at_a_time() -> None:
+def test_concurrent_failover_is_rejected() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).held = True
@@ -224,8 +226,8 @@ def test_one_at_a_time() -> None:
     assert other.said("NOMASTERLINK Can't SYNC while failing over")
 
 
-def test_the_stream_comes_to_its_end() -> None:
-    """Neither pings nor expiry nor those who wait for acknowledgements move the goal."""
+def test_replication_offset_stops_advancing_during_failover() -> None:
+    """PINGs, expiry and GETACK requests do not advance the offset that the target must reach."""
     group = Group()
     primary, replica = group.pair(repl_ping_replica_period=1)
     primary("SET", "a", "1", "PX", 1500)
@@ -242,7 +244,7 @@ def test_the_stream_comes_to_its_end() -> None:
 
 
 @pytest.mark.parametrize("cut", range(0, 300, 37))
-def test_there_and_back_again(cut: int) -> None:
+def test_failover_can_be_reversed_by_another_failover(cut: int) -> None:
     group = Group()
     primary, first, second = trio(group)
     nodes = [primary, first, second]

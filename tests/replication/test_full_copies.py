@@ -1,4 +1,4 @@
-"""Full copies: streamed or from disk, shared, given up, and children that fail."""
+"""Full syncs: diskless or disk-based, shared, canceled, and with failing child processes."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from tests.replication.helpers import (
 )
 from tests.support.group import Group
 
-# Full copies
+# Full syncs
 
 
 @pytest.mark.parametrize("settings", KINDS)
-def test_a_full_copy_and_then_the_stream(settings: dict[str, str]) -> None:
+def test_full_sync_is_followed_by_the_stream(settings: dict[str, str]) -> None:
     group = Group()
     primary, replica = group.add("primary", **settings), group.add("replica")
     fill(primary)
@@ -39,7 +39,7 @@ def test_a_full_copy_and_then_the_stream(settings: dict[str, str]) -> None:
 
 
 @pytest.mark.parametrize("settings", KINDS)
-def test_what_is_written_while_the_copy_is_made_comes_after_it(settings: dict[str, str]) -> None:
+def test_writes_during_a_full_sync_follow_the_snapshot(settings: dict[str, str]) -> None:
     group = Group()
     primary, replica = held_pair(group, **settings)
     offset = primary.replication.history.offset
@@ -52,12 +52,14 @@ def test_what_is_written_while_the_copy_is_made_comes_after_it(settings: dict[st
     group.wait_for_links()
     assert replica("GET", "late") == b"1"
     assert replica.digest() == primary.digest()
-    assert primary.children.jobs == [primary.children.jobs[0]], "one child"
+    assert primary.children.jobs == [primary.children.jobs[0]], "only one child process was started"
 
 
 @pytest.mark.parametrize("settings", KINDS)
 @pytest.mark.parametrize("size", [1, 7, 4096])
-def test_any_cut_of_the_bytes_gives_the_same(settings: dict[str, str], size: int) -> None:
+def test_full_sync_succeeds_however_the_bytes_are_fragmented(
+    settings: dict[str, str], size: int
+) -> None:
     group = Group()
     primary, replica = group.add("primary", **settings), group.add("replica")
     fill(primary, 4)
@@ -70,7 +72,7 @@ def test_any_cut_of_the_bytes_gives_the_same(settings: dict[str, str], size: int
     assert replica.digest() == primary.digest()
 
 
-def test_replicas_that_ask_together_share_a_streamed_copy() -> None:
+def test_simultaneous_replicas_share_a_diskless_sync() -> None:
     group = Group()
     primary = group.add("primary", repl_diskless_sync_delay=5)
     fill(primary)
@@ -88,7 +90,7 @@ def test_replicas_that_ask_together_share_a_streamed_copy() -> None:
     assert primary.said("done reading from pipe, 2 replicas still up.")
 
 
-def test_enough_replicas_end_the_delay() -> None:
+def test_reaching_max_replicas_ends_the_diskless_sync_delay() -> None:
     group = Group()
     primary = group.add("primary", repl_diskless_sync_delay=50, repl_diskless_sync_max_replicas=2)
     first, second = group.add("first"), group.add("second")
@@ -101,7 +103,7 @@ def test_enough_replicas_end_the_delay() -> None:
     group.wait_for_links()
 
 
-def test_a_period_keeps_streamed_copies_apart() -> None:
+def test_diskless_syncs_are_separated_by_the_configured_period() -> None:
     group = Group()
     primary = group.add("primary", repl_diskless_sync_period=60)
     group.add("first").follow(primary)
@@ -115,14 +117,14 @@ def test_a_period_keeps_streamed_copies_apart() -> None:
     group.wait_for_links()
 
 
-def test_no_delay_waits_for_nobody() -> None:
+def test_zero_delay_starts_the_sync_immediately() -> None:
     group = Group()
     primary, replica = group.add("primary"), group.add("replica")
     replica.follow(primary)
     assert len(primary.children.jobs) == 1
 
 
-def test_a_dump_to_disk_that_has_begun_is_joined() -> None:
+def test_replica_joins_a_disk_based_sync_in_progress() -> None:
     group = Group()
     primary, first = held_pair(group, **DISK)
     primary("SET", "between", "1")
@@ -138,7 +140,7 @@ def test_a_dump_to_disk_that_has_begun_is_joined() -> None:
 
 
 @pytest.mark.parametrize("settings", KINDS)
-def test_a_save_that_nobody_waits_for_is_of_no_use(settings: dict[str, str]) -> None:
+def test_unrelated_bgsave_is_not_reused_for_a_full_sync(settings: dict[str, str]) -> None:
     group = Group()
     primary, replica = group.add("primary", **settings), group.add("replica")
     fill(primary)
@@ -155,7 +157,7 @@ def test_a_save_that_nobody_waits_for_is_of_no_use(settings: dict[str, str]) -> 
 
 
 @pytest.mark.parametrize("save", ["", "900 1"])
-def test_a_dump_that_no_replica_waits_for_any_more_is_given_up(save: str) -> None:
+def test_snapshot_is_canceled_when_no_replica_waits_for_it(save: str) -> None:
     group = Group()
     primary, first = held_pair(group, save=save, **DISK)
     second = group.add("second")
@@ -165,10 +167,12 @@ def test_a_dump_that_no_replica_waits_for_any_more_is_given_up(save: str) -> Non
     assert not primary.children.killed
     second("REPLICAOF", "NO", "ONE")
     group.settle()
-    assert bool(primary.children.killed) == (not save), "with save points it is wanted anyway"
+    assert bool(primary.children.killed) == (not save), (
+        "with save points the snapshot is still needed"
+    )
 
 
-def test_flushall_gives_up_a_streamed_copy() -> None:
+def test_flushall_cancels_a_diskless_sync() -> None:
     group = Group()
     primary, replica = held_pair(group)
     primary("FLUSHALL")
@@ -178,7 +182,7 @@ def test_flushall_gives_up_a_streamed_copy() -> None:
     assert replica.digest() == primary.digest()
 
 
-def test_a_streamed_copy_that_has_begun_is_not_joined() -> None:
+def test_replica_does_not_join_a_diskless_sync_in_progress() -> None:
     group = Group()
     primary, first = held_pair(group)
     second = group.add("second")
@@ -191,7 +195,7 @@ def test_a_streamed_copy_that_has_begun_is_not_joined() -> None:
     assert first.digest() == second.digest() == primary.digest()
 
 
-def test_a_rewrite_of_the_log_comes_first() -> None:
+def test_full_sync_waits_for_an_aof_rewrite() -> None:
     group = Group()
     primary, replica = group.add("primary", appendonly="yes"), group.add("replica")
     fill(primary)
@@ -206,7 +210,7 @@ def test_a_rewrite_of_the_log_comes_first() -> None:
 
 
 @pytest.mark.parametrize("settings", KINDS)
-def test_a_replica_that_dies_midway_harms_no_other(settings: dict[str, str]) -> None:
+def test_replica_dying_during_a_sync_does_not_affect_others(settings: dict[str, str]) -> None:
     group = Group()
     primary, first = held_pair(group, **settings)
     assert downstream_phases(primary) == [Phase.WAIT_END]
@@ -214,15 +218,15 @@ def test_a_replica_that_dies_midway_harms_no_other(settings: dict[str, str]) -> 
     group.cut(first, primary)
     assert downstream_phases(primary) == []
     if not settings:
-        assert primary.children.killed, "nobody is left to send it to"
-        assert primary.children.on_readable is None, "its end is not looked for again and again"
+        assert primary.children.killed, "no replica is left to receive the snapshot"
+        assert primary.children.on_readable is None, "the pipe of the child is no longer polled"
     group.refusing.clear()
     let_go(group, primary)
     group.wait_for_links()
     assert first.digest() == primary.digest()
 
 
-def test_the_slowest_of_two_dies_and_the_other_gets_its_copy() -> None:
+def test_shared_sync_continues_when_the_slower_replica_dies() -> None:
     group = Group()
     primary = group.add("primary", repl_diskless_sync_delay=2)
     fill(primary)
@@ -235,7 +239,7 @@ def test_the_slowest_of_two_dies_and_the_other_gets_its_copy() -> None:
     assert downstream_phases(primary) == [Phase.WAIT_END, Phase.WAIT_END]
     primary.children.room = None
     group.wait(1000)
-    assert not fast.replication.link_up, "the slower one sets the pace"
+    assert not fast.replication.link_up, "the slower replica limits the transfer rate"
     group.refusing.add("primary")
     group.cut(slow, primary)
     assert not primary.children.killed
@@ -245,7 +249,7 @@ def test_the_slowest_of_two_dies_and_the_other_gets_its_copy() -> None:
 
 
 @pytest.mark.parametrize("settings", KINDS)
-def test_the_child_is_killed_and_the_replica_tries_again(settings: dict[str, str]) -> None:
+def test_replica_retries_after_the_child_is_killed(settings: dict[str, str]) -> None:
     group = Group()
     primary, replica = held_pair(group, **settings)
     group.refusing.add("primary")
@@ -260,7 +264,7 @@ def test_the_child_is_killed_and_the_replica_tries_again(settings: dict[str, str
 
 
 @pytest.mark.parametrize("settings", KINDS)
-def test_no_child_can_be_had(settings: dict[str, str]) -> None:
+def test_fork_failure_fails_the_full_sync(settings: dict[str, str]) -> None:
     group = Group()
     primary, replica = group.add("primary", **settings), group.add("replica")
     primary.children.fork_error = errno.ENOMEM
@@ -273,7 +277,7 @@ def test_no_child_can_be_had(settings: dict[str, str]) -> None:
     group.wait_for_links()
 
 
-def test_the_disk_is_full() -> None:
+def test_full_disk_fails_the_sync_until_space_is_freed() -> None:
     group = Group()
     primary, replica = group.add("primary", **DISK), group.add("replica")
     fill(primary)
@@ -287,7 +291,7 @@ def test_the_disk_is_full() -> None:
     assert replica.digest() == primary.digest()
 
 
-def test_rdb_del_sync_files() -> None:
+def test_rdb_del_sync_files_removes_the_files_after_a_sync() -> None:
     group = Group()
     primary = group.add("primary", rdb_del_sync_files="yes", **DISK)
     replica = group.add("replica", rdb_del_sync_files="yes")
@@ -300,7 +304,7 @@ def test_rdb_del_sync_files() -> None:
     assert not replica.disk.exists("dump.rdb")
 
 
-def test_rdb_del_sync_files_keeps_those_that_persist() -> None:
+def test_rdb_del_sync_files_keeps_files_when_persistence_is_on() -> None:
     group = Group()
     primary = group.add("primary", rdb_del_sync_files="yes", save="3600 1", **DISK)
     replica = group.add("replica", rdb_del_sync_files="yes", appendonly="yes")
@@ -314,10 +318,10 @@ def test_rdb_del_sync_files_keeps_those_that_persist() -> None:
 
 
 @pytest.mark.parametrize("stream_db", [-100, 16, 10**30, "x", "9" * 5000, ""])
-def test_a_copy_that_names_no_database_of_ours(
+def test_snapshot_with_an_invalid_stream_database_is_accepted(
     stream_db: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The stream selects its database before it goes on, so the copy is as good as any."""
+    """The stream selects a database before its next command, so the snapshot is usable."""
     told = Replication.aux
     monkeypatch.setattr(
         Replication, "aux", lambda role: {**told(role), "repl-stream-db": stream_db}

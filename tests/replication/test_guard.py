@@ -1,4 +1,4 @@
-"""The start-up guard: who may be synchronised by a primary that started empty."""
+"""The startup guard: which replicas may sync from a primary that started empty."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.support.disks import MemoryDisk
 
 
 class Primary:
-    """A guard and the little it sees of its node."""
+    """A guard, and a stub of the node that it observes."""
 
     def __init__(self, disk: MemoryDisk, keys: int = 0, **settings: str) -> None:
         self.config = Config()
@@ -37,14 +37,14 @@ def test_replicas_with_data_are_refused_until_something_is_written() -> None:
     assert node.guard.may_full_sync() == REFUSAL
     assert "Full sync refused" in node.log()
     assert node.guard.may_full_sync() == REFUSAL
-    assert not node.log(), "said once"
+    assert not node.log(), "the warning is logged only once"
     node.changes = 1
     assert node.guard.may_full_sync() is None
     node.changes = 0
-    assert node.guard.may_full_sync() is None, "for good"
+    assert node.guard.may_full_sync() is None, "the guard is lifted permanently"
 
 
-def test_it_can_be_ended_by_hand() -> None:
+def test_guard_can_be_lifted_manually() -> None:
     node = Primary(MemoryDisk(), startup_guard="yes")
     assert node.guard.may_full_sync() == REFUSAL
     node.log()
@@ -53,7 +53,7 @@ def test_it_can_be_ended_by_hand() -> None:
     assert "its data will be gone" in node.log()
 
 
-def test_a_node_with_data_guards_nothing() -> None:
+def test_guard_is_inactive_on_a_node_with_data() -> None:
     node = Primary(MemoryDisk(), keys=3, startup_guard="yes")
     assert node.guard.may_full_sync() is None
     node.keys = 0
@@ -61,13 +61,13 @@ def test_a_node_with_data_guards_nothing() -> None:
     assert not node.log()
 
 
-def test_data_that_came_by_a_sync_end_it() -> None:
+def test_data_received_by_a_sync_lift_the_guard() -> None:
     node = Primary(MemoryDisk(), startup_guard="yes")
     node.keys = 5
     assert node.guard.may_full_sync() is None
 
 
-def test_new_replicas_are_let_through_unless_there_were_some_before() -> None:
+def test_new_replicas_are_accepted_unless_the_node_had_replicas_before() -> None:
     disk = MemoryDisk()
     first = Primary(disk, startup_guard="yes", save="")
     assert first.guard.may_full_sync(has_history=False) is None
@@ -79,7 +79,7 @@ def test_new_replicas_are_let_through_unless_there_were_some_before() -> None:
     assert again.guard.may_full_sync(has_history=False) == REFUSAL
 
 
-def test_without_the_guard_there_are_only_warnings() -> None:
+def test_disabled_guard_only_logs_warnings() -> None:
     disk = MemoryDisk()
     node = Primary(disk, save="", appendonly="no")
     assert node.guard.may_full_sync() is None
@@ -88,20 +88,20 @@ def test_without_the_guard_there_are_only_warnings() -> None:
     assert "persistence is off" in node.log()
     node.guard.note_replica()
     assert not node.log()
-    assert not disk.files, "no marker"
+    assert not disk.files, "no marker file is written"
     node.config.set([("startup-guard", "yes")])
     assert MARKER in disk.files
     unguarded = Primary(disk)
     assert "They lose their data as soon as" in unguarded.log()
 
 
-def test_persistence_is_warned_of_only_when_off() -> None:
+def test_persistence_warning_appears_only_when_persistence_is_off() -> None:
     node = Primary(MemoryDisk())
     node.guard.note_replica()
     assert not node.log()
 
 
-def test_a_marker_that_cannot_be_written() -> None:
+def test_unwritable_marker_file_is_tolerated() -> None:
     disk = MemoryDisk()
     disk.failures["create"] = errno.EACCES
     node = Primary(disk, startup_guard="yes")

@@ -1,4 +1,4 @@
-"""Names and lengths of histories: who may go on with whom."""
+"""Replication IDs and offsets: when a partial resync is allowed."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_a_new_history_has_no_origin() -> None:
     assert history.replid != History(random.Random(2)).replid
 
 
-def test_a_promotion_keeps_the_old_name_up_to_here() -> None:
+def test_promotion_keeps_the_old_id_up_to_the_current_offset() -> None:
     history = a_history(100)
     old = history.replid
     history.fork()
@@ -53,7 +53,7 @@ def test_only_the_last_fork_is_remembered() -> None:
     assert not history.refusal(held, second, 201)
 
 
-def test_a_copy_of_anothers_data_ends_what_was() -> None:
+def test_full_sync_replaces_the_history() -> None:
     history = a_history(100)
     history.fork()
     history.adopt("a" * 40, 7)
@@ -61,17 +61,17 @@ def test_a_copy_of_anothers_data_ends_what_was() -> None:
     assert (history.replid2, history.second_offset) == (NO_REPLID, NO_OFFSET)
 
 
-def test_beginning_anew() -> None:
+def test_new_history_changes_the_id_and_keeps_the_offset() -> None:
     history = a_history(100)
     history.fork()
     old = history.replid
     history.begin()
     assert history.replid != old
     assert history.replid2 == NO_REPLID
-    assert history.offset == 100, "offsets never go back"
+    assert history.offset == 100, "offsets never decrease"
 
 
-def test_reasons() -> None:
+def test_refusal_of_a_partial_resync_states_its_reason() -> None:
     history = a_history(100)
     old = history.replid
     history.fork()
@@ -93,10 +93,10 @@ def test_reasons() -> None:
     asked=st.integers(-2, 140),
     which=st.sampled_from(["ours", "origin", "strange"]),
 )
-def test_partial_only_with_common_history(
+def test_partial_resync_requires_a_common_history(
     forked_at: int, more: int, lost: int, asked: int, which: str
 ) -> None:
-    """The twin: two streams written out, and which bytes are left of ours."""
+    """Compare with a model that stores both streams in full and tracks the bytes retained."""
     origin = [("origin", number) for number in range(1, forked_at + 1)]
     ours = origin + [("ours", number) for number in range(forked_at + 1, forked_at + more + 1)]
     beyond = [("origin", number) for number in range(forked_at + 1, 200)]

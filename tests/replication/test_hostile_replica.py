@@ -1,4 +1,4 @@
-"""What a client with the right to PSYNC and REPLCONF cannot do to a primary."""
+"""A client that may use PSYNC and REPLCONF cannot mislead a primary."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.support import new_client
 from tests.support.group import Group
 
 
-def test_an_acknowledgement_confirms_no_later_write() -> None:
+def test_acknowledgement_does_not_cover_later_writes() -> None:
     group = Group()
     primary, replica = group.pair()
     huge = b"%d" % ((1 << 63) - 1)

@@ -1,4 +1,4 @@
-"""A snapshot on its way into a replica: three ways, and old data or new ones, never half."""
+"""Receiving a snapshot in all three load modes: a replica has the old data or the new, never a mix."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SENDS = ["yes", "no"]
 def about_to_copy(
     group: Group, load: str, send: str = "yes", **settings: object
 ) -> tuple[Member, Member]:
-    """A primary, and a replica-to-be with data of its own."""
+    """Return a primary, and a node with its own data that is about to become a replica."""
     primary = group.add("primary", repl_diskless_sync=send)
     replica = group.add("replica", repl_diskless_load=load, **settings)
     fill(primary)
@@ -31,7 +31,7 @@ def about_to_copy(
 @pytest.mark.parametrize("load", LOADS)
 @pytest.mark.parametrize("send", SENDS)
 @pytest.mark.parametrize("empty", [True, False])
-def test_every_way(load: str, send: str, empty: bool) -> None:
+def test_full_sync_succeeds_in_every_load_mode(load: str, send: str, empty: bool) -> None:
     group = Group()
     primary, replica = about_to_copy(group, load, send)
     if empty:
@@ -52,7 +52,7 @@ def test_every_way(load: str, send: str, empty: bool) -> None:
 @pytest.mark.parametrize("load", LOADS)
 @pytest.mark.parametrize("send", SENDS)
 @pytest.mark.parametrize("at", [0, 1, 50, 200, 700, 1500, 2500, 3300])
-def test_cut_anywhere_it_keeps_what_it_had(load: str, send: str, at: int) -> None:
+def test_interrupted_transfer_keeps_the_old_data(load: str, send: str, at: int) -> None:
     group = Group()
     primary, replica = about_to_copy(group, load, send)
     old = replica.digest()
@@ -73,7 +73,7 @@ def test_cut_anywhere_it_keeps_what_it_had(load: str, send: str, at: int) -> Non
     assert replica.digest() == primary.digest()
 
 
-def test_old_data_are_served_while_new_ones_come() -> None:
+def test_old_data_are_served_during_the_transfer() -> None:
     group = Group()
     primary, replica = group.pair(repl_backlog_size="16kb", repl_diskless_load="swapdb")
     primary("SET", "old", "1")
@@ -105,7 +105,7 @@ def test_old_data_are_served_while_new_ones_come() -> None:
     assert replica.info("persistence")["async_loading"] == "0"
 
 
-def test_data_of_another_history_are_not_served_but_kept() -> None:
+def test_data_of_another_history_are_kept_but_not_served() -> None:
     group = Group()
     primary, replica = about_to_copy(group, "swapdb")
     primary.children.room = 1000
@@ -119,7 +119,7 @@ def test_data_of_another_history_are_not_served_but_kept() -> None:
 
 
 @pytest.mark.parametrize("load", ["disabled", "on-empty-db"])
-def test_clients_are_told_of_the_loading(load: str) -> None:
+def test_clients_receive_a_loading_error_during_the_load(load: str) -> None:
     group = Group()
     primary, replica = about_to_copy(group, load)
     replica("FLUSHALL")
@@ -131,7 +131,7 @@ def test_clients_are_told_of_the_loading(load: str) -> None:
     group.wait_for_links()
 
 
-def test_progress_is_shown() -> None:
+def test_info_shows_the_progress_of_the_transfer() -> None:
     group = Group()
     primary, replica = about_to_copy(group, "disabled", "no")
     group.room = 1000
@@ -153,7 +153,7 @@ def test_progress_is_shown() -> None:
 
 
 @pytest.mark.parametrize("action", ["create", "write", "sync", "rename", "open"])
-def test_a_disk_that_fails(action: str) -> None:
+def test_disk_failure_aborts_the_sync_and_removes_the_temporary_file(action: str) -> None:
     group = Group()
     primary, replica = about_to_copy(group, "disabled")
     replica.disk.faults[action] = errno.EIO
@@ -170,7 +170,7 @@ def test_a_disk_that_fails(action: str) -> None:
 
 
 @pytest.mark.parametrize("load", LOADS)
-def test_a_snapshot_that_is_damaged(load: str) -> None:
+def test_damaged_snapshot_is_rejected_and_the_sync_is_retried(load: str) -> None:
     group = Group()
     primary, replica = about_to_copy(group, load)
     old = replica.digest()
@@ -190,8 +190,8 @@ def test_a_snapshot_that_is_damaged(load: str) -> None:
     assert replica.digest() == primary.digest()
 
 
-def test_a_damaged_file_does_not_stay() -> None:
-    """What cannot be loaded must not be what the next start loads."""
+def test_damaged_snapshot_file_is_deleted() -> None:
+    """The next start must not find a file that cannot be loaded."""
     group = Group()
     primary, replica = about_to_copy(group, "disabled", save="3600 1")
     replica("SAVE")
@@ -212,7 +212,7 @@ def test_a_damaged_file_does_not_stay() -> None:
 
 
 @pytest.mark.parametrize("load", LOADS)
-def test_sub_replicas_keep_their_data_as_long_as_the_middle_does(load: str) -> None:
+def test_sub_replicas_keep_their_data_as_long_as_the_middle_node_does(load: str) -> None:
     group = Group()
     _, middle, bottom = chain(group)
     middle("CONFIG", "SET", "repl-diskless-load", load)
@@ -229,7 +229,7 @@ def test_sub_replicas_keep_their_data_as_long_as_the_middle_does(load: str) -> N
     assert bottom.digest() == middle.digest() == other.digest()
 
 
-def test_a_log_of_its_own_begins_anew() -> None:
+def test_full_sync_restarts_the_aof_of_the_replica() -> None:
     group = Group()
     primary, replica = about_to_copy(group, "disabled", appendonly="yes")
     replica.follow(primary)
@@ -244,7 +244,7 @@ def test_a_log_of_its_own_begins_anew() -> None:
     assert replica("GET", "after") == b"1"
 
 
-def test_functions_come_along() -> None:
+def test_full_sync_includes_functions() -> None:
     group = Group()
     primary, replica = about_to_copy(group, "swapdb")
     code = "#!lua name=%s\nredis.register_function('%s', function() return 1 end)"
@@ -255,7 +255,7 @@ def test_functions_come_along() -> None:
     assert [each[1] for each in replica("FUNCTION", "LIST")] == [b"new"]
 
 
-def test_the_replaced_data_can_be_freed_slowly() -> None:
+def test_replaced_data_can_be_freed_lazily() -> None:
     group = Group()
     primary, replica = about_to_copy(group, "swapdb", replica_lazy_flush="yes")
     for number in range(300):
@@ -268,7 +268,7 @@ def test_the_replaced_data_can_be_freed_slowly() -> None:
     assert replica.digest() == primary.digest()
 
 
-def test_a_save_of_the_replica_is_ended() -> None:
+def test_full_sync_cancels_a_background_save_on_the_replica() -> None:
     group = Group()
     primary, replica = about_to_copy(group, "disabled", save="3600 1")
     replica.children.auto = False
@@ -283,11 +283,11 @@ def test_a_save_of_the_replica_is_ended() -> None:
     replica.settings["replicaof"] = (primary.host, primary.port)
     group.refusing.add("primary")
     replica.boot()
-    assert replica.digest() == primary.digest(), "its file is what has come"
+    assert replica.digest() == primary.digest(), "the RDB file is the received snapshot"
 
 
-def test_no_more_full_copies_than_needed() -> None:
-    """The link is lost while the snapshot, which has come in full, is loaded."""
+def test_link_loss_during_the_load_causes_no_second_full_sync() -> None:
+    """The link is lost while a completely received snapshot is loading."""
     group = Group()
     primary, replica = about_to_copy(group, "disabled")
     load = replica.replication._load
@@ -304,7 +304,7 @@ def test_no_more_full_copies_than_needed() -> None:
     assert syncs(primary) == (1, 1)
 
 
-def test_a_delay_for_each_key() -> None:
+def test_key_load_delay_applies_to_each_key() -> None:
     group = Group()
     primary, replica = about_to_copy(group, "disabled")
     replica("CONFIG", "SET", "key-load-delay", 50_000)
@@ -314,7 +314,7 @@ def test_a_delay_for_each_key() -> None:
     group.wait(500)
     assert replica.replication.intake is not None
     assert replica.info()["master_sync_in_progress"] == "1"
-    assert 2000 <= group.wait_for_links() <= keys * 50, "behind the last slice nothing is waited"
+    assert 2000 <= group.wait_for_links() <= keys * 50, "there is no delay after the last slice"
     assert replica.digest() == primary.digest()
     replica("CONFIG", "SET", "repl-diskless-load", "swapdb", "key-load-delay", 1000)
     slept: list[float] = []
@@ -326,7 +326,7 @@ def test_a_delay_for_each_key() -> None:
     assert sum(slept) == pytest.approx(keys / 1000)
 
 
-def test_a_file_that_cannot_be_kept_leaves_the_functions_too() -> None:
+def test_failure_to_keep_the_snapshot_file_preserves_the_old_functions() -> None:
     group = Group()
     primary, replica = about_to_copy(group, "disabled")
     code = "#!lua name={0}\nredis.register_function('{0}', function() return 1 end)"

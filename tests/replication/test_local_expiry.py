@@ -1,4 +1,4 @@
-"""Keys with a time to live that clients of a writable replica have made."""
+"""Keys with a TTL that clients have created on a writable replica."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from tests.support.group import Group, Member
 
 
 def writable_pair(group: Group) -> tuple[Member, Member]:
-    """A primary that deletes nothing by itself, and a replica that clients may write to."""
+    """Return a primary without active expiry, and a writable replica."""
     primary, replica = group.pair()
     primary("DEBUG", "SET-ACTIVE-EXPIRE", 0)
     replica("CONFIG", "SET", "replica-read-only", "no")
@@ -17,7 +17,7 @@ def tracked(replica: Member) -> int:
     return int(replica.info("stats")["slave_expires_tracked_keys"])
 
 
-def test_they_expire_here_and_those_of_the_primary_do_not() -> None:
+def test_replica_expires_local_keys_but_not_replicated_keys() -> None:
     group = Group()
     primary, replica = writable_pair(group)
     primary("SET", "theirs", "1", "PX", 1000)
@@ -27,13 +27,13 @@ def test_they_expire_here_and_those_of_the_primary_do_not() -> None:
     replica("SELECT", 0)
     assert tracked(replica) == 2
     group.wait(2000)
-    assert replica("DBSIZE") == 1, "the primary's is the primary's to delete"
+    assert replica("DBSIZE") == 1, "only the primary deletes a replicated key"
     group.wait(4000)
     assert replica.info("keyspace").keys() == {"db0"}
     assert tracked(replica) == 0
 
 
-def test_what_the_primary_says_later_holds() -> None:
+def test_later_write_from_the_primary_overrides_a_local_ttl() -> None:
     group = Group()
     primary, replica = writable_pair(group)
     for key in ("over", "longer", "gone"):
@@ -47,7 +47,7 @@ def test_what_the_primary_says_later_holds() -> None:
     assert replica.engine.ks.expired == 0
 
 
-def test_an_expired_key_that_is_written_to_here_begins_anew() -> None:
+def test_local_write_to_an_expired_key_creates_a_new_key() -> None:
     group = Group()
     primary, replica = writable_pair(group)
     primary("SET", "a", "5", "PX", 1000)
@@ -56,7 +56,7 @@ def test_an_expired_key_that_is_written_to_here_begins_anew() -> None:
     assert replica("TTL", "a") == -1
 
 
-def test_writers_delete_what_is_past_its_time_and_readers_do_not() -> None:
+def test_writes_delete_expired_keys_and_reads_do_not() -> None:
     group = Group()
     primary, replica = group.pair(replica_read_only="no")
     primary("DEBUG", "SET-ACTIVE-EXPIRE", 0)
@@ -73,7 +73,7 @@ def test_writers_delete_what_is_past_its_time_and_readers_do_not() -> None:
     assert primary("DBSIZE") == 2
 
 
-def test_a_read_only_replica_and_a_primary_remember_nothing() -> None:
+def test_read_only_replicas_and_primaries_track_no_local_keys() -> None:
     group = Group()
     primary, replica = writable_pair(group)
     replica("SET", "own", "1", "EX", 5)
@@ -85,10 +85,10 @@ def test_a_read_only_replica_and_a_primary_remember_nothing() -> None:
     replica("SET", "more", "1", "EX", 5)
     assert tracked(replica) == 0
     group.wait(6000)
-    assert replica("DBSIZE") == 0, "as a primary it expires everything"
+    assert replica("DBSIZE") == 0, "a primary expires all keys"
 
 
-def test_a_full_copy_forgets_them() -> None:
+def test_full_sync_clears_the_tracked_local_keys() -> None:
     group = Group()
     _, replica = writable_pair(group)
     replica("SET", "own", "1", "EX", 5)
@@ -97,7 +97,7 @@ def test_a_full_copy_forgets_them() -> None:
     assert tracked(replica) == 0
 
 
-def test_a_pause_of_writes_keeps_them() -> None:
+def test_write_pause_suspends_local_expiry() -> None:
     group = Group()
     _, replica = writable_pair(group)
     replica("SET", "own", "1", "PX", 1000)

@@ -1,4 +1,4 @@
-"""Clients that are told where to go when a node hands its part over."""
+"""Maintenance notifications that redirect clients during a planned failover."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ READONLY = b"READONLY You can't write against a read only replica."
 
 
 def listener(member: Member, *options: str) -> Client:
-    """A client that wants to be told."""
+    """Return a client that has enabled maintenance notifications."""
     client = member.connect()
     client("HELLO", 3)
     assert client("CLIENT", "MAINT_NOTIFICATIONS", "ON", *options) == Status(b"OK")
@@ -19,7 +19,7 @@ def listener(member: Member, *options: str) -> Client:
 
 
 def notices(client: Client) -> list[list[object]]:
-    """The pushes since the last look, without their numbers."""
+    """Return the pushes received since the last call, without their sequence numbers."""
     found = client.replies()
     assert all(isinstance(each, Push) for each in found), found
     return [[each[0], *each[2:]] for each in found]
@@ -28,7 +28,7 @@ def notices(client: Client) -> list[list[object]]:
 MOVING = [b"MOVING", 2, b"10.0.0.2:6379"]
 
 
-def test_who_wants_to_know_is_sent_to_the_new_primary() -> None:
+def test_subscribed_client_is_redirected_to_the_new_primary() -> None:
     primary, _ = Group().pair()
     told, reader, plain = listener(primary), listener(primary), primary.connect()
     primary("FAILOVER", "TIMEOUT", 2500)
@@ -40,7 +40,7 @@ def test_who_wants_to_know_is_sent_to_the_new_primary() -> None:
     assert plain("SET", "a", 1) == ReplyError(READONLY)
 
 
-def test_who_comes_later_is_sent_on_when_he_writes() -> None:
+def test_late_client_is_redirected_when_it_writes() -> None:
     primary, _ = Group().pair()
     primary("FAILOVER")
     late = listener(primary, "moving-endpoint-type", "internal-ip")
@@ -50,7 +50,7 @@ def test_who_comes_later_is_sent_on_when_he_writes() -> None:
     assert notices(late) == [MOVING]
 
 
-def test_a_write_that_waits_is_sent_on() -> None:
+def test_paused_write_is_redirected() -> None:
     group = Group()
     primary, replica = group.pair()
     client = listener(primary)
@@ -66,7 +66,7 @@ def test_a_write_that_waits_is_sent_on() -> None:
     assert replica("GET", "a") is None
 
 
-def test_who_waits_for_a_key_waits_for_it_elsewhere() -> None:
+def test_blocked_client_is_redirected() -> None:
     primary, replica = Group().pair()
     client, plain = listener(primary), primary.connect()
     for each in (client, plain):
@@ -79,7 +79,7 @@ def test_who_waits_for_a_key_waits_for_it_elsewhere() -> None:
     assert replica("ROLE")[0] == b"master"
 
 
-def test_a_hand_over_that_comes_to_nothing() -> None:
+def test_aborted_failover_redirects_no_client() -> None:
     group = Group()
     primary, replica = group.pair()
     client = listener(primary)
@@ -91,7 +91,7 @@ def test_a_hand_over_that_comes_to_nothing() -> None:
     assert client("SET", "a", 1) == Status(b"OK")
 
 
-def test_nobody_is_sent_to_a_port_that_his_library_would_not_find() -> None:
+def test_no_redirect_to_a_port_that_the_client_library_would_ignore() -> None:
     primary, replica = Group().pair()
     client = listener(primary)
     client.session.address = type(client.session.address)("1.2.3.4:5", "10.0.0.1:7000")
@@ -101,7 +101,7 @@ def test_nobody_is_sent_to_a_port_that_his_library_would_not_find() -> None:
     assert replica("ROLE")[0] == b"master"
 
 
-def test_who_has_been_told_and_goes_back_to_resp2_is_refused_as_ever() -> None:
+def test_notified_client_that_returns_to_resp2_gets_the_usual_error() -> None:
     primary, _ = Group().pair()
     told = listener(primary)
     primary("FAILOVER")
@@ -113,7 +113,7 @@ def test_who_has_been_told_and_goes_back_to_resp2_is_refused_as_ever() -> None:
 
 
 @pytest.mark.parametrize("wanted", ["yes", "no"])
-def test_a_node_that_ends_hands_over_first_if_that_is_wanted(wanted: str) -> None:
+def test_shutdown_fails_over_first_if_configured(wanted: str) -> None:
     group = Group()
     primary, replica = group.pair(auto_failover_on_shutdown=wanted)
     client = listener(primary)
@@ -128,7 +128,7 @@ def test_a_node_that_ends_hands_over_first_if_that_is_wanted(wanted: str) -> Non
 
 
 @pytest.mark.parametrize("request_", ["HELLO 2", "RESET"])
-def test_who_goes_back_to_resp2_is_told_nothing(request_: str) -> None:
+def test_client_that_returns_to_resp2_gets_no_notifications(request_: str) -> None:
     primary, _ = Group().pair()
     client = listener(primary)
     client(*request_.split())
@@ -137,7 +137,7 @@ def test_who_goes_back_to_resp2_is_told_nothing(request_: str) -> None:
     assert client("SET", "a", 1) == ReplyError(READONLY)
 
 
-def test_a_primary_again_sends_nobody_away() -> None:
+def test_node_that_is_primary_again_redirects_no_client() -> None:
     primary, replica = Group().pair()
     primary("FAILOVER")
     late = listener(primary)
@@ -155,13 +155,13 @@ def test_a_primary_again_sends_nobody_away() -> None:
         ("ON moving-endpoint-type else", b"ERR Invalid moving-endpoint-type"),
     ],
 )
-def test_bad_requests(words: str, reply: bytes) -> None:
+def test_invalid_maint_notifications_requests_are_rejected(words: str, reply: bytes) -> None:
     client = Group().add("node").connect()
     assert client("CLIENT", "MAINT_NOTIFICATIONS", *words.split()) == ReplyError(reply)
 
 
 @pytest.mark.parametrize("appendonly", ["yes", "no"])
-def test_a_primary_with_files_hands_over_only_to_a_replica_with_an_aof(appendonly: str) -> None:
+def test_persistent_primary_fails_over_only_to_a_replica_with_an_aof(appendonly: str) -> None:
     group = Group()
     primary, replica = group.pair(auto_failover_on_shutdown="yes", appendonly=appendonly)
     primary("CONFIG", "SET", "save", "3600 1")

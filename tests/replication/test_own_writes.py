@@ -1,4 +1,4 @@
-"""Whatever a node has written that others have not: nobody goes on from its offset without it."""
+"""Writes that were not replicated: no node may continue from that offset without them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Trio = tuple[Group, Member, Member, Member]
 
 
 def trio(**settings: str) -> Trio:
-    """A primary with two replicas."""
+    """Return a primary and two replicas."""
     group = Group()
     primary, first = group.pair(**settings)
     second = group.add("second", **settings)
@@ -24,7 +24,7 @@ def trio(**settings: str) -> Trio:
 
 
 def promote_and_compare(made: Trio) -> None:
-    """The first replica becomes the primary of all: then all hold what it holds."""
+    """Promote the first replica, attach the other nodes to it, and check that all data match."""
     group, primary, first, second = made
     first("REPLICAOF", "NO", "ONE")
     for member in (primary, second):
@@ -85,7 +85,9 @@ WAYS = (
 
 
 @pytest.mark.parametrize("write", WAYS)
-def test_a_replica_that_was_written_to_is_promoted(write: Callable[[Member], None]) -> None:
+def test_local_writes_of_a_promoted_replica_reach_the_other_nodes(
+    write: Callable[[Member], None],
+) -> None:
     made = trio(replica_read_only="no")
     _, primary, first, _ = made
     primary("SET", "brief", "1")
@@ -97,7 +99,7 @@ def test_a_replica_that_was_written_to_is_promoted(write: Callable[[Member], Non
     promote_and_compare(made)
 
 
-def test_a_promotion_without_own_writes_costs_no_copy() -> None:
+def test_promotion_without_local_writes_needs_no_full_sync() -> None:
     made = trio(replica_read_only="no")
     first = made[2]
     first("GET", "common")
@@ -106,7 +108,7 @@ def test_a_promotion_without_own_writes_costs_no_copy() -> None:
     assert first.info("stats")["sync_full"] == "0"
 
 
-def test_writes_in_the_transaction_that_promotes() -> None:
+def test_writes_in_the_promoting_transaction_are_replicated() -> None:
     made = trio(replica_read_only="no")
     first = made[2]
     first.client.pipeline("MULTI", "SET before 1", "REPLICAOF NO ONE", "SET behind 1", "EXEC")
@@ -114,7 +116,7 @@ def test_writes_in_the_transaction_that_promotes() -> None:
     assert made[1]("MGET", "before", "behind") == [b"1", b"1"]
 
 
-def test_writes_between_two_changes_of_the_role() -> None:
+def test_writes_between_two_role_changes_are_replicated() -> None:
     made = trio()
     group, primary, _, second = made
     primary.client.pipeline(
@@ -125,7 +127,7 @@ def test_writes_between_two_changes_of_the_role() -> None:
     promote_and_compare(made)
 
 
-def test_writes_behind_the_change_to_a_replica_are_given_up() -> None:
+def test_writes_after_the_demotion_are_discarded() -> None:
     made = trio()
     group, primary, first, _ = made
     first("REPLICAOF", "NO", "ONE")
@@ -135,7 +137,7 @@ def test_writes_behind_the_change_to_a_replica_are_given_up() -> None:
     assert primary.digest() == first.digest()
 
 
-def test_a_copy_of_a_replica_that_was_written_to_is_known_as_one() -> None:
+def test_snapshot_of_a_replica_with_local_writes_is_marked_as_diverged() -> None:
     group = Group()
     primary, first = group.pair(replica_read_only="no")
     first("SET", "own", "1")
@@ -149,7 +151,7 @@ def test_a_copy_of_a_replica_that_was_written_to_is_known_as_one() -> None:
     assert primary.digest() == below.digest()
 
 
-def test_a_replica_that_was_written_to_starts_again() -> None:
+def test_replica_with_local_writes_converges_after_a_restart() -> None:
     group = Group()
     primary, first = group.pair(replica_read_only="no")
     first("SET", "own", "1")
@@ -158,7 +160,7 @@ def test_a_replica_that_was_written_to_starts_again() -> None:
     assert first.digest() == primary.digest()
 
 
-def test_counting_on_a_replica_changes_only_the_cached_count() -> None:
+def test_pfcount_on_a_replica_changes_only_the_cached_count() -> None:
     group = Group()
     primary, first = group.pair()
     primary("PFADD", "seen", "a", "b")
@@ -170,11 +172,11 @@ def test_counting_on_a_replica_changes_only_the_cached_count() -> None:
     assert first.digest() == primary.digest()
 
 
-# A primary
+# Primaries
 
 
-def test_a_file_that_is_saved_within_a_command_names_no_history() -> None:
-    """Who had all before FLUSHALL could go on from there, and would keep what is gone."""
+def test_rdb_saved_within_a_command_has_no_replication_id() -> None:
+    """Otherwise a replica that was current before FLUSHALL could continue, keeping deleted keys."""
     group = Group()
     primary, replica = group.pair(save="3600 1")
     primary("SET", "a", "1")
@@ -190,7 +192,7 @@ def test_a_file_that_is_saved_within_a_command_names_no_history() -> None:
 
 
 @pytest.mark.parametrize("words", [("RELOAD",), ("RELOAD", "NOSAVE"), ("LOADAOF",)])
-def test_data_that_a_primary_loads_reach_its_replicas(words: tuple[str, ...]) -> None:
+def test_data_loaded_by_a_primary_reach_its_replicas(words: tuple[str, ...]) -> None:
     group = Group()
     primary, replica = group.pair(appendonly="yes" if words == ("LOADAOF",) else "no")
     primary("SET", "brief", "1", "PX", "50")

@@ -1,4 +1,4 @@
-"""Those who talk to a primary: replicas of old, tools, and sessions that say odd things."""
+"""Unusual peers of a primary: legacy replicas, tools, and sessions that send invalid requests."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ANSWERED = (
 )
 
 
-def test_a_replica_of_old_says_sync() -> None:
+def test_legacy_replica_can_use_sync() -> None:
     group = Group()
     primary = group.add("primary", **DISK)
     fill(primary)
@@ -31,7 +31,7 @@ def test_a_replica_of_old_says_sync() -> None:
     assert old.raw().endswith(b"$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n")
 
 
-def test_a_tool_that_wants_the_snapshot_alone() -> None:
+def test_rdb_only_client_receives_just_the_snapshot() -> None:
     group = Group()
     primary = group.add("primary")
     fill(primary)
@@ -49,7 +49,7 @@ def test_a_tool_that_wants_the_snapshot_alone() -> None:
     assert tool.closed
 
 
-def test_psync_with_replies_pending() -> None:
+def test_psync_with_pending_replies_is_rejected() -> None:
     group = Group()
     primary = group.add("primary")
     found = primary.client.pipeline("PING", "PSYNC ? -1")
@@ -78,7 +78,7 @@ def test_getack_is_answered_at_once() -> None:
     assert wire.sent_down.endswith(GETACK)
 
 
-def test_a_part_of_the_data_for_tools() -> None:
+def test_rdb_filter_sends_only_the_requested_data() -> None:
     group = Group()
     primary = group.add("primary", repl_diskless_sync="no")
     fill(primary)
@@ -95,7 +95,7 @@ def test_a_part_of_the_data_for_tools() -> None:
     assert b"register_function" in snapshot
     assert b"string:1" not in snapshot
     assert replica.digest() == primary.digest()
-    assert len(primary.children.jobs) == 2, "neither can have the other's"
+    assert len(primary.children.jobs) == 2, "snapshots with different filters cannot be shared"
 
 
 def test_replies_and_the_stream_do_not_mix() -> None:
@@ -127,11 +127,11 @@ def test_replies_and_the_stream_do_not_mix() -> None:
         "rdb-filter-only functions", "listening-port 1 foo bar",
     ],
 )  # fmt: skip
-def test_odd_words(twin: Twin, words: str) -> None:
+def test_invalid_replconf_options_match_redis(twin: Twin, words: str) -> None:
     twin("REPLCONF", *words.split())
 
 
-def test_odd_values(twin: Twin) -> None:
+def test_invalid_replconf_values_match_redis(twin: Twin) -> None:
     twin("REPLCONF", "ip-address", "x" * 300)
     twin("REPLCONF", "rdb-filter-only", "")
     twin("REPLCONF", "rdb-filter-only", "functions foo")

@@ -1,4 +1,4 @@
-"""The primary's side: backlog, stream, acknowledgements, and replicas that fail."""
+"""The primary's side of replication: backlog, stream, acknowledgements and failing replicas."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from tests.replication.helpers import (
 )
 from tests.support.group import Group
 
-# Partial
+# Partial resync
 
 
-def test_after_a_cut_only_what_was_missed() -> None:
+def test_partial_resync_sends_only_the_missed_bytes() -> None:
     group = Group()
     primary, replica = group.pair()
     fill(primary)
@@ -37,7 +37,7 @@ def test_after_a_cut_only_what_was_missed() -> None:
 
 
 @pytest.mark.parametrize("moment", range(0, 400, 23))
-def test_a_cut_anywhere_in_a_transaction(moment: int) -> None:
+def test_partial_resync_works_from_any_byte_of_a_transaction(moment: int) -> None:
     group = Group()
     primary, replica = group.pair()
     wire = group.wire(replica, primary)
@@ -55,7 +55,7 @@ def test_a_cut_anywhere_in_a_transaction(moment: int) -> None:
     assert replica("GET", "a") == primary("GET", "a") == b"2"
 
 
-def test_what_the_backlog_has_lost_costs_a_full_copy() -> None:
+def test_backlog_overflow_forces_a_full_sync() -> None:
     group = Group()
     primary, replica = group.pair(repl_backlog_size="16kb")
     group.refusing.add("primary")
@@ -69,7 +69,7 @@ def test_what_the_backlog_has_lost_costs_a_full_copy() -> None:
     assert (stats["sync_full"], stats["sync_partial_err"]) == ("2", "2")
 
 
-def test_what_one_waits_for_another_can_have() -> None:
+def test_bytes_retained_for_one_replica_can_serve_another() -> None:
     group = Group()
     primary, waiting = held_pair(group, repl_backlog_size="16kb", **DISK)
     primary.children.auto = True
@@ -99,7 +99,7 @@ def test_the_backlog_can_be_resized() -> None:
     assert first + length == int(info["master_repl_offset"]) + 1
 
 
-def test_the_backlog_ends_when_nobody_comes_back() -> None:
+def test_backlog_is_freed_after_its_ttl_without_replicas() -> None:
     group = Group()
     primary, replica = group.pair(repl_backlog_ttl=10)
     replid, offset = primary.position
@@ -144,7 +144,7 @@ def test_the_stream_held_for_a_full_sync_is_counted_once_and_evicts_nothing() ->
     assert 1_000_000 < int(primary.info("memory")["used_memory"]) - before < 1_200_000
 
 
-def test_pings_count_and_newlines_do_not() -> None:
+def test_pings_advance_the_offset_and_newlines_do_not() -> None:
     group = Group()
     primary, replica = group.pair(repl_ping_replica_period=2)
     offset = primary.replication.history.offset
@@ -165,7 +165,7 @@ def test_pings_count_and_newlines_do_not() -> None:
     group.wait_for_links()
 
 
-def test_what_a_replica_should_not_ask_is_told_to_the_log() -> None:
+def test_invalid_request_from_a_replica_is_logged() -> None:
     primary = Group().add("primary")
     primary("SET", "a", "1")
     asker = primary.connect()
@@ -179,7 +179,7 @@ def test_what_a_replica_should_not_ask_is_told_to_the_log() -> None:
     )
 
 
-def test_pings_come_at_equal_times_whoever_is_there() -> None:
+def test_pings_keep_their_period_regardless_of_replicas() -> None:
     group = Group()
     primary = group.add("primary")
     group.wait(5000)
@@ -191,7 +191,7 @@ def test_pings_come_at_equal_times_whoever_is_there() -> None:
     assert primary.replication.history.offset == len(PING)
 
 
-def test_a_replica_is_no_monitor_and_a_monitor_no_replica() -> None:
+def test_replica_cannot_monitor_and_monitor_cannot_replicate() -> None:
     group = Group()
     primary, replica = group.pair()
     wire = group.wire(replica, primary)
@@ -206,7 +206,7 @@ def test_a_replica_is_no_monitor_and_a_monitor_no_replica() -> None:
     assert primary.info()["connected_slaves"] == "1"
 
 
-def test_select_is_said_when_the_database_changes_and_to_whoever_comes() -> None:
+def test_select_is_sent_on_a_database_change_and_to_new_replicas() -> None:
     group = Group()
     primary, first = group.pair()
     wire = group.wire(first, primary)
@@ -240,10 +240,10 @@ def test_without_replicas_there_is_no_stream() -> None:
     assert (info["master_repl_offset"], info["repl_backlog_active"]) == ("0", "0")
 
 
-# Silence and slowness
+# Timeouts and slow replicas
 
 
-def test_a_replica_that_says_nothing_is_dropped() -> None:
+def test_silent_replica_is_disconnected() -> None:
     group = Group()
     primary, replica = group.pair()
     primary("CONFIG", "SET", "repl-timeout", "5")
@@ -259,7 +259,7 @@ def test_a_replica_that_says_nothing_is_dropped() -> None:
     assert primary.info("stats")["sync_full"] == "1"
 
 
-def test_a_replica_that_takes_none_of_a_streamed_copy_is_dropped() -> None:
+def test_replica_that_stalls_a_diskless_sync_is_disconnected() -> None:
     group = Group()
     primary = group.add("primary", repl_timeout=5)
     replica = group.add("replica")
@@ -282,7 +282,7 @@ def test_a_replica_that_takes_none_of_a_streamed_copy_is_dropped() -> None:
     group.wait_for_links()
 
 
-def test_the_output_limit_for_replicas() -> None:
+def test_replica_over_the_output_limit_is_disconnected() -> None:
     group = Group()
     primary, replica = group.pair(repl_backlog_size="16kb", **LIMIT)
     group.wire(replica, primary).held = True
@@ -295,7 +295,7 @@ def test_the_output_limit_for_replicas() -> None:
     assert primary.info("stats")["sync_full"] == "2", "the backlog is smaller than the limit"
 
 
-def test_a_limit_below_the_size_of_the_backlog_does_not_hold() -> None:
+def test_output_limit_below_the_backlog_size_is_not_enforced() -> None:
     group = Group()
     primary, replica = group.pair(repl_backlog_size="1mb", **LIMIT)
     group.wire(replica, primary).held = True
@@ -310,7 +310,9 @@ def test_a_limit_below_the_size_of_the_backlog_does_not_hold() -> None:
 
 
 @pytest.mark.parametrize("settings", KINDS)
-def test_what_is_held_for_a_copy_counts_for_the_limit(settings: dict[str, str]) -> None:
+def test_stream_buffered_during_a_full_sync_counts_toward_the_limit(
+    settings: dict[str, str],
+) -> None:
     group = Group()
     primary, _ = held_pair(group, repl_backlog_size="16kb", **LIMIT, **settings)
     for _ in range(100):
@@ -321,7 +323,7 @@ def test_what_is_held_for_a_copy_counts_for_the_limit(settings: dict[str, str]) 
     group.wait_for_links()
 
 
-def test_the_soft_limit_needs_its_time() -> None:
+def test_soft_limit_applies_only_after_its_duration() -> None:
     group = Group()
     primary, replica = group.pair(client_output_buffer_limit="replica 0 16kb 3")
     group.wire(replica, primary).held = True
@@ -334,10 +336,10 @@ def test_the_soft_limit_needs_its_time() -> None:
     assert downstream_phases(primary) == []
 
 
-# Good replicas
+# min-replicas-to-write
 
 
-def test_too_few_replicas_and_nothing_can_be_written() -> None:
+def test_writes_are_rejected_with_too_few_good_replicas() -> None:
     group = Group()
     primary, replica = group.pair(min_replicas_to_write=1, min_replicas_max_lag=5)
     group.wait(1000)
@@ -366,7 +368,7 @@ def test_too_few_replicas_and_nothing_can_be_written() -> None:
     assert primary("SET", "a", "2") == b"OK"
 
 
-def test_a_transaction_begun_in_time_is_refused_at_exec() -> None:
+def test_exec_is_rejected_if_replicas_were_lost_after_multi() -> None:
     group = Group()
     primary, replica = group.pair(min_replicas_to_write=1)
     group.wait(1000)
@@ -377,11 +379,11 @@ def test_a_transaction_begun_in_time_is_refused_at_exec() -> None:
     assert primary("EXEC").startswith(b"EXECABORT Transaction discarded because of: NOREPLICAS")
 
 
-# Patience, and what others are told
+# Long loads, clock changes and reporting
 
 
 @pytest.mark.parametrize("settings", KINDS)
-def test_a_replica_that_loads_for_long_is_not_dropped(settings: dict[str, str]) -> None:
+def test_slowly_loading_replica_is_not_disconnected(settings: dict[str, str]) -> None:
     group = Group()
     primary = group.add("primary", repl_timeout=5, **settings)
     replica = group.add("replica", key_load_delay=0)
@@ -404,20 +406,20 @@ def test_a_replica_that_loads_for_long_is_not_dropped(settings: dict[str, str]) 
     assert primary.info("stats")["sync_full"] == "1"
 
 
-def test_the_clock_is_put_back() -> None:
+def test_pings_and_timeouts_survive_a_backward_clock_jump() -> None:
     group = Group()
     primary, replica = group.pair(repl_timeout=5, repl_ping_replica_period=1)
     primary.clock.time_ms -= 3_600_000
     offset = primary.replication.history.offset
     group.wait(3000)
-    assert primary.replication.history.offset > offset, "pings"
+    assert primary.replication.history.offset > offset, "PINGs are still sent"
     group.refusing.add("primary")
     group.wire(replica, primary).held = True
     group.wait(7000)
     assert downstream_phases(primary) == []
 
 
-def test_what_is_kept_for_replicas_is_told_and_evicts_nothing() -> None:
+def test_replication_buffers_are_reported_and_cause_no_eviction() -> None:
     group = Group()
     primary, replica = group.pair(maxmemory="1gb", maxmemory_policy="allkeys-random")
     group.wire(replica, primary).held = True
@@ -441,7 +443,7 @@ def test_what_is_kept_for_replicas_is_told_and_evicts_nothing() -> None:
 
 
 @pytest.mark.parametrize("setting", ["yes", "no"])
-def test_packets_can_be_saved(setting: str) -> None:
+def test_repl_disable_tcp_nodelay_applies_to_replica_links(setting: str) -> None:
     group = Group()
     primary, replica = group.add("primary", repl_disable_tcp_nodelay=setting), group.add("replica")
     bundled: list[Session] = []
@@ -451,7 +453,7 @@ def test_packets_can_be_saved(setting: str) -> None:
 
 
 @pytest.mark.parametrize("settings", KINDS)
-def test_a_copy_for_replicas_is_a_background_save_to_others(settings: dict[str, str]) -> None:
+def test_full_sync_is_reported_as_a_background_save(settings: dict[str, str]) -> None:
     group = Group()
     primary, _ = held_pair(group, **settings)
     group.wait(2000)

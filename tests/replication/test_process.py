@@ -32,7 +32,7 @@ PAIRS = pytest.mark.parametrize("kinds", DIRECTIONS, ids=lambda kinds: " from ".
 
 @pytest.fixture(scope="module")
 def shared() -> Iterator[World]:
-    """One server of each kind for all tests that do them no lasting harm."""
+    """One server of each kind, shared by the tests that leave them usable."""
     world = World()
     world.start("ours")
     world.start("real")
@@ -42,7 +42,7 @@ def shared() -> Iterator[World]:
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    """Servers that may come to harm."""
+    """Servers that a test may kill or reconfigure."""
     world = World()
     yield world
     world.close()
@@ -50,7 +50,7 @@ def world() -> Iterator[World]:
 
 @pytest.fixture
 def pair(shared: World, kinds: tuple[str, str]) -> tuple[Server, Server]:
-    """The two, alone and empty: who is to be primary first."""
+    """Both servers, empty and not replicating; the first one is to be the primary."""
     by_kind = {each.kind: each for each in shared.servers}
     for each in shared.servers:
         each("REPLICAOF", "NO", "ONE")
@@ -62,7 +62,7 @@ def pair(shared: World, kinds: tuple[str, str]) -> tuple[Server, Server]:
 
 
 def full_and_partial(*servers: Server) -> tuple[int, int]:
-    """How many copies of both kinds they have sent."""
+    """Return the numbers of full and partial syncs that these servers have served."""
     stats = [each.info("stats") for each in servers]
     return (
         sum(int(each["sync_full"]) for each in stats),
@@ -73,7 +73,9 @@ def full_and_partial(*servers: Server) -> tuple[int, int]:
 @PAIRS
 @pytest.mark.parametrize("send", ["yes", "no"])
 @pytest.mark.parametrize("load", ["disabled", "swapdb"])
-def test_a_full_copy(pair: tuple[Server, Server], shared: World, send: str, load: str) -> None:
+def test_full_sync_transfers_all_data(
+    pair: tuple[Server, Server], shared: World, send: str, load: str
+) -> None:
     primary, replica = pair
     primary("CONFIG", "SET", "repl-diskless-sync", send)
     replica("CONFIG", "SET", "repl-diskless-load", load)
@@ -85,7 +87,9 @@ def test_a_full_copy(pair: tuple[Server, Server], shared: World, send: str, load
 
 
 @PAIRS
-def test_links_are_cut_under_load(pair: tuple[Server, Server], shared: World) -> None:
+def test_replica_converges_after_link_losses_under_load(
+    pair: tuple[Server, Server], shared: World
+) -> None:
     primary, replica = pair
     replica.follow(primary)
     shared.wait_links(replica)
@@ -99,12 +103,14 @@ def test_links_are_cut_under_load(pair: tuple[Server, Server], shared: World) ->
     load.run(0.3)
     shared.wait_in_sync(primary, replica)
     full, partly = full_and_partial(primary)
-    assert full <= 1, "none, if they have a history in common already"
+    assert full <= 1, "no full sync if they already share a history"
     assert full + partly >= 2
 
 
 @PAIRS
-def test_a_transfer_cut_at_random_points(pair: tuple[Server, Server], shared: World) -> None:
+def test_replica_survives_transfers_interrupted_at_random_points(
+    pair: tuple[Server, Server], shared: World
+) -> None:
     primary, replica = pair
     for number in range(30):
         primary("SET", f"big{number}", random.Random(number).randbytes(30_000))
@@ -117,13 +123,17 @@ def test_a_transfer_cut_at_random_points(pair: tuple[Server, Server], shared: Wo
     wait_until(lambda: proxy.cut_after is None)
     if replica.kind == "ours":
         wait_until(lambda: "LOADING" not in str(replica("GET", "old")))
-        assert replica.digest() == old or replica.link_up, "old data or new ones"
+        assert replica.digest() == old or replica.link_up, (
+            "the replica has either the old data or the new"
+        )
     shared.wait_in_sync(primary, replica)
     replica("REPLICAOF", "NO", "ONE")
 
 
 @PAIRS
-def test_promotion_and_the_way_back_are_partial(pair: tuple[Server, Server], shared: World) -> None:
+def test_promotion_and_failback_use_partial_resyncs(
+    pair: tuple[Server, Server], shared: World
+) -> None:
     primary, replica = pair
     replica.follow(primary)
     Load(primary).some(100)
@@ -142,7 +152,7 @@ def test_promotion_and_the_way_back_are_partial(pair: tuple[Server, Server], sha
 
 
 @PAIRS
-def test_failover(pair: tuple[Server, Server], shared: World) -> None:
+def test_failover_swaps_the_roles(pair: tuple[Server, Server], shared: World) -> None:
     primary, replica = pair
     replica.follow(primary)
     Load(primary).some(100)
@@ -159,7 +169,9 @@ def test_failover(pair: tuple[Server, Server], shared: World) -> None:
 
 
 @PAIRS
-def test_wait(pair: tuple[Server, Server], shared: World) -> None:
+def test_wait_returns_as_soon_as_the_replica_acknowledges(
+    pair: tuple[Server, Server], shared: World
+) -> None:
     primary, replica = pair
     replica.follow(primary)
     shared.wait_in_sync(primary, replica)
@@ -167,14 +179,14 @@ def test_wait(pair: tuple[Server, Server], shared: World) -> None:
     for number in range(5):
         primary("SET", "a", number)
         assert primary("WAIT", 1, 5000) == 1
-    assert time.monotonic() - began < 1, "nobody waited for the next second"
+    assert time.monotonic() - began < 1, "WAIT did not wait for the periodic acknowledgement"
     with replica.stopped():
         primary("SET", "a", 1)
         assert primary("WAIT", 1, 100) == 0
 
 
 @PAIRS
-def test_expiry_is_the_primarys(pair: tuple[Server, Server], shared: World) -> None:
+def test_only_the_primary_expires_keys(pair: tuple[Server, Server], shared: World) -> None:
     primary, replica = pair
     replica.follow(primary)
     shared.wait_in_sync(primary, replica)
@@ -189,7 +201,7 @@ def test_expiry_is_the_primarys(pair: tuple[Server, Server], shared: World) -> N
 
 
 @PAIRS
-def test_another_primary_while_the_copy_is_on_its_way(
+def test_primary_can_be_changed_during_a_full_sync(
     pair: tuple[Server, Server], shared: World
 ) -> None:
     primary, replica = pair
@@ -209,7 +221,7 @@ INFO_VARIES = {
 
 
 def comparable(server: Server) -> dict[str, str]:
-    """INFO replication with what differs by nature taken out."""
+    """Return INFO replication without the fields that necessarily differ."""
     info = server.info()
     if "slave0" in info:
         info["slave0 fields"] = " ".join(
@@ -223,8 +235,8 @@ def comparable(server: Server) -> dict[str, str]:
     }
 
 
-def test_info_field_by_field(shared: World) -> None:
-    """Ours under real, and real under ours: each beside the other in the same position."""
+def test_info_replication_matches_redis_field_by_field(shared: World) -> None:
+    """Compare the two servers in the same role, with each as the replica of the other."""
     seen: dict[tuple[str, str], dict[str, str]] = {}
     ours, real = shared.servers
     for primary, replica in ((ours, real), (real, ours)):
@@ -247,7 +259,7 @@ def test_info_field_by_field(shared: World) -> None:
 
 
 @PAIRS
-def test_client_lines_and_role(pair: tuple[Server, Server], shared: World) -> None:
+def test_client_list_and_role_match_redis(pair: tuple[Server, Server], shared: World) -> None:
     primary, replica = pair
     replica.follow(primary)
     shared.wait_in_sync(primary, replica)
@@ -261,7 +273,7 @@ def test_client_lines_and_role(pair: tuple[Server, Server], shared: World) -> No
     assert re.search(rb" addr=127.0.0.1:%d laddr=127.0.0.1:\d+ fd=\d+ " % primary.port, line)
 
 
-# Tools that are replicas for a while
+# Tools that act as temporary replicas
 
 
 def same_data(one: Server, other: Server) -> bool:
@@ -287,7 +299,7 @@ def test_redis_cli_takes_a_snapshot(world: World, tmp_path: Path) -> None:
         reader = Server("real", folder=str(folder))
         world.servers.append(reader)
         assert reader("FUNCTION", "LIST") == ours("FUNCTION", "LIST")
-        # The load's keys live for half a second at most, if they have a time to live.
+        # Keys of the workload that have a TTL expire within half a second.
         wait_until(partial(same_data, ours, reader))
         assert cli(ours, "--functions-rdb", str(folder / "functions.rdb")).returncode == 0
         file = (folder / "functions.rdb").read_bytes()
@@ -295,7 +307,7 @@ def test_redis_cli_takes_a_snapshot(world: World, tmp_path: Path) -> None:
         assert len(file) < 1000
 
 
-def test_redis_cli_listens(world: World) -> None:
+def test_redis_cli_receives_the_replication_stream(world: World) -> None:
     ours = world.start("ours")
     ours("SET", "before", "1")
     process = subprocess.Popen(
@@ -314,11 +326,13 @@ def test_redis_cli_listens(world: World) -> None:
         process.communicate()
 
 
-# Servers that come to harm
+# Servers that are killed or reconfigured
 
 
 @PAIRS
-def test_kill_and_stop(world: World, kinds: tuple[str, str]) -> None:
+def test_replication_recovers_from_sigkill_and_sigstop(
+    world: World, kinds: tuple[str, str]
+) -> None:
     # A PING or an expiry between SAVE and the kill would put the replica ahead of the file.
     settings = "--save", "3600 1", "--repl-ping-replica-period", "3600"
     primary, replica = (world.start(kind, *settings) for kind in kinds)
@@ -337,10 +351,10 @@ def test_kill_and_stop(world: World, kinds: tuple[str, str]) -> None:
     primary.start()
     load.some(100)
     world.wait_in_sync(primary, replica)
-    assert full_and_partial(primary) == (0, 1), "its file tells the history"
+    assert full_and_partial(primary) == (0, 1), "the RDB file holds the replication ID and offset"
 
 
-def test_a_chain_of_both_kinds(world: World) -> None:
+def test_chain_of_pyredis_and_redis_nodes_converges(world: World) -> None:
     nodes = [world.start(kind) for kind in ("ours", "real", "ours", "real")]
     for above, below in itertools.pairwise(nodes):
         below.follow(above)
@@ -359,7 +373,7 @@ def test_a_chain_of_both_kinds(world: World) -> None:
 
 
 @PAIRS
-def test_the_stream_waits_with_the_primary_while_a_snapshot_is_loaded(
+def test_stream_is_buffered_on_the_primary_while_a_snapshot_loads(
     world: World, kinds: tuple[str, str]
 ) -> None:
     primary = world.start(kinds[0], "--client-output-buffer-limit", "replica 0 0 0")
@@ -373,7 +387,9 @@ def test_the_stream_waits_with_the_primary_while_a_snapshot_is_loaded(
         primary("SET", "big", b"x" * 500_000)
     waiting = re.search(rb" omem=(\d+)", primary("CLIENT", "LIST", "TYPE", "replica"))
     assert waiting is not None
-    assert int(waiting[1]) > 10_000_000, "the kernel takes some, and the replica one read"
+    assert int(waiting[1]) > 10_000_000, (
+        "only the kernel buffers and one read have left the primary"
+    )
     assert replica.info("persistence")["loading"] == "1"
     replica("CONFIG", "SET", "key-load-delay", "0")
     world.wait_in_sync(primary, replica)
@@ -381,7 +397,7 @@ def test_the_stream_waits_with_the_primary_while_a_snapshot_is_loaded(
 
 
 @PAIRS
-def test_passwords(world: World, kinds: tuple[str, str]) -> None:
+def test_replication_works_with_passwords(world: World, kinds: tuple[str, str]) -> None:
     primary, replica = (world.start(kind) for kind in kinds)
     primary("ACL", "SETUSER", "follower", "on", ">secret", "+psync", "+replconf", "+ping")
     primary("ACL", "SETUSER", "default", "off")
@@ -396,7 +412,7 @@ def test_passwords(world: World, kinds: tuple[str, str]) -> None:
 
 
 @PAIRS
-def test_tls(world: World, kinds: tuple[str, str], tmp_path: Path) -> None:
+def test_replication_works_over_tls(world: World, kinds: tuple[str, str], tmp_path: Path) -> None:
     authority = trustme.CA()
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     certificate = authority.issue_cert("node.example", HOST)
@@ -419,7 +435,7 @@ def test_tls(world: World, kinds: tuple[str, str], tmp_path: Path) -> None:
     assert f"port={ports[1]}" in primary.info()["slave0"]
 
 
-def test_output_for_a_replica_is_bundled() -> None:
+def test_output_to_a_replica_is_coalesced() -> None:
     with socket.create_server((HOST, 0)) as listener:
         sock = socket.create_connection(listener.getsockname())
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

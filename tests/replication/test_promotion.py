@@ -1,4 +1,4 @@
-"""Promotions and restarts: who can go on with whom, and who needs a full copy."""
+"""Promotions and restarts: which nodes can resync partially, and which need a full sync."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.group import Group
 # Promotion
 
 
-def test_the_others_go_on_with_the_promoted_one() -> None:
+def test_other_replicas_resync_partially_with_the_promoted_node() -> None:
     group = Group()
     primary, first, second = trio(group)
     replid, offset = primary.position
@@ -33,7 +33,7 @@ def test_the_others_go_on_with_the_promoted_one() -> None:
     assert second.info()["master_replid2"] == replid
 
 
-def test_the_old_primary_comes_back_as_a_replica() -> None:
+def test_old_primary_rejoins_as_a_replica() -> None:
     group = Group()
     primary, first, second = trio(group)
     first("REPLICAOF", "NO", "ONE")
@@ -46,7 +46,7 @@ def test_the_old_primary_comes_back_as_a_replica() -> None:
     assert syncs(primary, first, second) == (2, 2)
 
 
-def test_a_pause_on_a_replica_holds_up_its_primary_too() -> None:
+def test_pause_on_a_replica_also_blocks_the_stream_from_its_primary() -> None:
     group = Group()
     primary, replica = group.pair()
     other = replica.connect()
@@ -67,7 +67,7 @@ def test_a_pause_on_a_replica_holds_up_its_primary_too() -> None:
     assert other("GET", "a") == b"3"
 
 
-def test_what_the_old_primary_wrote_alone_is_given_up() -> None:
+def test_unreplicated_writes_of_the_old_primary_are_discarded() -> None:
     group = Group()
     primary, first, _ = trio(group)
     first("REPLICAOF", "NO", "ONE")
@@ -79,7 +79,7 @@ def test_what_the_old_primary_wrote_alone_is_given_up() -> None:
     assert syncs(first) == (1, 0)
 
 
-def test_one_who_is_further_than_the_promoted_one_needs_a_copy() -> None:
+def test_replica_ahead_of_the_promoted_node_needs_a_full_sync() -> None:
     group = Group()
     primary, first, second = trio(group)
     group.wire(first, primary).held = True
@@ -93,7 +93,7 @@ def test_one_who_is_further_than_the_promoted_one_needs_a_copy() -> None:
     assert syncs(first) == (1, 0)
 
 
-def test_one_who_is_behind_the_promoted_one_catches_up() -> None:
+def test_replica_behind_the_promoted_node_catches_up() -> None:
     group = Group()
     primary, first, second = trio(group)
     group.wire(second, primary).held = True
@@ -106,7 +106,7 @@ def test_one_who_is_behind_the_promoted_one_catches_up() -> None:
     assert syncs(first) == (0, 1)
 
 
-def test_two_promotions_in_a_row_leave_nothing_in_common() -> None:
+def test_two_consecutive_promotions_leave_no_common_history() -> None:
     group = Group()
     primary, first, second = trio(group)
     primary.kill()
@@ -122,7 +122,7 @@ def test_two_promotions_in_a_row_leave_nothing_in_common() -> None:
     assert second.digest() == first.digest()
 
 
-def test_no_one_again_changes_nothing() -> None:
+def test_repeated_replicaof_no_one_changes_nothing() -> None:
     group = Group()
     primary, _ = group.pair()
     before = primary.position
@@ -130,7 +130,7 @@ def test_no_one_again_changes_nothing() -> None:
     assert primary.position == before
 
 
-def test_the_same_primary_again_changes_nothing() -> None:
+def test_replicaof_the_current_primary_changes_nothing() -> None:
     group = Group()
     primary, replica = group.pair()
     wire = group.wire(replica, primary)
@@ -138,7 +138,7 @@ def test_the_same_primary_again_changes_nothing() -> None:
     assert group.wire(replica, primary) is wire
 
 
-def test_another_primary_at_once() -> None:
+def test_replicaof_switches_to_another_primary_immediately() -> None:
     group = Group()
     primary, replica = group.pair()
     other = group.add("other")
@@ -149,8 +149,8 @@ def test_another_primary_at_once() -> None:
     assert primary.info()["connected_slaves"] == "0"
 
 
-def test_layout_after_layout_costs_no_full_copy() -> None:
-    """Five nodes: four full copies, however they are laid out afterwards."""
+def test_topology_changes_need_no_full_sync() -> None:
+    """Five nodes need four full syncs in total, however the topology changes afterwards."""
     group = Group()
     nodes = [group.add(f"node{number}") for number in range(5)]
     top = nodes[0]
@@ -181,7 +181,7 @@ def test_layout_after_layout_costs_no_full_copy() -> None:
 # Restarts
 
 
-def test_a_replica_goes_on_after_a_restart() -> None:
+def test_replica_resyncs_partially_after_a_restart() -> None:
     group = Group()
     primary, replica = group.pair()
     fill(primary)
@@ -194,7 +194,7 @@ def test_a_replica_goes_on_after_a_restart() -> None:
     assert syncs(primary) == (1, 1)
 
 
-def test_a_primary_goes_on_after_a_restart() -> None:
+def test_restarted_primary_accepts_a_partial_resync() -> None:
     group = Group()
     primary, replica = group.pair()
     fill(primary)
@@ -210,7 +210,7 @@ def test_a_primary_goes_on_after_a_restart() -> None:
     assert syncs(primary) == (0, 1)
 
 
-def test_keys_that_expired_meanwhile_are_told_to_replicas() -> None:
+def test_keys_that_expired_during_a_restart_are_deleted_on_replicas() -> None:
     group = Group()
     primary, replica = group.pair()
     for number in range(20):
@@ -226,7 +226,7 @@ def test_keys_that_expired_meanwhile_are_told_to_replicas() -> None:
     assert syncs(primary) == (0, 1)
 
 
-def test_too_many_expired_keys_for_the_backlog() -> None:
+def test_expired_keys_overflowing_the_backlog_force_a_full_sync() -> None:
     group = Group()
     primary, replica = group.pair(repl_backlog_size="16kb")
     for number in range(1200):
@@ -241,7 +241,7 @@ def test_too_many_expired_keys_for_the_backlog() -> None:
     assert syncs(primary) == (1, 0)
 
 
-def test_a_file_without_a_history_begins_one() -> None:
+def test_rdb_without_a_replication_id_starts_a_new_history() -> None:
     group = Group()
     primary = group.add("primary")
     fill(primary)
@@ -250,7 +250,7 @@ def test_a_file_without_a_history_begins_one() -> None:
     assert (info["master_repl_offset"], info["repl_backlog_active"]) == ("0", "0")
 
 
-def test_a_replica_that_was_promoted_while_it_was_down() -> None:
+def test_replica_restarted_as_a_primary_keeps_its_history() -> None:
     group = Group()
     primary, replica = group.pair()
     fill(primary)

@@ -1,4 +1,4 @@
-"""Reads of a replica take the hot path, and no write gets through with them."""
+"""Reads on a replica take the hot path, which must still reject writes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_a_script_that_declares_writes_is_refused_before_it_runs() -> None:
     assert replica("EVAL", "#!lua\nreturn 1", 0) == READONLY
 
 
-def test_the_role_changes_in_the_middle_of_a_pipeline() -> None:
+def test_role_change_takes_effect_in_the_middle_of_a_pipeline() -> None:
     primary, replica = Group().pair()
     commands = "REPLICAOF NO ONE", "SET a 1", f"REPLICAOF {primary.host} 6379", "SET a 2", "GET a"
     assert replica.connect().pipeline(*commands) == [b"OK", b"OK", b"OK", READONLY, b"1"]

@@ -1,4 +1,4 @@
-"""The replica's end of the link, against primaries of paper: transcripts, cuts, silence."""
+"""The replica's link state machine against scripted primaries: handshakes, link loss, timeouts."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ FRESH = ("PSYNC", "?", "-1")
 
 @dataclass
 class Facts:
-    """A server as the machine sees it."""
+    """A stub of the server that the state machine queries."""
 
     masteruser: str = ""
     masterauth: str = ""
@@ -73,16 +73,16 @@ class Facts:
 
 
 class Story:
-    """A machine with a clock set by hand, and what has come out of it since the last look."""
+    """A state machine with a manual clock, and the effects it has emitted since the last check."""
 
     def __init__(self, **facts: object) -> None:
         self.facts = Facts(**facts)  # type: ignore[arg-type]
         self.machine = Replica(self.facts)
         self.now_ms = START_MS
         self.link = 0
-        self.held = False  # nothing is read from the link
+        self.held = False  # reading from the link is paused
         self.logs: list[str] = []
-        self.loads = True  # whether snapshots are put in place as soon as they are there
+        self.loads = True  # whether a received snapshot is loaded immediately
         self.out: list[object] = []
 
     def follow(self, failover: bool = False) -> Story:
@@ -96,7 +96,7 @@ class Story:
         return self
 
     def hear(self, *pieces: bytes) -> list[object]:
-        """The primary says something; returns what that leads to."""
+        """Deliver bytes from the primary and return the resulting effects."""
         for piece in pieces:
             self.take(self.machine.step(self.now_ms, Received(self.link, piece)))
         return self.look()
@@ -106,7 +106,7 @@ class Story:
         return self.look()
 
     def wait(self, duration_ms: int) -> list[object]:
-        """Time passes; ticks come when they are wanted, as from a driver."""
+        """Advance the clock, delivering ticks when they are due, as a driver would."""
         end_ms = self.now_ms + duration_ms
         while (due_ms := self.machine.deadline()) is not None and due_ms <= end_ms:
             self.now_ms = max(self.now_ms, due_ms)
@@ -119,7 +119,7 @@ class Story:
         return out
 
     def take(self, outcomes: list[Outcome]) -> None:
-        """What is sent becomes a tuple of words; pieces of snapshots and streams are joined."""
+        """Record effects: sent commands become tuples, and snapshot and stream chunks are joined."""
         for each in outcomes:
             if isinstance(each, Log):
                 self.logs.append(each.text)
@@ -171,7 +171,7 @@ class Story:
 # Handshakes
 
 
-def test_a_full_sync_word_by_word() -> None:
+def test_full_sync_handshake_follows_the_protocol() -> None:
     story = Story()
     assert story.follow().look() == [Connect(1, "primary", 6379)]
     story.take(story.machine.step(START_MS, Connected(1, Address("primary:6379", "10.0.0.1:5"))))
@@ -204,7 +204,7 @@ def test_a_full_sync_word_by_word() -> None:
     ]
 
 
-def test_a_snapshot_without_a_length() -> None:
+def test_snapshot_with_an_eof_mark_is_accepted() -> None:
     story = Story(loads_directly=True).to_psync()
     mark = b"m" * 40
     assert story.hear(
@@ -222,7 +222,7 @@ def test_a_snapshot_without_a_length() -> None:
     )
 
 
-def test_a_partial_sync() -> None:
+def test_partial_resync_continues_the_stream() -> None:
     story = Story(request=(REPLID, 11)).open()
     assert story.hear(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")[-1] == ("PSYNC", REPLID, "11")
     assert f"Trying a partial resynchronization (request {REPLID}:11)." in story.logs
@@ -234,11 +234,11 @@ def test_a_partial_sync() -> None:
 
 
 @pytest.mark.parametrize("word", [b"+CONTINUE\r\n", b"+CONTINUE short\r\n"])
-def test_a_primary_that_does_not_name_the_history(word: bytes) -> None:
+def test_continue_without_a_replication_id_is_accepted(word: bytes) -> None:
     assert Story(request=(REPLID, 11)).to_psync().hear(word) == [Continue("")]
 
 
-def test_everything_there_is_to_say() -> None:
+def test_handshake_sends_all_configured_options() -> None:
     facts = {"masteruser": "replica", "masterauth": "sécret", "replica_announce_ip": "192.0.2.9"}
     story = Story(**facts, replica_announce_port=7000).open()
     assert story.hear(b"+PONG\r\n") == [
@@ -253,7 +253,7 @@ def test_everything_there_is_to_say() -> None:
     assert story.hear(b"+OK\r\n") == [FRESH]
 
 
-def test_a_password_without_a_user() -> None:
+def test_auth_without_a_user_sends_only_the_password() -> None:
     assert Story(masterauth="pw").open().hear(b"+PONG\r\n")[0] == ("AUTH", "pw")
     assert Story(masteruser="alone").open().hear(b"+PONG\r\n")[0] == PORT
 
@@ -262,12 +262,12 @@ def test_a_password_without_a_user() -> None:
     "reply",
     [b"-NOAUTH Authentication required.", b"-NOPERM no", b"-ERR operation not permitted", b"+x"],
 )
-def test_replies_to_ping_of_one_that_is_alive(reply: bytes) -> None:
+def test_acceptable_ping_replies_continue_the_handshake(reply: bytes) -> None:
     assert Story().open().hear(reply + b"\r\n") == [PORT, CAPA, VERSION]
 
 
 @pytest.mark.parametrize("reply", [b"-LOADING wait", b"-ERR other", b"$4\r\nPONG", b":1"])
-def test_replies_to_ping_that_end_the_attempt(reply: bytes) -> None:
+def test_other_ping_replies_abort_the_handshake(reply: bytes) -> None:
     story = Story().open()
     text = "Error reply to PING from master: '" + reply.split(b"\r")[0].decode() + "'"
     assert story.hear(reply + b"\r\n") == [Close(1), Failed(text)]
@@ -276,7 +276,7 @@ def test_replies_to_ping_that_end_the_attempt(reply: bytes) -> None:
     assert story.wait(1) == [Connect(2, "primary", 6379)]
 
 
-def test_a_refused_password_ends_the_attempt_and_nothing_else_does() -> None:
+def test_rejected_auth_aborts_the_handshake_but_rejected_replconf_does_not() -> None:
     story = Story(masterauth="pw", replica_announce_ip="1.2.3.4").open()
     story.hear(b"+PONG\r\n")
     assert story.hear(b"-WRONGPASS no\r\n+OK\r\n+OK\r\n") == [
@@ -294,7 +294,7 @@ def test_a_refused_password_ends_the_attempt_and_nothing_else_does() -> None:
 
 
 @pytest.mark.parametrize("reply", [b"-NOMASTERLINK Can't SYNC", b"-LOADING Redis is loading"])
-def test_a_primary_that_cannot_sync_now_is_asked_later(reply: bytes) -> None:
+def test_psync_is_retried_if_the_primary_cannot_sync_yet(reply: bytes) -> None:
     story = Story().to_psync()
     story.now_ms += 300
     assert [type(each) for each in story.hear(reply + b"\r\n")] == [Close, Failed]
@@ -306,15 +306,15 @@ def test_a_primary_that_cannot_sync_now_is_asked_later(reply: bytes) -> None:
 @pytest.mark.parametrize(
     "reply", [b"-ERR unknown command `PSYNC`", b"-NOPERM no permission", b"?what"]
 )
-def test_a_primary_without_psync_is_asked_for_sync(reply: bytes) -> None:
+def test_replica_falls_back_to_sync_without_psync(reply: bytes) -> None:
     story = Story().to_psync()
     assert story.hear(reply + b"\r\n") == [("SYNC",), FullSync("", -1)]
     assert story.logs[-1] == "Retrying with SYNC..."
     assert story.hear(b"$2\r\nab") == [SnapshotStart(2), SnapshotData(b"ab"), SnapshotEnd()]
-    assert story.wait(5000) == []  # it knows no acknowledgements
+    assert story.wait(5000) == []  # a primary without PSYNC does not accept ACKs
 
 
-def test_a_primary_that_refuses_sync_as_well() -> None:
+def test_attempt_fails_if_sync_is_rejected_too() -> None:
     story = Story().to_psync()
     story.hear(b"-NOPERM no\r\n")
     assert story.hear(b"-NOPERM no sync\r\n") == [
@@ -324,19 +324,19 @@ def test_a_primary_that_refuses_sync_as_well() -> None:
 
 
 @pytest.mark.parametrize("line", ["+FULLRESYNC", f"+FULLRESYNC {REPLID}", "+FULLRESYNC x 1"])
-def test_a_full_resync_without_a_history_is_refused(line: str) -> None:
+def test_fullresync_without_a_replication_id_is_rejected(line: str) -> None:
     story = Story().to_psync()
     assert [type(each) for each in story.hear(line.encode() + b"\r\n")] == [Close, Failed]
     assert story.logs[-1] == "Master replied with wrong +FULLRESYNC syntax."
 
 
-def test_a_line_without_end_is_refused() -> None:
+def test_unterminated_reply_line_is_rejected() -> None:
     story = Story().open()
     out = story.hear(b"+" * 40_000, b"+" * 40_000)
     assert [type(each) for each in out] == [Close, Failed]
 
 
-# Any cut
+# Fragmentation
 
 
 SCRIPTS = [
@@ -354,7 +354,7 @@ SCRIPTS = [
 @pytest.mark.parametrize("script", SCRIPTS)
 @settings(max_examples=40)
 @given(places=st.lists(st.integers(0, 200), max_size=8))
-def test_any_cut_gives_the_same(script: bytes, places: list[int]) -> None:
+def test_effects_do_not_depend_on_fragmentation(script: bytes, places: list[int]) -> None:
     whole, cut, bytewise = Story().open(), Story().open(), Story().open()
     expected = whole.hear(script)
     bounds = [0, *sorted(place % len(script) for place in places), len(script)]
@@ -368,24 +368,24 @@ def test_any_cut_gives_the_same(script: bytes, places: list[int]) -> None:
 # Time
 
 
-def test_acknowledgements_every_second() -> None:
+def test_ack_is_sent_every_second() -> None:
     story = Story().to_stream(offset=10)
     assert story.wait(999) == []
     assert story.wait(1) == [("REPLCONF", "ACK", "10")]
     story.facts.offset, story.facts.fsynced = 25, 20
     assert story.wait(2000) == [("REPLCONF", "ACK", "25", "FACK", "20")] * 2
     story.now_ms += 500
-    story.take(story.machine.ack(story.now_ms))  # asked for by GETACK
+    story.take(story.machine.ack(story.now_ms))  # requested by GETACK
     assert story.look() == [("REPLCONF", "ACK", "25", "FACK", "20")]
     assert story.wait(999) == []
 
 
-def test_ack_without_a_link_says_nothing() -> None:
+def test_ack_without_a_link_sends_nothing() -> None:
     assert Story().machine.ack(START_MS) == []
     assert Story().to_transfer().machine.ack(START_MS) == []
 
 
-def test_an_idle_primary_is_given_up() -> None:
+def test_idle_primary_times_out() -> None:
     story = Story(repl_timeout=5).to_stream()
     assert [each for each in story.wait(4999) if not isinstance(each, tuple)] == []
     story.hear(b"\n")
@@ -396,7 +396,7 @@ def test_an_idle_primary_is_given_up() -> None:
     assert story.logs[-2] == "Reconnecting to MASTER primary:6379"
 
 
-def test_a_connection_that_does_not_come_about_is_given_up() -> None:
+def test_connection_attempt_times_out() -> None:
     story = Story(repl_timeout=5).follow()
     story.look()
     assert story.wait(4999) == []
@@ -404,7 +404,7 @@ def test_a_connection_that_does_not_come_about_is_given_up() -> None:
     assert "Timeout connecting to the MASTER..." in story.logs
 
 
-def test_silence_in_the_handshake_and_in_the_transfer() -> None:
+def test_handshake_and_transfer_time_out() -> None:
     for story in (Story(repl_timeout=5).open(), Story(repl_timeout=5).to_psync()):
         assert story.wait(5000)[:2] == [Close(1), Failed("timeout")]
     story = Story(repl_timeout=5).to_transfer()
@@ -415,7 +415,7 @@ def test_silence_in_the_handshake_and_in_the_transfer() -> None:
     story.hear(f"+FULLRESYNC {REPLID} 7\r\n".encode())
     for _ in range(5):
         assert story.wait(4000) == []
-        story.hear(b"\n")  # the primary is still at work on the snapshot
+        story.hear(b"\n")  # the primary is still creating the snapshot
     assert story.wait(5000)[:2] == [Close(1), Failed("timeout")]
     assert any(text.startswith("Timeout receiving bulk data") for text in story.logs)
 
@@ -431,7 +431,7 @@ def test_attempts_are_a_second_apart_however_fast_they_fail() -> None:
         assert story.wait(1) == [Connect(number + 1, "primary", 6379)]
 
 
-def test_a_lost_stream_is_asked_for_again_at_once() -> None:
+def test_lost_stream_is_reconnected_immediately() -> None:
     story = Story().to_stream()
     story.wait(1500)
     assert story.lose() == [Failed("reset")]
@@ -439,7 +439,7 @@ def test_a_lost_stream_is_asked_for_again_at_once() -> None:
     assert story.wait(0) == [Connect(2, "primary", 6379)]
 
 
-# While the snapshot is put in place
+# While the snapshot is loading
 
 
 def test_the_stream_is_held_back_while_a_snapshot_is_loaded() -> None:
@@ -447,10 +447,11 @@ def test_the_stream_is_held_back_while_a_snapshot_is_loaded() -> None:
     story.loads = False
     assert story.hear(b"cdeone") == [SnapshotData(b"cde"), SnapshotEnd()]
     assert story.machine.state is State.LOADING
-    assert story.held, "nothing more is read"
+    assert story.held, "reading is paused"
     assert story.hear(b"two") == []
     assert story.wait(2500) == ["newline", "newline"]
-    assert story.wait(100_000) != [Close(1)]  # the primary's silence is our own fault now
+    # No timeout while the replica itself has paused reading.
+    assert story.wait(100_000) != [Close(1)]
     story.look()
     story.facts.offset = 7
     story.take(story.machine.loaded(story.now_ms, True))
@@ -459,7 +460,7 @@ def test_the_stream_is_held_back_while_a_snapshot_is_loaded() -> None:
     assert story.wait(1000) == [("REPLCONF", "ACK", "7")]
 
 
-def test_a_link_lost_while_loading_costs_no_snapshot() -> None:
+def test_link_loss_while_loading_keeps_the_snapshot() -> None:
     story = Story().to_transfer()
     story.loads = False
     story.hear(b"cdeone")
@@ -472,16 +473,16 @@ def test_a_link_lost_while_loading_costs_no_snapshot() -> None:
     assert story.wait(0) == [Connect(2, "primary", 6379)]
 
 
-def test_a_snapshot_that_cannot_be_used() -> None:
+def test_unusable_snapshot_fails_the_attempt() -> None:
     story = Story().to_transfer()
     story.now_ms += 2000
-    story.take(story.machine.loaded(story.now_ms, False))  # the disk is full, say
+    story.take(story.machine.loaded(story.now_ms, False))  # for example, the disk is full
     assert story.look() == [Close(1), Failed("the snapshot could not be used")]
     assert story.wait(0) == [Connect(2, "primary", 6379)]
     assert story.logs[-2] == "Reconnecting to MASTER primary:6379 after failure"
 
 
-def test_a_primary_whose_data_cannot_be_read_is_left_alone() -> None:
+def test_unreadable_snapshot_stops_the_retries() -> None:
     story = Story().to_transfer()
     story.take(story.machine.rest(story.now_ms, "an array cannot be read"))
     assert story.look() == [Close(1), Failed("an array cannot be read")]
@@ -491,13 +492,13 @@ def test_a_primary_whose_data_cannot_be_read_is_left_alone() -> None:
     assert story.look() == [Connect(2, "primary", 6379)]
 
 
-def test_a_transfer_that_is_cut() -> None:
+def test_interrupted_transfer_fails_the_attempt() -> None:
     story = Story().to_transfer()
     assert story.lose() == [Failed("reset")]
     assert story.logs[-1] == "I/O error trying to sync with MASTER: connection lost"
 
 
-def test_links_lost_in_the_handshake() -> None:
+def test_link_loss_in_the_handshake_fails_the_attempt() -> None:
     story = Story().open()
     assert story.lose("") == [Failed("the link was lost")]
     assert story.logs[-1] == "Master did not respond to command during SYNC handshake"
@@ -506,10 +507,10 @@ def test_links_lost_in_the_handshake() -> None:
     assert story.logs[-1] == "Master did not reply to PSYNC, will try later"
 
 
-# Others decide
+# External requests
 
 
-def test_another_primary() -> None:
+def test_changing_the_primary_closes_the_link_and_reconnects() -> None:
     story = Story().to_stream()
     story.take(story.machine.follow(story.now_ms, "other", 1))
     assert story.look() == [Close(1), Failed("another primary was chosen"), Connect(2, "other", 1)]
@@ -520,7 +521,7 @@ def test_another_primary() -> None:
     assert story.machine.state is State.CONNECTING
 
 
-def test_no_primary_any_more() -> None:
+def test_removing_the_primary_closes_the_link() -> None:
     story = Story().to_transfer()
     story.take(story.machine.unfollow())
     assert story.look() == [Close(1), Failed("the link is not wanted any more")]
@@ -531,7 +532,7 @@ def test_no_primary_any_more() -> None:
     assert story.follow().look() == [Connect(2, "primary", 6379)]
 
 
-def test_a_stream_that_makes_no_sense_is_dropped() -> None:
+def test_invalid_stream_drops_the_link() -> None:
     story = Story().to_stream()
     story.take(story.machine.drop(story.now_ms, "Protocol error"))
     assert story.look() == [Close(1), Failed("Protocol error")]
@@ -539,11 +540,11 @@ def test_a_stream_that_makes_no_sense_is_dropped() -> None:
     assert story.wait(1000) == [Connect(2, "primary", 6379)]
 
 
-def test_failover_that_is_accepted() -> None:
+def test_accepted_psync_failover_is_reported() -> None:
     story = Story(request=(REPLID, 11))
     story.follow(failover=True)
     story.lose()
-    story.wait(1000)  # the flag outlives attempts that do not come that far
+    story.wait(1000)  # the flag persists across attempts that fail before PSYNC
     story.take(story.machine.step(story.now_ms, Connected(story.link)))
     assert story.hear(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")[-1] == ("PSYNC", REPLID, "11", "FAILOVER")
     assert story.hear(f"+CONTINUE {OTHER}\r\n".encode()) == [Continue(OTHER)]
@@ -554,7 +555,7 @@ def test_failover_that_is_accepted() -> None:
 
 
 @pytest.mark.parametrize("line", ["-ERR no such history", "-LOADING wait", "-NOPERM no"])
-def test_failover_that_is_refused(line: str) -> None:
+def test_rejected_psync_failover_is_reported(line: str) -> None:
     story = Story(request=(REPLID, 11))
     story.follow(failover=True)
     story.take(story.machine.step(story.now_ms, Connected(1)))
@@ -567,7 +568,7 @@ def test_failover_that_is_refused(line: str) -> None:
 # States
 
 
-def test_the_table_of_states() -> None:
+def test_transitions_match_the_state_table() -> None:
     assert set(TRANSITIONS) == set(State)
     reached, left = {State.NONE}, [State.NONE]
     while left:
@@ -582,7 +583,7 @@ def test_the_table_of_states() -> None:
     assert all(name == word for name, word in words.items())
 
 
-def test_no_other_way_between_states() -> None:
+def test_transitions_outside_the_table_are_rejected() -> None:
     machine = Replica(Facts())
     with pytest.raises(AssertionError):
         machine._become(State.CONNECTED)
@@ -600,8 +601,8 @@ HAPPENINGS += ["stale", "back", "on"]
 
 @settings(max_examples=300)
 @given(st.lists(st.sampled_from([*HAPPENINGS, *WORDS]), max_size=40))
-def test_whatever_happens_the_machine_keeps_its_word(happenings: list[str | bytes]) -> None:
-    """One link at a time, nothing asked of one that is gone, and always a next step."""
+def test_invariants_hold_for_any_sequence_of_events(happenings: list[str | bytes]) -> None:
+    """There is at most one link, a closed link is never used, and a next step is always scheduled."""
     machine, now_ms = Replica(Facts()), START_MS
     link: int | None = None
     is_open = held = False
@@ -654,7 +655,7 @@ def test_whatever_happens_the_machine_keeps_its_word(happenings: list[str | byte
             assert not held
 
 
-def test_a_link_that_is_given_up_for_another_is_down_since_then() -> None:
+def test_link_down_time_starts_when_the_primary_is_changed() -> None:
     machine = Replica(Facts())
     machine.follow(1000, "primary", 6379)
     assert machine.down_since_ms is None

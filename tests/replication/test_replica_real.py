@@ -1,4 +1,4 @@
-"""The replica's end of the link with a real redis-server at the other, over plain sockets."""
+"""The replica's link state machine against a real redis-server, over plain sockets."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ GETACK = b"$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n"
 
 
 class Follower:
-    """The driver in thirty lines: blocking sockets, a clock set by hand, data not understood."""
+    """A minimal driver with blocking sockets and a manual clock; it does not parse the data."""
 
     def __init__(self, port: int, **facts: object) -> None:
         self.facts = Facts(port=7777, **facts)  # type: ignore[arg-type]
@@ -60,7 +60,7 @@ class Follower:
         return self
 
     def until(self, met: Callable[[], object], *beside: socket.socket) -> None:
-        """Serve the link until something has come about; fails after ten seconds."""
+        """Serve the link until a condition holds; fail after ten seconds."""
         turns = 0
         while not met():
             assert self.sockets, f"there is no link\n{self.logs}"
@@ -82,7 +82,7 @@ class Follower:
         self.until(lambda: self.machine.link_up)
 
     def until_failed(self) -> str:
-        """Returns the reason."""
+        """Serve the link until the attempt fails, and return the reason."""
         self.until(lambda: self.failures)
         return self.failures.pop()
 
@@ -95,7 +95,7 @@ class Follower:
         self.perform(self.machine.step(self.now_ms, Tick()))
 
     def cut(self) -> None:
-        """The network ends the link."""
+        """Simulate a network failure of the link."""
         link, sock = self.sockets.popitem()
         sock.close()
         self.perform(self.machine.step(self.now_ms, Lost(link, "cut")))
@@ -122,7 +122,7 @@ class Follower:
                 self.perform(self.machine.loaded(self.now_ms, True))
             elif isinstance(each, Stream):
                 self._apply(each.data)
-            elif not isinstance(each, Hold | Resume):  # a snapshot is in place at once here
+            elif not isinstance(each, Hold | Resume):  # this driver loads snapshots instantly
                 self.effects.append(each)
 
     def _apply(self, data: bytes) -> None:
@@ -148,7 +148,7 @@ def primary(*options: str) -> Iterator[RealRedis]:
 
 
 def replicas(client: WireClient) -> list[dict[str, str]]:
-    """What INFO says of them."""
+    """Return the replicas that INFO lists."""
     info = client("INFO", "replication").decode().splitlines()
     lines = [line.split(":", 1) for line in info if ":" in line]
     return [
@@ -159,7 +159,7 @@ def replicas(client: WireClient) -> list[dict[str, str]]:
 
 
 def wait_for(client: WireClient, follower: Follower, count: int = 1) -> None:
-    """WAIT: the primary has heard that the follower has everything."""
+    """Use WAIT to ensure that the follower has acknowledged everything."""
     client.send("WAIT", count, 0)
     follower.until(lambda: readable(client.socket), client.socket)
     assert client.read() == count
@@ -170,7 +170,7 @@ def readable(sock: socket.socket) -> bool:
 
 
 @pytest.mark.parametrize("diskless", ["no", "yes"])
-def test_a_full_sync_and_the_stream(diskless: str) -> None:
+def test_full_sync_is_followed_by_the_stream(diskless: str) -> None:
     with primary("--repl-diskless-sync", diskless) as server:
         client = server.client()
         client("SET", "before", "x" * 1000)
@@ -190,7 +190,7 @@ def test_a_full_sync_and_the_stream(diskless: str) -> None:
         follower.close()
 
 
-def test_partial_resync_after_a_cut() -> None:
+def test_partial_resync_follows_a_link_loss() -> None:
     with primary() as server:
         client = server.client()
         follower = Follower(server.port).follow()
@@ -203,7 +203,7 @@ def test_partial_resync_after_a_cut() -> None:
         follower.wait(1000)
         follower.until_up()
         wait_for(client, follower)
-        assert follower.effects[1:] == [  # what is before is the beginning of the snapshot
+        assert follower.effects[1:] == [  # the first effect is the start of the snapshot
             Failed("cut"),
             Continue(follower.facts.request[0]),
         ]
@@ -215,7 +215,7 @@ def test_partial_resync_after_a_cut() -> None:
         follower.close()
 
 
-def test_a_history_of_somebody_else_costs_a_full_sync() -> None:
+def test_unknown_replication_id_forces_a_full_sync() -> None:
     with primary() as server:
         follower = Follower(server.port, request=("f" * 40, 100)).follow()
         follower.until_up()
@@ -223,7 +223,7 @@ def test_a_history_of_somebody_else_costs_a_full_sync() -> None:
         follower.close()
 
 
-def test_passwords() -> None:
+def test_replica_authenticates_with_a_password() -> None:
     with primary("--requirepass", "pw") as server:
         follower = Follower(server.port, masterauth="pw").follow()
         follower.until_up()
@@ -236,7 +236,7 @@ def test_passwords() -> None:
         assert "(Non critical) Master does not understand REPLCONF capa" in follower.logs
 
 
-def test_a_user_with_just_enough_rights() -> None:
+def test_user_with_minimal_permissions_can_replicate() -> None:
     with primary() as server:
         client = server.client()
         assert client("ACL", "SETUSER", "r", "on", ">pw", "+psync", "+replconf", "+ping") == b"OK"
@@ -250,7 +250,7 @@ def test_a_user_with_just_enough_rights() -> None:
         assert "Retrying with SYNC..." in follower.logs
 
 
-def test_a_primary_whose_own_primary_is_gone() -> None:
+def test_sync_fails_while_the_primary_has_lost_its_own_primary() -> None:
     with primary("--replicaof", f"127.0.0.1 {free_port()}") as server:
         follower = Follower(server.port).follow()
         assert "NOMASTERLINK" in follower.until_failed()
@@ -261,7 +261,7 @@ def test_a_primary_whose_own_primary_is_gone() -> None:
         follower.close()
 
 
-def test_a_primary_that_loads() -> None:
+def test_sync_fails_while_the_primary_is_loading() -> None:
     slow = ("--key-load-delay", "500", "--loading-process-events-interval-bytes", "1024")
     with primary(*slow, "--rdbcompression", "no") as server:
         client = server.client()
@@ -279,7 +279,7 @@ def test_a_primary_that_loads() -> None:
         follower.close()
 
 
-def test_an_idle_primary_pings_and_a_silent_one_is_left() -> None:
+def test_idle_primary_sends_pings_and_silent_primary_times_out() -> None:
     with primary("--repl-ping-replica-period", "1") as server:
         follower = Follower(server.port).follow()
         follower.until_up()
@@ -292,7 +292,7 @@ def test_an_idle_primary_pings_and_a_silent_one_is_left() -> None:
         follower.close()
 
 
-def test_failover_asks_with_the_right_history_only() -> None:
+def test_psync_failover_requires_the_matching_replication_id() -> None:
     with primary() as server, primary() as target:
         port = server.port
         assert target.client()("REPLICAOF", "127.0.0.1", port) == b"OK"
@@ -314,7 +314,7 @@ def test_failover_asks_with_the_right_history_only() -> None:
         heir.close()
 
 
-def test_a_server_that_does_not_answer() -> None:
+def test_unresponsive_server_times_out() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         follower = Follower(silent.getsockname()[1], repl_timeout=5).follow()
         follower.wait(4999)

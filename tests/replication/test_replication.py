@@ -1,4 +1,4 @@
-"""Replication's commands on a node without it, beside a real server in the same position."""
+"""Replication commands on a standalone node, compared with redis-server."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from tests.support import Twin
         "TO host 1 FORCE", "TO host 1 FORCE TIMEOUT 5", "TO a 1 TO b 2", "NONE",
     ],
 )  # fmt: skip
-def test_failover_without_replicas(twin: Twin, options: str) -> None:
+def test_failover_without_replicas_matches_redis(twin: Twin, options: str) -> None:
     twin("FAILOVER", *options.split())
 
 
 @pytest.mark.parametrize("name", ["REPLICAOF", "SLAVEOF"])
-def test_replica_of_nobody(twin: Twin, name: str) -> None:
+def test_replicaof_on_a_standalone_node_matches_redis(twin: Twin, name: str) -> None:
     twin(name, "NO", "ONE")
     twin(name, "no", "one")
     twin(name, "host")

@@ -1,4 +1,4 @@
-"""A server's part in replication: what clients see of it, and its settings."""
+"""A node's replication role: its effect on clients, and its settings."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from tests.replication.helpers import (
 )
 from tests.support.group import Client, Group, Member
 
-# Data that cannot be loaded here
+# Snapshots that cannot be loaded
 
 
 @pytest.mark.parametrize("directly", ["disabled", "on-empty-db", "swapdb"])
-def test_what_can_never_be_loaded_is_asked_for_once(
+def test_unsupported_snapshot_is_requested_only_once(
     directly: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     group = Group()
@@ -41,7 +41,7 @@ def test_what_can_never_be_loaded_is_asked_for_once(
     assert replica.digest() == primary.digest()
 
 
-def test_the_same_damage_twice_is_no_accident(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_identical_damage_twice_stops_the_retries(monkeypatch: pytest.MonkeyPatch) -> None:
     group = Group()
     primary, replica = group.add("primary"), group.add("replica")
     monkeypatch.setattr(writer, "MAGIC", b"WRONG")
@@ -57,7 +57,7 @@ def test_the_same_damage_twice_is_no_accident(monkeypatch: pytest.MonkeyPatch) -
 # What clients see
 
 
-def test_what_a_replica_refuses() -> None:
+def test_replica_rejects_writes() -> None:
     group = Group()
     primary, replica = group.pair()
     primary("SET", "a", "1")
@@ -89,7 +89,7 @@ def test_a_transaction_begun_as_a_primary_is_refused_at_exec() -> None:
     assert primary("EXEC").startswith(b"EXECABORT Transaction discarded because of: READONLY")
 
 
-def test_who_waits_is_told_of_the_demotion_and_sent_away() -> None:
+def test_blocked_clients_get_an_error_and_are_closed_on_demotion() -> None:
     group = Group()
     primary, replica = group.pair()
     waiting: list[Client] = []
@@ -106,7 +106,7 @@ def test_who_waits_is_told_of_the_demotion_and_sent_away() -> None:
         assert each.closed
 
 
-def test_stale_data() -> None:
+def test_replica_serve_stale_data_controls_reads_without_a_link() -> None:
     group = Group()
     primary, replica = group.pair()
     primary("SET", "a", "1")
@@ -128,7 +128,7 @@ def test_stale_data() -> None:
     assert replica("GET", "a") == b"1"
 
 
-def test_role() -> None:
+def test_role_reports_the_replication_state() -> None:
     group = Group()
     primary, replica = group.pair()
     offset = primary.replication.history.offset
@@ -175,7 +175,7 @@ def test_monitors_of_a_replica_see_the_stream() -> None:
     assert replica("GET", "a") == b"1"
 
 
-def test_announced_addresses() -> None:
+def test_announced_address_appears_in_info() -> None:
     group = Group()
     primary = group.add("primary")
     replica = group.add(
@@ -190,10 +190,10 @@ def test_announced_addresses() -> None:
     assert replica.info()["replica_announced"] == "0"
 
 
-# Settings and oddities
+# Settings and edge cases
 
 
-def test_writers_to_a_replica_can_be_sent_away() -> None:
+def test_client_writing_to_a_replica_can_be_disconnected() -> None:
     group = Group()
     _, replica = group.pair()
     replica("CONFIG", "SET", "close-on-replica-write", "yes")
@@ -202,7 +202,7 @@ def test_writers_to_a_replica_can_be_sent_away() -> None:
     assert client.closed
 
 
-def test_the_configuration_knows_the_primary() -> None:
+def test_config_reports_the_current_primary() -> None:
     group = Group()
     primary, replica = group.pair()
     assert replica("CONFIG", "GET", "replicaof") == [b"replicaof", b"10.0.0.1 6379"]
@@ -216,8 +216,8 @@ def test_the_configuration_knows_the_primary() -> None:
     assert primary("CONFIG", "GET", "replicaof") == [b"replicaof", b"10.0.0.2 6379"]
 
 
-def test_a_role_that_changes_inside_a_transaction() -> None:
-    """What a Sentinel sends; and writes in front of it belong to the old history."""
+def test_role_can_change_inside_a_transaction() -> None:
+    """Sentinel sends such a transaction. Writes before the change belong to the old history."""
     group = Group()
     primary, replica = group.pair()
     replica("MULTI")
@@ -229,23 +229,23 @@ def test_a_role_that_changes_inside_a_transaction() -> None:
     primary("SET", "lost", "1")
     primary("REPLICAOF", replica.host, replica.port)
     assert primary("EXEC") == [b"OK", b"OK"]
-    assert syncs(replica) == (1, 0), "the write moved it away from the common history"
+    assert syncs(replica) == (1, 0), "the write diverged from the common history"
     group.wait_for_links()
     assert primary("EXISTS", "lost") == 0
     assert primary.digest() == replica.digest()
 
 
 def stream(member: Member, wire: bytes) -> None:
-    """Have the replicas get these bytes, whatever they are."""
+    """Inject arbitrary bytes into the replication stream."""
     member.batch(lambda: member.replication.primary.pass_on(wire))
     member.group.settle()
 
 
-def test_a_stream_that_is_out_of_step_costs_a_full_copy() -> None:
+def test_corrupt_stream_forces_a_full_sync() -> None:
     group = Group()
     primary, replica = group.pair()
     stream(primary, b"\r\n" + encode_command((b"SET", b"a", b"1")))
-    assert replica("GET", "a") == b"1", "an empty line is a sign of life"
+    assert replica("GET", "a") == b"1", "an empty line is a keepalive"
     stream(primary, b"SET b 1\r\n")
     assert replica.said("Master using the inline protocol. Desync?")
     group.wait_for_links()
@@ -263,7 +263,7 @@ def test_scripts_in_the_stream_of_an_old_primary_may_write() -> None:
     assert replica("EVAL", script, 1, "k0", "w").startswith(b"READONLY")
 
 
-def test_the_stream_waits_for_nothing() -> None:
+def test_commands_in_the_stream_never_block() -> None:
     group = Group()
     primary, replica = group.pair()
     for words in (b"BLPOP l 0", b"XREAD BLOCK 0 STREAMS s $", b"SET a 1"):
@@ -272,7 +272,7 @@ def test_the_stream_waits_for_nothing() -> None:
     assert replica.position == primary.position
 
 
-def test_itself_and_circles_come_to_nothing_and_can_be_undone() -> None:
+def test_self_replication_and_cycles_are_harmless_and_reversible() -> None:
     group = Group()
     primary, replica = group.pair()
     primary("SET", "a", "1")
@@ -289,7 +289,7 @@ def test_itself_and_circles_come_to_nothing_and_can_be_undone() -> None:
     assert replica("MGET", "a", "b") == [b"1", b"1"]
 
 
-def test_evicted_keys_are_deleted_below() -> None:
+def test_evicted_keys_are_deleted_on_replicas() -> None:
     group = Group()
     primary, replica = group.pair(maxmemory="1gb", maxmemory_policy="allkeys-random")
     for number in range(300):
@@ -301,10 +301,10 @@ def test_evicted_keys_are_deleted_below() -> None:
     primary("SET", "one", "more")
     group.wait(1000)
     assert 100 < primary("DBSIZE") < 280
-    assert replica.digest() == primary.digest(), "neither more nor less"
+    assert replica.digest() == primary.digest(), "the replica deleted exactly the evicted keys"
 
 
-def test_fields_with_a_time_to_live() -> None:
+def test_hash_field_expiry_is_replicated() -> None:
     group = Group()
     primary, replica = group.pair()
     primary("DEBUG", "SET-ACTIVE-EXPIRE", 0)
@@ -320,7 +320,7 @@ def test_fields_with_a_time_to_live() -> None:
     assert replica.replication.history.offset == primary.replication.history.offset
 
 
-def test_settings_hold_from_the_start() -> None:
+def test_replication_settings_apply_at_startup() -> None:
     group = Group()
     primary = group.add("primary", min_replicas_to_write=1)
     assert primary("SET", "a", "1") == b"NOREPLICAS Not enough good replicas to write."
@@ -345,7 +345,7 @@ def test_a_rewritten_configuration_names_the_primary() -> None:
 
 
 @pytest.mark.parametrize("who", [0, 1], ids=["primary", "replica"])
-def test_a_busy_script_is_not_taken_for_silence(who: int) -> None:
+def test_busy_script_does_not_cause_a_link_timeout(who: int) -> None:
     group = Group()
     members = group.pair(repl_timeout=5, busy_reply_threshold=1)
     slow = members[who]

@@ -1,4 +1,4 @@
-"""A hand-over between two processes while an unchanged library writes: nobody sees an error."""
+"""A planned failover between two processes causes no errors in an unmodified client library."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ WRITERS = 4
 
 @pytest.fixture
 def pair(tmp_path: Any) -> Any:
-    """A primary and its replica, on one port of two addresses."""
+    """A primary and its replica, on the same port of two addresses."""
     try:
         port = quiet_port(HOSTS)
     except OSError:
@@ -38,12 +38,12 @@ def pair(tmp_path: Any) -> Any:
 
 
 def is_replica(node: Process) -> bool:
-    """Whether it follows, and has come to follow the stream."""
+    """Return whether the node is a replica whose link is up."""
     role = node("ROLE")
     return bool(role[0] == b"slave" and role[3] == b"connected")
 
 
-def test_switches_are_not_noticed(pair: list[Process]) -> None:
+def test_planned_failovers_cause_no_client_errors(pair: list[Process]) -> None:
     primary, replica = pair
     until(lambda: is_replica(replica), 20)
     is_over = threading.Event()

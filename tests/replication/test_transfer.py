@@ -1,4 +1,4 @@
-"""The framing of full syncs: both forms, cut anywhere, and what is none."""
+"""The framing of a full sync: length prefix and EOF mark, fragmented and invalid input."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MARK = b"0123456789abcdef" * 2 + b"01234567"
 
 
 def feed(chunks: list[bytes]) -> tuple[list[int], bytes, bool, bytes]:
-    """Sizes told, snapshot, whether its end was seen, and what followed it."""
+    """Return the announced sizes, the snapshot, whether it ended, and the bytes after it."""
     transfer = Transfer()
     sizes: list[int] = []
     snapshot = rest = b""
@@ -52,33 +52,37 @@ PLACES = st.lists(st.integers(0, 1 << 16), max_size=12)
 
 
 @given(st.binary(max_size=200), st.binary(max_size=60), st.integers(0, 3), PLACES)
-def test_a_known_length(snapshot: bytes, stream: bytes, newlines: int, places: list[int]) -> None:
+def test_snapshot_with_a_length_prefix_is_parsed(
+    snapshot: bytes, stream: bytes, newlines: int, places: list[int]
+) -> None:
     wire = b"\n" * newlines + b"$%d\r\n" % len(snapshot) + snapshot + stream
     assert feed(cuts_of(wire, places)) == ([len(snapshot)], snapshot, True, stream)
 
 
 @given(st.binary(max_size=200), st.binary(max_size=60), st.integers(0, 3), PLACES)
-def test_a_mark(snapshot: bytes, stream: bytes, newlines: int, places: list[int]) -> None:
+def test_snapshot_with_an_eof_mark_is_parsed(
+    snapshot: bytes, stream: bytes, newlines: int, places: list[int]
+) -> None:
     wire = b"\n" * newlines + b"$EOF:%b\r\n%b%b%b" % (MARK, snapshot, MARK, stream)
     assert feed(cuts_of(wire, places)) == ([-1], snapshot, True, stream)
 
 
 @pytest.mark.parametrize("size", [1, MARK_BYTES - 1])
-def test_what_looks_like_the_mark_is_data(size: int) -> None:
+def test_partial_match_of_the_mark_is_data(size: int) -> None:
     wire = b"$EOF:%b\r\n" % MARK + b"ab" + MARK[:size] + b"cd" + MARK[:size] + MARK
     bytewise = [wire[at : at + 1] for at in range(len(wire))]
     expected = ([-1], b"ab" + MARK[:size] + b"cd" + MARK[:size], True, b"")
     assert feed([wire]) == feed(bytewise) == expected
 
 
-def test_before_the_end_nothing_of_the_mark_is_told() -> None:
+def test_bytes_of_the_mark_are_never_delivered_as_data() -> None:
     transfer = Transfer()
     pieces, rest = transfer.feed(b"$EOF:%b\r\nabc%b" % (MARK, MARK[:-1]))
     assert (pieces, rest) == ([SnapshotStart(-1), SnapshotData(b"abc")], b"")
     assert transfer.feed(MARK[-1:]) == ([SnapshotEnd()], b"")
 
 
-def test_an_empty_snapshot() -> None:
+def test_empty_snapshot_is_parsed() -> None:
     assert feed([b"$0\r\n"]) == ([0], b"", True, b"")
 
 
@@ -93,7 +97,7 @@ def test_an_empty_snapshot() -> None:
         (b"x" * (LINE_MAX_BYTES + 1), "a line without end"),
     ],
 )
-def test_what_is_no_snapshot(line: bytes, reason: str) -> None:
+def test_invalid_framing_is_rejected(line: bytes, reason: str) -> None:
     with pytest.raises(TransferError, match=reason):
         Transfer().feed(line)
     with pytest.raises(TransferError, match=reason):

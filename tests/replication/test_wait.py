@@ -1,4 +1,4 @@
-"""WAIT and WAITAOF of a node without replicas."""
+"""WAIT and WAITAOF on a node without replicas."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def test_wait_replies_at_once(twin: Twin) -> None:
         twin("WAIT", *args)
 
 
-def test_wait_in_vain(client: EngineClient) -> None:
+def test_wait_returns_zero_after_its_timeout(client: EngineClient) -> None:
     client.send("WAIT", 1, 100)
     client.tick(99)
     assert client.replies() == []
@@ -23,19 +23,19 @@ def test_wait_in_vain(client: EngineClient) -> None:
     assert client.replies() == [0]
 
 
-def test_wait_inside_a_transaction_that_writes() -> None:
+def test_wait_in_a_writing_transaction_counts_nothing() -> None:
     group = Group()
     primary, _ = group.pair()
     for name, arguments in (("WAIT", "1 0"), ("WAITAOF", "0 1 0")):
         reply = primary.client.pipeline("MULTI", "SET a 1", f"{name} {arguments}", "EXEC")[-1]
-        assert reply[1] in (0, [0, 0]), "what the transaction writes is on its way nowhere yet"
+        assert reply[1] in (0, [0, 0]), "the writes of the transaction have not been propagated yet"
     assert primary.client.pipeline("MULTI", "GET a", "WAIT 1 0", "EXEC")[-1] == [b"1", 1]
     script = "redis.call('SET', 'a', 2) return redis.call('WAIT', 1, 0)"
     assert primary("EVAL", script, 0) == 0
     assert primary("EVAL", "return redis.call('WAITAOF', 0, 1, 0)", 0) == [0, 1]
 
 
-def test_waitaof(client: EngineClient) -> None:
+def test_waitaof_reports_the_local_fsync(client: EngineClient) -> None:
     assert client("WAITAOF", 0, 0, 0) == [0, 0]
     assert client("WAITAOF", 2, 0, 0) == b"ERR value is out of range, value must between 0 and 1"
     assert client("WAITAOF", 0, -1, 0) == b"ERR value is out of range, must be positive"
@@ -49,7 +49,7 @@ def test_waitaof(client: EngineClient) -> None:
     assert client.replies() == [[0, 0]]
 
 
-def test_what_comes_behind_waitaof_has_its_turn_at_once() -> None:
+def test_command_after_waitaof_runs_immediately() -> None:
     made = SimServer(SimDisk(), appendfsync="always")
     assert made.feed(("SET", "a", 1), ("WAITAOF", 1, 0, 0), ("GET", "a")) == [b"OK", [1, 0]]
     assert made.engine.deadline_ms() == made.clock.monotonic_ms
@@ -57,7 +57,7 @@ def test_what_comes_behind_waitaof_has_its_turn_at_once() -> None:
     assert made.client.replies() == [b"1"]
 
 
-def test_waitaof_when_the_log_is_switched_off() -> None:
+def test_waitaof_fails_when_the_aof_is_disabled_while_waiting() -> None:
     made = SimServer(SimDisk(), appendfsync="no")
     made("SET", "a", 1)
     waiting = made.connect()
