@@ -22,11 +22,11 @@ from hypothesis import settings
 from pyredis.compiling import is_compiled
 from tests.support import EngineClient, Node, RealRedis, Twin, new_client
 
-# Machines differ and are busy: no example fails for being slow.
+# Test machines vary in speed and load, so no Hypothesis example fails for being slow.
 settings.register_profile("patient", deadline=None)
 settings.load_profile("patient")
 
-# A job in the background of a script ignores Ctrl-C, and so would the programs that tests start.
+# A shell's background job ignores SIGINT, and the programs that tests start would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
@@ -80,9 +80,9 @@ def real_redis(redis_server: str) -> Iterator[RealRedis]:
 
 @pytest.fixture
 def twin(real_redis: RealRedis) -> Iterator[Twin]:
-    """A fresh pair of connections over empty databases."""
+    """Connections to redis-server and to a fresh engine, both with empty databases."""
     real = real_redis.client()
-    # Clients of the test before may not have been missed yet: none shall be seen by this one.
+    # The server may not have noticed yet that the previous test's clients have disconnected.
     for kind in ("normal", "pubsub"):
         real("CLIENT", "KILL", "TYPE", kind)
     real("FLUSHALL")

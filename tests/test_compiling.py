@@ -1,4 +1,4 @@
-"""Both builds give the same answers, and a build that cannot be made says why."""
+"""The pure and compiled builds behave alike, and an impossible build explains why."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_sizes_are_those_of_pure_python() -> None:
     assert size_of([1, 2]) == sys.getsizeof([1, 2])
 
 
-def test_a_missing_compiler_is_told_in_one_sentence() -> None:
+def test_missing_compiler_is_reported_in_one_sentence() -> None:
     pytest.importorskip("setuptools")
     end = subprocess.run(
         [sys.executable, "setup.py", "--version"],

@@ -1,4 +1,4 @@
-"""A few of the inputs of ``tests.soak.costs``, with limits that slow machines keep, too."""
+"""A sample of the inputs of ``tests.soak.costs``, with limits that slow machines also meet."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The Python examples in ARCHITECTURE.md and the READMEs run as they stand.
+"""The Python examples in ARCHITECTURE.md and the READMEs run unmodified.
 
-Those that show how a machine is driven leave the driver to the reader; here it is one that has
-nothing to tell but the time, and soon ends.
+Examples that show how to drive a state machine leave the driver to the reader. These tests supply
+one that delivers only clock ticks and stops after a short time.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ EXAMPLES = {
 
 
 class End(Exception):
-    """Nothing happens any more."""
+    """Raised by the stub driver to end an example."""
 
 
 def surroundings() -> dict[str, Any]:
-    """What the examples take for granted."""
+    """Return the names that the examples assume to exist."""
     server = SimpleNamespace(
         wall_ms=lambda: 0, offset=lambda: 0, silence_ms=lambda: 0, slots_with_keys=lambda: 0
     )

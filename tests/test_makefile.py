@@ -1,4 +1,4 @@
-"""The first minute: what ``make`` says before anything is installed."""
+"""What ``make`` prints before anything is installed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PYTHON = """#!/bin/sh
 
 
 def make(folder: Path, *arguments: str, **pythons: str) -> subprocess.CompletedProcess[str]:
-    """Run make where only those Pythons exist; their other calls go to ``folder/log``."""
+    """Run make with only the given Pythons on PATH, logging their calls to ``folder/log``."""
     commands = folder / "commands"
     commands.mkdir(exist_ok=True)
     for name in ("make", "sh", "awk", "mkdir", "touch", "rm"):
@@ -43,7 +43,7 @@ def make(folder: Path, *arguments: str, **pythons: str) -> subprocess.CompletedP
     )
 
 
-def test_help_tells_every_target(tmp_path: Path) -> None:
+def test_help_lists_every_target(tmp_path: Path) -> None:
     text = (ROOT / "Makefile").read_text().replace("\\\n", "")
     (phony,) = re.findall(r"^\.PHONY: (.*)$", text, re.MULTILINE)
     told = make(tmp_path).stdout
@@ -54,13 +54,13 @@ def test_help_tells_every_target(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("found", ["Python 3.10.12", "Python 2.7.18", "not there"])
-def test_an_old_python_is_told_in_one_line(tmp_path: Path, found: str) -> None:
+def test_old_python_is_reported_in_one_line(tmp_path: Path, found: str) -> None:
     pythons = {} if found == "not there" else {"python3": found.split()[1]}
     end = make(tmp_path, "run", **pythons)
     told = end.stderr.splitlines()
     assert end.returncode == 2
     assert told[0].startswith(f"pyredis needs Python 3.11 or newer; python3 is {found}.")
-    assert len(told) == 2, "the other one is make's own"
+    assert len(told) == 2, "the second line comes from make itself"
     assert not (tmp_path / ".venv").exists()
 
 
@@ -70,7 +70,7 @@ def test_a_newer_python_is_found(tmp_path: Path) -> None:
     assert "-m venv --clear .venv" in (tmp_path / "log").read_text()
 
 
-def test_the_python_that_is_named_goes_first(tmp_path: Path) -> None:
+def test_explicitly_named_python_takes_precedence(tmp_path: Path) -> None:
     end = make(tmp_path, "run", "PYTHON=python3.11", python3_11="3.11.2", python3_12="3.12.1")
     assert end.stdout.startswith("Setting up .venv with python3.11. ")
 

@@ -1,4 +1,4 @@
-"""The mutation operators, the probes, and the draw."""
+"""The mutation operators, the probes, and the sampling of mutants."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_a_fault_changes_the_result_only_where_its_probe_is_triggered() -> None:
     assert len(caught) == len(FAULTS)
 
 
-def test_a_draw_is_repeatable_and_has_the_named_faults() -> None:
+def test_sample_is_repeatable_and_includes_the_named_faults() -> None:
     assert all((ROOT / path).exists() for path in PATHS)
     faults = named(ROOT) + FAULTS
     drawn = draw(faults, 1, 6)

@@ -1,4 +1,4 @@
-"""The architecture as a test: what may use clocks, random numbers and sockets, what must not be."""
+"""Architecture rules: which modules may use clocks, random numbers and sockets, and size limits."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support import ROOT
 PACKAGES = [ROOT / name for name in ("pyredis", "sentinel", "cluster")]
 FILES = sorted(path for package in PACKAGES for path in package.rglob("*.py"))
 
-# The shell: files that touch the machine. Everything else is the core.
+# The I/O layer: modules that may access the operating system. Everything else is the core.
 SHELL = {
     "pyredis/__main__.py",
     "pyredis/config/file.py",
@@ -48,12 +48,12 @@ def imports(tree: ast.AST) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.relative_to(ROOT).as_posix())
-def test_file(path: Path) -> None:
+def test_module_follows_the_architecture_rules(path: Path) -> None:
     text = path.read_text()
     tree = ast.parse(text)
     if text.strip():
-        assert ast.get_docstring(tree), "opens without its theory"
-    assert text.count("\n") <= 800, "does not fit in a head any more"
+        assert ast.get_docstring(tree), "the module has no docstring"
+    assert text.count("\n") <= 800, "the module is too long"
     top_level = {name.split(".")[0] for name in imports(tree)}
     assert not top_level & {"sentinel", "cluster"}, "these are installed inside pyredis"
     if not is_shell(path):
@@ -64,12 +64,12 @@ def test_file(path: Path) -> None:
             assert not isinstance(node, (ast.AsyncFunctionDef, ast.Await)), "async in the core"
 
 
-def test_no_file_of_tests_is_too_long() -> None:
+def test_no_test_file_is_too_long() -> None:
     lengths = {path: path.read_text().count("\n") for path in (ROOT / "tests").rglob("*.py")}
     assert not {path.name: length for path, length in lengths.items() if length > 700}
 
 
-def test_circles_of_type_imports_are_small() -> None:
+def test_type_import_cycles_are_small() -> None:
     graph = grimp.build_graph("pyredis", cache_dir=None)
     for module in graph.modules:
         circle = graph.find_upstream_modules(module) & graph.find_downstream_modules(module)
@@ -77,7 +77,7 @@ def test_circles_of_type_imports_are_small() -> None:
 
 
 @pytest.mark.slow
-def test_no_module_is_dead() -> None:
+def test_every_module_is_imported() -> None:
     used: set[str] = set()
     for path in [*FILES, *(ROOT / "tests").rglob("*.py"), *(ROOT / "bench").glob("*.py")]:
         used.update(imports(ast.parse(path.read_text())))
@@ -89,15 +89,15 @@ def test_no_module_is_dead() -> None:
             assert any(each == name or each.startswith(f"{name}.") for each in used), name
 
 
-def test_files_that_are_named_exist() -> None:
-    """Comments and documents say where things are; a file that has moved takes them along."""
+def test_referenced_files_exist() -> None:
+    """File names in comments and documents must be updated when a file moves."""
     folders = ("pyredis", "sentinel", "cluster", "tests", "bench", "compat")
     paths = [path for folder in folders for path in (ROOT / folder).rglob("*.py")]
     names = {path.name for path in (*paths, *ROOT.glob("*.py"))}
     stale = [
         f"{path.relative_to(ROOT)}: {name}"
         for path in [*paths, *ROOT.glob("*.md"), *(ROOT / "pyredis").rglob("*.md")]
-        if path.name != "suites.py"  # which names files of another project
+        if path.name != "suites.py"  # it names files of another project
         for name in re.findall(r"`(?:\w+/)*(\w+\.py)`", path.read_text())
         if name not in names
     ]

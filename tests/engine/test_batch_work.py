@@ -1,4 +1,4 @@
-"""What a batch costs does not grow with the clients that have no part in it: lines are counted."""
+"""The cost of a batch, in executed lines, does not grow with the number of uninvolved clients."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def table() -> Table:
 
 
 def lines_of(work: Callable[[], object]) -> int:
-    """How many lines of Python that takes."""
+    """Return the number of Python lines that the call executes."""
     count = 0
 
     def trace(frame: FrameType, event: str, arg: Any) -> Any:
@@ -59,7 +59,7 @@ def lines_of(work: Callable[[], object]) -> int:
 
 
 def cost(table: Table, doing: bytes, clients: int, settings: dict[str, object]) -> int:
-    """The lines of some batches, while so many others do that."""
+    """Return the lines executed by several batches while other clients are in a given state."""
     server = SimServer(SimDisk(), table=table, **settings)
     server("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
     for _ in range(clients):
@@ -78,12 +78,12 @@ def cost(table: Table, doing: bytes, clients: int, settings: dict[str, object]) 
 
 @pytest.mark.parametrize("settings", SETTINGS)
 @pytest.mark.parametrize("doing", OTHERS)
-def test_others_cost_nothing(table: Table, doing: str, settings: str) -> None:
+def test_uninvolved_clients_add_no_cost(table: Table, doing: str, settings: str) -> None:
     few, many = (cost(table, OTHERS[doing], count, SETTINGS[settings]) for count in (5, 200))
     assert many < few + 100
 
 
-def test_a_limit_that_is_met_again_and_again_costs_others_nothing(table: Table) -> None:
+def test_repeatedly_hitting_a_limit_adds_no_cost_per_client(table: Table) -> None:
     def cost(clients: int) -> int:
         server = SimServer(SimDisk(), table=table, appendonly="no", maxmemory="100mb")
         for _ in range(clients):
@@ -99,7 +99,7 @@ def test_a_limit_that_is_met_again_and_again_costs_others_nothing(table: Table) 
                 assert server("SET", "small", "x").startswith(b"OOM")
                 assert server("DEL", "large") == 1
 
-        batches(1)  # the first refusal concerns all
+        batches(1)  # the first rejection updates all clients
         return lines_of(batches)
 
     assert cost(200) < cost(5) + 500

@@ -1,4 +1,4 @@
-"""What clients take: the sum kept, and the largest clients closed when it is too much."""
+"""Client memory accounting, and eviction of the largest clients at maxmemory-clients."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MB = 1 << 20
 
 
 def holding(client: EngineClient, size: int) -> EngineClient:
-    """Another client, which is in the middle of sending a command of that size."""
+    """Return a new client that has partially sent a command of the given size."""
     other = client.another()
     other.engine.feed(
         other.session, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % (4 * MB) + b"x" * size
@@ -22,7 +22,7 @@ def holding(client: EngineClient, size: int) -> EngineClient:
     return other
 
 
-def test_limits() -> None:
+def test_limit_is_derived_from_the_settings() -> None:
     assert limit_of(0, 1 << 30) == 0
     assert limit_of(5 * MB, 0) == 5 * MB
     assert limit_of(-10, 100 * MB) == 10 * MB
@@ -30,14 +30,14 @@ def test_limits() -> None:
     assert limit_of(1, 0) == limit_of(-1, 100) == LIMIT_MIN
 
 
-def test_buckets() -> None:
+def test_buckets_are_powers_of_two() -> None:
     assert bucket(0) == bucket(32_000) == 15
     assert bucket(32_768) == 16
     assert bucket(40_000) == bucket(60_000)
     assert bucket(1 << 40) == bucket(1 << 33) == 33
 
 
-def test_the_largest_client_goes() -> None:
+def test_largest_client_is_evicted() -> None:
     client = new_client()
     lines: list[str] = []
     client.engine.log = lambda level, text: lines.append(f"{level} {text}")
@@ -52,7 +52,7 @@ def test_the_largest_client_goes() -> None:
     assert client.engine.client_memory.total < 800_000
 
 
-def test_clients_that_may_stay_count_all_the_same() -> None:
+def test_no_evict_clients_still_count_toward_the_total() -> None:
     client = new_client()
     lines: list[str] = []
     client.engine.log = lambda level, text: lines.append(f"{level} {text}")
@@ -67,7 +67,7 @@ def test_clients_that_may_stay_count_all_the_same() -> None:
     assert lines[-1] == "warning Over client maxmemory after evicting all evictable clients"
 
 
-def test_a_share_of_maxmemory() -> None:
+def test_limit_can_be_a_percentage_of_maxmemory() -> None:
     client = new_client(maxmemory="20mb", maxmemory_clients="5%")
     memory = client.engine.client_memory
     assert memory.limit_bytes == MB
@@ -79,19 +79,19 @@ def test_a_share_of_maxmemory() -> None:
     assert other.session.closing == "now" or memory.total < MB
 
 
-def test_output_counts() -> None:
+def test_output_buffers_count_toward_the_limit() -> None:
     client = new_client(maxmemory_clients="1mb")
     other = client.another()
     client("SET", "k", "x" * 700_000)
     for _ in range(2):
-        other.send("GET", "k")  # and reads no reply
+        other.send("GET", "k")  # the reply is never read
     client.engine.take_output()
     client.tick()
     assert other.session.closing == "now"
 
 
 @pytest.mark.parametrize("setting", ["maxmemory", "maxmemory-clients"])
-def test_the_sum_is_kept_and_forgotten(client: EngineClient, setting: str) -> None:
+def test_total_is_updated_and_released(client: EngineClient, setting: str) -> None:
     memory = client.engine.client_memory
     assert not memory.on
     others = [client.another() for _ in range(20)]
@@ -111,18 +111,18 @@ def test_the_sum_is_kept_and_forgotten(client: EngineClient, setting: str) -> No
     assert not memory.on
 
 
-def test_a_large_request_counts_until_it_has_run() -> None:
+def test_large_request_counts_until_it_has_run() -> None:
     client = new_client(maxmemory_clients="1mb")
     other = client.another()
     assert other("SET", "k", "x" * 900_000) == b"OK"
     assert other("STRLEN", "k") == 900_000
     other.send("SET", "k", "y" * 1_100_000)
     assert other.session.closing == "now"
-    assert client("GETRANGE", "k", 0, 1) == b"xx", "it did not run"
+    assert client("GETRANGE", "k", 0, 1) == b"xx", "the request was not executed"
 
 
 def names(word: str = "") -> list[str]:
-    """Arguments, each with a word before it if one is given."""
+    """Return arguments, each preceded by a keyword if one is given."""
     return [part for number in range(4000) for part in (word, f"{number:05}") if part]
 
 
@@ -144,8 +144,8 @@ def names(word: str = "") -> list[str]:
     ],
     ids=lambda requests: " ".join(requests[-1][:2]) if requests else "half a request",
 )
-def test_what_is_kept_for_a_client_counts(requests: list[list[str]]) -> None:
-    """Within a factor of two: of small pieces the content alone would be a tenth or less."""
+def test_per_client_state_counts_toward_its_memory(requests: list[list[str]]) -> None:
+    """The estimate is within a factor of two; the payload alone would be a tenth or less."""
     client = new_client()
     wire = b"".join(encode_command(to_argv(tuple(request))) for request in requests)
     if not requests:
@@ -155,7 +155,7 @@ def test_what_is_kept_for_a_client_counts(requests: list[list[str]]) -> None:
     try:
         client.engine.feed(client.session, wire)
         if client.session.multi is not None or "SCRIBE" in str(requests):
-            client.take()  # replies are another matter
+            client.take()  # replies are counted separately
             client.session.output_bytes()
         taken, _ = tracemalloc.get_traced_memory()
     finally:
@@ -166,7 +166,7 @@ def test_what_is_kept_for_a_client_counts(requests: list[list[str]]) -> None:
     assert client.session.names_bytes == 0
 
 
-def test_a_long_queue_ends_its_client() -> None:
+def test_long_transaction_queue_evicts_its_client() -> None:
     client = new_client(maxmemory_clients="1mb")
     other = client.another()
     other("MULTI")
@@ -176,7 +176,7 @@ def test_a_long_queue_ends_its_client() -> None:
     assert other.session.closing == "now"
 
 
-def test_unfinished_requests_make_room_for_themselves() -> None:
+def test_incomplete_requests_trigger_eviction() -> None:
     client = new_client(maxmemory="8mb", maxmemory_policy="allkeys-lru")
     for number in range(50):
         client("SETRANGE", number, 100_000, "x")

@@ -1,8 +1,9 @@
-"""A failure in one place costs one client, wherever it is.
+"""An exception in any function disconnects at most one client.
 
-The interpreter tells of each call into the server's code (``sys.setprofile``), and what is raised
-there goes up as if the function called had raised it. So no list of places is kept here: a first
-run finds all functions that a story comes through, and then each of them fails once.
+The interpreter reports each call into the server's code through ``sys.setprofile``, and an
+exception raised in that hook propagates as if the called function had raised it. No list of
+functions is maintained: a first run records all functions that a workload calls, and then each of
+them is made to fail once.
 """
 
 from __future__ import annotations
@@ -47,10 +48,10 @@ DUE = {
 """What each is to get in the end, one way or the other."""
 
 BEYOND: Final = (
-    "/engine/work.py:Work.",  # what contains all others
-    "/keyspace/database.py:",  # a command that fails amid the data leaves them as they are then
+    "/engine/work.py:Work.",  # the outermost exception handler
+    "/keyspace/database.py:",  # a command that fails mid-update leaves partial changes
     "/types/",
-    "/engine/engine.py:Engine.begin_batch",  # the shell's own steps: see the second test
+    "/engine/engine.py:Engine.begin_batch",  # called by the I/O layer: see the second test
     "/engine/batch.py:serve",
     "/engine/engine.py:Engine.take_output",
     "/engine/engine.py:Engine.take_doomed",
@@ -58,7 +59,7 @@ BEYOND: Final = (
 
 
 class Planted(Exception):
-    """What fails."""
+    """The injected exception."""
 
 
 def called(frame: FrameType) -> str:
@@ -68,7 +69,7 @@ def called(frame: FrameType) -> str:
 
 
 class World:
-    """A server on which much is going on, and a shell that does what ``net/server.py`` does."""
+    """A busy server, and an I/O layer that mimics ``net/server.py``."""
 
     def __init__(self, table: Table, **settings: object) -> None:
         self.server = SimServer(SimDisk(), table=table, **settings)
@@ -80,7 +81,7 @@ class World:
         self.crons += 1
 
     def turn(self, *requests: tuple[EngineClient, bytes], cron_ms: int = 0) -> None:
-        """One turn of the loop: what a callback raises ends that callback."""
+        """Run one event loop iteration; an exception ends only the callback that raised it."""
         engine = self.engine
         try:
             self.server.clock.advance(cron_ms)
@@ -97,7 +98,7 @@ class World:
             engine.disconnect(session)
 
     def story(self, during: Callable[[Callable[[], None]], None]) -> list[str]:
-        """Let things happen, ``during`` the middle of which something fails; what is wrong then."""
+        """Run the workload with ``during`` active in its middle, and return the problems found."""
         connect = self.server.connect
         names = "writer pusher reader popper late tracker subscriber watcher paused monitor leaver"
         each = {name: connect() for name in names.split()}
@@ -131,7 +132,7 @@ class World:
         return self.wrong(each, jobs)
 
     def wrong(self, each: dict[str, EngineClient], jobs: int) -> list[str]:
-        """Who but one client has not got what was due; and what was left behind."""
+        """Return the problems: more than one client with missing replies, or leftover state."""
         engine = self.engine
         got = {name: client.take() for name, client in each.items()}
         hurt = [
@@ -163,11 +164,11 @@ SETTINGS: Final[dict[str, dict[str, object]]] = {
 
 
 def failing_at(place: str, middle: Callable[[], None]) -> None:
-    """Have that function fail when it is called first."""
+    """Make the given function raise on its first call."""
 
     def profile(frame: FrameType, event: str, arg: Any) -> None:
         if event == "call" and called(frame) == place:
-            raise Planted(place)  # which ends the profiling, too
+            raise Planted(place)  # raising also uninstalls the profile hook
 
     sys.setprofile(profile)
     try:
@@ -177,7 +178,7 @@ def failing_at(place: str, middle: Callable[[], None]) -> None:
 
 
 def places(story: Callable[[Callable[[Callable[[], None]], None]], list[str]]) -> list[str]:
-    """All functions that a story comes through when nothing fails."""
+    """Return all functions that the workload calls when nothing fails."""
     found: dict[str, None] = {}
 
     def profile(frame: FrameType, event: str, arg: Any) -> None:
@@ -198,7 +199,7 @@ def places(story: Callable[[Callable[[Callable[[], None]], None]], list[str]]) -
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("name", SETTINGS)
 @pytest.mark.pure
-def test_whatever_fails_costs_one_client(name: str) -> None:
+def test_any_exception_disconnects_at_most_one_client(name: str) -> None:
     table = command_table()
 
     def story(during: Callable[[Callable[[], None]], None]) -> list[str]:
@@ -211,7 +212,7 @@ def test_whatever_fails_costs_one_client(name: str) -> None:
 
 
 class Shell:
-    """A server on real sockets, whose loop is turned by hand."""
+    """A server on real sockets whose event loop is stepped manually."""
 
     def __init__(self, table: Table) -> None:
         self.log: list[str] = []
@@ -232,7 +233,7 @@ class Shell:
         return client
 
     def turn(self, until: Callable[[], object] = lambda: True) -> None:
-        """Turn the loop, once at least, until something is so; for some seconds at most."""
+        """Step the loop at least once, until a condition holds or a few seconds have passed."""
         end_s = time.monotonic() + 5
         while True:
             self.loop.call_soon(self.loop.stop)
@@ -241,7 +242,7 @@ class Shell:
                 return
 
     def story(self, during: Callable[[Callable[[], None]], None]) -> list[str]:
-        """Three clients ask, one waits and one leaves while something fails."""
+        """Inject a failure while three clients send requests, one blocks and one disconnects."""
         server, got = self.server, dict.fromkeys(range(5), b"")
         clients = [self.connect() for _ in got]
         self.turn(lambda: len(server.connections) == len(clients))
@@ -282,7 +283,7 @@ class Shell:
 
 @pytest.mark.slow
 @pytest.mark.pure
-def test_whatever_fails_in_the_shell_costs_one_client() -> None:
+def test_any_exception_in_the_io_layer_disconnects_at_most_one_client() -> None:
     table = command_table()
     found = [each for each in places(lambda during: Shell(table).story(during)) if "/net/" in each]
     assert len(found) > 10

@@ -1,4 +1,6 @@
-"""Admission: which gates a session has, their order, and what a rejection does."""
+"""Admission checks (gates): which ones a session has, their order, and the effect of a
+rejection.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ from tests.support import EngineClient, new_client
 
 
 def names(client: EngineClient) -> list[str]:
-    """The gates of a client's session, in order."""
+    """Return the gates of a client's session, in order."""
     return [gate.__name__ for gate in client.session.gates]
 
 
@@ -26,7 +28,7 @@ def test_a_plain_session_has_no_gates(client: EngineClient) -> None:
     assert names(client) == []
 
 
-def test_the_order_of_gates() -> None:
+def test_gates_run_in_a_fixed_order() -> None:
     client = new_client(requirepass="x")
 
     def server_gate(*args: Any) -> None:
@@ -48,7 +50,7 @@ def test_the_order_of_gates() -> None:
     ]
 
 
-def test_some_modes_only_keep_a_session_off_the_hot_path(client: EngineClient) -> None:
+def test_some_modes_only_disable_the_hot_path(client: EngineClient) -> None:
     client("CLIENT", "NO-TOUCH", "ON")
     assert names(client) == ["always"]
     client("CLIENT", "NO-TOUCH", "OFF")
@@ -63,11 +65,11 @@ def test_some_modes_only_keep_a_session_off_the_hot_path(client: EngineClient) -
 
 
 def full(engine: Any, session: Any, entry: Any, argv: list[bytes]) -> Any:
-    """A gate like that of maxmemory."""
+    """A gate that mimics the maxmemory check."""
     return Error("OOM no") if "denyoom" in flags_of(engine, session, entry, argv) else None
 
 
-def test_a_rejection_is_counted_and_spoils_the_transaction(client: EngineClient) -> None:
+def test_rejection_is_counted_and_aborts_the_transaction(client: EngineClient) -> None:
     engine = client.engine
     client("MULTI")
     engine.set_gate(Place.MEMORY, full, True)
@@ -79,7 +81,7 @@ def test_a_rejection_is_counted_and_spoils_the_transaction(client: EngineClient)
     assert engine.stats.errors == {"OOM": 1, "EXECABORT": 1}
 
 
-def test_exec_weighs_as_much_as_its_queue(client: EngineClient) -> None:
+def test_exec_is_checked_against_its_queued_commands(client: EngineClient) -> None:
     client("MULTI")
     client("SET", "a", "1")
     client.engine.set_gate(Place.MEMORY, full, True)
@@ -88,7 +90,7 @@ def test_exec_weighs_as_much_as_its_queue(client: EngineClient) -> None:
     assert client("EXEC") == b"ERR EXEC without MULTI"
 
 
-def test_not_in_a_transaction_at_all(client: EngineClient) -> None:
+def test_no_multi_command_is_rejected_in_a_transaction(client: EngineClient) -> None:
     entry = client.engine.table.entries["PING"]
     object.__setattr__(entry.spec, "flags", entry.spec.flags | {"no_multi"})
     try:
@@ -100,7 +102,7 @@ def test_not_in_a_transaction_at_all(client: EngineClient) -> None:
         object.__setattr__(entry.spec, "flags", entry.spec.flags - {"no_multi"})
 
 
-def test_flags_of_exec(client: EngineClient) -> None:
+def test_exec_has_the_flags_of_its_queued_commands(client: EngineClient) -> None:
     execute = client.engine.table.entries["EXEC"]
     assert "write" not in flags_of(client.engine, client.session, execute, [b"EXEC"])
     client("MULTI")
@@ -117,7 +119,7 @@ def test_flags_of_exec(client: EngineClient) -> None:
     ),
     st.integers(0, 60),
 )
-def test_pauses_end_one_by_one(calls: list[tuple[str, int, bool]], now_ms: int) -> None:
+def test_pauses_end_independently(calls: list[tuple[str, int, bool]], now_ms: int) -> None:
     pause = Pause()
     model: dict[str, tuple[int, bool]] = {}
     for reason, until_ms, everything in calls:
@@ -140,7 +142,7 @@ def test_postponed_is_not_a_reply() -> None:
 @pytest.mark.parametrize(
     ("declared", "runs"), [("", False), (" flags=no-writes", True), (" flags=allow-oom", False)]
 )
-def test_a_script_is_judged_by_what_it_declares(
+def test_script_is_admitted_by_its_declared_flags(
     client: EngineClient, declared: str, runs: bool
 ) -> None:
     script = f"#!lua{declared}\nreturn 1"
@@ -164,5 +166,5 @@ def test_a_script_is_judged_by_what_it_declares(
         client("CONFIG", "SET", "min-replicas-to-write", 0)
     for request in (("EVAL", "return 1", 0), ("EVAL", "#!what", 0), ("EVALSHA", "0", 0)):
         client("MULTI")
-        assert client(*request) == b"QUEUED", "it says nothing, so it is judged as it runs"
+        assert client(*request) == b"QUEUED", "a script without flags is checked while it runs"
         client("DISCARD")

@@ -1,4 +1,4 @@
-"""Nothing is kept for a client or a replica that is gone, not even until a garbage collection."""
+"""A disconnected client or replica is freed immediately, without a garbage collection."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.group import Group
 
 @pytest.fixture(autouse=True)
 def no_collection() -> Iterator[None]:
-    """The server is kept from full collections, too."""
+    """Disable garbage collection, including the server's own full collections."""
     gc.collect()
     gc.disable()
     yield
@@ -22,7 +22,7 @@ def no_collection() -> Iterator[None]:
 
 
 def is_kept(number: int, engine: object) -> bool:
-    """Whether the session of that number is still in memory."""
+    """Return whether the session with that ID is still in memory."""
     return any(
         type(each) is Session and each.id == number and each.db.ks is engine.ks  # type: ignore
         for each in gc.get_objects()
@@ -59,7 +59,7 @@ DEEDS = {
 
 @pytest.mark.sample(3)
 @pytest.mark.parametrize("deed", DEEDS)
-def test_a_client_leaves_nothing_behind(deed: str) -> None:
+def test_disconnected_client_is_freed(deed: str) -> None:
     client = new_client()
     other = client.another()
     DEEDS[deed](other)
@@ -70,13 +70,13 @@ def test_a_client_leaves_nothing_behind(deed: str) -> None:
     engine.take_output()
     engine.take_doomed()
     del other
-    client.send("SET", "x", "1")  # somebody else runs a command, and takes its place there
+    client.send("SET", "x", "1")  # another client runs a command and becomes the current client
     client.tick(1000)
     assert not is_kept(number, engine)
 
 
 @pytest.mark.parametrize("streams", ["no", "yes"])
-def test_a_replica_lost_during_its_copy_leaves_nothing_behind(streams: str) -> None:
+def test_replica_lost_during_a_full_sync_is_freed(streams: str) -> None:
     group = Group()
     primary = group.add("primary", repl_diskless_sync=streams)
     primary.children.auto = False

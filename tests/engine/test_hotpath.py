@@ -1,4 +1,4 @@
-"""The hot path and the careful one are the same server."""
+"""The hot path and the general path behave identically."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_whole_and_bytewise_input_have_the_same_outcome(
 ) -> None:
     data = b"".join(encode_command(argv) * count for argv, count in batch)
     whole, bytewise, watched = new_client(), new_client(), new_client()
-    watched.another()("WATCH", "a")  # somebody observes, so units are recorded
+    watched.another()("WATCH", "a")  # with an observer, units are recorded
     expected = b"".join(bytewise.raw(data[i : i + 1]) for i in range(len(data)))
     assert whole.raw(data) == expected
     assert watched.raw(data) == expected
@@ -69,7 +69,7 @@ def test_whole_and_bytewise_input_have_the_same_outcome(
 
 
 class Recorder:
-    """A feed that keeps what it is given."""
+    """A feed that records what it receives."""
 
     kind = "aof"
 
@@ -94,7 +94,7 @@ inputs = st.one_of(
 
 @given(st.lists(st.lists(st.tuples(st.integers(0, 2), inputs), max_size=6), max_size=5))
 @settings(max_examples=150)
-def test_the_loop_of_a_batch_does_what_the_careful_path_does(
+def test_hot_path_matches_the_general_path(
     batches: list[list[tuple[int, bytes]]],
 ) -> None:
     def outcome(is_careful: bool) -> list[object]:
@@ -103,7 +103,7 @@ def test_the_loop_of_a_batch_does_what_the_careful_path_does(
         engine.feeds.append(feed)
         engine.observe()
         for name, _ in engine.table.names():
-            engine.table.find([name])  # else its first use takes the careful path
+            engine.table.find([name])  # otherwise its first use takes the general path
         for batch in batches:
             first.clock.advance(1000)
             engine.begin_batch()
@@ -128,7 +128,7 @@ def test_the_loop_of_a_batch_does_what_the_careful_path_does(
 
 @pytest.mark.parametrize("request_text", ["PING", "GET k", "SET k v", "HSET h f v", "MSET a 1 b 2"])
 @pytest.mark.parametrize("count", [1, 8])
-def test_a_wrong_byte_anywhere_means_the_same_on_all_paths(request_text: str, count: int) -> None:
+def test_corrupt_byte_has_the_same_effect_on_all_paths(request_text: str, count: int) -> None:
     good = encode_command(request_text.encode().split())
     fast, careful = new_client(), new_client()
     assert fast.raw(good) == careful.raw(good)
@@ -141,7 +141,7 @@ def test_a_wrong_byte_anywhere_means_the_same_on_all_paths(request_text: str, co
         assert one.session.held == other.session.held
 
 
-def test_a_client_is_read_when_the_one_before_is_served(client: EngineClient) -> None:
+def test_client_is_read_only_after_the_previous_one_is_served(client: EngineClient) -> None:
     clients = [client.another() for _ in range(4)]
 
     def read() -> Iterator[tuple[Session, bytes]]:
@@ -151,11 +151,13 @@ def test_a_client_is_read_when_the_one_before_is_served(client: EngineClient) ->
             assert each.take() == b":%d\r\n" % number
 
     serve(client.engine, read(), raise_again)
-    assert client.engine.table.entries["INCR"].duration_ns == 0, "reading is no part of a command"
+    assert client.engine.table.entries["INCR"].duration_ns == 0, (
+        "read time is not attributed to a command"
+    )
 
 
 @pytest.mark.parametrize("is_trusted", [False, True])
-def test_short_replies_count_for_the_output_limit_of_clients(is_trusted: bool) -> None:
+def test_short_replies_count_toward_the_output_limit(is_trusted: bool) -> None:
     client = new_client()
     client("SET", "k", "v" * 500)
     client("GET", "k")
@@ -165,7 +167,7 @@ def test_short_replies_count_for_the_output_limit_of_clients(is_trusted: bool) -
     assert client.session.closing == ("" if is_trusted else "now")
 
 
-def test_a_waiter_is_served_between_two_alike_requests(client: EngineClient) -> None:
+def test_blocked_client_is_served_between_identical_commands(client: EngineClient) -> None:
     waiter = client.another()
     waiter.send("BLPOP", "l", 0)
     out = client.raw(encode_command([b"RPUSH", b"l", b"x"]) * 30)
@@ -173,7 +175,9 @@ def test_a_waiter_is_served_between_two_alike_requests(client: EngineClient) -> 
     assert waiter.replies() == [[b"l", b"x"]]
 
 
-def test_an_error_in_the_middle_of_alike_requests(client: EngineClient) -> None:
+def test_error_within_a_run_of_identical_commands_affects_only_that_command(
+    client: EngineClient,
+) -> None:
     client("SET", "a", 2**63 - 3)
     out = client.raw(encode_command([b"INCR", b"a"]) * 6)
     assert out.count(b"-ERR increment or decrement would overflow\r\n") == 4
@@ -181,25 +185,25 @@ def test_an_error_in_the_middle_of_alike_requests(client: EngineClient) -> None:
     assert (entry.calls, entry.failed) == (6, 4)
 
 
-def test_a_slow_log_for_everything_sees_every_call() -> None:
+def test_slowlog_with_threshold_zero_records_every_call() -> None:
     client = new_client(slowlog_log_slower_than=0, slowlog_max_len=1000)
     client.engine.clock_ns = iter(range(0, 10**9, 1000)).__next__
     client.raw(encode_command([b"SET", b"k", b"v"]) * 50)
     assert len(client.engine.stats.slow_calls) == 50
 
 
-def test_many_replies_to_a_client_with_an_output_limit() -> None:
+def test_client_with_an_output_limit_receives_many_replies() -> None:
     client = new_client(client_output_buffer_limit="normal 100000 0 0")
     client("SET", "k", "v" * 5000)
     client.raw(encode_command([b"GET", b"k"]) * 50)
     assert client.session.closing == "now"
 
 
-def test_a_command_that_brings_a_feed_has_it_told_of_what_follows() -> None:
+def test_feed_added_by_a_command_receives_the_following_commands() -> None:
     client = new_client()
     client("CONFIG", "SET", "replica-read-only", "no")
     client("REPLICAOF", "127.0.0.1", 1)
-    client.node.replication.primary.ensure_backlog()  # as after a copy
+    client.node.replication.primary.ensure_backlog()  # as after a full sync
     promote, write = encode_command([b"REPLICAOF", b"NO", b"ONE"]), encode_command([b"INCR", b"a"])
     history = client.node.replication.history
     before = history.offset

@@ -10,7 +10,7 @@ from tests.support import EngineClient, Twin, new_client
 MS = 1_000_000
 
 
-def test_threshold() -> None:
+def test_only_events_above_the_threshold_are_recorded() -> None:
     monitor = LatencyMonitor()
     monitor.add("command", 10**12, 0)
     assert monitor.events == {}
@@ -21,7 +21,7 @@ def test_threshold() -> None:
     assert list(monitor.events) == ["command"]
 
 
-def test_a_second_keeps_its_worst() -> None:
+def test_each_second_keeps_its_worst_sample() -> None:
     series = Series()
     for time_s, latency_ms in ((1, 10), (1, 30), (1, 20), (2, 5)):
         series.add(time_s, latency_ms)
@@ -37,7 +37,7 @@ def test_samples_are_bounded() -> None:
     assert series.samples[0].time_s == 10
 
 
-def test_graph() -> None:
+def test_latency_graph_renders_the_samples() -> None:
     series = Series()
     for time_s, latency_ms in ((0, 100), (50, 200), (3550, 300), (3600, 400)):
         series.add(time_s, latency_ms)
@@ -48,7 +48,7 @@ def test_graph() -> None:
     assert lines[7:] == ["1551", "h91s", " ms"]
 
 
-def test_report_names_what_happened() -> None:
+def test_doctor_report_names_the_recorded_events() -> None:
     monitor = LatencyMonitor()
     assert "CONFIG SET latency-monitor-threshold <milliseconds>" in report(monitor)
     monitor.threshold_ms = 1
@@ -61,7 +61,7 @@ def test_report_names_what_happened() -> None:
 
 
 def slow_client(latency_ms: int) -> EngineClient:
-    """A client of a server on which every command takes that long."""
+    """Return a client of a server on which every command takes the given time."""
     client = new_client(latency_monitor_threshold=1, slowlog_log_slower_than=-1)
     handler = client.engine.table.entries["PING"].handler
 
@@ -73,7 +73,7 @@ def slow_client(latency_ms: int) -> EngineClient:
     return client
 
 
-def test_commands_are_watched() -> None:
+def test_slow_commands_are_recorded() -> None:
     client = slow_client(30)
     client("PING")
     assert client("LATENCY", "LATEST") == [[b"fast-command", 1_700_000_000, 30, 30]]
@@ -90,7 +90,7 @@ def test_commands_are_watched() -> None:
     assert client("LATENCY", "RESET") == 0
 
 
-def test_histogram(client: EngineClient) -> None:
+def test_latency_histogram_lists_the_requested_commands(client: EngineClient) -> None:
     table = client.engine.table
     table.entries["GET"].latency[:16] = [0, 1, 2, *[0] * 8, 4, *[0] * 3, 5]
     child = table.entries["CONFIG"].children[b"GET"]
@@ -113,15 +113,15 @@ def test_histogram(client: EngineClient) -> None:
 @pytest.mark.parametrize(
     "words", ["", "nope", "GRAPH", "GRAPH command", "HISTORY", "HISTORY x", "RESET x", "LATEST"]
 )
-def test_like_redis(twin: Twin, words: str) -> None:
+def test_latency_replies_match_redis(twin: Twin, words: str) -> None:
     twin("LATENCY", *words.split())
 
 
-def test_help(client: EngineClient) -> None:
+def test_latency_help_lists_the_subcommands(client: EngineClient) -> None:
     assert b"GRAPH <event>" in client("LATENCY", "HELP")
 
 
-def test_the_expire_cycle_is_watched() -> None:
+def test_slow_expire_cycle_is_recorded() -> None:
     client = new_client(latency_monitor_threshold=10)
     expire = client.engine.expire
 

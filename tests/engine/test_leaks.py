@@ -1,4 +1,4 @@
-"""Errors leave nothing behind: what was at hand where they were raised is freed at once."""
+"""Errors create no reference cycles: the locals of the failing frame are freed immediately."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_failing_requests_leave_no_cycles() -> None:
     gc.collect()
     gc.disable()
     try:
-        for _ in range(2):  # first, what is made once is made
+        for _ in range(2):  # the first round fills the caches
             failed = 0
             gc.collect()
             for group in groups:
@@ -36,4 +36,4 @@ def test_failing_requests_leave_no_cycles() -> None:
     finally:
         gc.enable()
     assert failed > 1000
-    assert left < 100, "less than one object for ten errors"
+    assert left < 100, "fewer than one object per ten errors"

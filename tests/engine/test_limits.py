@@ -1,4 +1,4 @@
-"""What clients may leave unread, and for how long. The shell's part, sending, is played here."""
+"""Output buffer limits and their time limits. The tests simulate the sending of output."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ def subscriber() -> tuple[EngineClient, EngineClient]:
 
 
 def publish(client: EngineClient, listener: EngineClient, reads: bool) -> None:
-    """A message over the soft limit; then the shell sends what the listener reads."""
+    """Publish a message above the soft limit, then flush what the subscriber reads."""
     client("PUBLISH", "news", "x" * 2000)
     sent = len(listener.take())
     listener.session.unsent_bytes = 0 if reads else listener.session.unsent_bytes + sent
 
 
-def test_who_reads_at_once_stays() -> None:
+def test_client_that_reads_promptly_stays_connected() -> None:
     client, listener = subscriber()
     for _ in range(3):
         publish(client, listener, reads=True)
@@ -29,7 +29,7 @@ def test_who_reads_at_once_stays() -> None:
     assert not listener.session.closing
 
 
-def test_who_does_not_read_has_some_seconds() -> None:
+def test_client_over_the_soft_limit_is_closed_after_the_grace_period() -> None:
     client, listener = subscriber()
     for _ in range(3):
         publish(client, listener, reads=False)
@@ -39,7 +39,7 @@ def test_who_does_not_read_has_some_seconds() -> None:
     assert listener.session.closing == "now"
 
 
-def test_the_time_begins_anew_for_who_has_caught_up() -> None:
+def test_soft_limit_timer_restarts_when_the_client_catches_up() -> None:
     client, listener = subscriber()
     publish(client, listener, reads=False)
     client.tick(9000)

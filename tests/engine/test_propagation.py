@@ -1,6 +1,7 @@
-"""What replicas are told: the stream of a real server beside ours, and what that server lacks.
+"""The replication stream, compared with that of redis-server, and for commands that it lacks.
 
-The stories are in ``compat/corpus/propagation.txt``; ``compat/judge.py`` runs them on both.
+The command sequences are in ``compat/corpus/propagation.txt``; ``compat/judge.py`` runs them on
+both servers.
 """
 
 from __future__ import annotations
@@ -28,13 +29,13 @@ def judge(redis_server: str) -> Iterator[Judge]:
 
 
 @pytest.mark.parametrize("steps", STORIES, ids=lambda steps: steps[0].commands[0][0].decode())
-def test_like_redis(judge: Judge, steps: list[Step]) -> None:
+def test_stream_matches_redis(judge: Judge, steps: list[Step]) -> None:
     judge.run(steps, small=False)
     assert judge.limits is NORMAL
 
 
-def test_one_story_is_told_as_expected(client: EngineClient) -> None:
-    """Ours alone, spelled out: so that it can be read what the stories are about."""
+def test_example_sequence_produces_the_expected_stream(client: EngineClient) -> None:
+    """An explicit example, without redis-server, of what the corpus checks."""
     tap = FeedTap()
     client.engine.feeds.append(tap)
     client.engine.observe()
@@ -68,7 +69,9 @@ def test_one_story_is_told_as_expected(client: EngineClient) -> None:
         ("XADD x MAXLEN ~ 1 KEEPREF * a 1", "XADD x MAXLEN = 2 KEEPREF {now}-0 a 1"),
     ],
 )
-def test_what_the_reference_lacks(client: EngineClient, line: str, expected: str) -> None:
+def test_commands_missing_from_the_reference_propagate_as_expected(
+    client: EngineClient, line: str, expected: str
+) -> None:
     tap = FeedTap()
     client("HSET", "h", "a", "1", "b", "2")
     client("SET", "s", "1")
@@ -89,7 +92,7 @@ def stream(*lines: str) -> list[Propagated]:
     return [propagated(0, line.encode().split()) for line in lines]
 
 
-def test_what_may_differ() -> None:
+def test_comparison_ignores_only_insignificant_differences() -> None:
     nothing = Allowed()
     assert difference(stream("set a 1"), stream("SET a 1"), nothing) is None
     one, other = stream("SET a 1"), stream("SET a 2")
@@ -104,7 +107,7 @@ def test_what_may_differ() -> None:
     )
 
 
-def test_what_may_differ_where_chance_decided() -> None:
+def test_comparison_allows_differences_for_random_commands() -> None:
     several = stream("MULTI", "SREM s a", "SREM s b", "EXEC", "INCR a")
     once = stream("SREM s c d", "INCR a")
     assert difference(several, once, Allowed()) is not None
@@ -112,14 +115,14 @@ def test_what_may_differ_where_chance_decided() -> None:
     assert difference(several, stream("SREM s c", "INCR a"), Allowed(chance=True)) is not None
 
 
-def test_what_may_differ_where_a_group_was_read() -> None:
+def test_comparison_allows_differences_for_group_reads() -> None:
     claim = "XCLAIM s g c 0 1-1 TIME 1700000000000 RETRYCOUNT 1 FORCE JUSTID LASTID 1-1"
     newer = stream("MULTI", claim, "XGROUP SETID s g 1-1 ENTRIESREAD 1", "EXEC")
     assert difference(stream(claim), newer, Allowed()) is not None
     assert difference(stream(claim), newer, Allowed(groups=True)) is None
 
 
-def test_a_tap_takes_whole_commands_apart() -> None:
+def test_tap_parses_complete_commands() -> None:
     tap = FeedTap()
     tap.take(
         2,

@@ -1,4 +1,4 @@
-"""A client that sends seconds of work in one go does not keep the others waiting for all of it."""
+"""Fairness: a client with a long pipeline does not make other clients wait for all of it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support import EngineClient, Node, to_argv
 
 
 class BusyClock(ManualClock):
-    """A millisecond has gone whenever somebody looks."""
+    """A clock that advances by one millisecond on every read."""
 
     __slots__ = ()
 
@@ -36,16 +36,16 @@ def pipeline(*lines: str) -> bytes:
     return b"".join(encode_command(to_argv(tuple(line.split()))) for line in lines)
 
 
-def test_others_come_between() -> None:
+def test_other_clients_are_served_during_a_long_pipeline() -> None:
     client = busy_client()
     other = client.another()
     pushes = [f"RPUSH list {number}" for number in range(100)]
-    looks = ["LRANGE list 0 -1"] * 100  # which is no command of constant cost
+    looks = ["LRANGE list 0 -1"] * 100  # not a constant-time command
     client.engine.feed(client.session, pipeline(*pushes, *looks, "SET done yes"))
     assert client.session.waits_turn
     assert other("GET", "done") is None
     assert client.engine.deadline_ms() == client.engine.ks.monotonic_ms, (
-        "the next batch comes at once"
+        "the next batch is due immediately"
     )
     batches = 0
     while client.session.waits_turn:
@@ -63,7 +63,7 @@ def test_others_come_between() -> None:
     "line",
     ["DIGEST text", "DELEX text IFDEQ 0123456789abcdef", "SET text x IFDEQ 0123456789abcdef"],
 )
-def test_hashes_of_long_values_take_their_time(line: str) -> None:
+def test_hashing_long_values_counts_toward_the_time_slice(line: str) -> None:
     client = busy_client()
     client("SET", "text", "x" * 4000)
     other = client.another()
@@ -72,7 +72,7 @@ def test_hashes_of_long_values_take_their_time(line: str) -> None:
     assert other("GET", "done") is None
 
 
-def test_what_comes_meanwhile_stays_behind() -> None:
+def test_later_input_keeps_its_order() -> None:
     client = busy_client()
     client.engine.feed(client.session, pipeline(*["LRANGE list 0 -1"] * 50, "APPEND order 1"))
     assert client.session.waits_turn
@@ -85,7 +85,7 @@ def test_what_comes_meanwhile_stays_behind() -> None:
     assert client("GET", "order") == b"123"
 
 
-def test_who_waits_or_leaves_is_left_alone() -> None:
+def test_blocked_or_closing_client_is_not_rescheduled() -> None:
     client = busy_client()
     other, gone = client.another(), client.another()
     for each in (other, gone):
@@ -103,8 +103,8 @@ def test_who_waits_or_leaves_is_left_alone() -> None:
 
 
 @pytest.mark.slow
-def test_a_real_connection(node: Node) -> None:
-    """Nobody is served in the midst of a command, but after it."""
+def test_long_pipeline_yields_to_other_connections(node: Node) -> None:
+    """Other clients are served between commands, never within one."""
     busy, other = node.client(), node.client()
     work = pipeline(*["DEBUG SLEEP 0.02"] * 40, "SET done yes")
     busy.socket.sendall(work)
@@ -116,8 +116,8 @@ def test_a_real_connection(node: Node) -> None:
     assert other("GET", "done") == b"yes"
 
 
-def test_who_sends_no_more_gets_all_replies(node: Node) -> None:
-    """Also when the end of the input is read in the batch in which the last requests run."""
+def test_half_closed_client_receives_all_replies(node: Node) -> None:
+    """This also holds if EOF is read in the batch that runs the last requests."""
     for _ in range(10):
         client = node.client()
         client.socket.sendall(pipeline(*["DEBUG SLEEP 0.011"] * 4))

@@ -1,4 +1,4 @@
-"""Clients that wait, whatever for, and who is served when that is over."""
+"""Blocked and paused clients, and the order in which they are served afterwards."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.support import EngineClient, RealRedis, Twin, new_client
 from tests.support.group import Group
 
 
-def test_a_pause_holds_the_stream_but_not_acknowledgements() -> None:
+def test_pause_stops_the_stream_but_not_acknowledgements() -> None:
     group = Group()
     primary, replica = group.pair()
     primary("SET", "a", "1")
@@ -24,16 +24,18 @@ def test_a_pause_holds_the_stream_but_not_acknowledgements() -> None:
     publisher = primary.connect()
     publisher.send("PUBLISH", "news", "1")
     group.wait(2000)
-    assert primary.replication.history.offset == offset, "no write, no expiry, no message"
+    assert primary.replication.history.offset == offset, (
+        "no write, expiry or message was propagated"
+    )
     assert primary("GET", "a") == b"1"
-    assert primary("GET", "ttl") is None, "hidden"
+    assert primary("GET", "ttl") is None, "the expired key is hidden"
     group.wait(2000)
     assert writer.replies() == [b"OK"]
     assert replica("GET", "a") == b"2"
     assert replica("DBSIZE") == 1
 
 
-def test_who_was_held_up_first_goes_first() -> None:
+def test_paused_clients_resume_in_order() -> None:
     group = Group()
     primary = group.add("primary")
     primary("CLIENT", "PAUSE", 1000, "WRITE")
@@ -44,7 +46,7 @@ def test_who_was_held_up_first_goes_first() -> None:
     assert primary("LRANGE", "order", 0, -1) == [b"0", b"1", b"2", b"3", b"4"]
 
 
-def test_a_pause_stops_a_replica_from_applying_until_it_is_over() -> None:
+def test_paused_replica_applies_nothing_until_the_pause_ends() -> None:
     group = Group()
     primary, replica = group.pair()
     replica("CLIENT", "PAUSE", 5000, "ALL")
@@ -54,7 +56,7 @@ def test_a_pause_stops_a_replica_from_applying_until_it_is_over() -> None:
     assert replica.position == primary.position
 
 
-def test_what_was_held_up_is_judged_anew() -> None:
+def test_paused_command_is_checked_again_on_resume() -> None:
     group = Group()
     primary, replica = group.pair()
     other = primary.connect()
@@ -68,7 +70,7 @@ def test_what_was_held_up_is_judged_anew() -> None:
     assert writer.replies() == [READONLY]
 
 
-def test_what_comes_behind_a_wait_follows_it() -> None:
+def test_commands_after_wait_run_when_it_returns() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).held = True
@@ -76,10 +78,10 @@ def test_what_comes_behind_a_wait_follows_it() -> None:
     assert primary.client.replies() == [b"OK"]
     group.wire(replica, primary).held = False
     group.settle()
-    assert primary.client.replies() == [1, b"OK", 1, b"2"], "without a second of delay"
+    assert primary.client.replies() == [1, b"OK", 1, b"2"], "without waiting for the periodic ACK"
 
 
-def test_a_blocked_pop_is_told_to_replicas_as_what_it_did() -> None:
+def test_blocking_pop_is_propagated_as_its_effect() -> None:
     group = Group()
     primary, replica = group.pair()
     waiting = primary.connect()
@@ -90,7 +92,7 @@ def test_a_blocked_pop_is_told_to_replicas_as_what_it_did() -> None:
     assert replica.digest() == primary.digest()
 
 
-def test_readers_that_wait_on_a_replica_are_served_by_the_stream() -> None:
+def test_readers_blocked_on_a_replica_are_served_by_the_stream() -> None:
     group = Group()
     primary, replica = group.pair()
     reader = replica.connect()
@@ -99,7 +101,7 @@ def test_readers_that_wait_on_a_replica_are_served_by_the_stream() -> None:
     assert reader.replies() == [[[b"s", [[b"1-1", [b"a", b"1"]]]]]]
 
 
-# A replica whose primary is away, beside a real one in the same position
+# A replica without a link to its primary, compared with redis-server
 
 
 @pytest.fixture(scope="module")
@@ -133,7 +135,9 @@ SCRIPTS = (
 
 @pytest.mark.parametrize("stale", ["yes", "no"])
 @pytest.mark.parametrize("read_only", ["yes", "no"])
-def test_what_an_orphan_refuses(orphans: Twin, stale: str, read_only: str) -> None:
+def test_disconnected_replica_rejects_the_same_commands_as_redis(
+    orphans: Twin, stale: str, read_only: str
+) -> None:
     twin = orphans
     twin("CONFIG", "SET", "replica-serve-stale-data", stale, "replica-read-only", read_only)
     for words in (
@@ -157,7 +161,9 @@ def test_what_an_orphan_refuses(orphans: Twin, stale: str, read_only: str) -> No
 
 
 @pytest.mark.parametrize(("queued", "runs"), [("GET a", False), ("PING", False), ("INFO", True)])
-def test_exec_is_as_stale_as_what_it_queued(client: EngineClient, queued: str, runs: bool) -> None:
+def test_exec_on_a_stale_replica_depends_on_its_queued_commands(
+    client: EngineClient, queued: str, runs: bool
+) -> None:
     other = client.another()
     client("MULTI")
     client(*queued.split())
@@ -170,7 +176,7 @@ def test_exec_is_as_stale_as_what_it_queued(client: EngineClient, queued: str, r
         assert reply.startswith(b"EXECABORT Transaction discarded because of: MASTERDOWN Link")
 
 
-def test_scripts_without_enough_replicas(twin: Twin) -> None:
+def test_scripts_without_enough_replicas_match_redis(twin: Twin) -> None:
     twin("CONFIG", "SET", "min-replicas-to-write", 1)
     try:
         for script in SCRIPTS:
@@ -184,7 +190,7 @@ def test_scripts_without_enough_replicas(twin: Twin) -> None:
         twin("CONFIG", "SET", "min-replicas-to-write", 0)
 
 
-def test_who_is_gone_waits_no_more(client: EngineClient) -> None:
+def test_disconnected_client_is_no_longer_blocked(client: EngineClient) -> None:
     other = client.another()
     other.send("BLPOP", "a", 0)
     client.engine.disconnect(other.session)
@@ -200,7 +206,7 @@ def test_who_is_gone_waits_no_more(client: EngineClient) -> None:
         ("BLMOVE k l LEFT LEFT 0", "LPUSH k a"),
     ],
 )
-def test_what_a_long_transaction_outlived_serves_nobody(
+def test_key_that_expired_during_a_long_transaction_serves_no_blocked_client(
     client: EngineClient, wait: str, fill: str
 ) -> None:
     client.engine.config.enable_debug_command = "yes"

@@ -1,4 +1,4 @@
-"""Work and its end: after the end nothing is done, whatever way the end has come about."""
+"""After a server has decided to exit, it does no more work, whatever the cause of the exit."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def by_a_load_that_failed(server: SimServer) -> None:
         by_a_load_that_failed,
     ],
 )
-def test_after_the_end_nothing_is_served(way: Callable[[SimServer], None]) -> None:
+def test_no_client_is_served_after_exit(way: Callable[[SimServer], None]) -> None:
     server = SimServer(SimDisk(), appendfsync="always", enable_debug_command="yes")
     engine = server.engine
     server("SET", "k", "before")
@@ -83,7 +83,7 @@ def test_after_the_end_nothing_is_served(way: Callable[[SimServer], None]) -> No
     server("CLIENT", "PAUSE", 200, "WRITE")
     waits[2].send("SET", "k", "late")
     waits[3].raw(b"INCR k\r\nPING\r\n")
-    engine.pause.reasons.clear()  # over, but nobody has looked yet
+    engine.pause.reasons.clear()  # the pause is over, but this has not been noticed yet
     engine.refresh_all()
     way(server)
     assert engine.exit_status is not None
@@ -102,7 +102,7 @@ def test_after_the_end_nothing_is_served(way: Callable[[SimServer], None]) -> No
     assert not ran
 
 
-def test_what_was_owed_before_an_orderly_end_still_leaves() -> None:
+def test_pending_replies_are_sent_on_a_graceful_exit() -> None:
     server = SimServer(SimDisk())
     engine, other = server.engine, server.connect()
     engine.begin_batch()
@@ -116,14 +116,14 @@ def test_what_was_owed_before_an_orderly_end_still_leaves() -> None:
     assert again("EXISTS", "a", "b", "c") == 2
 
 
-def test_the_first_end_counts() -> None:
+def test_first_exit_status_wins() -> None:
     server = SimServer(SimDisk())
     server.engine.end(1, truthful=False)
     server.engine.end(0)
     assert server.engine.exit_status == 1
 
 
-def test_a_second_signal_saves_nothing_again() -> None:
+def test_second_signal_does_not_save_again() -> None:
     server = SimServer(SimDisk(), appendonly="no", save="1 1")
     by_signal(server)
     by_signal(server)
@@ -139,7 +139,7 @@ def replicas() -> tuple[Group, Member, Member]:
 
 
 @pytest.mark.parametrize("how", ["command", "signal", "error"])
-def test_a_replica_confirms_nothing_after_its_end(how: str) -> None:
+def test_replica_sends_no_ack_after_exit(how: str) -> None:
     group, primary, replica = replicas()
     position = replica.position
     wire = group.wire(replica, primary)
@@ -161,8 +161,8 @@ def test_a_replica_confirms_nothing_after_its_end(how: str) -> None:
     assert primary.client.replies() == [0]
 
 
-def test_clients_of_a_server_that_cannot_load_its_data_find_no_empty_one() -> None:
-    """They have asked already when the loading fails, and are read in the same turn of the loop."""
+def test_clients_never_see_an_empty_dataset_when_loading_fails() -> None:
+    """Their requests arrive before loading fails, and are read in the same loop iteration."""
     server = SimServer(SimDisk())
     engine = server.engine
     loop = asyncio.new_event_loop()

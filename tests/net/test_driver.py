@@ -1,4 +1,4 @@
-"""Links on real sockets: opening, talking and losing them, names, addresses, TLS."""
+"""Outgoing links on real sockets: connecting, I/O, link loss, name resolution and TLS."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ from tests.support import Node, RealRedis, WireClient, free_port
 
 
 def local_host(event: Event) -> str:
-    """Where a link that has been opened comes from."""
+    """Return the source host of a connected link."""
     assert isinstance(event, Connected)
     assert event.address is not None
     return event.address.local.rpartition(":")[0]
 
 
 class Bench:
-    """A driver on a loop of its own, a listening socket, and the events so far."""
+    """A driver on its own event loop, a listening socket, and the events received so far."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, **settings: Any) -> None:
         self.loop = loop
@@ -70,7 +70,7 @@ class Bench:
         self.on_event(event)
 
     def run(self, met: Callable[[], object]) -> None:
-        """Run the loop until something has come about."""
+        """Run the loop until a condition holds."""
 
         async def watch() -> None:
             while not met():
@@ -79,7 +79,7 @@ class Bench:
         self.loop.run_until_complete(asyncio.wait_for(watch(), 10))
 
     def turns(self, count: int = 20) -> None:
-        """Run the loop for a moment."""
+        """Run the loop briefly."""
 
         async def pass_by() -> None:
             for _ in range(count):
@@ -88,7 +88,7 @@ class Bench:
         self.loop.run_until_complete(pass_by())
 
     def until(self, count: int) -> Event:
-        """The event of that number."""
+        """Run the loop until the event with that index arrives, and return it."""
         self.run(lambda: len(self.events) >= count)
         return self.events[count - 1]
 
@@ -99,7 +99,7 @@ class Bench:
         return peer
 
     def connect(self, host: str = "127.0.0.1", link: int = 1) -> socket.socket:
-        """An open link; returns the other end."""
+        """Open a link and return the peer's socket."""
         self.driver.perform([Connect(link, host, self.port)])
         assert local_host(self.until(len(self.events) + 1)) == "127.0.0.1"
         return self.accept()
@@ -123,7 +123,7 @@ def bench(request: pytest.FixtureRequest) -> Iterator[Bench]:
     bench.close()
 
 
-def test_bytes_in_both_directions(bench: Bench) -> None:
+def test_link_carries_bytes_in_both_directions(bench: Bench) -> None:
     peer = bench.connect()
     assert len(bench.driver.sockets()) == 1
     bench.driver.perform([Send(1, b"one"), Send(1, b"two")])
@@ -133,11 +133,11 @@ def test_bytes_in_both_directions(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("host", ["localhost", "LOCALHOST"])
-def test_host_names(bench: Bench, host: str) -> None:
+def test_link_connects_by_host_name(bench: Bench, host: str) -> None:
     bench.connect(host)
 
 
-def test_ipv6(bench: Bench) -> None:
+def test_link_connects_over_ipv6(bench: Bench) -> None:
     try:
         listener = socket.create_server(("::1", 0), family=socket.AF_INET6)
     except OSError:
@@ -147,7 +147,7 @@ def test_ipv6(bench: Bench) -> None:
         assert local_host(bench.until(1)) == "[::1]"
 
 
-def test_more_than_the_kernel_takes(bench: Bench) -> None:
+def test_output_larger_than_the_socket_buffer_is_delivered(bench: Bench) -> None:
     peer = bench.connect()
     data = bytes(range(256)) * (1 << 16)
     bench.driver.perform([Send(1, data), Send(1, b"end")])
@@ -167,7 +167,7 @@ def test_more_than_the_kernel_takes(bench: Bench) -> None:
     bench.run(lambda: drained() or received.endswith(b"again"))
 
 
-def test_much_input(bench: Bench) -> None:
+def test_large_input_is_delivered(bench: Bench) -> None:
     peer = bench.connect()
     data = bytes(range(256)) * 4000
     peer.setblocking(False)
@@ -188,7 +188,7 @@ def test_much_input(bench: Bench) -> None:
     assert received() == data
 
 
-def test_the_other_side_ends_the_link(bench: Bench) -> None:
+def test_close_by_the_peer_is_reported(bench: Bench) -> None:
     peer = bench.connect()
     peer.sendall(b"farewell")
     peer.close()
@@ -197,41 +197,41 @@ def test_the_other_side_ends_the_link(bench: Bench) -> None:
         Received(1, b"farewell"),
         Lost(1, "Connection closed by the other side"),
     ]
-    bench.driver.perform([Send(1, b"x"), Close(1)])  # it may not have heard yet
+    bench.driver.perform([Send(1, b"x"), Close(1)])  # the machine may not have seen the event yet
     bench.turns()
     assert len(bench.events) == 3
     assert bench.driver.sockets() == []
 
 
-def test_a_reset_link_tells_first_what_came_before(bench: Bench) -> None:
+def test_data_before_a_reset_are_delivered_first(bench: Bench) -> None:
     peer = bench.connect()
     bench.driver.perform([Send(1, b"unread")])
     peer.sendall(b"last words")
-    peer.close()  # with input unread, this resets the connection
+    peer.close()  # closing with unread input resets the connection
     for _ in range(3):
         bench.driver.perform([Send(1, b"into the void")])
     bench.run(lambda: isinstance(bench.events[-1], Lost))
     assert [type(each) for each in bench.events] in (
         [Connected, Received, Lost],
-        [Connected, Lost],  # where the kernel throws away what it has received
+        [Connected, Lost],  # on kernels that discard received data on a reset
     )
 
 
-def test_nobody_listens(bench: Bench) -> None:
+def test_refused_connection_is_reported(bench: Bench) -> None:
     bench.driver.perform([Connect(1, "127.0.0.1", free_port()), Send(1, b"too early")])
     assert bench.until(1) == Lost(1, "Connection refused", is_refused=True)
     bench.turns()
     assert len(bench.events) == 1
 
 
-def test_a_name_that_nobody_has(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unknown_host_name_is_reported(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     found = resolver(monkeypatch, socket.gaierror(-2, "Name or service not known"))
     bench.driver.perform([Connect(1, "nobody.example", 1)])
     assert bench.until(1) == Lost(1, "Name or service not known")
     assert found == ["nobody.example"]
 
 
-def test_the_former_address_of_a_name_that_is_gone_is_not_used(
+def test_old_address_of_an_unresolvable_name_is_not_used(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     resolver(monkeypatch, ["127.0.0.1"])
@@ -241,10 +241,10 @@ def test_the_former_address_of_a_name_that_is_gone_is_not_used(
     assert bench.until(2) == Lost(2, "Name or service not known")
 
 
-def test_a_slow_lookup_serves_the_next_attempt(
+def test_result_of_a_slow_lookup_serves_the_next_attempt(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each attempt is given up before its lookup ends, as with a short repl-timeout."""
+    """Each attempt times out before its lookup ends, as with a short repl-timeout."""
     monkeypatch.setattr("pyredis.net.driver.LATE_ANSWER_S", 60)
     gate = threading.Semaphore(0)
     resolver(monkeypatch, ["127.0.0.1"], gate)
@@ -256,7 +256,9 @@ def test_a_slow_lookup_serves_the_next_attempt(
     bench.connect("slow.example", link=2)
 
 
-def test_slow_names_do_not_delay_others(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_lookups_do_not_delay_other_links(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
     gate = threading.Semaphore(0)
     resolver(monkeypatch, ["127.0.0.1"], gate)
     bench.driver.perform([Connect(10 + n, f"slow{n}.example", 1) for n in range(20)])
@@ -277,9 +279,9 @@ def test_all_addresses_of_a_name_are_tried(bench: Bench, monkeypatch: pytest.Mon
 def resolver(
     monkeypatch: pytest.MonkeyPatch, answer: Any, gate: threading.Semaphore | None = None
 ) -> list[str]:
-    """Resolve every name to the addresses ``answer``, or fail with it; return the names asked for.
+    """Resolve every name to the addresses ``answer``, or raise it; return the names looked up.
 
-    Names that begin with "slow" wait for the gate.
+    Lookups of names that begin with "slow" wait for the gate.
     """
     names: list[str] = []
 
@@ -297,8 +299,8 @@ def resolver(
     return names
 
 
-def test_a_driver_that_is_always_busy_still_catches_up(bench: Bench) -> None:
-    """Refused links that are opened again at once fill every batch, but none of them waits long."""
+def test_busy_driver_does_not_starve_links(bench: Bench) -> None:
+    """Refused links that reconnect immediately fill every batch, but none of them waits long."""
     driver, port, count = bench.driver, free_port(), 4 * SMALL_BATCH
     numbers, answers = itertools.count(count), []
 
@@ -314,12 +316,12 @@ def test_a_driver_that_is_always_busy_still_catches_up(bench: Bench) -> None:
     assert answers.count(True) >= 2
 
 
-def test_links_that_are_closed_say_nothing(bench: Bench) -> None:
+def test_closed_links_emit_no_events(bench: Bench) -> None:
     bench.driver.perform([Connect(1, "127.0.0.1", bench.port), Close(1)])
     bench.driver.perform([Connect(2, "127.0.0.1", free_port()), Close(2)])
     bench.driver.perform([Connect(3, "localhost", bench.port), Close(3)])
     peer = bench.connect(link=4)
-    peer = bench.accept()  # the first was the one that was closed at once
+    peer = bench.accept()  # the first connection was closed immediately
     peer.sendall(b"x")
     bench.driver.perform([Close(4), Close(4), Send(4, b"x")])
     bench.turns(50)
@@ -327,7 +329,7 @@ def test_links_that_are_closed_say_nothing(bench: Bench) -> None:
     assert bench.driver.sockets() == []
 
 
-def test_both_ends_are_told(bench: Bench) -> None:
+def test_connected_event_has_both_addresses(bench: Bench) -> None:
     peer = bench.connect("localhost")
     event = bench.events[0]
     assert isinstance(event, Connected)
@@ -336,7 +338,7 @@ def test_both_ends_are_told(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("size", [10, 20_000_000])
-def test_a_link_that_is_held_is_not_read(bench: Bench, size: int) -> None:
+def test_paused_link_is_not_read(bench: Bench, size: int) -> None:
     peer = bench.connect()
     bench.driver.perform([Hold(1), Send(1, b"x" * size)])
     peer.sendall(b"later")
@@ -356,7 +358,7 @@ def test_a_link_that_is_held_is_not_read(bench: Bench, size: int) -> None:
     bench.run(take)
 
 
-def test_a_held_link_that_is_lost_tells_it_afterwards(bench: Bench) -> None:
+def test_loss_of_a_paused_link_is_reported_on_resume(bench: Bench) -> None:
     peer = bench.connect()
     bench.driver.perform([Hold(1)])
     peer.sendall(b"the end")
@@ -368,13 +370,13 @@ def test_a_held_link_that_is_lost_tells_it_afterwards(bench: Bench) -> None:
     assert isinstance(bench.until(3), Lost)
 
 
-def test_what_was_sent_before_the_end_arrives(bench: Bench) -> None:
+def test_data_sent_before_close_are_delivered(bench: Bench) -> None:
     peer = bench.connect()
     bench.driver.perform([Send(1, b"the end"), Close(1)])
     assert (peer.recv(100), peer.recv(100)) == (b"the end", b"")
 
 
-def test_a_machine_may_close_its_link_when_it_hears_of_input(bench: Bench) -> None:
+def test_machine_may_close_its_link_while_handling_input(bench: Bench) -> None:
     peer = bench.connect()
     bench.on_event = lambda event: bench.driver.perform(
         [Close(1), Connect(2, "127.0.0.1", bench.port)] if isinstance(event, Received) else []
@@ -395,7 +397,7 @@ def test_the_source_address_can_be_chosen(bench: Bench) -> None:
     assert bench.until(2) == Lost(2, "Cannot assign requested address")
 
 
-def test_the_socket_is_set_up_as_for_clients(bench: Bench) -> None:
+def test_link_has_the_socket_options_of_clients(bench: Bench) -> None:
     bench.connect()
     (fd,) = bench.driver.sockets()
     with socket.socket(fileno=socket.dup(fd)) as sock:
@@ -413,7 +415,7 @@ def authority() -> trustme.CA:
 
 @pytest.fixture
 def tls_bench(bench: Bench, authority: trustme.CA, tmp_path: Path) -> Bench:
-    """As a node with tls-replication and a certificate of its own."""
+    """A driver configured like a node with tls-replication and its own certificate."""
     node = authority.issue_cert("node.example")
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     node.cert_chain_pems[0].write_to_path(tmp_path / "cert.pem")
@@ -429,7 +431,7 @@ def tls_bench(bench: Bench, authority: trustme.CA, tmp_path: Path) -> Bench:
 
 
 def talk(bench: Bench, authority: trustme.CA, signer: trustme.CA, say: bytes) -> bytes:
-    """Be a TLS server that demands a certificate; returns what it was sent until the end."""
+    """Act as a TLS server that requires a certificate; return all data received."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     signer.issue_cert("another.example").configure_cert(context)
     authority.configure_trust(context)
@@ -473,14 +475,14 @@ def talk(bench: Bench, authority: trustme.CA, signer: trustme.CA, say: bytes) ->
     return heard
 
 
-def test_tls(tls_bench: Bench, authority: trustme.CA) -> None:
+def test_link_carries_data_over_tls(tls_bench: Bench, authority: trustme.CA) -> None:
     assert talk(tls_bench, authority, authority, b"secret" * 5000) == b"secret" * 5000
     assert local_host(tls_bench.events[0]) == "127.0.0.1"
     tls_bench.peers[0].close()
     tls_bench.run(lambda: isinstance(tls_bench.events[-1], Lost))
 
 
-def test_tls_ends_in_order_on_both_sides(tls_bench: Bench, authority: trustme.CA) -> None:
+def test_tls_shuts_down_cleanly_on_both_sides(tls_bench: Bench, authority: trustme.CA) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("another.example").configure_cert(context)
 
@@ -510,7 +512,7 @@ def test_tls_ends_in_order_on_both_sides(tls_bench: Bench, authority: trustme.CA
         peer.unwrap()
     tls_bench.run(lambda: tls_bench.events[-1] == Received(1, b"last words"))
     tls_bench.turns()
-    assert isinstance(tls_bench.events[-1], Received), "a held link hears of nothing"
+    assert isinstance(tls_bench.events[-1], Received), "a paused link receives no events"
     tls_bench.driver.perform([Resume(1)])
     tls_bench.run(lambda: isinstance(tls_bench.events[-1], Lost))
 
@@ -521,7 +523,7 @@ def test_tls_ends_in_order_on_both_sides(tls_bench: Bench, authority: trustme.CA
     assert peer.read(1) == b""
 
 
-def test_tls_with_a_client_certificate_of_its_own(
+def test_tls_uses_a_separate_client_certificate(
     tls_bench: Bench, authority: trustme.CA, tmp_path: Path
 ) -> None:
     client = authority.issue_cert("client.example")
@@ -531,14 +533,14 @@ def test_tls_with_a_client_certificate_of_its_own(
     assert talk(tls_bench, authority, authority, b"x") == b"x"
 
 
-def test_tls_with_a_server_of_another_authority(tls_bench: Bench, authority: trustme.CA) -> None:
+def test_tls_rejects_a_server_of_another_authority(tls_bench: Bench, authority: trustme.CA) -> None:
     assert talk(tls_bench, authority, trustme.CA(), b"x") == b""
     (event,) = tls_bench.events
     assert isinstance(event, Lost)
     assert "unable to get local issuer certificate" in event.reason
 
 
-def test_tls_with_one_who_does_not_speak_it(tls_bench: Bench) -> None:
+def test_tls_fails_against_a_plaintext_server(tls_bench: Bench) -> None:
     tls_bench.driver.perform([Connect(1, "127.0.0.1", tls_bench.port, tls=True)])
     tls_bench.accept().sendall(b"-ERR what is this?\r\n")
     event = tls_bench.until(1)
@@ -546,7 +548,7 @@ def test_tls_with_one_who_does_not_speak_it(tls_bench: Bench) -> None:
     assert "WRONG_VERSION" in event.reason
 
 
-def test_tls_that_is_not_set_up(tls_bench: Bench) -> None:
+def test_tls_link_fails_without_tls_configuration(tls_bench: Bench) -> None:
     tls_bench.config.set([("tls-ca-cert-file", "")])
     tls_bench.driver.perform([Connect(1, "127.0.0.1", tls_bench.port, tls=True), Send(1, b"x")])
     event = tls_bench.until(1)
@@ -562,7 +564,7 @@ def test_tls_that_is_not_set_up(tls_bench: Bench) -> None:
 
 
 def replicates(node: Node, host: str, port: int, primary: WireClient) -> None:
-    """Make the node a replica; it gets what is there, and then what is written."""
+    """Make the node a replica, and check that it receives existing data and new writes."""
     client = node.client()
     assert primary("SET", "before", 1) == b"OK"
     assert client("REPLICAOF", host, port) == b"OK"
@@ -587,12 +589,14 @@ def primary(redis_server: str) -> Iterator[Callable[..., RealRedis]]:
         server.close()
 
 
-def test_a_server_follows_another_by_name(node: Node, primary: Callable[..., RealRedis]) -> None:
+def test_server_replicates_from_a_primary_given_by_name(
+    node: Node, primary: Callable[..., RealRedis]
+) -> None:
     server = primary()
     replicates(node, "localhost", server.port, server.client())
 
 
-def test_a_server_follows_another_with_tls(
+def test_server_replicates_over_tls(
     primary: Callable[..., RealRedis], authority: trustme.CA, tmp_path: Path
 ) -> None:
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
@@ -609,7 +613,7 @@ def test_a_server_follows_another_with_tls(
         node.close()
 
 
-def test_a_reset_behind_data_that_are_read_slowly(
+def test_reset_after_slowly_read_data_is_handled(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pyredis.net.driver.READ_BYTES", 1000)
@@ -626,18 +630,18 @@ def test_a_reset_behind_data_that_are_read_slowly(
     bench.run(lambda: isinstance(bench.events[-1], Lost))
 
 
-def test_links_that_cannot_be_taken_are_logged_once(bench: Bench) -> None:
+def test_accept_failures_are_logged_once(bench: Bench) -> None:
     with socket.create_server(("127.0.0.1", 0)) as sock:
         sock.setblocking(False)
         for _ in range(3):
             bench.peers.append(socket.create_connection(sock.getsockname()))
-        bench.driver._accept(Listener(sock, tls=True))  # there is no certificate
-    bench.driver._accept(Listener(sock))  # closed: the system refuses
+        bench.driver._accept(Listener(sock, tls=True))  # no certificate is configured
+    bench.driver._accept(Listener(sock))  # the socket is closed, so accept fails
     (line,) = bench.logged
     assert line.startswith("Error accepting a link of another node: ")
 
 
-def test_a_defect_costs_the_link_that_it_was_met_at(bench: Bench) -> None:
+def test_exception_closes_only_the_affected_link(bench: Bench) -> None:
     told: list[str] = []
     bench.loop.set_exception_handler(lambda loop, context: told.append(str(context["exception"])))
     links = [Connect(number, "127.0.0.1", bench.port) for number in range(3)]

@@ -1,4 +1,4 @@
-"""Input is reported once: nothing may be left unread for that."""
+"""The poller is edge-triggered, so no input may be left unread."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def stopped(node: Node) -> Iterator[None]:
 
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("size", [8, READ_BYTES - 1, READ_BYTES, READ_BYTES + 1, 2 * READ_BYTES])
-def test_all_is_read_that_has_come_at_once(size: int) -> None:
+def test_all_input_that_arrives_at_once_is_read(size: int) -> None:
     with running() as node:
         staying, leaving = node.client(), node.client()
         assert staying("PING") == leaving("PING")
@@ -66,14 +66,14 @@ def test_batches_are_in_the_order_of_arrival(
             poller.add(ours.fileno())
         for _, theirs in sockets:
             theirs.send(b"x")
-        assert len(poller.ready()) == len(sockets)  # a look takes nothing away
+        assert len(poller.ready()) == len(sockets)  # polling does not consume events
         loop.run_forever()
         poller.close()
     assert [fd for batch in batches for fd, _ in batch] == [ours.fileno() for ours, _ in sockets]
     assert list(map(len, batches)) == [SMALL_BATCH * size for size in sizes]
 
 
-def test_what_is_behind_urgent_data_is_read() -> None:
+def test_input_after_urgent_data_is_read() -> None:
     with running() as node:
         client = node.client()
         pong = client("PING")

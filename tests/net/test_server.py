@@ -1,4 +1,4 @@
-"""The server as a process: sockets, limits, TLS, and clients that misbehave."""
+"""The server as a process: sockets, limits and misbehaving clients."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def running(*options: str) -> Iterator[Node]:
 
 
 def until_closed(client: WireClient) -> bytes:
-    """All bytes until the server closes the connection."""
+    """Read until the server closes the connection, and return all bytes."""
     out = client.buffer
     with contextlib.suppress(ConnectionResetError):
         while piece := client.socket.recv(1 << 16):
@@ -46,7 +46,7 @@ def until_closed(client: WireClient) -> bytes:
     return out
 
 
-def test_a_client_and_a_pipeline(node: Node) -> None:
+def test_server_answers_requests_and_pipelines(node: Node) -> None:
     client = node.client()
     assert client("SET", "a\r\nb", "\r\n") == Status(b"OK")
     assert client("GET", "a\r\nb") == b"\r\n"
@@ -54,7 +54,7 @@ def test_a_client_and_a_pipeline(node: Node) -> None:
     assert [client.read() for _ in range(10_000)] == [Status(b"PONG")] * 10_000
 
 
-def test_bytes_one_by_one(node: Node) -> None:
+def test_request_sent_byte_by_byte_is_served(node: Node) -> None:
     client = node.client()
     client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     for byte in encode_command([b"SET", b"k", b"v"]) + b"GET k\r\n":
@@ -62,7 +62,7 @@ def test_bytes_one_by_one(node: Node) -> None:
     assert (client.read(), client.read()) == (b"OK", b"v")
 
 
-def test_a_large_value_comes_back(node: Node) -> None:
+def test_large_value_round_trips(node: Node) -> None:
     client = node.client()
     value = os.urandom(1 << 20) * 8
     assert client("SET", "big", value) == b"OK"
@@ -70,7 +70,7 @@ def test_a_large_value_comes_back(node: Node) -> None:
     assert client("GET", "big") == value
 
 
-def test_config_set_of_what_the_system_refuses(node: Node) -> None:
+def test_config_set_fails_if_the_system_rejects_the_value(node: Node) -> None:
     client = node.client()
     taken = socket.create_server(("127.0.0.1", 0))
     for setting, value, reason in (
@@ -85,7 +85,7 @@ def test_config_set_of_what_the_system_refuses(node: Node) -> None:
     taken.close()
 
 
-def test_what_browsers_send_ends_the_connection() -> None:
+def test_http_request_closes_the_connection() -> None:
     with running() as node:
         for data in (
             b"POST / HTTP/1.1\r\nHost: x\r\n\r\nSET a 1\r\n",
@@ -101,14 +101,14 @@ def test_what_browsers_send_ends_the_connection() -> None:
         assert node.log.count("Possible SECURITY ATTACK detected") == 1
 
 
-def test_a_defect_costs_one_client_only() -> None:
+def test_exception_disconnects_only_one_client() -> None:
     node, _ = new_node()
     engine = node.engine
     engine.config.port, engine.config.bind = free_port(), ("127.0.0.1",)
     loop, lines = asyncio.new_event_loop(), []
     engine.log = lambda level, text: lines.append(text)
     server = Server(node, engine.config, loop, engine.log)
-    engine.table.entries["ECHO"].handler = lambda ctx, text: "a defect"  # which is no reply
+    engine.table.entries["ECHO"].handler = lambda ctx, text: "a defect"  # not a valid reply
     server.start()
 
     async def talk(data: bytes) -> bytes:
@@ -127,18 +127,18 @@ def test_a_defect_costs_one_client_only() -> None:
         loop.close()
 
 
-def test_output_waits_until_there_is_room() -> None:
+def test_output_waits_until_the_socket_is_writable() -> None:
     near, far = socket.socketpair()
     near.setblocking(False)
     session = new_node()[0].engine.connect(Address("a", "b"))
     connection = Connection(near, session)
     session.out.append(b"x" * (1 << 22))
     sent = connection.flush()
-    connection.want_write = True  # as the server does for what is left
+    connection.want_write = True  # as the server does for unsent output
     left = session.unsent_bytes
     assert 0 < sent == (1 << 22) - left
     session.out += [b"y", b"z"]
-    assert connection.flush() == 0  # nothing is tried
+    assert connection.flush() == 0  # no write is attempted
     assert (session.unsent_bytes, session.unsent_pieces) == (left + 2, 3)
     received = 0
     while session.unsent_bytes:
@@ -151,7 +151,7 @@ def test_output_waits_until_there_is_room() -> None:
     far.close()
 
 
-def test_maxclients(node: Node) -> None:
+def test_maxclients_rejects_further_connections(node: Node) -> None:
     client = node.client()
     client("CONFIG", "SET", "maxclients", "2")
     second = node.client()
@@ -166,7 +166,7 @@ def test_maxclients(node: Node) -> None:
 
 
 @pytest.mark.slow
-def test_ten_thousand_idle_clients() -> None:
+def test_server_handles_ten_thousand_idle_clients() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < 10_200:
         pytest.skip("not enough file descriptors")
@@ -190,7 +190,7 @@ def test_ten_thousand_idle_clients() -> None:
             pass
 
 
-def test_a_client_that_never_reads_is_cut_off_at_its_limit(node: Node) -> None:
+def test_client_that_never_reads_is_closed_at_its_output_limit(node: Node) -> None:
     client = node.client()
     client("CONFIG", "SET", "client-output-buffer-limit", "normal 4mb 0 0")
     client("SET", "big", b"x" * 1_000_000)
@@ -204,7 +204,7 @@ def test_a_client_that_never_reads_is_cut_off_at_its_limit(node: Node) -> None:
     assert client("PING") == b"PONG"
 
 
-def test_a_subscriber_that_never_reads_is_cut_off(node: Node) -> None:
+def test_subscriber_that_never_reads_is_closed(node: Node) -> None:
     client, deaf = node.client(), node.client()
     client("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0")
     deaf("SUBSCRIBE", "news")
@@ -213,7 +213,7 @@ def test_a_subscriber_that_never_reads_is_cut_off(node: Node) -> None:
     assert client("PUBSUB", "NUMSUB", "news") == [b"news", 0]
 
 
-def test_a_slow_reader_gets_everything(node: Node) -> None:
+def test_slow_reader_receives_all_replies(node: Node) -> None:
     client = node.client()
     client("SET", "big", b"y" * 3_000_000)
     slow = node.client()
@@ -243,7 +243,7 @@ def test_a_client_that_half_closes_still_gets_its_replies(node: Node) -> None:
     assert until_closed(client) == b"+PONG\r\n+PONG\r\n"
 
 
-def test_new_connections_wait_for_the_next_turn_beyond_a_limit() -> None:
+def test_accepts_per_loop_iteration_are_limited() -> None:
     node, _clock = new_node(max_new_connections_per_cycle=3)
     engine = node.engine
     loop = asyncio.new_event_loop()
@@ -261,7 +261,7 @@ def test_new_connections_wait_for_the_next_turn_beyond_a_limit() -> None:
     loop.close()
 
 
-def test_unix_socket(tmp_path: Path) -> None:
+def test_unix_socket_is_served_with_the_configured_mode(tmp_path: Path) -> None:
     path = tmp_path / "redis.sock"
     with running("--unixsocket", str(path), "--unixsocketperm", "700", "--port", "0") as node:
         assert path.stat().st_mode & 0o777 == 0o700
@@ -274,7 +274,7 @@ def test_unix_socket(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", ["file", "fifo", "link", "socket"])
-def test_what_stands_at_the_place_of_the_unix_socket_goes(kind: str, tmp_path: Path) -> None:
+def test_existing_file_at_the_unix_socket_path_is_replaced(kind: str, tmp_path: Path) -> None:
     path = tmp_path / "redis.sock"
     if kind == "file":
         path.write_text("x")
@@ -289,7 +289,7 @@ def test_what_stands_at_the_place_of_the_unix_socket_goes(kind: str, tmp_path: P
     assert stat.S_ISSOCK(path.lstat().st_mode)
 
 
-def test_a_unix_socket_that_cannot_be(tmp_path: Path) -> None:
+def test_unusable_unix_socket_path_stops_the_server(tmp_path: Path) -> None:
     (tmp_path / "folder").mkdir()
     for name, reason in (
         ("folder", "bind: Address already in use"),
@@ -304,7 +304,7 @@ def test_a_unix_socket_that_cannot_be(tmp_path: Path) -> None:
             end.close()
 
 
-def test_several_addresses_and_a_new_port() -> None:
+def test_server_binds_several_addresses_and_changes_its_port() -> None:
     with running("--bind", "127.0.0.1 127.0.0.2 -127.0.0.3") as node:
         for host in ("127.0.0.1", "127.0.0.2", "127.0.0.3"):
             socket.create_connection((host, node.port)).close()
@@ -322,7 +322,7 @@ def test_several_addresses_and_a_new_port() -> None:
             WireClient(node.port)
 
 
-def test_a_taken_port_is_refused() -> None:
+def test_port_in_use_stops_the_server() -> None:
     with running() as first:
         second = Node("--port", str(first.port), wait=False)
         try:
@@ -333,8 +333,8 @@ def test_a_taken_port_is_refused() -> None:
 
 
 @pytest.mark.pure
-def test_protected_mode_turns_strangers_away(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A socket pair stands in for a client from another machine."""
+def test_protected_mode_rejects_remote_clients(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A socket pair simulates a client on another machine."""
     import asyncio
 
     from pyredis.net import server as net
@@ -365,8 +365,8 @@ def test_protected_mode_turns_strangers_away(monkeypatch: pytest.MonkeyPatch) ->
     loop.close()
 
 
-def test_the_loop_poller_serves_clients_too() -> None:
-    """The way for platforms without epoll, on a plain asyncio loop."""
+def test_asyncio_poller_serves_clients() -> None:
+    """This is the fallback for platforms without epoll, on a plain asyncio loop."""
     import asyncio
 
     from pyredis.net import poller
@@ -398,7 +398,7 @@ def test_the_loop_poller_serves_clients_too() -> None:
     loop.close()
 
 
-def test_many_clients_at_once(node: Node) -> None:
+def test_many_concurrent_clients_are_served(node: Node) -> None:
     clients = [node.client() for _ in range(200)]
     with selectors.DefaultSelector() as selector:
         for number, client in enumerate(clients):
@@ -413,7 +413,7 @@ def test_many_clients_at_once(node: Node) -> None:
     assert node.client()("GET", "n") == b"10000"
 
 
-def test_no_reply_leaves_before_the_log_is_written() -> None:
+def test_no_reply_is_sent_before_the_aof_is_written() -> None:
     made = SimServer(SimDisk(), appendfsync="always")
     made.disk.faults["sync"] = errno.EIO
     loop = asyncio.new_event_loop()
@@ -436,7 +436,7 @@ def test_no_reply_leaves_before_the_log_is_written() -> None:
 
 
 @pytest.mark.parametrize("name", ["begin_loading", "load_slice"])
-def test_whatever_goes_wrong_while_loading_ends_the_server(
+def test_any_error_while_loading_stops_the_server(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = SimServer(SimDisk())

@@ -1,4 +1,4 @@
-"""TLS as clients see it: certificates, versions and suites, and how a connection ends."""
+"""TLS as clients see it: certificates, versions, cipher suites and connection shutdown."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def certificates(authority: trustme.CA, tmp_path_factory: pytest.TempPathFactory
 
 
 class TLSNode(Node):
-    """A node with a TLS port beside the plain one."""
+    """A node with a TLS port in addition to the plaintext one."""
 
     def __init__(self, folder: Path, *options: str) -> None:
         self.tls_port = free_port()
@@ -44,7 +44,7 @@ class TLSNode(Node):
         )  # fmt: skip
 
     def tls_client(self, context: ssl.SSLContext) -> WireClient:
-        """A connection that notices when TLS is not ended in order."""
+        """Return a connection that detects an unclean TLS shutdown."""
         client = WireClient(self.tls_port)
         client.socket = context.wrap_socket(
             client.socket, server_hostname="localhost", suppress_ragged_eofs=False
@@ -54,7 +54,7 @@ class TLSNode(Node):
 
 @pytest.fixture(scope="module")
 def tls_node(certificates: Path) -> Iterator[TLSNode]:
-    """One that asks for no client certificates."""
+    """A node that does not require client certificates."""
     node = TLSNode(certificates, "--tls-auth-clients", "no", "--loglevel", "verbose")
     yield node
     node.close()
@@ -67,7 +67,7 @@ def trusting(authority: trustme.CA) -> ssl.SSLContext:
     return context
 
 
-def test_with_and_without_client_certificates(
+def test_tls_auth_clients_controls_client_certificates(
     authority: trustme.CA, certificates: Path, trusting: ssl.SSLContext
 ) -> None:
     node = TLSNode(certificates)
@@ -84,7 +84,8 @@ def test_with_and_without_client_certificates(
         assert plain("CONFIG", "SET", "tls-auth-clients", "no") == b"OK"
         assert node.tls_client(trusting)("PING") == b"PONG"
         assert client("PING") == b"PONG"
-        if not hasattr(known, "set_ciphersuites"):  # what cannot be set is not taken silently
+        # An unsupported setting is rejected, not ignored.
+        if not hasattr(known, "set_ciphersuites"):
             refused = plain("CONFIG", "SET", "tls-ciphersuites", "TLS_AES_128_GCM_SHA256")
             assert b"Unable to update TLS configuration" in refused
             assert node.tls_client(trusting)("PING") == b"PONG"
@@ -92,7 +93,9 @@ def test_with_and_without_client_certificates(
         node.close()
 
 
-def test_noise_harms_nobody(tls_node: TLSNode, trusting: ssl.SSLContext) -> None:
+def test_garbage_on_the_tls_port_does_not_affect_other_clients(
+    tls_node: TLSNode, trusting: ssl.SSLContext
+) -> None:
     client = tls_node.tls_client(trusting)
     noise = WireClient(tls_node.tls_port)
     noise.socket.sendall(b"PING\r\n")
@@ -103,7 +106,7 @@ def test_noise_harms_nobody(tls_node: TLSNode, trusting: ssl.SSLContext) -> None
     tls_node.wait_for("Error accepting a client connection: ")
 
 
-def test_without_a_certificate_there_is_no_start() -> None:
+def test_server_does_not_start_without_a_certificate() -> None:
     node = Node("--tls-port", "1", wait=False)
     try:
         assert node.finish() == 1
@@ -112,24 +115,26 @@ def test_without_a_certificate_there_is_no_start() -> None:
         node.close()
 
 
-# How a connection ends
+# Connection shutdown
 
 
-def test_a_client_that_ends_tls_is_gone_at_once(
+def test_close_notify_disconnects_the_client_immediately(
     tls_node: TLSNode, trusting: ssl.SSLContext
 ) -> None:
-    """TLS can end while TCP stays open. A client that has ended it must not be given a job."""
+    """TLS can end while TCP stays open. Such a client must not receive a popped element."""
     waiting, plain = tls_node.tls_client(trusting), tls_node.client()
     waiting.send("BLPOP", "jobs", 0)
     while b"blocked_clients:1\r\n" not in plain("INFO", "clients"):
         pass
-    waiting.socket.unwrap()  # returns when the server has ended it, too
+    waiting.socket.unwrap()  # returns once the server has sent its close_notify
     assert plain("RPUSH", "jobs", "one") == 1
     assert plain("LPOP", "jobs") == b"one"
 
 
-def test_requests_and_the_end_in_one_piece(tls_node: TLSNode, trusting: ssl.SSLContext) -> None:
-    """What came before the end is answered, as after a half close of TCP; a wait ends."""
+def test_requests_sent_with_close_notify_are_answered(
+    tls_node: TLSNode, trusting: ssl.SSLContext
+) -> None:
+    """As after a TCP half-close, earlier requests are answered and a blocking command ends."""
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     tls = trusting.wrap_bio(incoming, outgoing, server_hostname="localhost")
     with socket.create_connection(("127.0.0.1", tls_node.tls_port), 20) as sock:
@@ -182,8 +187,10 @@ def test_asyncio_clients_close_without_waiting(tls_node: TLSNode, certificates: 
     assert asyncio.run(visit())
 
 
-def test_the_server_ends_tls_before_tcp(certificates: Path, trusting: ssl.SSLContext) -> None:
-    """Without a close_notify, reading would raise: the data might have been cut off."""
+def test_server_sends_close_notify_before_closing_tcp(
+    certificates: Path, trusting: ssl.SSLContext
+) -> None:
+    """Without a close_notify, reading would raise, because the data might be truncated."""
     node = TLSNode(certificates, "--tls-auth-clients", "no")
     try:
         leaving, killed, left = (node.tls_client(trusting) for _ in range(3))
@@ -216,7 +223,7 @@ def test_refused_tls_client_receives_no_plaintext(
 
 
 def _negotiated(node: TLSNode, ciphers: str, version: ssl.TLSVersion) -> str:
-    """The suite that both sides agree on; empty if they do not."""
+    """Return the negotiated cipher suite, or an empty string if the handshake fails."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_ciphers(ciphers)
@@ -228,7 +235,7 @@ def _negotiated(node: TLSNode, ciphers: str, version: ssl.TLSVersion) -> str:
         return ""
 
 
-def test_suites_are_those_of_openssl(tls_node: TLSNode) -> None:
+def test_cipher_suites_are_those_of_openssl(tls_node: TLSNode) -> None:
     offered = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     offered.set_ciphers("DEFAULT:!aECDSA:!PSK:!SRP:!SSLv3:!TLSv1")
     names = [each["name"] for each in offered.get_ciphers() if each["protocol"] == "TLSv1.2"]
@@ -249,13 +256,13 @@ def test_anonymous_suites_are_refused(tls_node: TLSNode) -> None:
     assert not _negotiated(tls_node, "aNULL:@SECLEVEL=0", ssl.TLSVersion.TLSv1_2)
 
 
-def test_dhe_needs_no_file_of_parameters(tls_node: TLSNode) -> None:
+def test_dhe_works_without_a_parameter_file(tls_node: TLSNode) -> None:
     name = "DHE-RSA-AES128-GCM-SHA256"
     _skip_without(name)
     assert _negotiated(tls_node, name, ssl.TLSVersion.TLSv1_2) == name
 
 
-def test_the_client_chooses_unless_the_server_shall(tls_node: TLSNode) -> None:
+def test_client_cipher_order_wins_unless_the_server_order_is_preferred(tls_node: TLSNode) -> None:
     wish = "AES128-SHA256:ECDHE-RSA-AES256-GCM-SHA384"
     plain = tls_node.client()
     for setting, chosen in (("yes", "ECDHE-RSA-AES256-GCM-SHA384"), ("no", "AES128-SHA256")):
@@ -263,7 +270,7 @@ def test_the_client_chooses_unless_the_server_shall(tls_node: TLSNode) -> None:
         assert _negotiated(tls_node, wish, ssl.TLSVersion.TLSv1_2) == chosen
 
 
-def test_only_the_versions_that_are_named(tls_node: TLSNode) -> None:
+def test_only_configured_protocol_versions_are_accepted(tls_node: TLSNode) -> None:
     plain = tls_node.client()
     for versions, served in (
         ("TLSv1.1 TLSv1.3", [False, True]),

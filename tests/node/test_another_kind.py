@@ -1,6 +1,7 @@
-"""A second kind of server, made of chosen parts and commands: it talks to a server, here to itself.
+"""A minimal custom server, built from selected components and commands, that connects to itself.
 
-It has two machines whose links have the same number, and runs on sockets and in the simulator.
+It has two state machines whose links have the same number, and runs both on sockets and in the
+simulator.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ command = CommandGroup("server", acl="connection")
 
 
 class Caller:
-    """A machine that says something to a server, and keeps the answer."""
+    """A state machine that sends a request to a server and records the reply."""
 
     def __init__(self, host: str, port: int, request: bytes) -> None:
         self.request = request
@@ -50,7 +51,7 @@ class Caller:
 
 
 class Listener(Node):
-    """The server around two of them."""
+    """The server that hosts two such machines."""
 
     def __init__(self, engine: Engine, host: str) -> None:
         super().__init__(engine)
@@ -66,7 +67,7 @@ class ListenerContext(NodeContext):
 
 @command("HEARD", arity=1, since="1.0.0", complexity="O(1)")
 def heard(ctx: ListenerContext) -> list[bytes]:
-    """Returns what the other server has said to each."""
+    """Returns the reply that each machine has received."""
     return [caller.heard for caller in ctx.node.callers]
 
 
@@ -89,7 +90,7 @@ class Program(EngineProgram):
         self._machine.listen(self.config.port)
 
 
-def test_on_real_sockets() -> None:
+def test_custom_server_runs_on_real_sockets() -> None:
     config = Config()
     config.port, config.bind = free_port(), ("127.0.0.1",)
     engine = Engine(config, SystemClock(), random.Random(1), table())
@@ -105,7 +106,7 @@ def test_on_real_sockets() -> None:
     assert [caller.heard for caller in node.callers] == ANSWERS
 
 
-def test_in_the_simulator() -> None:
+def test_custom_server_runs_in_the_simulator() -> None:
     world, trace = World(1), Trace()
     made = machines.SimNode(
         world, SimNetwork(world, trace), trace, "a", 1, lambda: Program(made, Tables(table))

@@ -1,4 +1,4 @@
-"""Tracebacks for the log, with and without what clients have sent."""
+"""Tracebacks for the log, with and without client data."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ def lines_of_failure(hidden: bool) -> list[str]:
         return story(hidden)
 
 
-def test_story_tells_all() -> None:
+def test_full_traceback_includes_client_data() -> None:
     assert "KeyError: b'key:of:a:client'" in failing(False)
 
 
-def test_hidden_story_tells_where_and_of_what_kind() -> None:
+def test_redacted_traceback_shows_only_location_and_exception_type() -> None:
     text = failing(True)
     assert "in lines_of_failure" in text
     assert "KeyError" in text
@@ -33,7 +33,7 @@ def test_hidden_story_tells_where_and_of_what_kind() -> None:
     assert "KeyError: " not in text
 
 
-def test_what_an_exception_says_is_one_line() -> None:
+def test_exception_message_is_reduced_to_one_line() -> None:
     try:
         raise ValueError("said\n1:M 01 Jan 2026 00:00:00.000 * Ready")
     except ValueError:

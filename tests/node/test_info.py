@@ -1,4 +1,4 @@
-"""INFO: the fields Redis has, in its order, with true values."""
+"""INFO: the fields of Redis, in the same order, with correct values."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NEWER = {
 
 
 def fields(text: bytes) -> dict[str, str]:
-    """The fields of an INFO reply, titles as fields of their own."""
+    """Return the fields of an INFO reply, with section titles as fields of their own."""
     lines = text.decode().split("\r\n")
     return dict(line.split(":", 1) if ":" in line else (line, "") for line in lines if line)
 
@@ -47,7 +47,7 @@ def test_same_fields_in_the_same_order_as_redis(twin: Twin) -> None:
     ["", "server foo", "foo", "keyspace SERVER", "all", "everything", "commandstats default",
      "modules", "module_list", "default", "latencystats cpu"],
 )  # fmt: skip
-def test_sections(twin: Twin, sections: str) -> None:
+def test_section_selection_matches_redis(twin: Twin, sections: str) -> None:
     titles = [
         [name for name in fields(each("INFO", *sections.split())) if name.startswith("#")]
         for each in (twin.real, twin.ours)
@@ -60,12 +60,12 @@ def test_debug_is_shown_only_when_asked_for(client: EngineClient) -> None:
     assert "eventloop_duration_max" in fields(client("INFO", "debug"))
 
 
-def test_verbatim_in_resp3(client: EngineClient) -> None:
+def test_info_is_a_verbatim_string_in_resp3(client: EngineClient) -> None:
     client.session.resp3 = True
     assert client("INFO", "cluster") == ("verbatim", b"txt:# Cluster\r\ncluster_enabled:0\r\n")
 
 
-def test_values(client: EngineClient) -> None:
+def test_fields_report_the_actual_values(client: EngineClient) -> None:
     client.another().send("BLPOP", "x", "y", 10)
     client("SET", "a", "1", "PX", 5000)
     client("SET", "b", "1")
@@ -95,7 +95,7 @@ def test_values(client: EngineClient) -> None:
     assert found["total_commands_processed"] == "6"
 
 
-def test_subcommands_and_rejections(client: EngineClient) -> None:
+def test_commandstats_count_subcommands_and_rejections(client: EngineClient) -> None:
     client("CONFIG", "GET", "port")
     client("GET")
     found = fields(client("INFO", "commandstats"))
@@ -105,7 +105,7 @@ def test_subcommands_and_rejections(client: EngineClient) -> None:
     )
 
 
-def test_percentiles(client: EngineClient) -> None:
+def test_latency_percentiles_come_from_the_histogram(client: EngineClient) -> None:
     entry = client.engine.table.entries["GET"]
     entry.latency[11] = 50  # 1024 .. 2047 ns
     entry.latency[21] = 50  # about 1 to 2 ms
@@ -121,7 +121,7 @@ def test_percentiles(client: EngineClient) -> None:
     assert client("INFO", "latencystats") == b"# Latencystats\r\n"
 
 
-def test_rates(client: EngineClient) -> None:
+def test_instantaneous_rates_are_computed_from_samples(client: EngineClient) -> None:
     for _ in range(20):
         for _ in range(5):
             client("SET", "a", "1")
@@ -143,7 +143,7 @@ def test_the_busiest_cycle_is_rounded_up_and_survives_a_reset(client: EngineClie
         return fields(client("INFO", "debug"))["eventloop_cmd_per_cycle_max"]
 
     assert per_cycle(0, 3) == "0"
-    assert per_cycle(50, 1) == "51", "and INFO"
+    assert per_cycle(50, 1) == "51", "one more for the INFO command itself"
     client("CONFIG", "RESETSTAT")
     assert per_cycle(1, 3) == "1"
 
@@ -159,18 +159,18 @@ def test_a_rate_survives_a_reset() -> None:
     ("size", "text"),
     [(0, "0B"), (1023, "1023B"), (1024, "1.00K"), (1536, "1.50K"), (5 << 30, "5.00G")],
 )
-def test_human(size: int, text: str) -> None:
+def test_sizes_are_formatted_for_humans(size: int, text: str) -> None:
     assert human(size) == text
 
 
-def test_listeners() -> None:
+def test_listeners_are_reported() -> None:
     client = new_client(bind="127.0.0.1 -::1", port=7000)
     assert fields(client("INFO", "server"))["listener0"] == (
         "name=tcp,bind=127.0.0.1,bind=-::1,port=7000"
     )
 
 
-def test_a_real_process() -> None:
+def test_real_process_reports_its_pid_and_memory() -> None:
     node = Node()
     try:
         client = node.client()
@@ -178,7 +178,9 @@ def test_a_real_process() -> None:
         assert found["process_id"] == str(node.process.pid)
         assert found["tcp_port"] == str(node.port)
         startup = int(found["used_memory_startup"])
-        assert 100_000 < startup < int(found["used_memory"]) < 1 << 20, "no interpreter in it"
+        assert 100_000 < startup < int(found["used_memory"]) < 1 << 20, (
+            "the interpreter's own memory is excluded"
+        )
         assert int(found["used_memory_rss"]) > 10 << 20
         assert int(found["used_memory_peak"]) >= int(found["used_memory"])
         assert int(found["total_system_memory"]) > 1 << 20
@@ -194,7 +196,7 @@ def test_a_real_process() -> None:
         node.close()
 
 
-def test_kinds_of_errors_are_bounded(client: EngineClient) -> None:
+def test_number_of_error_types_is_bounded(client: EngineClient) -> None:
     lines: list[str] = []
     client.engine.log = lambda level, text: lines.append(f"{level} {text}")
     for number in range(128):

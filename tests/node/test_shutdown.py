@@ -1,4 +1,4 @@
-"""The orderly end of a primary whose replicas lag behind."""
+"""Graceful shutdown of a primary whose replicas lag behind."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ def lagging(group: Group, **settings: object) -> tuple[Member, Member]:
     return primary, replica
 
 
-def test_nobody_to_wait_for() -> None:
+def test_shutdown_without_replicas_is_immediate() -> None:
     group = Group()
     primary = group.add("primary")
     primary.client.send("SHUTDOWN", "NOSAVE")
     assert primary.engine.exit_status == 0
 
 
-def test_a_signal_waits_for_a_cron_that_is_paused_and_can_be_called_off() -> None:
+def test_shutdown_by_signal_waits_for_a_paused_cron_and_can_be_aborted() -> None:
     client = new_client()
     engine = client.engine
     engine.config.enable_debug_command = "yes"
@@ -42,7 +42,7 @@ def test_a_signal_waits_for_a_cron_that_is_paused_and_can_be_called_off() -> Non
     assert engine.exit_status == 0
 
 
-def test_replicas_that_have_all() -> None:
+def test_shutdown_with_current_replicas_is_immediate() -> None:
     group = Group()
     primary, replica = group.pair()
     primary("SET", "a", "1")
@@ -54,7 +54,7 @@ def test_replicas_that_have_all() -> None:
     assert replica("GET", "a") == b"1"
 
 
-def test_it_waits_until_they_have_all() -> None:
+def test_shutdown_waits_for_lagging_replicas() -> None:
     group = Group()
     primary, replica = lagging(group)
     primary.client.send("SHUTDOWN")
@@ -63,8 +63,8 @@ def test_it_waits_until_they_have_all() -> None:
     writer = primary.connect()
     writer.send("SET", "b", "1")
     group.wait(2000)
-    assert writer.replies() == [], "held up"
-    assert primary.connect()("GET", "a") == b"1", "reads go on"
+    assert writer.replies() == [], "writes are paused"
+    assert primary.connect()("GET", "a") == b"1", "reads are still served"
     assert primary.engine.exit_status is None
     group.wire(replica, primary).held = False
     group.settle()
@@ -73,7 +73,7 @@ def test_it_waits_until_they_have_all() -> None:
     assert writer.replies() == []
 
 
-def test_it_does_not_wait_for_ever() -> None:
+def test_shutdown_stops_waiting_at_its_timeout() -> None:
     group = Group()
     primary, _ = lagging(group, shutdown_timeout=3)
     primary.client.send("SHUTDOWN")
@@ -84,7 +84,7 @@ def test_it_does_not_wait_for_ever() -> None:
     assert primary.said("Lagging replica 10.0.0.2:6379 reported offset")
 
 
-def test_all_of_them_count() -> None:
+def test_shutdown_waits_for_every_replica() -> None:
     group = Group()
     primary, first, second = trio(group)
     group.wait(1100)
@@ -94,11 +94,11 @@ def test_all_of_them_count() -> None:
     group.wait(3000)
     assert primary.engine.exit_status is None
     group.cut(second, primary)
-    assert primary.engine.exit_status == 0, "the one that is left has all"
+    assert primary.engine.exit_status == 0, "the remaining replica has caught up"
     assert first("GET", "a") == b"1"
 
 
-def test_one_in_the_middle_waits_for_those_below() -> None:
+def test_intermediate_replica_waits_for_its_sub_replicas() -> None:
     group = Group()
     top, middle, bottom = chain(group)
     top("SET", "a", "1")
@@ -108,14 +108,14 @@ def test_one_in_the_middle_waits_for_those_below() -> None:
     middle.client.send("SHUTDOWN")
     group.wait(2000)
     assert middle.engine.exit_status is None
-    assert middle.position == top.position, "it says nothing of its own in the stream"
+    assert middle.position == top.position, "it adds nothing of its own to the stream"
     group.wire(bottom, middle).held = False
     group.wait(1100)
     assert middle.engine.exit_status == 0
     assert bottom("GET", "a") == b"2"
 
 
-def test_a_replica_goes_at_once() -> None:
+def test_replica_shuts_down_immediately() -> None:
     group = Group()
     primary, replica = lagging(group)
     replica.client.send("SHUTDOWN")
@@ -123,7 +123,7 @@ def test_a_replica_goes_at_once() -> None:
     assert primary.engine.exit_status is None
 
 
-def test_now_and_a_timeout_of_zero_wait_for_nobody() -> None:
+def test_shutdown_now_and_zero_timeout_do_not_wait() -> None:
     group = Group()
     primary, _ = lagging(group)
     primary.client.send("SHUTDOWN", "NOW")
@@ -134,7 +134,7 @@ def test_now_and_a_timeout_of_zero_wait_for_nobody() -> None:
     assert primary.engine.exit_status == 0
 
 
-def test_it_can_be_called_off() -> None:
+def test_shutdown_can_be_aborted() -> None:
     group = Group()
     primary, _ = lagging(group)
     asker = primary.connect()
@@ -149,7 +149,7 @@ def test_it_can_be_called_off() -> None:
     assert primary.engine.exit_status is None
 
 
-def test_two_may_ask() -> None:
+def test_two_clients_can_wait_for_the_same_shutdown() -> None:
     group = Group()
     primary, replica = lagging(group)
     first, second = primary.connect(), primary.connect()
@@ -165,7 +165,7 @@ def test_two_may_ask() -> None:
     assert replica.engine.exit_status is None
 
 
-def test_a_file_that_cannot_be_written_keeps_it_here() -> None:
+def test_failed_save_aborts_the_shutdown() -> None:
     group = Group()
     primary, replica = lagging(group)
     primary.disk.faults["write"] = 28
@@ -176,13 +176,13 @@ def test_a_file_that_cannot_be_written_keeps_it_here() -> None:
     assert primary.engine.exit_status is None
     assert asker.replies() == [b"ERR Errors trying to SHUTDOWN. Check logs."]
     assert primary.said("Errors trying to shut down the server.")
-    assert primary("SET", "b", "1") == b"OK", "writes go on"
+    assert primary("SET", "b", "1") == b"OK", "writes are accepted again"
     primary.client.send("SHUTDOWN", "SAVE", "FORCE")
     group.wait(1100)
     assert primary.engine.exit_status == 0
 
 
-def test_it_cannot_wait_in_a_transaction() -> None:
+def test_shutdown_cannot_wait_in_a_transaction() -> None:
     group = Group()
     primary, _ = lagging(group)
     primary("MULTI")
@@ -191,7 +191,7 @@ def test_it_cannot_wait_in_a_transaction() -> None:
     assert primary.engine.exit_status is None
 
 
-def test_data_are_saved_as_they_are_when_it_goes() -> None:
+def test_final_save_holds_the_data_at_exit() -> None:
     group = Group()
     primary, replica = lagging(group)
     primary.client.send("SHUTDOWN", "SAVE")
@@ -205,7 +205,7 @@ def test_data_are_saved_as_they_are_when_it_goes() -> None:
     assert primary.replication.primary.partial_syncs == 1
 
 
-def test_those_that_answer_do_not_put_the_end_off() -> None:
+def test_acknowledgements_do_not_extend_the_shutdown_timeout() -> None:
     group = Group()
     primary, first, second = trio(group)
     primary("CONFIG", "SET", "shutdown-timeout", 4)
@@ -221,7 +221,7 @@ def test_those_that_answer_do_not_put_the_end_off() -> None:
     assert first("GET", "a") == b"1"
 
 
-def test_what_comes_after_the_last_snapshot_is_not_accepted() -> None:
+def test_writes_after_the_final_snapshot_are_not_accepted() -> None:
     group = Group()
     primary = group.add("primary", save="3600 1")
     other = primary.connect()

@@ -1,4 +1,4 @@
-"""The base of the append-only log: written in either form, safe, or not there."""
+"""The AOF base file is written in either format, and is either complete and durable or absent."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.simserver import SimServer
 
 
 @pytest.mark.parametrize(("preamble", "suffix"), [("yes", "rdb"), ("no", "aof")])
-def test_both_forms_hold_all_data(preamble: str, suffix: str) -> None:
+def test_both_base_formats_hold_all_data(preamble: str, suffix: str) -> None:
     made = SimServer(SimDisk(), aof_use_rdb_preamble=preamble, aof_timestamp_enabled="yes")
     made("RPUSH", "a", 1, 2)
     rewrite(made)
@@ -27,7 +27,7 @@ def test_both_forms_hold_all_data(preamble: str, suffix: str) -> None:
     assert again(made)("LRANGE", "a", 0, -1) == [b"1", b"2"]
 
 
-def test_no_half_of_it_stays_behind() -> None:
+def test_failed_write_leaves_no_partial_base() -> None:
     made = SimServer(SimDisk(), rdbcompression="no")
     made("SET", "a", "x" * 2000)
     made.disk.room_bytes = 1000  # enough for the manifest

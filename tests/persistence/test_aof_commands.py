@@ -1,4 +1,4 @@
-"""All data as commands: in moderate pieces, and none of them empty."""
+"""The dataset as commands: in bounded batches, none of them empty."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ def requests(client: EngineClient, key: str) -> list[list[bytes]]:
     return [item.argv for item in AofReader().feed(wire)]
 
 
-def test_collections_come_in_batches(client: EngineClient) -> None:
+def test_collections_are_written_in_batches(client: EngineClient) -> None:
     client("RPUSH", "list", *range(130))
     client("HSET", "hash", *range(130))
     assert [len(argv) for argv in requests(client, "list")] == [66, 66, 4]
     assert [len(argv) for argv in requests(client, "hash")] == [130, 4]
 
 
-def test_numbers_and_scores_are_spelled_out(client: EngineClient) -> None:
+def test_numbers_and_scores_are_written_as_text(client: EngineClient) -> None:
     client("SET", "n", 5)
     client("INCR", "n")
     client("ZADD", "z", 1.5, "a", "inf", "b", 3, "c")
@@ -32,7 +32,7 @@ def test_numbers_and_scores_are_spelled_out(client: EngineClient) -> None:
     assert requests(client, "z") == [[b"ZADD", b"z", b"1.5", b"a", b"3", b"c", b"inf", b"b"]]
 
 
-def test_a_stream_with_its_group(client: EngineClient) -> None:
+def test_stream_is_written_with_its_group(client: EngineClient) -> None:
     client("XADD", "x", "1-1", "f", "v")
     client("XADD", "x", "2-1", "f", "v")
     client("XDEL", "x", "2-1")
@@ -69,8 +69,8 @@ STREAMS = {
 
 
 @pytest.mark.parametrize("commands", STREAMS.values(), ids=STREAMS.keys())
-def test_a_stream_is_the_same_again(twin: Twin, commands: list[str]) -> None:
-    """Here and in Redis, whatever was deleted, and however far a counter went."""
+def test_stream_round_trips(twin: Twin, commands: list[str]) -> None:
+    """This holds in pyredis and in Redis, for any deletions and counter values."""
     client = twin.ours
     for command in commands:
         client(*command.split())
@@ -86,7 +86,7 @@ def test_a_stream_is_the_same_again(twin: Twin, commands: list[str]) -> None:
 
 
 def remembered(reply: list[Any]) -> Any:
-    """What a stream's description tells but for times, and for how Redis keeps it."""
+    """Return a stream's description without timestamps and Redis' internal layout."""
     stream = dict(zip(reply[::2], reply[1::2], strict=True))
     groups = []
     for fields in stream.pop(b"groups"):
@@ -97,7 +97,7 @@ def remembered(reply: list[Any]) -> Any:
     return [value for name, value in stream.items() if b"radix" not in name], groups
 
 
-def test_databases_functions_and_expiries(client: EngineClient) -> None:
+def test_databases_functions_and_expiries_are_written(client: EngineClient) -> None:
     client("SET", "a", 1, "PXAT", 4_000_000_000_000)
     client("SELECT", 2)
     client("SET", "b", 1)

@@ -1,4 +1,4 @@
-"""The live end of the append-only file: what is written when, what is safe when, what fails how."""
+"""Appending to the AOF: when data are written, when they are durable, and how failures behave."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def written(made: SimServer) -> bytes:
 
 
 def after_power_cut(made: SimServer) -> bytes:
-    """What the medium holds at the least."""
+    """Return the data that are guaranteed to survive a power loss."""
     return safe_bytes(made.disk, INCREMENT)
 
 
@@ -34,7 +34,7 @@ def wire(*commands: tuple[bytes, ...]) -> bytes:
     return b"".join(encode_command(command) for command in commands)
 
 
-# What is written
+# Writing
 
 
 def test_the_database_is_selected_when_it_changes() -> None:
@@ -66,7 +66,7 @@ def test_a_transaction_stays_together() -> None:
     assert written(made).endswith(wire((b"MULTI",), (b"SELECT", b"0"), *commands))
 
 
-def test_what_changes_no_data_is_not_written() -> None:
+def test_commands_that_change_no_data_are_not_written() -> None:
     made = server()
     made("PUBLISH", "channel", "message")
     made("GET", "a")
@@ -82,7 +82,7 @@ def test_expiry_is_written_as_a_deletion() -> None:
     assert written(made).endswith(wire((b"DEL", b"a")))
 
 
-def test_timestamps() -> None:
+def test_timestamps_are_annotated_once_per_second() -> None:
     made = server(aof_timestamp_enabled="yes")
     now_s = made.clock.time_ms // 1000
     made("SET", "a", 1)
@@ -94,17 +94,17 @@ def test_timestamps() -> None:
     assert written(made).startswith(b"#TS:")
 
 
-# What is safe
+# Durability
 
 
-def test_always_is_safe_before_the_reply() -> None:
+def test_always_syncs_before_the_reply() -> None:
     made = server(appendfsync="always")
     for number in range(5):
         made("SET", "a", number)
         assert after_power_cut(made) == written(made)
 
 
-def test_everysec_syncs_beside_and_once_a_second() -> None:
+def test_everysec_syncs_in_the_background_once_a_second() -> None:
     made = server()
     made("SET", "a", 1)
     made.tick(500)
@@ -116,10 +116,10 @@ def test_everysec_syncs_beside_and_once_a_second() -> None:
     made.disk.finish_syncs()
     assert after_power_cut(made) == written(made) != b""
     made.tick(1100)
-    assert not made.disk.pending  # there is nothing new
+    assert not made.disk.pending  # nothing new was written
 
 
-def test_a_write_waits_for_a_sync_for_two_seconds_at_most() -> None:
+def test_write_waits_at_most_two_seconds_for_a_running_fsync() -> None:
     made = server()
     made("SET", "a", 1)
     made.tick(1100)
@@ -135,7 +135,7 @@ def test_a_write_waits_for_a_sync_for_two_seconds_at_most() -> None:
     assert "Asynchronous AOF fsync is taking too long" in made.log[-1]
 
 
-def test_a_write_waits_no_longer_than_the_sync() -> None:
+def test_postponed_write_proceeds_when_the_fsync_ends() -> None:
     made = server()
     made("SET", "a", 1)
     made.tick(1100)
@@ -146,7 +146,7 @@ def test_a_write_waits_no_longer_than_the_sync() -> None:
     assert info(made, "aof_delayed_fsync") == "0"
 
 
-def test_no_policy_no_sync() -> None:
+def test_appendfsync_no_never_syncs() -> None:
     made = server(appendfsync="no")
     made("SET", "a", 1)
     made.tick(5000)
@@ -154,7 +154,7 @@ def test_no_policy_no_sync() -> None:
     assert after_power_cut(made) == b""
 
 
-def test_no_sync_beside_a_child_where_that_is_wanted() -> None:
+def test_no_appendfsync_on_rewrite_suspends_syncs() -> None:
     made = server(no_appendfsync_on_rewrite="yes", appendfsync="always")
     made("BGSAVE")
     made("SET", "a", 1)
@@ -164,22 +164,22 @@ def test_no_sync_beside_a_child_where_that_is_wanted() -> None:
     assert after_power_cut(made) == written(made)
 
 
-def test_from_everysec_to_always() -> None:
+def test_switching_from_everysec_to_always_syncs_pending_data() -> None:
     made = server()
     made("SET", "a", 1)
     made("CONFIG", "SET", "appendfsync", "always")
     assert after_power_cut(made) == written(made) != b""
 
 
-# What fails
+# Failures
 
 
-def test_full_disk() -> None:
+def test_full_disk_rejects_writes_until_space_is_freed() -> None:
     made = server()
     made("SET", "a", 1)
     good = written(made)
     made.disk.room_bytes = 10
-    assert made("SET", "b", 2) == b"OK"  # it was run before it could be written
+    assert made("SET", "b", 2) == b"OK"  # executed before the AOF write failed
     assert written(made) == good
     assert made("SET", "c", 3) == ENOSPC_TEXT
     assert made("PING") == ENOSPC_TEXT
@@ -188,8 +188,8 @@ def test_full_disk() -> None:
     assert "Short write while writing to the AOF file: (nwritten=10, expected=27)" in made.log
     lines = len(made.log)
     made.tick(1100)
-    assert len(made.log) == lines  # a line each half minute
-    made.disk.finish_syncs()  # of what was written before
+    assert len(made.log) == lines  # the error is logged every 30 seconds
+    made.disk.finish_syncs()  # syncs of earlier writes
     made.disk.room_bytes = None
     made.tick(1100)
     assert written(made) == good + wire((b"SET", b"b", b"2"))
@@ -198,7 +198,7 @@ def test_full_disk() -> None:
     assert info(made, "aof_last_write_status") == "ok"
 
 
-def test_a_short_write_that_cannot_be_undone_is_gone_on_with() -> None:
+def test_short_write_that_cannot_be_truncated_is_continued() -> None:
     made = server()
     made.disk.room_bytes = 10
     made.disk.faults["truncate"] = errno.EIO
@@ -209,7 +209,7 @@ def test_a_short_write_that_cannot_be_undone_is_gone_on_with() -> None:
     assert written(made) == wire((b"SELECT", b"0"), (b"SET", b"b", b"2"))
 
 
-def test_no_write_at_all() -> None:
+def test_write_error_is_logged_and_rejects_further_writes() -> None:
     made = server()
     made.disk.faults["write"] = errno.EIO
     made("SET", "a", 1)
@@ -218,7 +218,7 @@ def test_no_write_at_all() -> None:
 
 
 @pytest.mark.parametrize("action", ["write", "sync"])
-def test_always_ends_the_server_and_no_reply_leaves(action: str) -> None:
+def test_write_error_with_always_exits_without_replying(action: str) -> None:
     made = server(appendfsync="always")
     made.disk.faults[action] = errno.EIO
     assert made.feed(("SET", "a", 1)) == []
@@ -226,7 +226,7 @@ def test_always_ends_the_server_and_no_reply_leaves(action: str) -> None:
     assert "Exiting..." in made.log[-1]
 
 
-def test_always_ends_the_server_in_the_middle_of_a_pipeline() -> None:
+def test_write_error_with_always_exits_in_the_middle_of_a_pipeline() -> None:
     made = server(appendfsync="always")
     made.disk.faults["write"] = errno.EIO
     made.feed(("SET", "a", 1), ("BGREWRITEAOF",), ("SET", "b", 2))
@@ -235,7 +235,7 @@ def test_always_ends_the_server_in_the_middle_of_a_pipeline() -> None:
     assert b"b" not in made.engine.ks.dbs[0].data
 
 
-def test_a_sync_that_fails_beside() -> None:
+def test_background_fsync_failure_triggers_a_rewrite() -> None:
     made = server()
     made("SET", "a", 1)
     made.disk.faults["sync"] = errno.EIO
@@ -250,7 +250,7 @@ def test_a_sync_that_fails_beside() -> None:
     made.tick(100)
     assert made("SET", "a", 2) == b"OK"
     made.tick(100)
-    made.children.finish()  # what that sync may have left out is in a new base
+    made.children.finish()  # the new base holds whatever that fsync may have lost
     made.tick(100)
     assert "appendonly.aof.2.base.rdb" in names(made.disk)
     made.tick(100)
@@ -258,7 +258,7 @@ def test_a_sync_that_fails_beside() -> None:
 
 
 @pytest.mark.parametrize("policy", ["always", "no"])
-def test_a_sync_that_has_failed_is_made_up_for_under_another_policy(policy: str) -> None:
+def test_failed_fsync_is_recovered_after_a_policy_change(policy: str) -> None:
     made = server()
     made("SET", "a", 1)
     made.disk.faults["sync"] = errno.EIO
@@ -274,7 +274,7 @@ def test_a_sync_that_has_failed_is_made_up_for_under_another_policy(policy: str)
     assert made("SET", "a", 2) == b"OK"
 
 
-def test_a_rewrite_ends_the_trouble_of_the_file_before() -> None:
+def test_rewrite_clears_the_error_of_the_previous_file() -> None:
     made = server()
     made("SET", "a", 1)
     made.disk.faults["sync"] = errno.EIO
@@ -286,18 +286,18 @@ def test_a_rewrite_ends_the_trouble_of_the_file_before() -> None:
     assert made("SET", "a", 2) == b"OK"
 
 
-def test_a_waiting_log_is_dropped_with_its_trouble() -> None:
+def test_pending_aof_is_dropped_together_with_its_error() -> None:
     made = server(appendonly="no")
     made("CONFIG", "SET", "appendonly", "yes")
     made.disk.faults["write"] = errno.EIO
     made("SET", "a", 1)
     assert made("SET", "a", 2).startswith(b"MISCONF")
     made.children.finish()
-    made.tick()  # the first base cannot be used, and the next rewrite begins
+    made.tick()  # the first base is unusable, so the next rewrite begins
     assert made("PING") == b"PONG"
 
 
-def test_what_was_written_is_synced_though_more_cannot_be() -> None:
+def test_written_data_are_synced_although_further_writes_fail() -> None:
     made = server()
     made("SET", "a", 1)
     made.disk.room_bytes = 0
@@ -307,7 +307,7 @@ def test_what_was_written_is_synced_though_more_cannot_be() -> None:
     assert after_power_cut(made) == written(made) != b""
 
 
-def test_a_shutdown_that_was_refused_makes_nothing_safe() -> None:
+def test_refused_shutdown_makes_nothing_durable() -> None:
     made = server()
     made.disk.room_bytes = 0
     made("SET", "a", 1)
@@ -315,7 +315,7 @@ def test_a_shutdown_that_was_refused_makes_nothing_safe() -> None:
     assert made.feed(("WAITAOF", 1, 0, 0)) == []
 
 
-def test_what_is_safe_is_told_to_waitaof() -> None:
+def test_durable_offset_is_reported_to_waitaof() -> None:
     made = server()
     assert made.feed(("SET", "a", 1)) == [b"OK"]
     assert made.feed(("WAITAOF", 1, 0, 0)) == []
@@ -325,7 +325,7 @@ def test_what_is_safe_is_told_to_waitaof() -> None:
     assert made.client.replies() == [[1, 0]]
 
 
-def test_flush_sleep() -> None:
+def test_debug_flush_sleep_delays_the_write() -> None:
     slept: list[float] = []
     made = server()
     made.engine.host.sleep = slept.append  # type: ignore[method-assign, assignment]
@@ -337,11 +337,11 @@ def test_flush_sleep() -> None:
 
 @pytest.mark.parametrize("count", [1, 3, 20])
 @pytest.mark.parametrize("cut", [0, 5])
-def test_pipelines_are_written_as_they_came(count: int, cut: int) -> None:
+def test_pipelines_are_written_as_received(count: int, cut: int) -> None:
     made = server()
     commands = [(b"RPUSH", b"list", b"%d" % at) for at in range(count)]
     tail = encode_command((b"RPUSH", b"list", b"last"))
-    made.engine.refresh_all()  # something has happened between two batches
+    made.engine.refresh_all()  # simulate a state change between two batches
     made.engine.begin_batch()
     made.engine.feed(made.client.session, wire(*commands) + tail[:cut])
     made.engine.feed(made.client.session, tail[cut:])
@@ -349,7 +349,7 @@ def test_pipelines_are_written_as_they_came(count: int, cut: int) -> None:
     assert written(made) == wire((b"SELECT", b"0"), *commands) + tail
 
 
-def test_requests_that_change_nothing_are_left_out_of_a_pipeline() -> None:
+def test_no_op_requests_in_a_pipeline_are_not_written() -> None:
     made = server()
     made.feed(*(("SADD", "set", at % 2) for at in range(10)))
     made.feed(*(("SETNX", f"k{at % 3}", at) for at in range(10)))

@@ -1,4 +1,4 @@
-"""The files of the append-only log: old ones, foreign ones, superfluous ones."""
+"""The files of the AOF: legacy files, unrelated files and obsolete files."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.simlog import (
 from tests.support.simserver import SimServer
 
 
-def test_an_old_single_file_moves_in() -> None:
+def test_legacy_single_file_is_moved_into_the_aof_directory() -> None:
     disk = SimDisk()
     put(disk, "appendonly.aof", SET_A)
     made = SimServer(disk)
@@ -31,7 +31,7 @@ def test_an_old_single_file_moves_in() -> None:
     assert again(made)("MGET", "a", "b") == [b"1", b"2"]
 
 
-def test_an_interrupted_upgrade_goes_on() -> None:
+def test_interrupted_upgrade_is_resumed() -> None:
     disk = SimDisk()
     put(disk, "appendonly.aof", SET_A)
     put(disk, FOLDER + "appendonly.aof.manifest", b"file appendonly.aof seq 1 type b\n")
@@ -39,14 +39,14 @@ def test_an_interrupted_upgrade_goes_on() -> None:
     assert "appendonly.aof" not in disk.files()
 
 
-def test_an_old_file_beside_a_new_log_is_left_alone() -> None:
+def test_legacy_file_beside_a_multi_part_aof_is_ignored() -> None:
     made = SimServer(SimDisk())
     put(made.disk, "appendonly.aof", SET_A)
     assert again(made)("DBSIZE") == 0
     assert made.disk.files()["appendonly.aof"] == SET_A
 
 
-def test_two_servers_in_one_folder() -> None:
+def test_two_servers_can_share_one_directory() -> None:
     disk = SimDisk()
     one, two = SimServer(disk, appendfilename="one"), SimServer(disk, appendfilename="two")
     one("SET", "a", 1)
@@ -62,7 +62,7 @@ def test_two_servers_in_one_folder() -> None:
 # History
 
 
-def test_history_may_be_kept() -> None:
+def test_history_files_can_be_kept() -> None:
     made = SimServer(SimDisk(), aof_disable_auto_gc="yes")
     made("BGREWRITEAOF")
     made.children.finish()
@@ -73,7 +73,7 @@ def test_history_may_be_kept() -> None:
     assert len(names(made.disk)) == 3
 
 
-def test_history_goes_as_soon_as_it_may() -> None:
+def test_history_files_are_deleted_as_soon_as_allowed() -> None:
     made = kept_history()
     made("CONFIG", "SET", "aof-disable-auto-gc", "no")
     assert len(names(made.disk)) == 3
@@ -81,7 +81,7 @@ def test_history_goes_as_soon_as_it_may() -> None:
 
 
 def kept_history() -> SimServer:
-    """A server that has not deleted its history."""
+    """Return a server that has not deleted its history files."""
     made = SimServer(SimDisk(), aof_disable_auto_gc="yes")
     made("SET", "a", 1)
     rewrite(made)
@@ -105,7 +105,7 @@ def test_history_that_cannot_be_deleted_stays_listed() -> None:
     assert made("GET", "a") == b"1"
 
 
-def test_history_that_is_gone_is_forgotten() -> None:
+def test_missing_history_file_is_removed_from_the_manifest() -> None:
     made = kept_history()
     made.disk.remove(FOLDER + "appendonly.aof.1.base.rdb")
     made = again(made)
@@ -113,8 +113,8 @@ def test_history_that_is_gone_is_forgotten() -> None:
     assert len(names(made.disk)) == 3
 
 
-def test_no_crash_leaves_a_superfluous_file_for_good() -> None:
-    """At each action on the disk in turn the process dies while it deletes its history."""
+def test_no_crash_leaves_an_obsolete_file_permanently() -> None:
+    """The process crashes at each disk operation in turn while it deletes its history files."""
     for cut in range(20):
         made = kept_history()
         made.disk.kill()

@@ -1,4 +1,4 @@
-"""The append-only file as a whole: start, on and off, orders."""
+"""The AOF lifecycle: startup, enabling and disabling, and administrative commands."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.support.simserver import SimServer
 
 
 def fill(made: SimServer) -> None:
-    """A value of every type and encoding, expiries, a second database and a library."""
+    """Write a value of every type and encoding, expiries, a second database and a library."""
     for name, commands in VALUES.items():
         for command in commands:
             made(*(name if part == "k" else part for part in command))
@@ -48,10 +48,10 @@ def fill(made: SimServer) -> None:
     )
 
 
-# Start
+# Startup
 
 
-def test_the_first_start_makes_a_base_and_an_increment() -> None:
+def test_first_start_creates_a_base_and_an_incremental_file() -> None:
     made = SimServer(SimDisk())
     assert names(made.disk) == [
         "appendonly.aof.1.base.rdb",
@@ -63,7 +63,7 @@ def test_the_first_start_makes_a_base_and_an_increment() -> None:
     )
 
 
-def test_off_makes_nothing() -> None:
+def test_disabled_aof_creates_no_files() -> None:
     made = SimServer(SimDisk(), appendonly="no")
     made("SET", "a", 1)
     assert made.disk.files() == {}
@@ -73,10 +73,10 @@ def test_off_makes_nothing() -> None:
 
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 @pytest.mark.parametrize("rewritten", [True, False])
-def test_all_data_come_back(preamble: str, rewritten: bool) -> None:
+def test_all_data_survive_a_restart(preamble: str, rewritten: bool) -> None:
     made = SimServer(SimDisk(), aof_use_rdb_preamble=preamble)
     fill(made)
-    made("DEL", "zset-of-long")  # with a zero below zero, which as a command is a plain one
+    made("DEL", "zset-of-long")  # it has a score of -0, which a command writes as 0
     if rewritten:
         assert made("BGREWRITEAOF") == STARTED
         made.children.finish()
@@ -92,7 +92,7 @@ def test_all_data_come_back(preamble: str, rewritten: bool) -> None:
     assert made("XINFO", "STREAM", "empty")[7] == 0 or made("XLEN", "empty") == 0
 
 
-def test_an_rdb_file_alone_is_not_loaded_and_that_is_said() -> None:
+def test_rdb_file_alone_is_not_loaded_and_a_warning_is_logged() -> None:
     disk = SimDisk()
     made = SimServer(disk, appendonly="no")
     made("SET", "a", 1)
@@ -102,7 +102,7 @@ def test_an_rdb_file_alone_is_not_loaded_and_that_is_said() -> None:
     assert any("dump.rdb is not loaded" in line for line in made.log)
 
 
-def test_loading_counts_nothing_and_hands_nothing_on() -> None:
+def test_loading_updates_no_statistics_and_propagates_nothing() -> None:
     made = SimServer(SimDisk())
     for number in range(100):
         made("RPUSH", "list", number)
@@ -124,10 +124,10 @@ def test_nothing_expires_while_loading() -> None:
     assert made("GET", "b") == b"1"
 
 
-# On and off
+# Enabling and disabling
 
 
-def test_switched_on_and_off() -> None:
+def test_aof_can_be_enabled_and_disabled_at_runtime() -> None:
     made = SimServer(SimDisk(), appendonly="no")
     made("SET", "a", 1)
     assert made("CONFIG", "SET", "appendonly", "yes") == b"OK"
@@ -149,15 +149,15 @@ def test_switched_on_and_off() -> None:
     assert again(made)("MGET", "a", "b", "c", "d") == [b"1", b"2", b"3", None]
 
 
-def test_a_crash_before_the_first_rewrite_is_over() -> None:
+def test_crash_before_the_first_rewrite_ends_leaves_no_aof() -> None:
     made = SimServer(SimDisk(), appendonly="no")
     made("SET", "a", 1)
     made("CONFIG", "SET", "appendonly", "yes")
     made("SET", "b", 2)
-    assert again(made)("DBSIZE") == 0  # nothing was said to be safe
+    assert again(made)("DBSIZE") == 0  # nothing was reported as durable
 
 
-def test_switched_on_but_it_cannot_begin() -> None:
+def test_enabling_fails_if_the_rewrite_cannot_start() -> None:
     made = SimServer(SimDisk(), appendonly="no")
     made.children.fork_error = errno.ENOMEM
     assert b"Unable to turn on AOF. Check server logs." in made(
@@ -168,7 +168,7 @@ def test_switched_on_but_it_cannot_begin() -> None:
     assert made("SET", "a", 1) == b"OK"
 
 
-def test_new_data_come_but_it_cannot_begin_anew() -> None:
+def test_failure_to_restart_the_aof_after_new_data_is_handled() -> None:
     made = SimServer(SimDisk())
     made.children.fork_error = errno.ENOMEM
     made.engine.data_replaced()
@@ -182,7 +182,7 @@ def test_new_data_come_but_it_cannot_begin_anew() -> None:
     assert again(made)("MGET", "a", "b") == [b"1", b"2"]
 
 
-def test_switched_on_while_another_child_works() -> None:
+def test_enabling_waits_for_a_running_child() -> None:
     made = SimServer(SimDisk(), appendonly="no")
     made("BGSAVE")
     assert made("CONFIG", "SET", "appendonly", "yes") == b"OK"
@@ -195,7 +195,7 @@ def test_switched_on_while_another_child_works() -> None:
     assert again(made)("MGET", "a", "b") == [b"1", b"2"]
 
 
-def test_off_and_on_during_a_rewrite() -> None:
+def test_aof_can_be_toggled_during_a_rewrite() -> None:
     made = SimServer(SimDisk())
     made("SET", "a", 1)
     made("BGREWRITEAOF")
@@ -211,7 +211,7 @@ def test_off_and_on_during_a_rewrite() -> None:
     assert again(made)("MGET", "a", "b", "c", "d") == [b"1", b"2", b"3", b"4"]
 
 
-def test_the_first_rewrite_fails_and_is_tried_again() -> None:
+def test_failed_first_rewrite_is_retried() -> None:
     made = SimServer(SimDisk(), appendonly="no")
     made("CONFIG", "SET", "appendonly", "yes")
     made("SET", "a", 1)
@@ -228,7 +228,7 @@ def test_the_first_rewrite_fails_and_is_tried_again() -> None:
 
 
 @pytest.mark.parametrize("wanted", ["yes", "no"])
-def test_it_cannot_be_switched_while_a_file_is_loaded(wanted: str) -> None:
+def test_aof_cannot_be_toggled_while_loading(wanted: str) -> None:
     before = "yes" if wanted == "no" else "no"
     made = SimServer(SimDisk(), appendonly=before)
     made("SET", "a", 1)
@@ -244,7 +244,7 @@ def test_it_cannot_be_switched_while_a_file_is_loaded(wanted: str) -> None:
     assert info(later, "aof_enabled") == str(int(before == "yes"))
 
 
-# Orders
+# Administrative commands
 
 
 def test_shutdown_kills_the_child_and_syncs() -> None:
@@ -268,7 +268,7 @@ def test_shutdown_waits_for_the_first_base() -> None:
     assert "Writing initial AOF. Exit anyway." in made.log
 
 
-def test_debug_loadaof() -> None:
+def test_debug_loadaof_reloads_the_data() -> None:
     made = SimServer(SimDisk(), enable_debug_command="yes")
     fill(made)
     before = digest(made)
@@ -281,7 +281,7 @@ def test_debug_loadaof() -> None:
     assert again(made)("GET", "z") == b"1"
 
 
-def test_debug_loadaof_loses_nothing_to_a_defect(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_debug_loadaof_loses_no_data_on_an_internal_error(monkeypatch: pytest.MonkeyPatch) -> None:
     made = SimServer(SimDisk(), enable_debug_command="yes")
     made("SET", "a", 1)
     monkeypatch.setattr(AofLoading, "step", None)
@@ -289,7 +289,7 @@ def test_debug_loadaof_loses_nothing_to_a_defect(monkeypatch: pytest.MonkeyPatch
     assert made("GET", "a") == b"1"
 
 
-def test_others_hear_that_debug_loadaof_is_loading() -> None:
+def test_other_clients_get_a_loading_error_during_debug_loadaof() -> None:
     made = SimServer(SimDisk(), PassingClock(), enable_debug_command="yes", busy_reply_threshold=1)
     script = "redis.call('set', KEYS[1], 1) for i = 1, 10000 do redis.call('ping') end"
     name = FOLDER + "appendonly.aof.1.incr.aof"
@@ -302,7 +302,7 @@ def test_others_hear_that_debug_loadaof_is_loading() -> None:
     assert other("GET", "x") == b"1"
 
 
-def test_debug_loadaof_counts_on_from_what_the_manifest_says() -> None:
+def test_debug_loadaof_continues_the_sequence_numbers_of_the_manifest() -> None:
     made = SimServer(SimDisk(), enable_debug_command="yes")
     rewrite(made)
     made("CONFIG", "SET", "appendonly", "no")
@@ -314,5 +314,5 @@ def test_debug_loadaof_counts_on_from_what_the_manifest_says() -> None:
     assert "appendonly.aof.1.incr.aof" in names(made.disk)
 
 
-def test_without_a_disk(client: Any) -> None:
+def test_bgrewriteaof_fails_without_a_disk(client: Any) -> None:
     assert client("BGREWRITEAOF") == b"ERR this server has no disk"

@@ -1,4 +1,4 @@
-"""Reading the append-only log back: what failed, what is cut, what is fatal."""
+"""Loading the AOF: failing commands, truncation and fatal damage."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.simlog import (
 from tests.support.simserver import SimServer
 
 
-def test_commands_that_fail_are_told_of() -> None:
+def test_failing_commands_are_logged() -> None:
     disk = SimDisk()
     bad = encode_command((b"LPUSH", b"a", b"1"))
     put(disk, FOLDER + "i", SET_A + bad + encode_command((b"SET", b"b", b"1")))
@@ -47,7 +47,7 @@ MULTI = encode_command((b"MULTI",)) + encode_command((b"SET", b"b", b"1"))
 
 
 @pytest.mark.parametrize("tail", [b"*3\r\n$3\r\nSE", MULTI, MULTI + b"*3\r", b"#TS:1"])
-def test_the_last_part_is_cut(tail: bytes) -> None:
+def test_incomplete_last_file_is_truncated(tail: bytes) -> None:
     made = load_parts(SET_A, SET_A + tail)
     assert made("KEYS", "*") == [b"a"]
     assert f"!!! Truncating the AOF i2 at offset {len(SET_A)} !!!" in made.log
@@ -55,14 +55,14 @@ def test_the_last_part_is_cut(tail: bytes) -> None:
     assert again(made)("KEYS", "*") == [b"a"]
 
 
-def test_the_last_part_may_have_empty_ones_behind_it() -> None:
+def test_truncated_file_may_be_followed_by_empty_files() -> None:
     made = load_parts(SET_A, SET_A + MULTI, b"")
     assert made.disk.files()[FOLDER + "i2"] == SET_A
     assert made("SET", "b", 2) == b"OK"
     assert again(made)("KEYS", "*") == [b"a", b"b"]
 
 
-def test_no_more_is_read_than_there_is(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_loader_does_not_read_past_the_end_of_the_file(monkeypatch: pytest.MonkeyPatch) -> None:
     sizes: list[int] = []
     read = SimInput.read
     monkeypatch.setattr(SimInput, "read", lambda file, size: sizes.append(size) or read(file, size))
@@ -71,12 +71,12 @@ def test_no_more_is_read_than_there_is(monkeypatch: pytest.MonkeyPatch) -> None:
     assert max(sizes) < 1 << 20
 
 
-def test_it_is_not_cut_where_that_is_not_wanted() -> None:
+def test_truncation_can_be_disabled() -> None:
     with pytest.raises(LoadError, match="Unexpected end of file reading the append only file i1"):
         load_parts(SET_A[:-1], aof_load_truncated="no")
 
 
-def test_another_part_is_never_cut() -> None:
+def test_earlier_file_is_never_truncated() -> None:
     with pytest.raises(LoadError, match="the truncated file is not the last file"):
         load_parts(SET_A + b"*3", SET_A)
 
@@ -103,7 +103,7 @@ def test_unknown_commands_and_missing_arguments_are_fatal() -> None:
         load_parts(SET_A + encode_command((b"SET", b"a")))
 
 
-def test_a_missing_part_is_fatal() -> None:
+def test_missing_file_is_fatal() -> None:
     disk = SimDisk()
     put(disk, FOLDER + "appendonly.aof.manifest", b"file i1 seq 1 type i\n")
     with pytest.raises(LoadError, match="Unable to obtain the AOF file i1 length"):
@@ -125,7 +125,7 @@ def test_a_damaged_base_is_fatal() -> None:
         again(made)
 
 
-def test_a_bad_manifest_is_fatal_even_with_the_log_off() -> None:
+def test_bad_manifest_is_fatal_even_with_the_aof_disabled() -> None:
     disk = SimDisk()
     put(disk, FOLDER + "appendonly.aof.manifest", b"nonsense\n")
     with pytest.raises(LoadError, match="FATAL AOF MANIFEST FILE ERROR"):

@@ -1,4 +1,4 @@
-"""The append-only file of real processes: restarts, kills, full disks, the real server's files."""
+"""The AOF of real processes: restarts, kills, full disks, and files of redis-server."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def real(folder: Path, *options: str) -> contextlib.AbstractContextManager[RealR
 
 
 def fill(client: WireClient) -> None:
-    """Everything but a zero below zero, which as a command is a plain one."""
+    """Write all sample data except a score of -0, which a command writes as 0."""
     processes.fill(client)
     client("DEL", "zset-of-long")
 
@@ -40,12 +40,12 @@ def rewrite(client: WireClient) -> None:
     assert info(client, "aof_last_bgrewrite_status") == "ok"
 
 
-# Both ways with the real server
+# Interoperability with redis-server
 
 
 @pytest.mark.needs("redis-server")
 @pytest.mark.parametrize("form", ["increment", "rdb", "commands"])
-def test_redis_loads_ours(tmp_path: Path, form: str) -> None:
+def test_redis_loads_our_aof(tmp_path: Path, form: str) -> None:
     preamble = "no" if form == "commands" else "yes"
     with running(tmp_path, "--aof-use-rdb-preamble", preamble) as node:
         client = node.client()
@@ -66,7 +66,7 @@ def test_redis_loads_ours(tmp_path: Path, form: str) -> None:
 
 @pytest.mark.needs("redis-server")
 @pytest.mark.parametrize("form", ["increment", "rdb", "commands"])
-def test_ours_loads_redis(tmp_path: Path, form: str) -> None:
+def test_we_load_the_aof_of_redis(tmp_path: Path, form: str) -> None:
     preamble = "no" if form == "commands" else "yes"
     folder = tmp_path / "data"
     folder.mkdir()
@@ -88,14 +88,14 @@ def test_ours_loads_redis(tmp_path: Path, form: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("policy", "kills"), [("always", 3), ("everysec", 1)])
-def test_kill_9_under_load(policy: str, kills: int) -> None:
+def test_sigkill_under_load_loses_no_durable_write(policy: str, kills: int) -> None:
     acknowledged, lost, promised = crash.run(kills, policy, seed=1)
     assert acknowledged >= promised > 0, "otherwise nothing was checked"
     assert policy != "always" or not lost
 
 
 @pytest.mark.needs("pgrep")
-def test_a_child_that_is_killed(tmp_path: Path) -> None:
+def test_killed_rewrite_child_loses_no_data(tmp_path: Path) -> None:
     with running(tmp_path, "--rdb-key-save-delay", "100000") as node:
         client = node.client()
         client("MSET", *(part for at in range(100) for part in (f"k{at}", at)))
@@ -110,7 +110,7 @@ def test_a_child_that_is_killed(tmp_path: Path) -> None:
 
 
 @pytest.mark.needs("pgrep")
-def test_turning_it_off_kills_the_child(tmp_path: Path) -> None:
+def test_disabling_the_aof_kills_the_child(tmp_path: Path) -> None:
     with running(tmp_path, "--rdb-key-save-delay", "100000") as node:
         client = node.client()
         client("MSET", *(part for at in range(100) for part in (f"k{at}", at)))
@@ -120,7 +120,7 @@ def test_turning_it_off_kills_the_child(tmp_path: Path) -> None:
         until(lambda: not children_of(node))
 
 
-def test_a_rewrite_under_writers(tmp_path: Path) -> None:
+def test_rewrite_under_concurrent_writes_loses_no_data(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         stop = threading.Event()
 
@@ -150,7 +150,7 @@ def test_a_rewrite_under_writers(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_full_disk(tmp_path: Path) -> None:
+def test_server_recovers_from_a_full_disk(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         client = node.client()
         client("SET", "a", "x" * 1000)
@@ -166,7 +166,7 @@ def test_a_full_disk(tmp_path: Path) -> None:
         assert node.client()("STRLEN", "b") == 1000
 
 
-def test_always_ends_with_a_full_disk(tmp_path: Path) -> None:
+def test_full_disk_with_always_stops_the_server(tmp_path: Path) -> None:
     with running(tmp_path, "--appendfsync", "always") as node:
         client = node.client()
         resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (500, resource.RLIM_INFINITY))
@@ -177,7 +177,7 @@ def test_always_ends_with_a_full_disk(tmp_path: Path) -> None:
         assert "Can't recover from AOF write error" in node.log
 
 
-def test_no_folder_can_be_made(tmp_path: Path) -> None:
+def test_server_exits_if_the_aof_directory_cannot_be_created(tmp_path: Path) -> None:
     (tmp_path / "appendonlydir").write_text("in the way")
     with running(tmp_path, wait=False) as node:
         assert node.finish() == 1
@@ -187,7 +187,7 @@ def test_no_folder_can_be_made(tmp_path: Path) -> None:
 # Loading
 
 
-def test_clients_are_told_to_wait(tmp_path: Path) -> None:
+def test_clients_get_a_loading_error_while_the_aof_loads(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         client = node.client()
         for number in range(200):
@@ -204,7 +204,7 @@ def test_clients_are_told_to_wait(tmp_path: Path) -> None:
         until(lambda: client("GET", "k199") == b"199")
 
 
-def test_damage_ends_the_start(tmp_path: Path) -> None:
+def test_damaged_aof_stops_the_startup(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         node.client()("SET", "a", 1)
     with open(tmp_path / "appendonlydir/appendonly.aof.1.incr.aof", "ab") as file:

@@ -1,4 +1,4 @@
-"""Writing the append-only log anew: when, and what may fail."""
+"""AOF rewrites: their triggers and their failures."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.simlog import (
 from tests.support.simserver import SimServer
 
 
-def test_a_rewrite() -> None:
+def test_rewrite_preserves_the_data() -> None:
     made = SimServer(SimDisk())
     for number in range(100):
         made("SET", "a", number)
@@ -46,7 +46,7 @@ def test_a_rewrite() -> None:
 
 
 def test_a_crash_at_any_point_of_a_rewrite_loses_nothing() -> None:
-    """At each action on the disk in turn the process dies."""
+    """The process crashes at each disk operation in turn."""
     for cut in range(40):
         made = SimServer(SimDisk())
         made("RPUSH", "a", 1)
@@ -63,7 +63,7 @@ def test_a_crash_at_any_point_of_a_rewrite_loses_nothing() -> None:
         assert len(found) <= 2
 
 
-def test_it_waits_for_another_child() -> None:
+def test_rewrite_waits_for_another_child() -> None:
     made = SimServer(SimDisk())
     made("BGSAVE")
     assert made("BGREWRITEAOF") == SCHEDULED
@@ -75,14 +75,14 @@ def test_it_waits_for_another_child() -> None:
     assert made("BGSAVE", "SCHEDULE") == b"Background saving scheduled"
 
 
-def test_it_waits_for_the_end_of_a_transaction() -> None:
+def test_rewrite_waits_for_the_end_of_a_transaction() -> None:
     made = SimServer(SimDisk())
     assert made.feed(("MULTI",), ("INCR", "a"), ("BGREWRITEAOF",), ("EXEC",))[-1] == [1, SCHEDULED]
     made.tick()
     assert info(made, "aof_rewrite_in_progress") == "1"
 
 
-def test_growth_starts_it() -> None:
+def test_growth_triggers_an_automatic_rewrite() -> None:
     made = SimServer(SimDisk(), auto_aof_rewrite_min_size=1000, rdbcompression="no")
     made("SET", "a", "x" * 2000)
     made.tick()
@@ -99,7 +99,7 @@ def test_growth_starts_it() -> None:
     assert "Starting automatic rewriting of AOF on 10" in made.log[lines]
 
 
-def test_failures_make_it_slow_down() -> None:
+def test_repeated_failures_cause_a_backoff() -> None:
     made = SimServer(SimDisk())
     made.children.fork_error = errno.EAGAIN
     for _ in range(3):
@@ -107,7 +107,8 @@ def test_failures_make_it_slow_down() -> None:
     assert made.log[-1].startswith("Can't rewrite append only file in background: fork: Resource")
     assert info(made, "aof_rewrites_consecutive_failures") == "3"
     assert info(made, "aof_last_bgrewrite_status") == "err"
-    assert manifest(made.disk).count("type i") == 4  # what came meanwhile is in several parts
+    # Writes since then are spread over several incremental files.
+    assert manifest(made.disk).count("type i") == 4
     made.node.aof.rewriter.scheduled = True
     waits = []
     for _ in range(12):
@@ -132,7 +133,7 @@ def test_failures_make_it_slow_down() -> None:
 
 
 @pytest.mark.parametrize("action", ["create", "rename", "sync_folder", "make"])
-def test_what_fails_keeps_the_log_whole(action: str) -> None:
+def test_failure_at_the_start_of_a_rewrite_keeps_the_aof_intact(action: str) -> None:
     made = SimServer(SimDisk())
     made("RPUSH", "a", 1)
     made.disk.faults[action] = errno.EROFS
@@ -146,7 +147,7 @@ def test_what_fails_keeps_the_log_whole(action: str) -> None:
 
 
 @pytest.mark.parametrize("action", ["rename", "sync_folder", "write"])
-def test_what_fails_at_the_end_keeps_the_log_whole(action: str) -> None:
+def test_failure_at_the_end_of_a_rewrite_keeps_the_aof_intact(action: str) -> None:
     made = SimServer(SimDisk())
     made("RPUSH", "a", 1)
     made("BGREWRITEAOF")
@@ -166,12 +167,14 @@ def test_what_fails_at_the_end_keeps_the_log_whole(action: str) -> None:
 
 
 class FailingOnce(SimDisk):
-    """An action fails, though its effect may be there: names were changed, and not synced."""
+    """A disk on which one operation fails, possibly after taking effect (renamed but
+    not synced).
+    """
 
     fails_in = -1
 
     def act(self, action: str) -> None:
-        """As on any disk, but for that one."""
+        """Perform the operation normally, unless it is the one that fails."""
         super().act(action)
         self.fails_in -= 1
         if self.fails_in == -1:
@@ -179,8 +182,8 @@ class FailingOnce(SimDisk):
 
 
 @pytest.mark.parametrize("by_power_cut", [False, True])
-def test_a_failure_and_then_a_crash(by_power_cut: bool) -> None:
-    """Whatever fails while two rewrites are made, and wherever it ends, it starts again."""
+def test_server_restarts_after_a_failure_followed_by_a_crash(by_power_cut: bool) -> None:
+    """The server restarts after any failure and any crash point during two rewrites."""
     table = command_table()
     for fails_in in range(42):
         for cut_in in (fails_in + 1, fails_in + 2, fails_in + 5, fails_in + 12):
@@ -205,7 +208,7 @@ def test_a_failure_and_then_a_crash(by_power_cut: bool) -> None:
             assert found("LRANGE", "a", 0, -1)[: len(answered)] == answered
 
 
-def test_a_child_that_is_killed() -> None:
+def test_killed_rewrite_child_loses_no_data() -> None:
     made = SimServer(SimDisk())
     made("SET", "a", 1)
     made("BGREWRITEAOF")
@@ -217,7 +220,7 @@ def test_a_child_that_is_killed() -> None:
     assert again(made)("GET", "a") == b"1"
 
 
-def test_a_rewrite_that_comes_before_a_killed_child_has_ended_is_put_off() -> None:
+def test_rewrite_is_postponed_until_a_killed_child_has_exited() -> None:
     made = SimServer(SimDisk())
     made("BGREWRITEAOF")
     made("CONFIG", "SET", "appendonly", "no")
@@ -228,7 +231,7 @@ def test_a_rewrite_that_comes_before_a_killed_child_has_ended_is_put_off() -> No
     assert b"already" in made("BGREWRITEAOF")
 
 
-def test_a_rewrite_of_a_log_that_is_off() -> None:
+def test_rewrite_works_with_the_aof_disabled() -> None:
     made = SimServer(SimDisk(), appendonly="no")
     made("SET", "a", 1)
     assert made("BGREWRITEAOF") == STARTED

@@ -1,4 +1,4 @@
-"""Taking an append-only file apart, however it is cut and whatever is wrong with it."""
+"""Parsing an append-only file: any fragmentation and any kind of damage."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ EXEC = encode_command((b"EXEC",))
 
 
 def read(data: bytes) -> tuple[list[list[bytes]], int, str]:
-    """The requests, the offset up to which all is well, and what is wrong at the end."""
+    """Return the requests, the offset of the last valid byte, and the problem at the end."""
     reader = AofReader()
     items = reader.feed(data)
     try:
@@ -25,16 +25,16 @@ def read(data: bytes) -> tuple[list[list[bytes]], int, str]:
     return [item.argv for item in items], reader.good, end
 
 
-def test_whole() -> None:
+def test_complete_file_is_parsed() -> None:
     assert read(SET + SET) == ([[b"SET", b"a", b"1"]] * 2, 2 * len(SET), "")
 
 
 @pytest.mark.parametrize("tail", [b"*", b"*3", b"*3\r", b"*3\r\n", b"*3\r\n$", SET[:-1], b"#TS:12"])
-def test_cut(tail: bytes) -> None:
+def test_truncated_request_is_detected(tail: bytes) -> None:
     assert read(SET + tail)[1:] == (len(SET), "cut")
 
 
-def test_open_multi() -> None:
+def test_unterminated_multi_is_detected() -> None:
     assert read(SET + MULTI + SET)[1:] == (len(SET), "open")
     assert read(SET + MULTI + SET + b"*3\r")[1:] == (len(SET), "cut")
     whole = SET + MULTI + SET + EXEC
@@ -57,20 +57,20 @@ def test_open_multi() -> None:
         (b"#" + b"x" * 2000, 0),
     ],
 )
-def test_malformed(tail: bytes, offset: int) -> None:
+def test_malformed_input_is_reported_with_its_offset(tail: bytes, offset: int) -> None:
     _, good, end = read(SET + tail)
     assert good == len(SET)
     assert end.endswith(f"at offset {len(SET) + offset}")
 
 
-def test_items_in_front_of_damage_come_first() -> None:
+def test_items_before_damage_are_delivered_first() -> None:
     reader = AofReader()
     assert len(reader.feed(SET + b"x")) == 1
     with pytest.raises(Malformed, match="neither a request nor an annotation"):
         reader.feed(SET)
 
 
-def test_annotations() -> None:
+def test_annotations_are_parsed() -> None:
     reader = AofReader()
     stamp, comment, request = reader.feed(b"#TS:1700000000\r\n#hello\r\n" + SET)
     assert stamp.annotation == Annotation(b"#TS:1700000000", 1_700_000_000)
@@ -88,7 +88,9 @@ ARGS = st.lists(st.binary(max_size=20), min_size=1, max_size=5)
 
 
 @given(st.lists(ARGS, min_size=1, max_size=8), st.data())
-def test_any_pieces_make_the_same_items(requests: list[list[bytes]], data: st.DataObject) -> None:
+def test_items_do_not_depend_on_fragmentation(
+    requests: list[list[bytes]], data: st.DataObject
+) -> None:
     wire = b"".join(encode_command(argv) for argv in requests)
     reader = AofReader()
     found, at = [], 0

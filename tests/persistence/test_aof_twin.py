@@ -1,7 +1,7 @@
-"""The same commands to redis-server and to ours: the two append-only files hold the same requests.
+"""Given the same commands, redis-server and pyredis write the same requests to their AOFs.
 
-What differs by nature is levelled: times, which are some moment of now, and the spelling of
-command names. Commands that leave something to chance are tested elsewhere.
+Necessary differences are normalized: timestamps and the case of command names. Nondeterministic
+commands are tested elsewhere.
 """
 
 from __future__ import annotations
@@ -208,12 +208,12 @@ def real(redis_server: str) -> Iterator[RealRedis]:
 
 
 def requests(data: bytes) -> list[list[bytes]]:
-    """The requests of an increment, levelled."""
+    """Return the normalized requests of an incremental file."""
     reader = AofReader()
     items = reader.feed(data)
     assert reader.finish() == ""
     found = [_level(item.argv) for item in items]
-    for at, argv in enumerate(found):  # 7.0 selects the database before MULTI, 7.2 behind it
+    for at, argv in enumerate(found):  # 7.0 selects the database before MULTI, 7.2 after it
         if argv[0] == b"SELECT" and found[at - 1] == [b"MULTI"]:
             found[at - 1], found[at] = argv, found[at - 1]
     # Since 7.2 Redis adds this to XREADGROUP, which makes a transaction of a single XCLAIM.
@@ -222,7 +222,7 @@ def requests(data: bytes) -> list[list[bytes]]:
 
 
 def _wraps_one(found: list[list[bytes]], at: int) -> bool:
-    """Whether it is the MULTI or the EXEC of a transaction of one."""
+    """Return whether this is the MULTI or EXEC of a single-command transaction."""
     multi, execute = [b"MULTI"], [b"EXEC"]
     if found[at] == multi:
         return found[at + 2 : at + 3] == [execute]
@@ -242,7 +242,7 @@ def _level(argv: list[bytes]) -> list[bytes]:
 _WORDS = {b"PXAT", b"KEEPTTL", b"ABSTTL", b"REPLACE"}
 
 
-def test_the_files_hold_the_same(real: RealRedis) -> None:
+def test_aof_matches_that_of_redis(real: RealRedis) -> None:
     client = real.client()
     ours = SimServer(SimDisk(), ManualClock(time.time_ns() // 1_000_000))
     for command in COMMANDS:

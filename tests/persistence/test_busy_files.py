@@ -1,4 +1,4 @@
-"""Files that are being written, read or sent while somebody asks for something else with them."""
+"""Files that are being written, read or sent while another operation needs them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LOADING = b"LOADING Redis is loading the dataset in memory"
 
 
 def copying() -> tuple[Group, Member, Member]:
-    """A primary that writes a file for a replica."""
+    """Return a primary that is writing an RDB file for a replica."""
     group = Group()
     primary, replica = group.add("primary", repl_diskless_sync="no"), group.add("replica")
     primary.engine.config.enable_protected_configs = "yes"
@@ -36,7 +36,7 @@ def copying() -> tuple[Group, Member, Member]:
     return group, primary, replica
 
 
-def test_the_file_gets_another_name_during_a_full_sync() -> None:
+def test_dbfilename_can_change_during_a_full_sync() -> None:
     group, primary, replica = copying()
     wanted = ("dbfilename", "other.rdb", "rdb-del-sync-files", "yes")
     assert primary("CONFIG", "SET", *wanted) == b"OK"
@@ -45,14 +45,14 @@ def test_the_file_gets_another_name_during_a_full_sync() -> None:
     group.wait_for_links()
     assert replica.digest() == primary.digest()
     group.wait(2000)
-    assert primary.disk.names() == ["other.rdb"], "what was made for the replica is gone, no more"
+    assert primary.disk.names() == ["other.rdb"], "only the file made for the replica was deleted"
 
 
 @pytest.mark.parametrize("is_over", [False, True])
-def test_the_file_is_written_over_during_a_full_sync(is_over: bool) -> None:
+def test_rdb_file_can_be_overwritten_during_a_full_sync(is_over: bool) -> None:
     group, primary, replica = copying()
     primary("INCR", "n")
-    if is_over:  # which is not known before the cron looks
+    if is_over:  # the server notices this only at the next cron run
         primary.children.finish()
     assert primary("DEBUG", "RELOAD") == b"OK"
     primary.children.auto = True
@@ -61,7 +61,7 @@ def test_the_file_is_written_over_during_a_full_sync(is_over: bool) -> None:
     assert replica.digest() == primary.digest()
 
 
-def test_the_folder_changes_while_a_child_saves(
+def test_directory_can_change_during_a_background_save(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
@@ -83,18 +83,19 @@ def test_the_folder_changes_while_a_child_saves(
 
 
 def movable(old: Path, new: Path, monkeypatch: pytest.MonkeyPatch) -> SimServer:
-    """A server in the old folder; CONFIG SET dir brings it to the new one."""
+    """A server in the old directory; CONFIG SET dir moves it to the new one."""
     old.mkdir()
     new.mkdir()
     monkeypatch.chdir(old)
     made = SimServer(Directory())  # type: ignore[arg-type]
     made.engine.config.subscribe(("dir",), lambda: monkeypatch.chdir(new))
-    made.engine.config._callbacks["dir"].reverse()  # the shell's comes first
+    # The callback that changes the directory must run first.
+    made.engine.config._callbacks["dir"].reverse()
     made.engine.config.enable_protected_configs = "yes"
     return made
 
 
-def test_the_log_follows_its_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_aof_moves_with_the_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
     made = movable(old, new, monkeypatch)
     made("SET", "a", "1")
@@ -109,7 +110,7 @@ def test_the_log_follows_its_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert SimServer(Directory())("DBSIZE") == 1  # type: ignore[arg-type]
 
 
-def test_a_rewrite_leaves_nothing_in_the_folder_before(
+def test_rewrite_leaves_nothing_in_the_previous_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
@@ -121,11 +122,11 @@ def test_a_rewrite_leaves_nothing_in_the_folder_before(
     assert not list(old.rglob("temp-*"))
 
 
-# While data are loaded
+# While loading
 
 
 @pytest.mark.parametrize("words", ["RELOAD", "RELOAD NOSAVE", "LOADAOF", "POPULATE 5"])
-def test_debug_waits_for_all_data(words: str) -> None:
+def test_debug_waits_until_all_data_are_loaded(words: str) -> None:
     server = loading_server()
     server.engine.config.enable_debug_command = "yes"
     before = server.disk.files["dump.rdb"]
@@ -139,7 +140,7 @@ def test_debug_waits_for_all_data(words: str) -> None:
     assert server("DBSIZE") == 20_003
 
 
-def test_a_log_that_is_loaded_replaces_no_rdb_file() -> None:
+def test_loading_the_aof_does_not_replace_the_rdb_file() -> None:
     disk = SimDisk()
     made = SimServer(disk, save="3600 1")
     made("SET", "a", "1")
@@ -154,11 +155,11 @@ def test_a_log_that_is_loaded_replaces_no_rdb_file() -> None:
     assert disk.files()["dump.rdb"] == before
 
 
-# At the end
+# At shutdown
 
 
 @pytest.mark.parametrize("action", ["write", "sync"])
-def test_no_end_while_the_log_lacks_changes(action: str) -> None:
+def test_shutdown_is_refused_while_the_aof_lacks_changes(action: str) -> None:
     made = SimServer(SimDisk())
     made.disk.faults[action] = errno.EIO
     made("SET", "a", "1")
@@ -170,7 +171,7 @@ def test_no_end_while_the_log_lacks_changes(action: str) -> None:
     assert SimServer(made.disk)("GET", "a") == b"1"
 
 
-def test_a_forced_end_without_the_last_changes_is_no_success() -> None:
+def test_forced_shutdown_with_unwritten_changes_exits_with_an_error() -> None:
     made = SimServer(SimDisk())
     made.disk.faults["write"] = errno.EIO
     made("SET", "a", "1")
@@ -179,8 +180,8 @@ def test_a_forced_end_without_the_last_changes_is_no_success() -> None:
     assert "Error writing the last changes to the AOF. Exit anyway." in made.log
 
 
-def test_no_end_before_the_first_base_is_begun() -> None:
-    """It waits for another child: what is on disk says nothing yet of the data."""
+def test_shutdown_is_refused_before_the_first_base_is_started() -> None:
+    """The rewrite is waiting for another child, so the files on disk do not hold the data yet."""
     made = SimServer(SimDisk(), appendonly="no")
     made("SET", "a", "1")
     made("BGSAVE")

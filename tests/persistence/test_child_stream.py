@@ -1,4 +1,4 @@
-"""Bytes from a child through a pipe: all of them, no more than fit, and no child left over."""
+"""Streaming from a child through a pipe: completeness, backpressure and no leftover children."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PIPE_BYTES = 1 << 20
 
 
 class Loop:
-    """Stands in for the event loop: remembers what is watched, and waits for it."""
+    """A stub event loop that records the watched descriptor and waits for it."""
 
     def __init__(self) -> None:
         self.watched: dict[int, Callable[[], None]] = {}
@@ -68,7 +68,7 @@ def job_of(*pieces: bytes, well: bool = True) -> StreamJob:
     return job
 
 
-def test_all_bytes_come_and_then_the_end(children: ForkedChildren, loop: Loop) -> None:
+def test_all_bytes_are_delivered_before_eof(children: ForkedChildren, loop: Loop) -> None:
     found: list[bytes] = []
 
     def on_readable() -> None:
@@ -78,7 +78,7 @@ def test_all_bytes_come_and_then_the_end(children: ForkedChildren, loop: Loop) -
                 children.watch_stream(None)
                 return
 
-    data = os.urandom(3 * PIPE_BYTES)  # several times what a pipe holds
+    data = os.urandom(3 * PIPE_BYTES)  # several times the capacity of a pipe
     assert children.start_stream("redis-rdb-to-slaves", job_of(b"head", data, b"tail")) > 0
     children.watch_stream(on_readable)
     while loop.watched:
@@ -86,10 +86,10 @@ def test_all_bytes_come_and_then_the_end(children: ForkedChildren, loop: Loop) -
     assert b"".join(found) == b"head" + data + b"tail"
     assert end_of(children).succeeded
     assert children.report.keys == 1
-    assert children.read_stream(10) == b""  # the end is told again
+    assert children.read_stream(10) == b""  # EOF is reported again
 
 
-def test_what_was_written_is_there_after_the_childs_end(children: ForkedChildren) -> None:
+def test_written_bytes_are_readable_after_the_child_exits(children: ForkedChildren) -> None:
     children.start_stream("redis-rdb-to-slaves", job_of(b"x" * 100, well=False))
     assert not end_of(children).succeeded
     assert children.read_stream(60) == b"x" * 60
@@ -100,7 +100,7 @@ def test_what_was_written_is_there_after_the_childs_end(children: ForkedChildren
     assert children.read_stream(60) == b""
 
 
-def test_a_child_waits_until_there_is_room(children: ForkedChildren, loop: Loop) -> None:
+def test_child_blocks_while_the_pipe_is_full(children: ForkedChildren, loop: Loop) -> None:
     children.start_stream("redis-rdb-to-slaves", job_of(*[b"x" * PIPE_BYTES] * 3))
     children.watch_stream(lambda: None)
     loop.turn()
@@ -112,7 +112,7 @@ def test_a_child_waits_until_there_is_room(children: ForkedChildren, loop: Loop)
     assert end_of(children).succeeded
 
 
-def test_a_child_that_nobody_reads_ends(children: ForkedChildren) -> None:
+def test_child_exits_when_its_reader_is_closed(children: ForkedChildren) -> None:
     children.start_stream("redis-rdb-to-slaves", job_of(*[b"x" * PIPE_BYTES] * 3))
     children.close_stream()
     end = end_of(children)
@@ -120,14 +120,14 @@ def test_a_child_that_nobody_reads_ends(children: ForkedChildren) -> None:
     assert not end.signal
 
 
-def test_a_child_that_waits_for_room_can_be_killed(children: ForkedChildren) -> None:
+def test_child_blocked_on_the_pipe_can_be_killed(children: ForkedChildren) -> None:
     children.start_stream("redis-rdb-to-slaves", job_of(*[b"x" * PIPE_BYTES] * 3))
     children.kill()
     end = end_of(children)
     assert (end.signal, end.excused) == (signal.SIGUSR1, True)
 
 
-def test_watching_begins_and_ends_once(children: ForkedChildren) -> None:
+def test_watching_starts_and_stops_only_once(children: ForkedChildren) -> None:
     calls: list[tuple[int, bool]] = []
     children._watch = lambda fd, on_readable: calls.append((fd, on_readable is not None))
     children.watch_stream(print)  # there is no stream yet
@@ -182,7 +182,7 @@ def test_the_child_ends_when_the_server_is_killed() -> None:
     child = int(server.stdout.readline())
     server.kill()
     server.wait()
-    server.stdout.read()  # ends when the child, which has the same output, does
+    server.stdout.read()  # returns when the child, which shares this stdout, exits
     server.stdout.close()
     deadline = time.monotonic() + 10
     while not _gone(child):
@@ -190,7 +190,7 @@ def test_the_child_ends_when_the_server_is_killed() -> None:
 
 
 def _gone(process_id: int) -> bool:
-    """Whether it runs no more; whoever adopted it may not have waited for it yet."""
+    """Return whether the process has exited; its new parent may not have reaped it yet."""
     try:
         with open(f"/proc/{process_id}/stat") as file:
             return file.read().rsplit(")", 1)[1].split()[0] == "Z"

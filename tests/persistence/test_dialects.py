@@ -1,4 +1,4 @@
-"""Files of others: Redis 8, Valkey 9, KeyDB, Dragonfly. Read, or refused by name."""
+"""RDB files of Redis 8, Valkey 9, KeyDB and Dragonfly are loaded, or rejected with a reason."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def aux(name: bytes, value: bytes) -> bytes:
 
 
 def read(*records: bytes, head: bytes = b"REDIS0009") -> Dataset:
-    """What is in the file, which says the same however it is cut."""
+    """Return the contents of the file, checking that they do not depend on fragmentation."""
     data = file(*records, head=head)
     whole = load([data], Config(), 16)
     pieces = load([data[at : at + 1] for at in range(len(data))], Config(), 16)
@@ -38,7 +38,7 @@ def read(*records: bytes, head: bytes = b"REDIS0009") -> Dataset:
     return whole
 
 
-# Records between what is said of a key and the key
+# Records between a key's metadata and the key
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def read(*records: bytes, head: bytes = b"REDIS0009") -> Dataset:
         b"\xfe\3",
     ],
 )
-def test_marks_wait_for_their_key(between: bytes) -> None:
+def test_metadata_apply_to_the_next_key(between: bytes) -> None:
     expiry = b"\xfc" + LATE
     for marks in (expiry, b"\xf8\x05" + expiry, b"\xf9\x07" + expiry, expiry + b"\xf8\x05"):
         dataset = read(b"\0\1z\1v", marks + between + b"\0\1a\1v", b"\0\1b\1v")
@@ -70,7 +70,7 @@ def member_expiry(member: bytes) -> bytes:
     return aux(b"keydb-subexpire-key", member) + aux(b"keydb-subexpire-when", b"%d" % LATE_MS)
 
 
-def test_keydb_gives_members_an_expiry_behind_the_key() -> None:
+def test_keydb_member_expiry_follows_the_key() -> None:
     dataset = read(
         b"\4\1h\2\1f\1v\1g\1w" + member_expiry(b"f"),
         b"\xf8\5\4\1i\1\1f\1v" + member_expiry(b"f"),
@@ -82,7 +82,7 @@ def test_keydb_gives_members_an_expiry_behind_the_key() -> None:
     assert dataset.remarks == {b"s": "expiry of a member, which is not kept"}
 
 
-def test_payload_of_keydb(client: EngineClient) -> None:
+def test_keydb_payload_is_restored(client: EngineClient) -> None:
     payload = seal(b"\0\1v" + aux(b"mvcc-tstamp", b"12"), 9)
     assert client("RESTORE", "k", 0, payload) == b"OK"
     assert client("GET", "k") == b"v"
@@ -92,20 +92,20 @@ def test_payload_of_keydb(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize("head", [VALKEY, b"VALKEY082", b"REDIS0009"])
-def test_hash_with_ttls_of_others(head: bytes) -> None:
+def test_foreign_hash_with_field_ttls_is_loaded(head: bytes) -> None:
     body = b"\x16\1h\2\1f\1v" + LATE + b"\1g\1w" + b"\xff" * 8
     value: Any = read(body, head=head).dbs[0].data[b"h"]
     assert value.fields == {b"f": b"v", b"g": b"w"}
     assert value.deadlines.when == {b"f": LATE_MS}
 
 
-def test_flags_of_dragonfly() -> None:
+def test_dragonfly_key_flags_are_accepted() -> None:
     flags = b"\xdc\1\0\0\0"
     memcached = b"\xdc\2\0\0\0\x09\0\0\0"
     assert read(flags + b"\0\1a\1v", memcached + b"\0\1b\1w").keys == 2
 
 
-def test_payload_of_valkey(client: EngineClient) -> None:
+def test_valkey_payload_is_restored(client: EngineClient) -> None:
     hash_with_ttl = b"\x16\1\1f\1v" + LATE
     assert client("RESTORE", "k", 0, seal(hash_with_ttl, 80)) == b"OK"
     assert client("HPEXPIRETIME", "k", "FIELDS", 1, "f") == [LATE_MS]
@@ -118,7 +118,7 @@ def test_payload_of_valkey(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize("kind", [26, 27])
-def test_stream_of_redis_8(kind: int) -> None:
+def test_redis_8_stream_is_restored(kind: int) -> None:
     given_back = b"\0" if kind == 27 else b""
     groups = [group([1, 2], {b"c": [1, 2]}, kind, given_back)]
     producers = b"\x40\x64\x40\x64\2" + b"\1p\1\1i\1\0" + b"\1q\0" + b"\1\0"
@@ -132,7 +132,7 @@ def test_stream_of_redis_8(kind: int) -> None:
     assert dataset.remarks == {b"s": "IDs of producers, which are not kept"}
 
 
-def test_entries_given_back_are_pending_for_nobody() -> None:
+def test_released_entries_are_pending_without_a_consumer() -> None:
     id_2 = (2 << 64).to_bytes(16, "big")
     groups = [group([1, 2], {b"c": [1]}, 27, b"\1" + id_2)]
     body = stream([node(1, 1, 2)], 2, groups=groups, kind=27, more=b"\1\1\0\0\0")
@@ -145,7 +145,7 @@ def test_entries_given_back_are_pending_for_nobody() -> None:
     assert client("RESTORE", "x", 0, seal(taken + b"\1\1\0\0\0", 15)) == b"ERR Bad data format"
 
 
-# What cannot be kept
+# Unsupported content
 
 
 @pytest.mark.parametrize(
@@ -163,7 +163,9 @@ def test_entries_given_back_are_pending_for_nobody() -> None:
         (b"REDIS0009", b"\x1e\1k\0", "a JSON document"),
     ],
 )
-def test_values_are_refused_by_name_and_key(head: bytes, record: bytes, words: str) -> None:
+def test_unsupported_value_is_rejected_with_its_type_and_key(
+    head: bytes, record: bytes, words: str
+) -> None:
     with pytest.raises(UnreadableError, match=words) as caught:
         load([file(b"\0\1a\1v", record, head=head)], Config(), 16)
     assert caught.value.key == b"k"
@@ -182,12 +184,14 @@ def test_values_are_refused_by_name_and_key(head: bytes, record: bytes, words: s
         (b"VALKEY083", b"", "cannot read RDB format version 83"),
     ],
 )
-def test_other_records_are_refused_by_name(head: bytes, record: bytes, words: str) -> None:
+def test_unsupported_record_is_rejected_with_its_name(
+    head: bytes, record: bytes, words: str
+) -> None:
     with pytest.raises(UnreadableError, match=words):
         load([file(record, head=head)], Config(), 16)
 
 
-def test_damage_is_another_matter() -> None:
+def test_damage_is_distinguished_from_unsupported_content() -> None:
     for record in (b"\x10\1k\1x", b"\0\1k\xc3\1\5\0"):
         with pytest.raises(RdbError) as caught:
             load([file(record)], Config(), 16)
@@ -203,7 +207,7 @@ def test_a_record_larger_than_its_file_is_refused_at_once() -> None:
             reader.feed(b"more")
 
 
-def test_tools_pass_by_what_they_cannot_show() -> None:
+def test_tools_skip_values_that_they_cannot_show() -> None:
     reader = Reader(Config(), details=True)
     metadata = b"\xf3" + encode_length(1) + b"abcd\2\1\0"
     events = reader.feed(file(metadata + b"\0\1k\1v", b"\x10\1h" + packed(b"f", 1), head=REDIS_8))

@@ -1,4 +1,4 @@
-"""Both disks, the real one and the simulated one, keep the promises of the port."""
+"""The real disk and the simulated disk both satisfy the contract of the disk port."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ def write(disk: Disk, name: str, data: bytes) -> None:
     output.close()
 
 
-# What both do
+# Common behavior
 
 
-def test_create_append_truncate(disk: Disk) -> None:
+def test_files_can_be_created_appended_and_truncated(disk: Disk) -> None:
     output = disk.create("a")
     output.write(b"hello")
     assert output.size == 5
@@ -59,7 +59,7 @@ def test_create_append_truncate(disk: Disk) -> None:
     assert read(disk, "a") == b""
 
 
-def test_names(disk: Disk) -> None:
+def test_files_can_be_listed_renamed_and_removed(disk: Disk) -> None:
     write(disk, "b", b"")
     write(disk, "a", b"")
     assert disk.names() == ["a", "b"]
@@ -71,7 +71,7 @@ def test_names(disk: Disk) -> None:
     disk.sync_folder()
 
 
-def test_folders(disk: Disk) -> None:
+def test_folders_hold_their_own_files(disk: Disk) -> None:
     inside = disk.sub("inside")
     assert inside.names() == []
     assert not inside.exists("a")
@@ -93,7 +93,7 @@ def test_folders(disk: Disk) -> None:
     assert inside.size("c") == 1
 
 
-def test_what_is_not_there(disk: Disk) -> None:
+def test_missing_file_raises_file_not_found(disk: Disk) -> None:
     actions: list[Callable[[], object]] = [
         lambda: disk.open("a"),
         lambda: disk.size("a"),
@@ -105,13 +105,13 @@ def test_what_is_not_there(disk: Disk) -> None:
             action()
 
 
-def test_a_file_in_the_way_of_a_folder(disk: Disk) -> None:
+def test_folder_cannot_be_created_over_a_file(disk: Disk) -> None:
     write(disk, "inside", b"")
     with pytest.raises(NotADirectoryError):
         disk.sub("inside").make()
 
 
-def test_a_sync_in_the_background(disk: Disk) -> None:
+def test_background_sync_completes(disk: Disk) -> None:
     output = disk.create("a")
     output.write(b"x")
     output.sync_later()
@@ -134,11 +134,13 @@ def test_large_files_are_removed_too(disk: Disk) -> None:
     assert not os.path.exists("large")
 
 
-# The power fails
+# Power loss
 
 
 def after(disk: SimDisk, name: str, cuts: int = 200) -> set[bytes | None]:
-    """What power cuts can leave of a file; the disk itself is used up."""
+    """Return the possible contents of a file after a power loss; the disk is unusable
+    afterwards.
+    """
     import copy
 
     found: set[bytes | None] = set()
@@ -149,7 +151,7 @@ def after(disk: SimDisk, name: str, cuts: int = 200) -> set[bytes | None]:
     return found
 
 
-def test_what_is_synced_stays() -> None:
+def test_synced_data_survive_a_power_loss() -> None:
     disk = SimDisk()
     output = disk.create("a")
     output.write(b"safe")
@@ -172,7 +174,7 @@ def test_names_need_a_sync_of_their_folder() -> None:
     assert after(disk, "a") == {b"new"}
 
 
-def test_an_emptied_file_may_come_back() -> None:
+def test_unsynced_truncation_may_be_undone() -> None:
     disk = SimDisk()
     write(disk, "a", b"old")
     disk.sync_folder()
@@ -182,7 +184,7 @@ def test_an_emptied_file_may_come_back() -> None:
     assert after(disk, "a") == {b""}
 
 
-def test_a_sync_in_the_background_makes_safe_what_there_was() -> None:
+def test_background_sync_covers_the_data_written_before_it() -> None:
     disk = SimDisk()
     output = disk.create("a")
     disk.sync_folder()
@@ -194,11 +196,11 @@ def test_a_sync_in_the_background_makes_safe_what_there_was() -> None:
     output.sync_later()
     output.write(b"3")
     output.sync()
-    disk.finish_syncs()  # the older of two is the slower one
+    disk.finish_syncs()  # the older of the two syncs finishes last
     assert safe_bytes(disk, "a") == b"123"
 
 
-def test_the_dead_do_nothing() -> None:
+def test_operations_fail_after_a_power_loss() -> None:
     disk = SimDisk()
     output = disk.create("a")
     disk.cut_in = 1
@@ -212,7 +214,7 @@ def test_the_dead_do_nothing() -> None:
     disk.create("b").write(b"z")
 
 
-def test_faults_and_a_full_disk() -> None:
+def test_injected_faults_and_a_full_disk_raise_errors() -> None:
     disk = SimDisk()
     output = disk.create("a")
     disk.room_bytes = 3
@@ -226,9 +228,11 @@ def test_faults_and_a_full_disk() -> None:
         output.sync()
 
 
-def test_closing_what_was_read_cannot_fail(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_closing_a_file_opened_for_reading_cannot_fail(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (tmp_path / "a").write_bytes(b"x")
     monkeypatch.chdir(tmp_path)
     file = Directory().open("a")
-    os.close(file._file.fileno())  # so that the system refuses to close it
+    os.close(file._file.fileno())  # make the next close fail
     file.close()

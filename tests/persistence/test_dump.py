@@ -1,4 +1,4 @@
-"""DUMP and RESTORE: values go to a real server and come back."""
+"""DUMP and RESTORE: values round-trip through redis-server."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NAMES = sorted(VALUES)
 
 
 def fill(twin: Twin, name: str) -> None:
-    """Make the same value at ``k`` of both servers."""
+    """Create the same value at ``k`` on both servers."""
     twin.ours.engine.config.enable_debug_command = "yes"
     for command in VALUES[name]:
         if command[0] in ("XREADGROUP", "XCLAIM"):
@@ -31,7 +31,7 @@ def fill(twin: Twin, name: str) -> None:
 
 
 def seal(content: bytes, version: int = 10) -> bytes:
-    """A type and a body as a genuine payload."""
+    """Build a valid payload from a type and a body."""
     payload = content + version.to_bytes(2, "little")
     return payload + crc64(payload).to_bytes(8, "little")
 
@@ -66,7 +66,7 @@ def test_we_restore_the_dump_of_a_real_server(twin: Twin, name: str) -> None:
 
 
 def assert_same_stream(one, other, copy: str, key: str) -> None:  # type: ignore[no-untyped-def]
-    """What groups and consumers know is the same but for times."""
+    """Assert that groups and consumers are equal apart from timestamps."""
     for command in (("XINFO", "GROUPS"), ("XLEN",)):
         assert one(*command, copy) == other(*command, key)
     for group in (b"busy", b"idle"):
@@ -76,7 +76,7 @@ def assert_same_stream(one, other, copy: str, key: str) -> None:  # type: ignore
         assert one("XINFO", "STREAM", copy)[place] == other("XINFO", "STREAM", key)[place]
 
 
-# The same bytes as Redis', where there is no choice of an order or a compression
+# Byte-identical to Redis, where neither order nor compression can vary
 
 SAME_BYTES = sorted(
     {**STRINGS, **HASHES, **SETS, **ZSETS}.keys()
@@ -97,7 +97,7 @@ SAME_BYTES = sorted(
 
 
 @pytest.mark.parametrize("name", SAME_BYTES)
-def test_bytes_are_those_of_redis(twin: Twin, name: str) -> None:
+def test_payload_bytes_match_redis(twin: Twin, name: str) -> None:
     twin("CONFIG", "SET", "rdbcompression", "no")
     try:
         fill(twin, name)
@@ -109,11 +109,11 @@ def test_bytes_are_those_of_redis(twin: Twin, name: str) -> None:
 # Options and errors
 
 
-def test_dump_of_nothing(twin: Twin) -> None:
+def test_dump_of_a_missing_key_matches_redis(twin: Twin) -> None:
     twin("DUMP", "missing")
 
 
-def test_options(twin: Twin) -> None:
+def test_restore_options_match_redis(twin: Twin) -> None:
     twin("SET", "k", "v")
     payload = twin("DUMP", "k")
     twin("RESTORE", "k", 0, payload)
@@ -149,7 +149,7 @@ def test_options(twin: Twin) -> None:
         ("99999999999999999999", "?", "REPLACE"),
     ],
 )
-def test_errors(twin: Twin, args: tuple[str, ...]) -> None:
+def test_restore_errors_match_redis(twin: Twin, args: tuple[str, ...]) -> None:
     twin("SET", "old", "v")
     twin("RESTORE", "new", *args)
     twin("RESTORE", "old", *args)
@@ -157,7 +157,7 @@ def test_errors(twin: Twin, args: tuple[str, ...]) -> None:
     twin("GET", "new")
 
 
-def test_payloads_that_are_not_genuine(twin: Twin) -> None:
+def test_bad_version_or_checksum_is_rejected(twin: Twin) -> None:
     good = seal(b"\0\1v")
     for payload in (b"", b"x", good[:9], good[:-1], good + b"x", good[:-1] + b"x"):
         assert twin("RESTORE", "k", 0, payload) == NOT_GENUINE
@@ -184,13 +184,13 @@ def test_payloads_that_are_not_genuine(twin: Twin) -> None:
         b"\x02\x81" + b"\xff" * 8,
     ],
 )
-def test_bad_bodies(twin: Twin, body: bytes) -> None:
+def test_malformed_body_is_rejected(twin: Twin, body: bytes) -> None:
     twin("SET", "k", "old")
     assert twin("RESTORE", "k", 0, seal(body), "REPLACE") == BAD
     assert twin("GET", "k") == b"old"
 
 
-def test_types_that_cannot_be_read(client: EngineClient) -> None:
+def test_unsupported_type_is_rejected(client: EngineClient) -> None:
     for kind in (6, 7, 8, 24, 25, 28, 29, 64, 99, 244, 255):
         assert client("RESTORE", "k", 0, seal(bytes((kind,)) + b"\1" * 50)) == BAD
 
@@ -202,7 +202,7 @@ def test_version_11_keeps_sets_and_consumers(client: EngineClient) -> None:
     assert client("OBJECT", "ENCODING", "k") == b"listpack"
 
 
-def test_propagates_a_time_that_lasts(client: EngineClient) -> None:
+def test_restore_propagates_an_absolute_ttl(client: EngineClient) -> None:
     payload = seal(b"\0\1v")
     sent: list[tuple[bytes, ...]] = []
     client.engine.feeds.append(Listener(lambda unit: sent.extend(argv for _, argv in unit)))
@@ -219,11 +219,11 @@ def test_propagates_a_time_that_lasts(client: EngineClient) -> None:
     ]
 
 
-# Whatever the bytes, there is an answer, and the data are sound
+# Fuzzing: any bytes get a reply and leave the data consistent
 
 
 @given(st.data())
-def test_mutated_payloads(data: st.DataObject) -> None:
+def test_mutated_payload_is_handled_safely(data: st.DataObject) -> None:
     payload = data.draw(st.sampled_from(PAYLOADS))
     content = bytearray(payload[:-10])
     for _ in range(data.draw(st.integers(1, 4))):
@@ -232,7 +232,7 @@ def test_mutated_payloads(data: st.DataObject) -> None:
     restore_anything(seal(bytes(content[: data.draw(st.integers(1, len(content)))]), 11))
 
 
-def test_many_mutated_payloads() -> None:
+def test_many_mutated_payloads_are_handled_safely() -> None:
     rng = random.Random(7)
     for _ in range(4000):
         content = bytearray(rng.choice(PAYLOADS)[:-10])
@@ -243,12 +243,12 @@ def test_many_mutated_payloads() -> None:
 
 
 @given(st.integers(0, 30), st.binary(max_size=60))
-def test_any_bytes(kind: int, body: bytes) -> None:
+def test_arbitrary_payload_is_handled_safely(kind: int, body: bytes) -> None:
     restore_anything(seal(bytes((kind,)) + body, 11))
 
 
 def restore_anything(payload: bytes) -> None:
-    """RESTORE it; whatever was taken must be sound, and survive DUMP."""
+    """RESTORE a payload; an accepted value must be consistent and survive DUMP."""
     assert CLIENT("RESTORE", "k", 0, payload, "REPLACE") in (b"OK", BAD)
     value = CLIENT.engine.ks.dbs[0].data.get(b"k")
     if value is not None:
@@ -286,7 +286,7 @@ PAYLOADS = _payloads()
         (b"\x0f\1\x10" + bytes(16) + b"\1a", "Stream listpack integrity check failed"),
     ],
 )
-def test_the_log_tells_what_was_damaged(body: bytes, words: str) -> None:
+def test_log_describes_the_damage(body: bytes, words: str) -> None:
     made = SimServer(SimDisk())
     assert made("RESTORE", "k", 0, seal(body)) == BAD
     assert words in made.log[-1]

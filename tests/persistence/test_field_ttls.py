@@ -1,7 +1,4 @@
-"""Hashes with TTLs of fields in the RDB format.
-
-The bytes are written after Redis 7.4's format; there was no such server to compare with.
-"""
+"""Hashes with field TTLs in the RDB format of Redis 7.4."""
 
 from __future__ import annotations
 
@@ -19,7 +16,7 @@ LIMITS = Config()
 
 
 def body(value: Hash) -> tuple[int, bytes]:
-    """Type and body as they are written, in whatever version."""
+    """Return the serialized type and body, whichever RDB version they need."""
     kind = value_type(value, 10)
     return kind, b"".join(encode_value(value, kind, Encoder(False)))
 
@@ -33,7 +30,7 @@ def read(kind: int, data: bytes) -> Hash | None:
     st.lists(st.integers(1, 2**46 - 1), max_size=9),
     st.booleans(),
 )
-def test_there_and_back(fields: dict[bytes, bytes], times: list[int], large: bool) -> None:
+def test_field_ttls_round_trip(fields: dict[bytes, bytes], times: list[int], large: bool) -> None:
     value = Hash.of(fields, LIMITS)
     value.hashtable = large
     for field, when_ms in zip(fields, times, strict=False):
@@ -45,7 +42,7 @@ def test_there_and_back(fields: dict[bytes, bytes], times: list[int], large: boo
     assert [twin.deadline(field) for field in fields] == [value.deadline(field) for field in fields]
 
 
-def test_bytes() -> None:
+def test_field_ttls_have_the_expected_encoding() -> None:
     value = Hash.of({b"a": b"x", b"b": b"y", b"c": b"z"}, LIMITS)
     value.set_deadline(b"c", 1000)
     value.set_deadline(b"b", 1005)
@@ -62,7 +59,7 @@ def test_bytes() -> None:
     assert body(value) == (24, first + b"\x03" + b"".join(rows))
 
 
-def test_without_deadlines_it_is_any_hash_in_older_formats() -> None:
+def test_hash_without_ttls_is_a_plain_hash_in_older_formats() -> None:
     value = Hash.of({b"a": b"x"}, LIMITS)
     value.set_deadline(b"a", 1000)
     value.persist(b"a")
@@ -90,13 +87,13 @@ def test_dump_after_an_hexpire_that_set_nothing() -> None:
         (25, bytes(8) + b"\x0c\x0c\0\0\0\2\0\x81a\2\0\1\xff", "lacks"),
     ],
 )
-def test_damage(kind: int, data: bytes, reason: str) -> None:
+def test_damaged_field_ttls_are_rejected(kind: int, data: bytes, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         read(kind, data)
 
 
 @pytest.mark.parametrize("entries", [0, 512])
-def test_dump_and_restore(entries: int) -> None:
+def test_dump_and_restore_keep_field_ttls(entries: int) -> None:
     client: EngineClient = new_client(hash_max_listpack_entries=entries)
     client("HSET", "h", "a", 1, "b", 2)
     client("HEXPIRE", "h", 10, "FIELDS", 1, "a")

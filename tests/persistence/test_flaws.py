@@ -1,6 +1,6 @@
-"""Data that contradict themselves: taken or refused as redis-server 7.0 and 8.2 do, and put right.
+"""Inconsistent values are accepted or rejected as by redis-server 7.0 and 8.2, and are repaired.
 
-Whether Redis takes them was tried with both; there it may end the server later.
+The expected verdicts were checked against both versions. Redis may crash later on such a value.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ READ = {
 V1, V2 = [b"1-0", [b"f", b"v1"]], [b"2-0", [b"f", b"v2"]]
 SOUND = node(1, 1, 2)
 
-# What is wrong, the value, what we hold of it. With sanitize-dump-payload it is refused.
+# Name, payload and repaired value. These are rejected with sanitize-dump-payload.
 LOOSE: list[tuple[str, bytes, Any]] = [
     ("hash: count", b"\x10" + packed(b"a", 1, b"b", 2, count=2), [b"a", b"1", b"b", b"2"]),
     ("hash: field twice", b"\x10" + packed(b"a", 1, b"a", 2), [b"a", b"1"]),
@@ -47,7 +47,7 @@ LOOSE: list[tuple[str, bytes, Any]] = [
     ("stream: nobody's", stream([SOUND], 2, groups=[group([1, 2], {})]), [V1, V2]),
 ]  # fmt: skip
 
-# These are taken in any case.
+# These are always accepted.
 USUAL: list[tuple[str, bytes, Any]] = [
     ("stream: length", stream([SOUND], 3), [V1, V2]),
     ("stream: length", stream([SOUND], 1), [V1, V2]),
@@ -62,7 +62,7 @@ USUAL: list[tuple[str, bytes, Any]] = [
      [b"a", b"x"]),
 ]  # fmt: skip
 
-# These Redis refuses always: as tables, or because it takes them apart anyway.
+# Redis always rejects these, because it builds a hash table from them or parses them anyway.
 NEVER = [
     b"\2\2\1a\1a",
     b"\5\2\1a" + bytes(8) + b"\1a" + bytes(8),
@@ -82,12 +82,12 @@ NEVER = [
 
 
 def names(rows: list[tuple[str, bytes, Any]]) -> list[str]:
-    """What pytest calls them."""
+    """Return the pytest IDs of the cases."""
     return [name for name, _, _ in rows]
 
 
 def content(client: EngineClient) -> Any:
-    """What is at ``k``; streams without what is beside the entries, which must agree."""
+    """Return the value at ``k``; for a stream, only the entries, after checking its metadata."""
     client.engine.ks._check()
     value = client.engine.ks.dbs[0].data[b"k"]
     if hasattr(value, "_check"):
@@ -104,7 +104,7 @@ def content(client: EngineClient) -> Any:
 
 
 @pytest.mark.parametrize(("body", "expected"), [row[1:] for row in LOOSE], ids=names(LOOSE))
-def test_taken_unless_everything_is_checked(body: bytes, expected: Any) -> None:
+def test_inconsistent_value_is_accepted_unless_sanitized(body: bytes, expected: Any) -> None:
     client = new_client()
     assert client("RESTORE", "k", 0, seal(body, 12)) == b"OK"
     assert content(client) == expected
@@ -113,7 +113,7 @@ def test_taken_unless_everything_is_checked(body: bytes, expected: Any) -> None:
 
 
 @pytest.mark.parametrize(("body", "expected"), [row[1:] for row in USUAL], ids=names(USUAL))
-def test_taken_always(body: bytes, expected: Any) -> None:
+def test_harmless_inconsistency_is_always_accepted(body: bytes, expected: Any) -> None:
     for mode in ("no", "yes"):
         client = new_client(sanitize_dump_payload=mode)
         assert client("RESTORE", "k", 0, seal(body, 12)) == b"OK"
@@ -121,11 +121,11 @@ def test_taken_always(body: bytes, expected: Any) -> None:
 
 
 @pytest.mark.parametrize("body", NEVER, ids=range(len(NEVER)))
-def test_refused_always(body: bytes) -> None:
+def test_severe_inconsistency_is_always_rejected(body: bytes) -> None:
     assert new_client()("RESTORE", "k", 0, seal(body, 12)) == BAD
 
 
-def test_clients_may_be_checked_more_than_others() -> None:
+def test_sanitization_can_apply_to_clients_only() -> None:
     client = new_client(sanitize_dump_payload="clients")
     payload = seal(LOOSE[0][1], 12)
     assert client("RESTORE", "k", 0, payload) == BAD
@@ -134,7 +134,7 @@ def test_clients_may_be_checked_more_than_others() -> None:
     assert client("RESTORE", "k", 0, payload) == b"OK"
 
 
-def test_pending_entries_of_nobody_can_be_claimed(client: EngineClient) -> None:
+def test_pending_entries_without_a_consumer_can_be_claimed(client: EngineClient) -> None:
     body = stream([SOUND], 2, groups=[group([2, 1], {b"c": [1]})])
     client("RESTORE", "k", 0, seal(body))
     assert [row[:2] for row in client("XPENDING", "k", "g", "-", "+", 9)] == [
@@ -144,7 +144,7 @@ def test_pending_entries_of_nobody_can_be_claimed(client: EngineClient) -> None:
     assert client("XACK", "k", "g", "1-0", "2-0") == 2
 
 
-def test_a_file_is_loaded_and_the_log_tells_of_it() -> None:
+def test_inconsistent_file_is_loaded_with_a_warning() -> None:
     records = b"\0\1a\1v", b"\x0f\1s" + stream([SOUND], 3)[1:], b"\x10\1h" + LOOSE[1][1][1:]
     disk = SimDisk()
     disk.create("dump.rdb").write(file(*records))
@@ -156,7 +156,7 @@ def test_a_file_is_loaded_and_the_log_tells_of_it() -> None:
     assert not any("remark" in line for line in hidden.log)
 
 
-def test_a_file_may_be_checked_like_payloads() -> None:
+def test_files_can_be_sanitized_like_payloads() -> None:
     data = file(b"\x10\1h" + LOOSE[1][1][1:])
     assert load([data], Config(), 16).remarks == {b"h": "hash with a field twice"}
     disk = SimDisk()

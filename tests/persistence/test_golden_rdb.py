@@ -1,6 +1,6 @@
-"""Every type of value that Redis has ever written, in bytes as they stand in files of its time.
+"""Every value type that Redis has ever written, as the bytes found in files of that version.
 
-Types 5, 11, 16 to 19 are bytes of redis-server 7.0.15; the others are made by hand.
+Types 5, 11 and 16 to 19 were written by redis-server 7.0.15; the others are handmade.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ X65 = "78" * 65
 LATE_MS = 9_000_000_000_000
 ZIPLIST = "10" + "10000000" + "0d000000" + "0200" + "000161" + "03f2" + "ff"
 
-# A stream of one entry and a deleted one, a group, a consumer with that entry pending.
+# A stream with one live and one deleted entry, a group, and a consumer with the entry pending.
 ID = "0000000000000005" + "0000000000000000"
 TIME = "5f875d00a2010000"
 TIME_MS = int.from_bytes(bytes.fromhex(TIME), "little")
@@ -34,12 +34,12 @@ PENDING = "01" + ID + TIME + "01"
 
 
 def stream(version: int) -> str:
-    """The body of the stream, in versions 1 to 5."""
+    """Return the body of the stream in format version 1 to 5."""
     entry_ids = "0500" + "0600" + "02" if version > 1 else ""
     entries_read = "01" if version > 1 else ""
     active = TIME if version > 2 else ""
     given_back = "00" if version > 4 else ""
-    producer = "0170" + "01" + "0169" + "0500"  # p, with i for entry 5-0
+    producer = "0170" + "01" + "0169" + "0500"  # producer p, with ID i for entry 5-0
     producers = "4064" + "4064" + "01" + producer + "01" + "00" if version > 3 else ""
     group = "0167" + "0500" + entries_read + PENDING
     consumer = "0163" + TIME + active + "01" + ID
@@ -116,7 +116,7 @@ GOLDEN: list[tuple[str, int, int, str, Any]] = [
 
 
 def read(version: int, kind: int, body: str) -> Any:
-    """The value at ``k`` in a file that has no other."""
+    """Return the value of ``k``, the only key in the file."""
     data = b"REDIS%04d\xfe\0%c\1k%b\xff" % (version, kind, bytes.fromhex(body))
     if version >= 5:
         data += crc64(data).to_bytes(8, "little")
@@ -127,17 +127,19 @@ def read(version: int, kind: int, body: str) -> Any:
 
 
 @pytest.mark.parametrize(("version", "kind", "body", "expected"), [row[1:] for row in GOLDEN])
-def test_type(version: int, kind: int, body: str, expected: Any) -> None:
+def test_golden_bytes_decode_to_the_expected_value(
+    version: int, kind: int, body: str, expected: Any
+) -> None:
     for later in range(version, 16):
         assert json_value(read(later, kind, body), plain_text) == expected
 
 
-def test_all_types_are_here() -> None:
+def test_every_rdb_type_is_covered() -> None:
     modules = {6, 7, 8}
     assert {row[2] for row in GOLDEN} == set(range(28)) - modules
 
 
-def test_ttls_of_fields() -> None:
+def test_golden_field_ttls_are_decoded() -> None:
     for _, version, kind, body, _ in GOLDEN:
         if 22 <= kind <= 25:
             assert read(version, kind, body).deadlines.when == {b"g": LATE_MS}

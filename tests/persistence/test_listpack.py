@@ -1,4 +1,4 @@
-"""Listpacks, and the blocks of memory that came before them."""
+"""Listpacks and the older compact encodings: ziplists, zipmaps and intsets."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ entries = st.one_of(st.binary(max_size=200), int64s, st.sampled_from(EDGES))
 
 
 def text_of(entry: listpack.Entry) -> bytes:
-    """An entry as it comes back."""
+    """Return an entry as the decoder returns it."""
     return entry if isinstance(entry, bytes) else b"%d" % entry
 
 
@@ -31,13 +31,13 @@ def text_of(entry: listpack.Entry) -> bytes:
 @example([b"", b"-", b"-0", b"007", b"+5", b"9223372036854775808", b"18446744073709551616"])
 @example([b"x" * size for size in (*SIZES, 127 - 2, 128, 16383 - 5, 16384 - 5, 16385, 2097151)])
 @example(list(EDGES))
-def test_round_trip(given_entries: list[listpack.Entry]) -> None:
+def test_listpack_round_trips(given_entries: list[listpack.Entry]) -> None:
     data = listpack.encode(given_entries)
     assert listpack.decode(data) == [text_of(entry) for entry in given_entries]
     assert len(data) == 7 + sum(entry_bytes(text_of(entry)) for entry in given_entries)
 
 
-def test_bytes() -> None:
+def test_listpack_has_the_expected_bytes() -> None:
     data = listpack.encode([b"a", 1, b"-1", 300, 70000, b"b" * 64])
     assert data == (
         b"\x5a\0\0\0"
@@ -52,7 +52,7 @@ def test_bytes() -> None:
     )
 
 
-def test_more_entries_than_the_header_can_count() -> None:
+def test_listpack_can_exceed_the_header_count() -> None:
     data = listpack.encode([1] * 70_000)
     assert data[4:6] == b"\xff\xff"
     assert len(listpack.decode(data)) == 70_000
@@ -73,13 +73,13 @@ def test_more_entries_than_the_header_can_count() -> None:
         b"\x0a\0\0\0\1\0\xf4\0\0\xff",
     ],
 )
-def test_damaged_listpacks(data: bytes) -> None:
+def test_damaged_listpack_is_rejected(data: bytes) -> None:
     with pytest.raises(ValueError, match="listpack"):
         listpack.decode(data)
 
 
 @given(st.binary(max_size=40), st.integers(0, 5))
-def test_any_bytes(body: bytes, count: int) -> None:
+def test_decoders_handle_arbitrary_bytes(body: bytes, count: int) -> None:
     data = (len(body) + 7).to_bytes(4, "little") + count.to_bytes(2, "little") + body + b"\xff"
     blocks = (data, body, data[:4] + bytes(4) + data[4:])
     for decode in (listpack.decode, decode_ziplist, decode_zipmap, decode_intset):
@@ -92,7 +92,7 @@ def test_any_bytes(body: bytes, count: int) -> None:
 
 
 def ziplist(*heads_and_data: bytes) -> bytes:
-    """The ziplist of these entries, given without the length of the one before."""
+    """Build a ziplist from entries given without their previous-length prefix."""
     body, before = b"", 0
     for entry in heads_and_data:
         back = bytes((before,)) if before < 254 else b"\xfe" + before.to_bytes(4, "little")
@@ -102,7 +102,7 @@ def ziplist(*heads_and_data: bytes) -> bytes:
     return head + len(heads_and_data).to_bytes(2, "little") + body + b"\xff"
 
 
-def test_ziplist() -> None:
+def test_ziplist_is_decoded() -> None:
     long = b"x" * 300
     longer = b"y" * 20_000
     data = ziplist(
@@ -124,7 +124,7 @@ def test_ziplist() -> None:
     ]  # fmt: skip
 
 
-def test_ziplist_of_the_documentation() -> None:
+def test_documented_ziplist_example_is_decoded() -> None:
     data = bytes.fromhex("0f000000 0c000000 0200 00f3 02f6 ff")
     assert decode_ziplist(data) == [b"2", b"5"]
 
@@ -135,7 +135,7 @@ def test_ziplist_of_the_documentation() -> None:
         (0, 99), (8, 3), (10, 1), (11, 0x90), (11, 0x05), (11, 0xC1), (12, 3), (14, 0), (13, 0x40)
     ],
 )  # fmt: skip
-def test_damaged_ziplists(change: tuple[int, int]) -> None:
+def test_damaged_ziplist_is_rejected(change: tuple[int, int]) -> None:
     data = bytearray.fromhex("0f000000 0c000000 0200 00f3 02f6 ff")
     data[change[0]] = change[1]
     with pytest.raises(ValueError, match="ziplist"):
@@ -145,7 +145,7 @@ def test_damaged_ziplists(change: tuple[int, int]) -> None:
 # Zipmaps
 
 
-def test_zipmap() -> None:
+def test_zipmap_is_decoded() -> None:
     data = b"\2\3foo\3\0bar\5hello\5\2world??\xff"
     assert decode_zipmap(data) == {b"foo": b"bar", b"hello": b"world"}
     long = b"v" * 300
@@ -157,7 +157,7 @@ def test_zipmap() -> None:
     "data", [b"", b"\1", b"\1\3foo\xff", b"\1\3foo\3\0bar", b"\2\1a\1\0b\xff", b"\1\1a\x09\0b\xff",
      b"\2\1a\1\0b\1a\1\0b\xff"]
 )  # fmt: skip
-def test_damaged_zipmaps(data: bytes) -> None:
+def test_damaged_zipmap_is_rejected(data: bytes) -> None:
     with pytest.raises(ValueError, match="zipmap"):
         decode_zipmap(data)
 
@@ -166,7 +166,7 @@ def test_damaged_zipmaps(data: bytes) -> None:
 
 
 @given(st.sets(int64s, min_size=1, max_size=50))
-def test_intset(numbers: set[int]) -> None:
+def test_intset_round_trips(numbers: set[int]) -> None:
     assert decode_intset(encode_intset(list(numbers))) == tuple(sorted(numbers))
 
 
@@ -174,7 +174,7 @@ def test_intset(numbers: set[int]) -> None:
     ("numbers", "width"),
     [([1, -32768, 32767], 2), ([32768], 4), ([-32769], 4), ([-(2**31)], 4), ([2**31], 8)],
 )
-def test_intset_width(numbers: list[int], width: int) -> None:
+def test_intset_uses_the_smallest_width(numbers: list[int], width: int) -> None:
     data = encode_intset(numbers)
     assert data[0] == width
     assert len(data) == 8 + width * len(numbers)
@@ -185,6 +185,6 @@ def test_intset_width(numbers: list[int], width: int) -> None:
     ["", "02000000", "03000000 00000000", "02000000 02000000 0100", "02000000 ffffffff 0100",
      "02000000 01000100" + "0000" * 65537],
 )  # fmt: skip
-def test_damaged_intsets(text: str) -> None:
+def test_damaged_intset_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="intset"):
         decode_intset(bytes.fromhex(text))

@@ -1,7 +1,7 @@
-"""Servers that load while they are asked, told to Redis and to ours alike.
+"""Requests during loading, compared between redis-server and pyredis.
 
-Both load slowly: a long file of short strings, with a pause for each. What differs is only that
-ours shows nothing of the data before all of them are there.
+Both load a long file of short strings with a delay for each key. The only difference is that
+pyredis exposes no data until loading is complete.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ COMMANDS = (
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with a file that takes both servers ten seconds to load."""
+    """A folder with a file that takes either server ten seconds to load."""
     made = tmp_path_factory.mktemp("loading")
     with running(made) as node:
         client = node.client(60)
@@ -44,7 +44,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def loading(client: WireClient) -> dict[str, str]:
-    """What INFO says of it, once it has begun."""
+    """Wait until loading has begun, and return the INFO fields about it."""
     until(lambda: info(client, "loading") == "1" and info(client, "loading_loaded_bytes") != "0")
     text: str = client("INFO", "persistence").decode()
     lines = dict(line.split(":", 1) for line in text.split("\r\n") if ":" in line)
@@ -52,7 +52,7 @@ def loading(client: WireClient) -> dict[str, str]:
 
 
 def both(folder: Path) -> Iterator[tuple[RealRedis | Node, WireClient]]:
-    """One server after the other, while it loads."""
+    """Yield each server in turn, while it is loading."""
     with real(folder, *SLOWLY) as theirs:
         yield theirs, theirs.client()
     with running(folder, *SLOWLY, wait=False) as ours:
@@ -74,7 +74,7 @@ def replies(client: WireClient) -> dict[str, Any]:
 
 
 @pytest.mark.needs("redis-server")
-def test_replies(folder: Path) -> None:
+def test_replies_while_loading_match_redis(folder: Path) -> None:
     told = []
     for _, client in both(folder):
         loading(client)
@@ -90,7 +90,7 @@ def grows(client: WireClient, name: str) -> bool:
 
 
 @pytest.mark.needs("redis-server")
-def test_progress(folder: Path) -> None:
+def test_loading_progress_matches_redis(folder: Path) -> None:
     size = (folder / "dump.rdb").stat().st_size
     told = []
     for _, client in both(folder):
@@ -107,8 +107,8 @@ def test_progress(folder: Path) -> None:
 
 @pytest.mark.needs("redis-server")
 @pytest.mark.parametrize("ending", ["SHUTDOWN", "SHUTDOWN NOSAVE", "SHUTDOWN SAVE", "TERM", "INT"])
-def test_ending(folder: Path, ending: str) -> None:
-    """Whatever it is told, a server does not write over a file that it has not read."""
+def test_shutdown_while_loading_keeps_the_file(folder: Path, ending: str) -> None:
+    """No form of shutdown overwrites a file that has not been loaded completely."""
     before = (folder / "dump.rdb").read_bytes()
     for server, client in both(folder):
         client("CONFIG", "SET", "save", "3600 1")

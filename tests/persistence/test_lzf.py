@@ -1,4 +1,4 @@
-"""LZF: what is compressed comes back; what is no LZF is refused."""
+"""LZF: compressed data round-trip, and invalid input is rejected."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ texts = st.one_of(
 @example(bytes(100_000))
 @example(bytes(range(256)) * 40)
 @example(b"x" * 263 + b"y" + b"x" * 265)
-def test_round_trip(text: bytes) -> None:
+def test_compressed_data_round_trip(text: bytes) -> None:
     packed = compress(text, 2 * len(text) + 2)
     assert packed is not None
     assert decompress(packed, len(text)) == text
 
 
-def test_compresses_well() -> None:
+def test_repetitive_data_compress_well() -> None:
     assert len(compress(bytes(100_000), 100_000) or b"") < 1200
     page = b'{"id": 17, "name": "Ada", "tags": ["a", "b"]}\n' * 50
     assert len(compress(page, len(page)) or b"") < len(page) // 10
 
 
-def test_gives_up_beyond_the_limit() -> None:
+def test_compression_gives_up_beyond_the_size_limit() -> None:
     noise = random.Random(1).randbytes(5000)
     assert compress(noise, len(noise) - 4) is None
     packed = compress(b"abcabcabcabc", 100)
@@ -64,7 +64,7 @@ def test_matches_reach_back_8192_bytes() -> None:
         (b"\1ab\xe0\0\1", b"ab" + b"abababab" + b"a"),
     ],
 )
-def test_instructions(packed: bytes, text: bytes) -> None:
+def test_literal_runs_and_back_references_are_decoded(packed: bytes, text: bytes) -> None:
     assert decompress(packed, len(text)) == text
 
 
@@ -84,12 +84,12 @@ def test_instructions(packed: bytes, text: bytes) -> None:
         (b"\0a", 1 << 60),
     ],
 )
-def test_refuses(packed: bytes, size: int) -> None:
+def test_invalid_input_is_rejected(packed: bytes, size: int) -> None:
     with pytest.raises(ValueError, match="compressed string"):
         decompress(packed, size)
 
 
 @given(st.binary(max_size=60), st.integers(0, 1000))
-def test_any_bytes(packed: bytes, size: int) -> None:
+def test_decompression_handles_arbitrary_bytes(packed: bytes, size: int) -> None:
     with contextlib.suppress(ValueError):
         assert len(decompress(packed, size)) == size

@@ -1,4 +1,4 @@
-"""The manifest: every way to be wrong, what a change makes of it, and that it is stored whole."""
+"""The AOF manifest: invalid input, updates, and atomic storage."""
 
 from __future__ import annotations
 
@@ -47,20 +47,20 @@ BAD = {
 
 
 @pytest.mark.parametrize("text", BAD, ids=lambda text: text[:40].decode())
-def test_what_is_odd_is_fatal_and_named(text: bytes) -> None:
+def test_invalid_manifest_is_rejected_with_a_reason(text: bytes) -> None:
     with pytest.raises(ManifestError) as caught:
         decode(text)
     assert str(caught.value).startswith("*** FATAL AOF MANIFEST FILE ERROR ***\n")
     assert BAD[text] in str(caught.value)
 
 
-def test_comments_and_unknown_keys_are_passed_over() -> None:
+def test_comments_and_unknown_keys_are_ignored() -> None:
     found = decode(b"# made by hand\nfile a.aof newkey v SEQ 3 type i\n")
     assert found == Manifest(increments=(Part("a.aof", 3, "i"),), increment_seq=3)
     assert decode(b"# nothing else\n").empty
 
 
-def test_it_is_written_as_it_was_read() -> None:
+def test_manifest_round_trips() -> None:
     assert decode(FULL).encode() == FULL
     assert [part.name for part in decode(FULL).parts] == [
         "appendonly.aof.2.base.rdb",
@@ -69,7 +69,7 @@ def test_it_is_written_as_it_was_read() -> None:
 
 
 @given(st.text(st.characters(blacklist_characters="/\\\0"), min_size=1, max_size=30))
-def test_any_name_survives(name: str) -> None:
+def test_any_file_name_round_trips(name: str) -> None:
     raw = (
         name.encode("utf-8", "surrogateescape")
         if name.isascii()
@@ -80,7 +80,7 @@ def test_any_name_survives(name: str) -> None:
     assert decode(made.encode()) == made
 
 
-def test_a_rewrite_in_steps() -> None:
+def test_manifest_follows_the_steps_of_a_rewrite() -> None:
     first = Manifest().with_base(NAME, "rdb").with_increment(NAME)
     assert first.encode() == (
         b"file appendonly.aof.1.base.rdb seq 1 type b\n"
@@ -97,13 +97,13 @@ def test_a_rewrite_in_steps() -> None:
     assert done.with_history(()).encode().count(b"\n") == 2
 
 
-def test_names_in_history_are_not_given_again() -> None:
-    """Else a new increment would be deleted as the old one."""
+def test_names_in_the_history_are_not_reused() -> None:
+    """Otherwise a new incremental file would be deleted as history."""
     left = decode(b"file a.2.base.rdb seq 2 type b\nfile a.7.incr.aof seq 7 type h\n")
     assert left.with_increment("a").increments[-1].name == "a.8.incr.aof"
 
 
-def test_store_and_load() -> None:
+def test_stored_manifest_can_be_loaded() -> None:
     disk = SimDisk()
     folder = disk.sub("appendonlydir")
     folder.make()
@@ -115,7 +115,7 @@ def test_store_and_load() -> None:
 
 
 @pytest.mark.parametrize("action", ["create", "write", "sync", "rename"])
-def test_what_fails_leaves_the_old_one(action: str) -> None:
+def test_failed_store_keeps_the_old_manifest(action: str) -> None:
     disk = SimDisk()
     decode(FULL).store(disk, NAME)
     disk.faults[action] = errno.ENOSPC
@@ -125,7 +125,7 @@ def test_what_fails_leaves_the_old_one(action: str) -> None:
     assert disk.files() == {"appendonly.aof.manifest": FULL}
 
 
-def test_after_the_rename_it_is_in_doubt() -> None:
+def test_failure_after_the_rename_is_reported_as_in_doubt() -> None:
     disk = SimDisk()
     decode(FULL).store(disk, NAME)
     new = Manifest().with_old_file("x")

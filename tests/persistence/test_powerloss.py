@@ -1,4 +1,4 @@
-"""Some of the stories of ``powerloss.py``; and that it notices a server that breaks its word."""
+"""A sample of the power-loss simulation, and proof that it detects durability violations."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ CHUNK = 50
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("first", range(0, 4 * CHUNK, CHUNK))
-def test_stories(first: int) -> None:
+def test_durable_writes_survive_power_losses(first: int) -> None:
     starts, _ = powerloss.run(range(first, first + CHUNK))
     assert starts == CHUNK * powerloss.LIVES
 
 
-def test_a_server_that_does_not_sync_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_fsync_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(SimOutput, "sync", lambda self: None)
     with pytest.raises(BaseException) as caught:
         powerloss.run(range(CHUNK))
@@ -26,8 +26,8 @@ def test_a_server_that_does_not_sync_is_found_out(monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.slow
-def test_a_reader_that_trusts_lengths_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Zeros where an argument should end are no end of an argument."""
+def test_reader_that_trusts_lengths_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Zeros in place of an argument's CRLF must not be accepted as its end."""
     honest = aof_load.take
 
     def trusting(data: bytes, at: int) -> tuple[list[bytes], int]:

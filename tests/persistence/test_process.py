@@ -1,4 +1,4 @@
-"""Persistence of real processes: restarts, children, signals, and files of the real server."""
+"""Persistence of real processes: restarts, children, signals, and files of redis-server."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def encodings(client: WireClient) -> dict[str, bytes]:
 
 
 def begin_slow_save(client: WireClient) -> None:
-    """A background save that takes minutes."""
+    """Start a background save that takes minutes."""
     client("MSET", *(part for at in range(100) for part in (f"k{at}", at)))
     client("CONFIG", "SET", "rdb-key-save-delay", 1_000_000)
     assert client("BGSAVE") == b"Background saving started"
@@ -47,7 +47,7 @@ def test_data_survive_a_restart(tmp_path: Path) -> None:
         assert "DB loaded from disk: " in node.log
         client = node.client()
         assert client("DEBUG", "DIGEST") == digest
-        held["changed-in-place"] = b"embstr"  # as in Redis, a short string is new again
+        held["changed-in-place"] = b"embstr"  # as in Redis, a short string is re-encoded on load
         assert encodings(client) == held
         assert client("FCALL", "f", 0) == 42
         assert client("PEXPIRETIME", "stream") == 4_000_000_000_003
@@ -56,7 +56,7 @@ def test_data_survive_a_restart(tmp_path: Path) -> None:
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGINT"])
-def test_signals_save_where_save_points_are_set(tmp_path: Path, name: str) -> None:
+def test_signals_trigger_a_save_if_save_points_are_set(tmp_path: Path, name: str) -> None:
     for points, flags, is_saved in (("", "", False), ("1 1", "nosave", False), ("1 1", "", True)):
         number = getattr(signal, name)
         options = (f"--shutdown-on-{name.lower()}", flags) if flags else ()
@@ -67,7 +67,7 @@ def test_signals_save_where_save_points_are_set(tmp_path: Path, name: str) -> No
             assert (tmp_path / "dump.rdb").exists() is is_saved
 
 
-def test_a_signal_that_cannot_save_does_not_end_the_server(tmp_path: Path) -> None:
+def test_signal_does_not_stop_the_server_if_the_save_fails(tmp_path: Path) -> None:
     (tmp_path / "dump.rdb" / "full").mkdir(parents=True)
     with running(tmp_path, "--save", "1000 1000", "--dbfilename", "other.rdb", *PROTECTED) as node:
         client = node.client()
@@ -80,7 +80,7 @@ def test_a_signal_that_cannot_save_does_not_end_the_server(tmp_path: Path) -> No
         assert node.finish() == 0
 
 
-def test_dir_changed_while_running(tmp_path: Path) -> None:
+def test_dir_can_be_changed_at_runtime(tmp_path: Path) -> None:
     other = tmp_path / "other"
     other.mkdir()
     with running(tmp_path, *PROTECTED) as node:
@@ -93,11 +93,11 @@ def test_dir_changed_while_running(tmp_path: Path) -> None:
         assert info(client, "rdb_last_bgsave_status") == "ok"
 
 
-# Both ways with the real server
+# Interoperability with redis-server
 
 
 @pytest.mark.needs("redis-server")
-def test_a_file_of_the_real_server_loads_here(tmp_path: Path) -> None:
+def test_we_load_the_rdb_file_of_redis(tmp_path: Path) -> None:
     with real(tmp_path) as server:
         client = server.client()
         fill(client)
@@ -114,7 +114,7 @@ def test_a_file_of_the_real_server_loads_here(tmp_path: Path) -> None:
 
 @pytest.mark.needs("redis-server")
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru", "allkeys-lfu"])
-def test_a_file_of_ours_loads_there(tmp_path: Path, policy: str) -> None:
+def test_redis_loads_our_rdb_file(tmp_path: Path, policy: str) -> None:
     with running(tmp_path, "--maxmemory-policy", policy) as node:
         client = node.client()
         fill(client)
@@ -132,7 +132,7 @@ def test_a_file_of_ours_loads_there(tmp_path: Path, policy: str) -> None:
 
 
 @pytest.mark.needs("pgrep")
-def test_the_child_is_one_and_tells_how_far_it_is(tmp_path: Path) -> None:
+def test_bgsave_forks_one_child_and_reports_its_progress(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         client = node.client()
         begin_slow_save(client)
@@ -150,7 +150,7 @@ def test_the_child_is_one_and_tells_how_far_it_is(tmp_path: Path) -> None:
 
 
 @pytest.mark.needs("pgrep")
-def test_a_killed_child_is_noticed_and_saving_goes_on(tmp_path: Path) -> None:
+def test_killed_child_is_noticed_and_later_saves_succeed(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         client = node.client()
         begin_slow_save(client)
@@ -166,7 +166,7 @@ def test_a_killed_child_is_noticed_and_saving_goes_on(tmp_path: Path) -> None:
 
 
 @pytest.mark.needs("pgrep")
-def test_the_child_gives_up_when_the_server_is_killed(tmp_path: Path) -> None:
+def test_child_exits_when_the_server_is_killed(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         client, other = node.client(), node.client()
         begin_slow_save(client)
@@ -188,8 +188,8 @@ def _is_gone(process_id: int) -> bool:
         return True
 
 
-def test_a_full_disk(tmp_path: Path) -> None:
-    """A limit on the size of files stands in for it."""
+def test_full_disk_keeps_the_previous_file(tmp_path: Path) -> None:
+    """A file size limit simulates the full disk."""
     with running(tmp_path, "--save", "1000 1000000", "--rdbcompression", "no") as node:
         client = node.client()
         client("SET", "small", "1")
@@ -220,9 +220,7 @@ def test_a_full_disk(tmp_path: Path) -> None:
         (lambda data: b"REDIS0042" + data[9:], "Can't handle RDB format version 42"),
     ],
 )
-def test_a_file_that_cannot_be_loaded_ends_the_server(
-    tmp_path: Path, damage: Any, phrase: str
-) -> None:
+def test_invalid_file_stops_the_server(tmp_path: Path, damage: Any, phrase: str) -> None:
     path = tmp_path / "dump.rdb"
     with running(tmp_path) as node:
         client = node.client()
@@ -238,7 +236,7 @@ def test_a_file_that_cannot_be_loaded_ends_the_server(
     assert path.read_bytes() == damaged
 
 
-def test_a_file_that_cannot_be_read(tmp_path: Path) -> None:
+def test_unreadable_file_stops_the_server(tmp_path: Path) -> None:
     (tmp_path / "dump.rdb").mkdir()
     with running(tmp_path, wait=False) as node:
         assert node.finish() == 1

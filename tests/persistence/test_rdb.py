@@ -1,4 +1,4 @@
-"""RDB files: exchanged with a real server, of all versions, cut anywhere, damaged."""
+"""RDB files: interoperability with redis-server, all versions, fragmentation and damage."""
 
 from __future__ import annotations
 
@@ -44,13 +44,13 @@ LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 1 end)
 
 
 def file(*records: bytes, version: int = 10) -> bytes:
-    """A file with these records, complete with its checksum."""
+    """Return a complete file with these records and a checksum."""
     body = b"REDIS%04d" % version + b"".join(records) + b"\xff"
     return body + (crc64(body).to_bytes(8, "little") if version >= 5 else b"")
 
 
 def read(data: bytes) -> list[Any]:
-    """All events of a file but the header and the end."""
+    """Return all events of a file except the header and the end."""
     reader = Reader(LIMITS)
     events = reader.feed(data) + reader.finish()
     assert isinstance(events[0], Header)
@@ -67,7 +67,7 @@ def whole(client: EngineClient, options: Options = Options()) -> bytes:  # noqa:
 
 
 def fill(client: Any) -> None:
-    """Every sample value under its own name, some in another database, some with a TTL."""
+    """Write every sample value under its own name, some in another database or with a TTL."""
     for at, (name, commands) in enumerate(VALUES.items()):
         client("SELECT", 3 if at % 4 == 0 else 0)
         for command in commands:
@@ -77,7 +77,7 @@ def fill(client: Any) -> None:
     client("SELECT", 0)
 
 
-# Both ways with a real server
+# Interoperability with redis-server
 
 
 @pytest.fixture
@@ -145,7 +145,7 @@ def test_a_real_server_loads_our_file(
 
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("version", [9, 10, 11, 12])
-def test_round_trip(version: int) -> None:
+def test_dataset_round_trips(version: int) -> None:
     client, other = new_client(), new_client()
     fill(client)
     data = whole(client, Options(version))
@@ -159,13 +159,13 @@ def test_round_trip(version: int) -> None:
         assert other("PEXPIRETIME", key) == client("PEXPIRETIME", key)
 
 
-def test_writes_no_other_versions() -> None:
+def test_unsupported_version_cannot_be_written() -> None:
     for version in (8, 13):
         with pytest.raises(ValueError, match="version"):
             next(write([], options=Options(version)))
 
 
-def test_what_the_version_cannot_tell_is_written_and_told_once() -> None:
+def test_data_that_the_version_cannot_express_are_written_and_reported_once() -> None:
     client, other = new_client(), new_client()
     for name in ("h1", "h2"):
         client("HSET", name, "f", "v")
@@ -182,7 +182,7 @@ def test_what_the_version_cannot_tell_is_written_and_told_once() -> None:
     assert told == ["functions"]
 
 
-def test_a_small_set_of_integers_that_is_no_intset_stays_none() -> None:
+def test_small_integer_set_keeps_its_non_intset_encoding() -> None:
     client, other = new_client(), new_client()
     client("SADD", "k", "1", "a")
     client("SREM", "k", "a")
@@ -190,7 +190,7 @@ def test_a_small_set_of_integers_that_is_no_intset_stays_none() -> None:
     assert other("OBJECT", "ENCODING", "k") == client("OBJECT", "ENCODING", "k") == b"listpack"
 
 
-def test_numbers_and_long_elements_among_short_ones() -> None:
+def test_numbers_and_long_elements_among_short_ones_round_trip() -> None:
     client, other = new_client(), new_client()
     client("HSET", "h", "n", 5, "long", "x" * 60, "longer", "y" * 300, "", "")
     client("RPUSH", "l", -7, "x" * 70, 70000)
@@ -202,7 +202,7 @@ def test_numbers_and_long_elements_among_short_ones() -> None:
         assert data_digest(other.engine.ks.dbs) == data_digest(client.engine.ks.dbs)
 
 
-def test_details_for_tools() -> None:
+def test_reader_reports_key_details_for_tools() -> None:
     data = file(b"\xfe\0", b"\0\1a\1v", b"\xfc" + bytes(8) + b"\4\1h\1\1f\1v")
     reader = Reader(LIMITS, details=True)
     events = reader.feed(data) + reader.finish()
@@ -212,13 +212,13 @@ def test_details_for_tools() -> None:
     ]  # fmt: skip
 
 
-def test_empty_file() -> None:
+def test_empty_dataset_round_trips() -> None:
     assert b"".join(write([])) == file()
     assert b"".join(write([], options=Options(checksum=False))) == file()[:-8] + bytes(8)
     assert load([file()], LIMITS, 16).keys == 0
 
 
-def test_strings_written_by_the_thousand(client: EngineClient) -> None:
+def test_strings_written_in_bulk_round_trip(client: EngineClient) -> None:
     for at in range(3000):
         client("SET", f"key:{at}", f"value:{at}" if at % 1500 else "x" * at)
     client("SET", 123, 456)
@@ -229,7 +229,7 @@ def test_strings_written_by_the_thousand(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize("marks", list(Marks))
-def test_marks_of_use(marks: Marks) -> None:
+def test_lru_and_lfu_metadata_round_trip(marks: Marks) -> None:
     policy = "allkeys-lfu" if marks is Marks.FREQUENCY else "allkeys-lru"
     client, other = new_client(maxmemory_policy=policy), new_client(maxmemory_policy=policy)
     for engine in (client.engine, other.engine):
@@ -247,7 +247,7 @@ def test_marks_of_use(marks: Marks) -> None:
     assert not ks.lfu or db.frequency(b"old") == 77
 
 
-def test_installing_replaces_everything(client: EngineClient) -> None:
+def test_installing_a_dataset_replaces_all_data(client: EngineClient) -> None:
     client("SET", "old", "v", "EX", 100)
     client("SELECT", 5)
     client("SET", "old", "v")
@@ -263,10 +263,10 @@ def test_installing_replaces_everything(client: EngineClient) -> None:
     client.engine.ks._check()
 
 
-# Versions, by hand
+# Handmade files of old versions
 
 
-def test_file_of_the_first_version() -> None:
+def test_version_1_file_is_loaded() -> None:
     data = file(
         b"\xfe\0",
         b"\0\1a\1v",
@@ -291,7 +291,7 @@ def test_file_of_the_first_version() -> None:
     assert values_of(dataset, 5) == {b"b": b"w"}
 
 
-def test_blocks_of_old_versions() -> None:
+def test_old_compact_encodings_are_loaded() -> None:
     pairs = ziplist(b"\1a", b"\xf2", b"\1b", b"\0032.5")
     string = Encoder(compresses=True).string
     data = file(
@@ -317,7 +317,7 @@ def test_blocks_of_old_versions() -> None:
     }  # fmt: skip
 
 
-def test_stream_of_redis_5(client: EngineClient) -> None:
+def test_redis_5_stream_is_loaded(client: EngineClient) -> None:
     node = b"\x01\1\0\1\1\1\x81f\2\0\1\2\1\0\1\0\1\x81v\2\4\1\xff"
     node = (len(node) + 6).to_bytes(4, "little") + b"\x0a\0" + node
     key = (5 << 64).to_bytes(16, "big")
@@ -333,7 +333,7 @@ def test_stream_of_redis_5(client: EngineClient) -> None:
     assert client("XINFO", "GROUPS", "s")[0][-4:] == [b"entries-read", 1, b"lag", 0]
 
 
-def test_records_that_are_no_keys() -> None:
+def test_non_key_records_are_reported_as_events() -> None:
     data = file(
         b"\xfa\3ver\xc0\x07",
         b"\xf5\x05#!lua",
@@ -358,7 +358,7 @@ def test_records_that_are_no_keys() -> None:
     ]
 
 
-def test_keys_without_marks_in_a_row_are_one_event() -> None:
+def test_consecutive_keys_without_metadata_form_one_event() -> None:
     long = b"n" * 100
     data = file(
         b"\0\1a\1v",
@@ -375,7 +375,7 @@ def test_keys_without_marks_in_a_row_are_one_event() -> None:
     assert last == Run({b"b": b"v"}, {b"b": 1000}, offset=len(data) - 23)
 
 
-def test_what_follows_the_end_is_left_alone() -> None:
+def test_bytes_after_the_end_are_not_consumed() -> None:
     for data in (file(b"\0\1a\1v"), file(b"\0\1a\1v", version=4)):
         reader = Reader(LIMITS)
         reader.feed(data + b"*1\r\n")
@@ -385,10 +385,10 @@ def test_what_follows_the_end_is_left_alone() -> None:
         assert reader.offset == len(data)
 
 
-# Keys that are not taken over
+# Skipped keys
 
 
-def test_expired_keys_and_empty_values_are_left_out() -> None:
+def test_expired_keys_and_empty_values_are_skipped() -> None:
     def expiring(name: bytes, when_ms: int) -> bytes:
         return b"\xfc" + when_ms.to_bytes(8, "little") + b"\0\1" + name + b"\1v"
 
@@ -408,10 +408,10 @@ def test_the_log_names_empty_keys() -> None:
         assert any(line.endswith("keys expired: 0, empty keys skipped: 2.") for line in made.log)
 
 
-# Cut anywhere
+# Fragmentation
 
 
-def test_byte_by_byte() -> None:
+def test_file_can_be_loaded_byte_by_byte() -> None:
     client = new_client()
     for name in ("stream", "list-edges", "zset", "hash", "set", "intset-64", "hll-sparse", "zeros"):
         for command in VALUES[name]:
@@ -424,7 +424,7 @@ def test_byte_by_byte() -> None:
     assert whole_again(loader.finish()) == data_digest(client.engine.ks.dbs)
 
 
-def test_cut_at_random(client: EngineClient) -> None:
+def test_file_can_be_loaded_in_random_chunks(client: EngineClient) -> None:
     fill(client)
     data = whole(client)
     rng = random.Random(3)
@@ -437,13 +437,13 @@ def test_cut_at_random(client: EngineClient) -> None:
 
 
 def whole_again(dataset: Dataset) -> bytes:
-    """The digest of a dataset once it is installed."""
+    """Install a dataset and return its digest."""
     ks = Keyspace(16, random.Random(0))
     dataset.install(ks)
     return data_digest(ks.dbs)
 
 
-def test_a_large_value_in_small_chunks_is_not_read_again_and_again(client: EngineClient) -> None:
+def test_large_value_in_small_chunks_is_not_parsed_repeatedly(client: EngineClient) -> None:
     client("RPUSH", "l", *(f"element:{at}" for at in range(50_000)))
     data = whole(client)
     loader = Loader(LIMITS, 16)
@@ -496,12 +496,14 @@ def test_a_large_value_in_small_chunks_is_not_read_again_and_again(client: Engin
         (file(b"\xf7\1\2\1\0"), "module AAAAAAAAA, which is not here", 9, None),
     ],
 )
-def test_damage(data: bytes, reason: str, offset: int, key: bytes | None) -> None:
+def test_damage_is_reported_with_reason_and_offset(
+    data: bytes, reason: str, offset: int, key: bytes | None
+) -> None:
     for chunks in ([data], [data[at : at + 1] for at in range(len(data))]):
         with pytest.raises(RdbError, match=reason) as caught:
             load(chunks, LIMITS, 16)
         assert caught.value.key == key
-        if reason != "twice":  # of a run of strings only the beginning is told
+        if reason != "twice":  # for a run of strings, only its start offset is reported
             assert caught.value.offset == offset
 
 
@@ -523,7 +525,7 @@ def test_checksum_may_be_missing_or_ignored() -> None:
 
 
 @given(st.data())
-def test_mutated_files(data: st.DataObject) -> None:
+def test_mutated_file_raises_only_rdb_errors(data: st.DataObject) -> None:
     content = bytearray(SMALL_FILE)
     for _ in range(data.draw(st.integers(1, 4))):
         content[data.draw(st.integers(0, len(content) - 1))] = data.draw(st.integers(0, 255))
@@ -557,7 +559,7 @@ SMALL_FILE = _small_file()
         (2**32 - 1, "80ffffffff"), (2**32, "810000000100000000"), (2**64 - 1, "81" + "ff" * 8),
     ],
 )  # fmt: skip
-def test_lengths(length: int, text: str) -> None:
+def test_lengths_have_the_expected_encoding(length: int, text: str) -> None:
     assert encode_length(length) == bytes.fromhex(text)
     assert Source(bytes.fromhex(text)).length() == length
 
@@ -570,14 +572,14 @@ def test_lengths(length: int, text: str) -> None:
         (b"07", "023037"), (b"-0", "022d30"),
     ],
 )  # fmt: skip
-def test_strings(string: bytes, text: str) -> None:
+def test_strings_have_the_expected_encoding(string: bytes, text: str) -> None:
     assert Encoder(compresses=True).string(string).hex() == text
     assert Source(bytes.fromhex(text)).string() == string
     assert Source(bytes.fromhex(text)).strings(1) == [string]
 
 
 @given(st.lists(st.one_of(st.binary(max_size=100), st.integers().map(lambda n: b"%d" % n))))
-def test_many_strings(strings: list[bytes]) -> None:
+def test_many_strings_are_decoded_at_once(strings: list[bytes]) -> None:
     data = b"".join(Encoder(compresses=True).strings(strings))
     assert Source(data).strings(len(strings)) == strings
     if data:
@@ -585,7 +587,7 @@ def test_many_strings(strings: list[bytes]) -> None:
             Source(data[:-1]).strings(len(strings))
 
 
-def test_what_does_not_compress_is_not_tried_again_and_again() -> None:
+def test_compression_backs_off_on_incompressible_data() -> None:
     rng = random.Random(4)
     encoder = Encoder(compresses=True)
     for _ in range(100):

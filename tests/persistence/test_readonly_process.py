@@ -1,7 +1,7 @@
-"""A data folder that becomes read-only under a running server, told to Redis and to ours alike.
+"""A data directory that becomes read-only at runtime, compared between Redis and pyredis.
 
-Permissions do not stop root. So the servers live in a mount namespace of their own, where the
-folder is mounted upon itself and can be made read-only for whoever it is.
+Permissions do not restrict root. The servers therefore run in their own mount namespace, where the
+directory is bind-mounted onto itself and can be remounted read-only for any user.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ MISCONF = b"MISCONF Redis is configured to save RDB snapshots, but it's currentl
 
 
 class Mount:
-    """A folder mounted upon itself, as a process in its own namespace sees it."""
+    """A directory bind-mounted onto itself in a private mount namespace."""
 
     def __init__(self, folder: Path, holder: int) -> None:
         self.folder = folder
@@ -85,12 +85,12 @@ def test_writes_are_refused_and_nothing_is_lost(mount: Mount) -> None:
 
 
 def story(mount: Mount, client: WireClient) -> Iterator[Any]:
-    """What both servers reply."""
+    """Yield the replies that both servers must agree on."""
     yield client("SET", "a", 1)
     yield client("SAVE")
     mount.set_writable(False)
     yield client("SAVE")
-    yield client("SET", "b", 1)  # that alone does not stop writes
+    yield client("SET", "b", 1)  # this alone does not stop writes
     yield client("BGSAVE")
     until(lambda: info(client, "rdb_bgsave_in_progress") == "0")
     yield info(client, "rdb_last_bgsave_status")
@@ -119,14 +119,14 @@ def story(mount: Mount, client: WireClient) -> Iterator[Any]:
     yield sorted(client("KEYS", "*"))
 
 
-def test_a_log_cannot_begin(mount: Mount) -> None:
+def test_server_with_aof_does_not_start_in_a_read_only_directory(mount: Mount) -> None:
     mount.set_writable(False)
     with running(mount.folder, "--appendonly", "yes", wait=False, within=mount.within) as node:
         assert node.finish() == 1
     assert "Can't open or create append-only dir appendonlydir: Read-only file system" in node.log
 
 
-def test_data_are_served_from_it(mount: Mount) -> None:
+def test_data_are_loaded_from_a_read_only_directory(mount: Mount) -> None:
     with running(mount.folder) as node:
         client = node.client()
         client("SET", "a", 1)

@@ -1,4 +1,4 @@
-"""Saving and loading: what is due when, what failures do, and children that are real."""
+"""RDB saving and loading: scheduling, failure handling and real child processes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 1 end)
 
 
 class Server:
-    """An engine with a disk and children of the test's, and its log."""
+    """An engine with a simulated disk, simulated children and a captured log."""
 
     def __init__(self, disk: MemoryDisk | None = None, **settings: Any) -> None:
         self.client = new_client(**settings)
@@ -42,7 +42,7 @@ class Server:
         return self.client(*args)
 
     def cron(self, duration_ms: int = 0) -> None:
-        """Time passes, then the chores are done."""
+        """Advance the clock and run the periodic tasks."""
         self.client.clock.advance(duration_ms)
         self.engine.begin_batch()
         self.engine.cron()
@@ -62,17 +62,17 @@ def server() -> Server:
     return Server()
 
 
-# Putting a file in place
+# Atomic file replacement
 
 
-def test_the_file_is_synced_before_it_gets_its_name() -> None:
+def test_file_is_synced_before_it_is_renamed() -> None:
     disk = MemoryDisk(dump_rdb=b"old")
     store(disk, "dump.rdb", "temp-1.rdb", iter([b"a", b"b"]))
     assert disk.files == {"dump.rdb": b"ab"}
     assert disk.done == ["sync temp-1.rdb", "rename temp-1.rdb dump.rdb", "sync folder"]
 
 
-def test_large_files_are_synced_little_by_little() -> None:
+def test_large_files_are_synced_incrementally() -> None:
     chunks = [bytes(SYNC_INTERVAL_BYTES // 2)] * 5
     for gradual, syncs in ((True, 3), (False, 1)):
         disk = MemoryDisk()
@@ -99,14 +99,16 @@ def test_a_failure_leaves_the_old_file(step: str, code: int, text: str) -> None:
     assert disk.files == {"dump.rdb": b"old"}
 
 
-def test_a_folder_that_cannot_be_synced_is_a_failure() -> None:
+def test_failed_directory_sync_fails_the_save() -> None:
     disk = MemoryDisk()
     disk.failures["sync_folder"] = errno.EIO
     with pytest.raises(StoreError, match="Failed to fsync directory"):
         store(disk, "dump.rdb", "temp-1.rdb", [b"new"])
 
 
-def test_a_working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disk_follows_the_working_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     disk = Directory()
     store(disk, "dump.rdb", "temp-1.rdb", [b"a" * 100, b"b"])
@@ -125,7 +127,7 @@ def test_a_working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 # SAVE, BGSAVE, LASTSAVE
 
 
-def test_save(server: Server) -> None:
+def test_save_writes_the_file_and_updates_info(server: Server) -> None:
     server("SET", "a", "1")
     assert server.info("rdb_changes_since_last_save") == "1"
     before = server("LASTSAVE")
@@ -138,17 +140,17 @@ def test_save(server: Server) -> None:
     assert server.info("rdb_saves") == "1"
 
 
-def test_save_that_fails(server: Server) -> None:
+def test_failed_save_returns_an_error_and_allows_writes(server: Server) -> None:
     server("SET", "a", "1")
     server.disk.failures["write"] = errno.ENOSPC
     assert server("SAVE") == b"ERR"
     assert server.logged("No space left on device")
     assert server.info("rdb_changes_since_last_save") == "1"
-    assert server.info("rdb_last_bgsave_status") == "ok"  # that is of background saves
+    assert server.info("rdb_last_bgsave_status") == "ok"  # this field covers only background saves
     assert server("SET", "a", "2") == OK
 
 
-def test_bgsave(server: Server) -> None:
+def test_bgsave_writes_the_file_and_updates_info(server: Server) -> None:
     server("MSET", "a", 1, "b", 2)
     assert server("BGSAVE") == STARTED
     server("SET", "c", 3)
@@ -176,7 +178,7 @@ def test_bgsave(server: Server) -> None:
         "rdb_last_bgsave_status": "ok",
         "rdb_last_bgsave_time_sec": 6,
         "rdb_current_bgsave_time_sec": -1,
-        "rdb_changes_since_last_save": 1,  # what came after the beginning is not in the file
+        "rdb_changes_since_last_save": 1,  # a write after the fork is not in the file
         "rdb_last_cow_size": 5 << 20,
         "current_cow_size": 0,
         "current_save_keys_total": 0,
@@ -186,13 +188,13 @@ def test_bgsave(server: Server) -> None:
         assert server.info(name) == str(value), name
 
 
-def test_bgsave_syntax(server: Server) -> None:
+def test_bgsave_validates_its_arguments(server: Server) -> None:
     for words in (("nope",), ("SCHEDULE", "x")):
         assert server("BGSAVE", *words) == b"ERR syntax error"
     assert server("BGSAVE", "schedule") == STARTED
 
 
-def test_bgsave_in_a_transaction_comes_after_it(server: Server) -> None:
+def test_bgsave_in_a_transaction_is_deferred(server: Server) -> None:
     server("MULTI")
     server("BGSAVE")
     server("SET", "a", "1")
@@ -204,13 +206,13 @@ def test_bgsave_in_a_transaction_comes_after_it(server: Server) -> None:
     assert server("SAVE") == b"ERR Command not allowed inside a transaction"
 
 
-def test_without_a_disk(client: EngineClient) -> None:
+def test_save_commands_fail_without_a_disk(client: EngineClient) -> None:
     for words in (("SAVE",), ("BGSAVE",), ("DEBUG", "RELOAD")):
         client.engine.config.enable_debug_command = "yes"
         assert client(*words) == b"ERR this server has no disk"
 
 
-def test_resetstat(server: Server) -> None:
+def test_resetstat_clears_the_save_counters(server: Server) -> None:
     server("BGSAVE")
     server("CONFIG", "RESETSTAT")
     for name in ("rdb_saves", "total_forks", "latest_fork_usec"):
@@ -220,12 +222,12 @@ def test_resetstat(server: Server) -> None:
 # Save points
 
 
-def test_save_points(server: Server) -> None:
+def test_save_points_trigger_a_background_save(server: Server) -> None:
     server("CONFIG", "SET", "save", "100 3 10 5")
     for _ in range(4):
         server("INCR", "n")
     server.cron(100_000)
-    assert server.children.number == 1000  # a hundred seconds are not yet past
+    assert server.children.number == 1000  # 100 seconds have not passed yet
     server.cron(1000)
     assert server.logged("3 changes in 100 seconds. Saving...")
     server.children.finish()
@@ -237,14 +239,14 @@ def test_save_points(server: Server) -> None:
     assert server.logged("5 changes in 10 seconds. Saving...")
 
 
-def test_no_save_point_no_save() -> None:
+def test_nothing_is_saved_without_save_points() -> None:
     server = Server(save="")
     server("SET", "a", "1")
     server.cron(10_000_000)
     assert server.lines == []
 
 
-def test_after_a_failure_the_next_attempt_is_five_seconds_away(server: Server) -> None:
+def test_failed_save_is_retried_after_five_seconds(server: Server) -> None:
     server("CONFIG", "SET", "save", "1 1")
     server("SET", "a", "1")
     server.disk.failures["write"] = errno.ENOSPC
@@ -262,7 +264,7 @@ def test_after_a_failure_the_next_attempt_is_five_seconds_away(server: Server) -
     assert server.info("rdb_last_bgsave_status") == "ok"
 
 
-def test_flushall_saves_that_nothing_is_left() -> None:
+def test_flushall_saves_the_empty_dataset() -> None:
     for points, saved in (("1 1", True), ("", False)):
         server = Server(save=points)
         server("SET", "a", "1")
@@ -305,7 +307,7 @@ def test_writes_are_refused_while_saving_fails() -> None:
     assert other("PING") == b"PONG"
 
 
-def test_a_transaction_that_writes_is_refused_whole() -> None:
+def test_transaction_with_a_write_is_refused_entirely() -> None:
     server = Server()
     server("MULTI")
     server("SET", "a", "2")
@@ -318,7 +320,7 @@ def test_a_transaction_that_writes_is_refused_whole() -> None:
 
 
 @pytest.mark.parametrize("setting", [("save", ""), ("stop-writes-on-bgsave-error", "no")])
-def test_writes_are_refused_only_where_that_is_wanted(setting: tuple[str, str]) -> None:
+def test_writes_are_refused_only_with_stop_writes_on_bgsave_error(setting: tuple[str, str]) -> None:
     server = failed_server()
     assert server("CONFIG", "SET", *setting) == OK
     assert server("SET", "a", "2") == OK
@@ -326,7 +328,7 @@ def test_writes_are_refused_only_where_that_is_wanted(setting: tuple[str, str]) 
     assert server("SET", "a", "3").startswith(b"MISCONF ")
 
 
-def test_a_fork_that_fails(server: Server) -> None:
+def test_failed_fork_counts_as_a_failed_save(server: Server) -> None:
     server.children.fork_error = errno.ENOMEM
     assert server("BGSAVE") == b"ERR"
     assert server.lines == ["Can't save in background: fork: Cannot allocate memory"]
@@ -334,7 +336,7 @@ def test_a_fork_that_fails(server: Server) -> None:
     assert server("SET", "a", "1").startswith(b"MISCONF ")
 
 
-def test_a_child_that_is_killed(server: Server) -> None:
+def test_killed_child_is_logged_and_bgsave_works_again(server: Server) -> None:
     server("BGSAVE")
     server.disk.files["temp-1001.rdb"] = b"half"
     server.children.finish(signal=9)
@@ -345,10 +347,10 @@ def test_a_child_that_is_killed(server: Server) -> None:
     assert server("BGSAVE") == STARTED
 
 
-# The end
+# Shutdown
 
 
-def test_shutdown_saves_where_save_points_are_set() -> None:
+def test_shutdown_saves_if_save_points_are_set() -> None:
     for points, words, saves in (
         ("1 1", (), True),
         ("1 1", ("NOSAVE",), False),
@@ -362,7 +364,7 @@ def test_shutdown_saves_where_save_points_are_set() -> None:
         assert ("dump.rdb" in server.disk.files) is saves
 
 
-def test_shutdown_that_cannot_save(server: Server) -> None:
+def test_shutdown_fails_if_the_save_fails_unless_forced(server: Server) -> None:
     server.disk.failures["create"] = errno.EROFS
     assert server("SHUTDOWN") == b"ERR Errors trying to SHUTDOWN. Check logs."
     assert server.engine.exit_status is None
@@ -373,7 +375,7 @@ def test_shutdown_that_cannot_save(server: Server) -> None:
     assert server.logged("Error trying to save the DB. Exit anyway.")
 
 
-def test_shutdown_ends_the_child(server: Server) -> None:
+def test_shutdown_kills_the_child(server: Server) -> None:
     server("BGSAVE")
     server.disk.files["temp-1001.rdb"] = b"half"
     server.client.send("SHUTDOWN", "NOSAVE")
@@ -395,7 +397,7 @@ def filled(**settings: Any) -> Server:
     return server
 
 
-def test_reload() -> None:
+def test_debug_reload_saves_and_loads() -> None:
     server = filled()
     digest = server("DEBUG", "DIGEST")
     assert server("DEBUG", "RELOAD") == OK
@@ -416,7 +418,7 @@ def test_reload() -> None:
     server.engine.ks._check()
 
 
-def test_reload_in_addition_to_what_is_there() -> None:
+def test_debug_reload_can_merge_into_existing_data() -> None:
     server = filled()
     server("SAVE")
     server("SET", "b", "2")
@@ -432,7 +434,7 @@ def test_reload_in_addition_to_what_is_there() -> None:
     server.engine.ks._check()
 
 
-def test_reload_with_wrong_options(server: Server) -> None:
+def test_debug_reload_rejects_invalid_options(server: Server) -> None:
     server.engine.config.enable_debug_command = "yes"
     assert server("DEBUG", "RELOAD", "x").startswith(b"ERR DEBUG RELOAD only supports the MERGE")
     server.disk.failures["write"] = errno.ENOSPC
@@ -450,7 +452,7 @@ def test_reload_with_wrong_options(server: Server) -> None:
         (lambda data: data.replace(b"register_f", b"register_x"), "RDB CRC error"),
     ],
 )
-def test_what_cannot_be_loaded_changes_nothing(damage: Any, phrase: str) -> None:
+def test_failed_load_changes_nothing(damage: Any, phrase: str) -> None:
     server = filled()
     server("SAVE")
     server.disk.files["dump.rdb"] = damage(server.disk.files["dump.rdb"])
@@ -464,7 +466,7 @@ def test_what_cannot_be_loaded_changes_nothing(damage: Any, phrase: str) -> None
     assert server("FCALL", "f", 0) == 1
 
 
-def test_functions_that_do_not_load_stop_the_file() -> None:
+def test_invalid_function_library_fails_the_load() -> None:
     server = filled()
     server("SAVE")
     data = server.disk.files["dump.rdb"]
@@ -479,7 +481,7 @@ def test_functions_that_do_not_load_stop_the_file() -> None:
 @pytest.mark.parametrize(
     ("policy", "question"), [("allkeys-lru", "IDLETIME"), ("allkeys-lfu", "FREQ")]
 )
-def test_use_of_keys_is_kept(policy: str, question: str) -> None:
+def test_lru_and_lfu_metadata_survive_a_reload(policy: str, question: str) -> None:
     server = filled(**{"maxmemory-policy": policy})
     for _ in range(300):
         server("GET", "a")
@@ -491,7 +493,7 @@ def test_use_of_keys_is_kept(policy: str, question: str) -> None:
 
 
 def loading_server(count: int = 20_000) -> Server:
-    """A server about to load that many keys."""
+    """Return a server that is about to load the given number of keys."""
     first = filled()
     first("DEBUG", "POPULATE", count)
     first("SAVE")
@@ -500,7 +502,7 @@ def loading_server(count: int = 20_000) -> Server:
     return server
 
 
-def test_loading_in_slices_while_clients_wait() -> None:
+def test_loading_proceeds_in_slices_and_answers_clients() -> None:
     server = loading_server()
     saver = server.node.saver
     blocked = server.client.another()
@@ -529,7 +531,7 @@ def test_loading_in_slices_while_clients_wait() -> None:
     assert "loading_start_time" not in str(server("INFO", "persistence"))
 
 
-def test_long_loads_tell_their_progress() -> None:
+def test_long_load_logs_its_progress() -> None:
     server = loading_server()
     saver = server.node.saver
     saver.begin_loading()
@@ -539,7 +541,7 @@ def test_long_loads_tell_their_progress() -> None:
     assert any(line.startswith("Loading DB: ") and "MB/s" in line for line in server.lines)
 
 
-def test_no_file_is_no_error_and_a_bad_one_is(server: Server) -> None:
+def test_missing_file_is_accepted_and_a_bad_file_is_an_error(server: Server) -> None:
     saver = server.node.saver
     assert not saver.begin_loading()
     server.disk.failures["open"] = errno.EACCES
@@ -553,7 +555,7 @@ def test_no_file_is_no_error_and_a_bad_one_is(server: Server) -> None:
     assert server("PING") == b"PONG"
 
 
-def test_a_load_that_is_slowed_down() -> None:
+def test_key_load_delay_slows_down_loading() -> None:
     server = loading_server()
     server.engine.config.key_load_delay = 100
     saver = server.node.saver
@@ -578,9 +580,7 @@ def end_of(children: ForkedChildren) -> ChildEnd:
     return end
 
 
-def test_a_child_does_its_job_on_the_data_of_the_beginning(
-    children: ForkedChildren, tmp_path: Path
-) -> None:
+def test_child_sees_the_data_as_of_the_fork(children: ForkedChildren, tmp_path: Path) -> None:
     data = [b"before"]
 
     def job(process_id: int, report: Report) -> bool:
@@ -598,7 +598,7 @@ def test_a_child_does_its_job_on_the_data_of_the_beginning(
     assert (children.report.cow_bytes > 0) == (private_bytes() > 0)
 
 
-def test_children_that_fail(children: ForkedChildren) -> None:
+def test_failing_child_reports_its_exit_status(children: ForkedChildren) -> None:
     def raises(process_id: int, report: Report) -> bool:
         raise RuntimeError
 
@@ -613,7 +613,7 @@ def _sleeps(process_id: int, report: Report) -> bool:
     return True
 
 
-def test_children_that_are_killed(children: ForkedChildren) -> None:
+def test_killed_child_reports_its_signal(children: ForkedChildren) -> None:
     process_id = children.start("redis-rdb-bgsave", _sleeps)
     os.kill(process_id, signal.SIGKILL)
     assert end_of(children) == ChildEnd(0, signal.SIGKILL)
@@ -641,8 +641,8 @@ def test_a_fork_that_fails_leaves_nothing_open(
     assert children.poll() is None
 
 
-def test_a_file_from_the_real_server(real_redis: RealRedis) -> None:
-    """Loaded into an engine without any process of ours."""
+def test_rdb_file_of_redis_is_loaded(real_redis: RealRedis) -> None:
+    """The file is loaded into an in-process engine."""
     real = real_redis.client()
     real("FLUSHALL")
     real("MSET", "a", 1, "b", "two")

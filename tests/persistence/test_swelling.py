@@ -1,4 +1,4 @@
-"""A small payload cannot hold up the server: what reading costs is bounded by its size."""
+"""A small payload cannot stall the server: the cost of decoding is bounded by its size."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ SWOLLEN = {
 
 
 @pytest.mark.parametrize("name", SWOLLEN)
-def test_values_that_repeat_themselves(name: str) -> None:
+def test_highly_repetitive_values_are_decoded_cheaply(name: str) -> None:
     payload = seal(SWOLLEN[name], 12)
     assert len(payload) < 40_000
     assert costs_too_much(payload) == ""
@@ -44,7 +44,7 @@ def test_values_that_repeat_themselves(name: str) -> None:
     assert value is None or len(value) == MANY
 
 
-def test_a_false_size_is_found_early() -> None:
+def test_false_size_is_detected_early() -> None:
     for packed, size in ((b"\0a" * MANY, 100), (b"\1ab\xe0\xff\1" * MANY, 2000), (b"\0a", MANY)):
 
         def call(packed: bytes = packed, size: int = size) -> None:
@@ -54,7 +54,7 @@ def test_a_false_size_is_found_early() -> None:
         assert lines_of(call) < 200
 
 
-def test_pending_entries_in_the_wrong_order() -> None:
+def test_unordered_pending_entries_are_decoded_cheaply() -> None:
     ids = [raw_id(at) for at in range(2000, 0, -1)]
     pending = b"".join(entry_id + bytes(8) + b"\1" for entry_id in ids)
     body = b"\x0f\0\0\x09\0\1\1g\1\0\x47\xd0" + pending + b"\1\1c" + bytes(8) + b"\x47\xd0"
@@ -62,14 +62,14 @@ def test_pending_entries_in_the_wrong_order() -> None:
     assert new_client()("RESTORE", "k", 0, seal(body + b"".join(ids))) == b"OK"
 
 
-def test_mutants() -> None:
+def test_mutated_payloads_are_decoded_cheaply() -> None:
     rng = random.Random(11)
     for _ in range(150):
         payload = mutant(rng)
         assert costs_too_much(payload) == "", payload.hex()[:400]
 
 
-def test_stretches_are_read_as_the_whole_would_be() -> None:
+def test_decoding_in_slices_matches_decoding_at_once() -> None:
     rng = random.Random(12)
     some = [rng.randrange(300) if rng.random() < 0.5 else rng.randbytes(rng.randrange(30))
             for _ in range(40)]  # fmt: skip

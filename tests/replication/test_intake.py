@@ -1,4 +1,4 @@
-"""Receiving a snapshot in all three load modes: a replica has the old data or the new, never a mix."""
+"""Receiving a snapshot in each load mode: a replica has the old data or the new, never a mix."""
 
 from __future__ import annotations
 

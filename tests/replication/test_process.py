@@ -1,6 +1,6 @@
-"""Replication between real processes: ours and redis-server, in both roles.
+"""Replication between real processes: pyredis and redis-server, each in both roles.
 
-Longer: python -m tests.soak replication --seconds 60
+For a longer run: python -m tests.soak replication --seconds 60
 """
 
 from __future__ import annotations

@@ -119,7 +119,7 @@ class Story:
         return out
 
     def take(self, outcomes: list[Outcome]) -> None:
-        """Record effects: sent commands become tuples, and snapshot and stream chunks are joined."""
+        """Record effects: sent commands become tuples; snapshot and stream chunks are joined."""
         for each in outcomes:
             if isinstance(each, Log):
                 self.logs.append(each.text)
@@ -602,7 +602,7 @@ HAPPENINGS += ["stale", "back", "on"]
 @settings(max_examples=300)
 @given(st.lists(st.sampled_from([*HAPPENINGS, *WORDS]), max_size=40))
 def test_invariants_hold_for_any_sequence_of_events(happenings: list[str | bytes]) -> None:
-    """There is at most one link, a closed link is never used, and a next step is always scheduled."""
+    """At most one link exists, a closed link is never used, and a next step is always due."""
     machine, now_ms = Replica(Facts()), START_MS
     link: int | None = None
     is_open = held = False
