@@ -11,7 +11,7 @@ Nothing here touches the process: no signals, working directory, garbage collect
 ``fork``. So one process can hold any number of nodes. The caller owns the sockets and drives the
 engine (see ``engine/engine.py``).
 
-A ``Kind`` says which commands and components a server has. ``DataKind`` is defined here;
+A ``NodeKind`` says which commands and components a server has. ``DataKind`` is defined here;
 ``sentinel/server/kind.py`` and ``cluster/server/kind.py`` have the other two, so a data node
 imports neither package.
 """
@@ -59,7 +59,7 @@ class Ports:
     random_bytes: Callable[[int], bytes] | None = None  # for secrets; by default from ``rng``
 
 
-class Kind(Generic[N]):
+class NodeKind(Generic[N]):
     """A kind of server: its default settings, its commands and its components."""
 
     mode: ClassVar[str] = "standalone"
@@ -78,7 +78,7 @@ class Kind(Generic[N]):
         raise NotImplementedError
 
 
-class DataKind(Kind[DataNode]):
+class DataKind(NodeKind[DataNode]):
     """A data node outside a cluster: a primary or a replica."""
 
     table = staticmethod(command_table)
@@ -104,14 +104,12 @@ def connect_storage(node: DataNode, ports: Ports) -> None:
         )
 
 
-def build_node(kind: Kind[N], config: Config, ports: Ports, table: Table | None = None) -> N:
+def build_node(kind: NodeKind[N], config: Config, ports: Ports) -> N:
     """Return a node that has its users and its role, but has loaded no data and opened no link.
 
-    ``table`` is an unused command table of this kind; by default a new one is made. Raises
-    StartError.
+    Raises StartError.
     """
-    if table is None:
-        table = kind.table(config.renamed_commands)
+    table = kind.table(config.renamed_commands)
     engine = Engine(config, ports.clock, ports.rng, table, ports.log, ports.host)
     engine.config_path = ports.config_path
     if ports.random_bytes is not None:
@@ -140,7 +138,7 @@ def load_and_start(node: Node) -> None:
 
 
 def load_config(
-    kind: Kind[Any] | type[Kind[Any]],
+    kind: NodeKind[Any] | type[NodeKind[Any]],
     config: Config,
     files: Files,
     line: CommandLine,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.assembly import Kind, Ports, StartError, connect_storage
+from pyredis.assembly import NodeKind, Ports, StartError, connect_storage
 from pyredis.cluster import configuration
 from pyredis.cluster.rules.redirects import data_address
 from pyredis.cluster.server.commands import command_table
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
 
 
-class ClusterKind(Kind[ClusterNode]):
+class ClusterKind(NodeKind[ClusterNode]):
     """A cluster node. Its configuration must have ``cluster-enabled yes``."""
 
     mode = "cluster"

@@ -32,7 +32,6 @@ from typing import Any
 from pyredis.commands.table import command_table
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.display import print_table, status_line, track
-from pyredis.lab.nodes.program import Tables
 from pyredis.lab.run.kinds import Kind
 from pyredis.lab.run.report import Report
 from pyredis.lab.run.shrink import Shrinker
@@ -422,10 +421,9 @@ def _shrink(options: argparse.Namespace) -> int:
     scenario = _read(options.file)[1]
     runner = _runner(scenario.kind, options.without)
     check_config(scenario, scenario.machines, runner.kind)
-    tables = Tables(command_table)
 
     def run(smaller: Scenario) -> Outcome:
-        return runner.run(smaller, options.seed, tables=tables)
+        return runner.run(smaller, options.seed)
 
     try:
         shrinker = Shrinker(scenario, options.seed, run, options.runs)

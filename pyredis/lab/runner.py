@@ -9,10 +9,8 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from typing import Final, NamedTuple
 
-from pyredis.commands.table import command_table
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cluster.kind import CLUSTERS
-from pyredis.lab.nodes.program import Tables
 from pyredis.lab.run.kinds import REPLICATION, Kind
 from pyredis.lab.run.safeguards import without
 from pyredis.lab.run.simulation import Simulation
@@ -36,12 +34,11 @@ class Runner(NamedTuple):
         scenario: Scenario,
         seed: int,
         trace: Trace | None = None,
-        tables: Tables | None = None,
     ) -> Outcome:
         """Run a scenario in the simulator."""
         kind = KINDS[scenario.kind]
         with without(each for each in kind.safeguards if each.name in self.disabled):
-            return Simulation(scenario, seed, trace, tables, kind).run()
+            return Simulation(scenario, seed, trace, kind).run()
 
     def run_seeds(
         self, scenario: Scenario, seeds: Sequence[int], jobs: int = 1
@@ -63,9 +60,8 @@ class Runner(NamedTuple):
         """Run the seeds in batches, by several processes if ``jobs`` is more than 1."""
         batches = [seeds[at : at + _BATCH] for at in range(0, len(seeds), _BATCH)]
         if jobs == 1:
-            tables = Tables(command_table)
             for seed in seeds:
-                yield self.run(draw(seed), seed, tables=tables)
+                yield self.run(draw(seed), seed)
             return
         with ProcessPoolExecutor(jobs) as pool:
             try:
@@ -75,13 +71,12 @@ class Runner(NamedTuple):
                 pool.shutdown(cancel_futures=True)  # the caller may stop iterating early
 
     def _run_batch(self, draw: Callable[[int], Scenario], seeds: Iterable[int]) -> list[Outcome]:
-        tables = Tables(command_table)
-        return [self.run(draw(seed), seed, tables=tables) for seed in seeds]
+        return [self.run(draw(seed), seed) for seed in seeds]
 
 
 @contextlib.contextmanager
 def reduced_gc() -> Iterator[None]:
-    """Keep the garbage collector from visiting the command tables: saves a tenth of the time."""
+    """Keep the garbage collector from visiting long-lived objects: saves a tenth of the time."""
     thresholds = gc.get_threshold()
     gc.freeze()
     gc.set_threshold(50_000, 2, 2)  # each run leaves megabytes of cycles, so not fewer

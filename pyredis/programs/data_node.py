@@ -5,7 +5,7 @@ from __future__ import annotations
 import gc
 from typing import ClassVar
 
-from pyredis.assembly import DataKind, Kind
+from pyredis.assembly import DataKind, NodeKind
 from pyredis.config.config import Config
 from pyredis.net.startup import load_data
 from pyredis.node.node import DataNode
@@ -16,7 +16,7 @@ from pyredis.programs.program import Program
 class DataServer(Program):
     """The server process that holds a dataset, as a primary or a replica."""
 
-    kind: ClassVar[type[Kind[DataNode]]] = DataKind
+    kind: ClassVar[type[NodeKind[DataNode]]] = DataKind
 
     node: DataNode
 

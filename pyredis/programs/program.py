@@ -14,7 +14,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, ClassVar
 
-from pyredis.assembly import Kind, Ports, build_node
+from pyredis.assembly import NodeKind, Ports, build_node
 from pyredis.config.config import Config
 from pyredis.config.file import DiskFiles
 from pyredis.net.listeners import ListenError
@@ -35,7 +35,7 @@ from pyredis.process.process import OomScore, Supervisor
 class Program:
     """The components that every server process has. ``run`` serves until shutdown."""
 
-    kind: ClassVar[type[Kind[Node]]]
+    kind: ClassVar[type[NodeKind[Node]]]
     product: ClassVar[str] = "Redis"  # what the log calls it
     starting_letter: ClassVar[str] = "C"  # the role letter in log lines during startup
 
@@ -86,7 +86,7 @@ class Program:
         """Return the role letter that this server shows in log lines."""
         return cls.starting_letter
 
-    def make_kind(self) -> Kind[Node]:
+    def make_kind(self) -> NodeKind[Node]:
         """Return the kind of node to build, with whatever I/O it needs from this process."""
         return self.kind()
 

@@ -343,13 +343,6 @@ class Table:
         self.of_three: dict[bytes, Entry] = {}
         self.of_four: dict[bytes, Entry] = {}
 
-    def renew(self) -> None:
-        """Reset the statistics and lookup caches, so that another server can reuse the table."""
-        for entry in self.in_use:
-            entry.reset()
-        for part in (self.in_use, self.by_token, self.of_two, self.of_three, self.of_four):
-            part.clear()
-
     def rename(self, old: bytes, new: bytes) -> None:
         """Rename a command, or disable it if ``new`` is empty (``rename-command``).
 

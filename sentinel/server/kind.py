@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.assembly import Kind, Ports, StartError
+from pyredis.assembly import NodeKind, Ports, StartError
 from pyredis.config.config import Config, LineError
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.settings import Settings
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 PORT: Final = 26379
 
 
-class SentinelKind(Kind[SentinelNode]):
+class SentinelKind(NodeKind[SentinelNode]):
     """A Sentinel. It saves its state in the file at ``Ports.config_path``."""
 
     mode = "sentinel"

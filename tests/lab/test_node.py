@@ -8,9 +8,7 @@ from typing import Any
 import pytest
 
 from pyredis.client.replies import NO_ANSWER, Reply
-from pyredis.commands.table import command_table
 from pyredis.lab.nodes.node import ProcessState
-from pyredis.lab.nodes.program import Tables
 from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
@@ -24,15 +22,12 @@ class Machine:
         self.world = World(1)
         self.trace = Trace(keep=True)
         self.network = SimNetwork(self.world, self.trace)
-        self.tables = Tables(command_table)
         self.defects: list[str] = []
         self.node = self.add("a", *directives)
 
     def add(self, name: str, *directives: str) -> SimDataNode:
         number = len(self.network.hosts) // 2 + 1
-        node = SimDataNode(
-            self.world, self.network, self.trace, self.tables, name, number, directives
-        )
+        node = SimDataNode(self.world, self.network, self.trace, name, number, directives)
         node.on_defect = self.defects.append
         node.boot()
         self.run_ms(100)
@@ -271,18 +266,6 @@ def test_a_server_with_a_bad_configuration_does_not_start() -> None:
 
     with pytest.raises(FatalConfigError):
         Machine("no-such-directive 1")
-
-
-def test_tables_are_used_again_with_their_counters_at_zero() -> None:
-    tables = Tables(command_table)
-    table = tables.take([])
-    entry = table.find([b"GET"])
-    assert entry is not None
-    entry.latency[3] += 1
-    tables.give_back(table, [])
-    assert tables.take([]) is table
-    assert entry.calls == 0
-    assert tables.take([("GET", "FETCH")]) is not table
 
 
 def test_a_killed_server_refuses_and_a_running_one_serves_connections(machine: Machine) -> None:

@@ -9,10 +9,8 @@ from __future__ import annotations
 import pytest
 
 from pyredis.client.replies import ReplyReader
-from pyredis.commands.table import command_table
 from pyredis.lab.nodes.links import SimLinks
 from pyredis.lab.nodes.node import OnReply, ProcessState, SimNode
-from pyredis.lab.nodes.program import Tables
 from pyredis.lab.nodes.server import PORT, SimDataNode
 from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.trace import Trace
@@ -123,8 +121,7 @@ class Pair:
     def __init__(self) -> None:
         self.world, self.trace = World(1), Trace()
         self.network = SimNetwork(self.world, self.trace)
-        tables = Tables(command_table)
-        self.server = SimDataNode(self.world, self.network, self.trace, tables, "a", 1)
+        self.server = SimDataNode(self.world, self.network, self.trace, "a", 1)
         self.watcher = SimNode(
             self.world, self.network, self.trace, "s", 2, self.watch, ["unknown"]
         )

@@ -6,9 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.commands.table import command_table
 from pyredis.lab.cli import SHIPPED
-from pyredis.lab.nodes.program import Tables
 from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
 from tests.support import ROOT
@@ -19,8 +17,7 @@ FILES = [*sorted((ROOT / "tests" / "scenarios").glob("*.txt")), *sorted(SHIPPED.
 @pytest.mark.sample(10)
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_scenario(path: Path) -> None:
-    tables = Tables(command_table)
     scenario = parse_scenario(path.read_text(), path.name)
     for seed in (1, 2):
-        outcome = Runner().run(scenario, seed, tables=tables)
+        outcome = Runner().run(scenario, seed)
         assert outcome.succeeded, f"seed {seed}: {outcome.violations[0]}"

@@ -10,12 +10,12 @@ import asyncio
 import random
 import sys
 
-from pyredis.assembly import Kind, Ports
+from pyredis.assembly import NodeKind, Ports
 from pyredis.commands.connection import connection
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.lab.nodes import node as machines
-from pyredis.lab.nodes.program import EngineProgram, Tables
+from pyredis.lab.nodes.program import EngineProgram
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_S, World
@@ -75,7 +75,7 @@ def table(renamed: object = ()) -> Table:
     return Table.of(connection, sys.modules[__name__])
 
 
-class ListenerKind(Kind[Listener]):
+class ListenerKind(NodeKind[Listener]):
     table = staticmethod(table)
 
     def assemble(self, engine: Engine, ports: Ports) -> Listener:
@@ -108,9 +108,7 @@ def test_custom_server_runs_on_real_sockets() -> None:
 
 def test_custom_server_runs_in_the_simulator() -> None:
     world, trace = World(1), Trace()
-    made = machines.SimNode(
-        world, SimNetwork(world, trace), trace, "a", 1, lambda: Program(made, Tables(table))
-    )
+    made = machines.SimNode(world, SimNetwork(world, trace), trace, "a", 1, lambda: Program(made))
     made.boot()
     world.run(US_PER_S)
     assert made.ask_now("HEARD") == ANSWERS

@@ -71,7 +71,6 @@ def test_in_the_simulator(loses_power: bool, seeds: int) -> None:
             assert found in ((new,) if was_told else (old, new))
             node.boot()
             assert gives_vote(node, b"other") is (found == old)
-            node.release()
 
 
 def test_a_vote_that_cannot_be_saved_is_not_given() -> None:

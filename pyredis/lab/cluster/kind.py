@@ -10,7 +10,7 @@ from pyredis.lab.cluster.campaign import random_scenario
 from pyredis.lab.cluster.checks import ClusterChecks
 from pyredis.lab.cluster.client import SimClusterClient
 from pyredis.lab.cluster.failover_model import ClusterFailoverModel
-from pyredis.lab.cluster.process import TABLES, SimClusterNode
+from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.cluster.safeguards import SAFEGUARDS
 from pyredis.lab.run.kinds import Kind
 
@@ -31,7 +31,7 @@ class ClusterKind(Kind):
         self, run: Simulation, name: str, number: int, directives: Iterable[str]
     ) -> SimClusterNode:
         """Create a simulated host that runs a cluster node."""
-        node = SimClusterNode(run.world, run.network, run.trace, TABLES, name, number, directives)
+        node = SimClusterNode(run.world, run.network, run.trace, name, number, directives)
         bootstrap.install(run, node)
         return node
 

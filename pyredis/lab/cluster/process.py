@@ -12,11 +12,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.rules.members import BUS_PORT_OFFSET
-from pyredis.cluster.server.commands import command_table
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.kinds import decode, encode
-from pyredis.lab.nodes.program import Tables
 from pyredis.lab.nodes.server import DataProgram, SimDataNode
 
 if TYPE_CHECKING:
@@ -25,7 +23,6 @@ if TYPE_CHECKING:
     from pyredis.lab.world.network import Endpoint
 
 NODES_CONF: Final = "/etc/nodes.conf"
-TABLES: Final = Tables(command_table)
 
 
 class SimClusterNode(SimDataNode):
@@ -39,9 +36,9 @@ class SimClusterNode(SimDataNode):
     is_watched = False  # ``on_change`` is called after every batch
     vote: tuple[int, str] = (0, "")  # the epoch of the last vote that is on disk, and for whom
 
-    def make_server(self, tables: Tables) -> ClusterProgram:
+    def make_server(self) -> ClusterProgram:
         """Create the server for a new start of the process."""
-        return ClusterProgram(self, tables)
+        return ClusterProgram(self)
 
     @property
     def cluster(self) -> Cluster:
@@ -59,11 +56,11 @@ class ClusterProgram(DataProgram):
 
     parts: ClusterNode
 
-    def __init__(self, node: SimClusterNode, tables: Tables) -> None:
+    def __init__(self, node: SimClusterNode) -> None:
         """Start the server. Raises FatalConfigError, or StartError (``nodes.conf``)."""
         self._host_node = node
         self._lines_seen = self._version_seen = -1
-        super().__init__(node, tables)
+        super().__init__(node)
         service = self.parts.service
         self._bus = next(links for user, links in self._links if user is service)
         self._bus_port = self.config.cluster_port or self.config.port + BUS_PORT_OFFSET

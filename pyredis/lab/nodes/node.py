@@ -60,7 +60,7 @@ _PAUSED: Final = ProcessState.PAUSED
 class SimProgram(Protocol):
     """The code that a simulated process runs from boot to exit.
 
-    Every method except ``ended`` and ``release`` is called inside a batch, and may raise
+    Every method except ``ended`` is called inside a batch, and may raise
     ``ProcessEnd``.
     """
 
@@ -106,9 +106,6 @@ class SimProgram(Protocol):
 
     def ended(self) -> None:
         """Clean up after the process has ended."""
-
-    def release(self) -> None:
-        """Return objects shared between runs. Called when the process or the run ends."""
 
 
 class SimNode:
@@ -254,7 +251,6 @@ class SimNode:
         self.state = _DOWN
         self.trace.add(self.world.now_us, "down", self.name, how)
         self.program.ended()
-        self.program.release()
         self.host.ports.clear()
         self._inbox.clear()
         self._is_held = False
@@ -280,11 +276,6 @@ class SimNode:
         ``duration_us`` is its length, if known. The checks use the record to excuse timeouts.
         """
         self.fault_free_us = self.world.now_us + duration_us
-
-    def release(self) -> None:
-        """Return the program's shared objects at the end of the run."""
-        if self.state is not _DOWN:
-            self.program.release()
 
     def hold(self, duration_us: int) -> None:
         """Block the process for ``duration_us``, starting at the end of the current batch."""

@@ -10,11 +10,10 @@ and input still reaches the engine. So a run tests that the engine ignores such 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from pyredis.assembly import Kind, Ports, build_node, load_config
+from pyredis.assembly import NodeKind, Ports, build_node, load_config
 from pyredis.client.replies import Push, ReplyReader
 from pyredis.clients.session import Session
 from pyredis.config.config import Config
@@ -28,7 +27,6 @@ from pyredis.lab.nodes.links import SimLinks, address_of
 from pyredis.lab.world.network import Endpoint
 from pyredis.ports.machine import Address
 from pyredis.protocol.resp import encode_command
-from pyredis.specs.registry import Table
 
 if TYPE_CHECKING:
     from pyredis.lab.nodes.node import OnReply, SimNode
@@ -36,27 +34,6 @@ if TYPE_CHECKING:
 
 _LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
 _RETRY_US: Final = 100  # the shortest time until a deadline, so that time always passes
-
-
-class Tables:
-    """A pool of reusable command tables, since building one is the slowest part of a boot."""
-
-    def __init__(self, make: Callable[[Iterable[tuple[str, str]]], Table]) -> None:
-        self._make = make
-        self._free: list[Table] = []
-
-    def take(self, renamed: list[tuple[str, str]]) -> Table:
-        """Return a new or reset table. Raises ValueError for an invalid ``rename-command``."""
-        if renamed or not self._free:
-            return self._make(renamed)
-        table = self._free.pop()
-        table.renew()
-        return table
-
-    def give_back(self, table: Table, renamed: list[tuple[str, str]]) -> None:
-        """Return a table to the pool, unless it has renamed commands."""
-        if not renamed:
-            self._free.append(table)
 
 
 class LocalConnection:
@@ -71,10 +48,9 @@ class LocalConnection:
 class EngineProgram:
     """A ``Program`` that runs an engine. Subclasses supply the components and the startup."""
 
-    def __init__(self, node: SimNode, tables: Tables) -> None:
+    def __init__(self, node: SimNode) -> None:
         """Load the node's configuration file and build it. Raises FatalConfigError, StartError."""
         self._machine = node
-        self._tables = tables
         self._local: dict[str, Session] = {}
         self._unsent: dict[Endpoint, None] = {}  # sides with unsent bytes
         self._timer_ms: int | None = None
@@ -88,7 +64,6 @@ class EngineProgram:
         self._host = SimHost(
             1000 * node.number + node.life, self.sleep, partial(BlockingCall, node)
         )
-        self._table = tables.take(config.renamed_commands)
         process_id = 10 * self._host.process_id
         self.children = SimChildren(node.world, self.rng, node.disk, process_id, node.later)
         ports = Ports(
@@ -101,7 +76,7 @@ class EngineProgram:
             self.log,
             node.path,
         )
-        self.parts = build_node(kind, config, ports, self._table)
+        self.parts = build_node(kind, config, ports)
         engine = self.engine = self.parts.engine
         engine.cron_jobs.remove(self.parts.metrics.cron)  # they measure the real machine
         # Bound directly, to save a call in each batch.
@@ -127,17 +102,13 @@ class EngineProgram:
         """Record that the process has ended, so that pending timers do nothing."""
         self._has_ended = True
 
-    def release(self) -> None:
-        """Return the command table to the pool."""
-        self._tables.give_back(self._table, self.config.renamed_commands)
-
     # Methods for subclasses to override
 
     def start(self) -> None:
         """Start the server. This is the first batch after boot."""
         raise NotImplementedError
 
-    def make_kind(self) -> Kind[Parts]:
+    def make_kind(self) -> NodeKind[Parts]:
         """Return the kind of server to build."""
         raise NotImplementedError
 

@@ -13,10 +13,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
-from pyredis.assembly import DataKind, Kind
+from pyredis.assembly import DataKind, NodeKind
 from pyredis.lab.nodes.children import SIGKILL
 from pyredis.lab.nodes.node import ProcessState, SimNode
-from pyredis.lab.nodes.program import EngineProgram, Tables
+from pyredis.lab.nodes.program import EngineProgram
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.world import US_PER_S, World
 from pyredis.node.node import DataNode as Parts
@@ -37,7 +37,6 @@ class SimDataNode(SimNode):
         world: World,
         network: SimNetwork,
         trace: Trace,
-        tables: Tables,
         name: str,
         number: int,
         directives: Iterable[str] = (),
@@ -53,15 +52,14 @@ class SimDataNode(SimNode):
         self.full_syncs = self.partial_syncs = 0  # granted, in lives that have ended
         self.saved_all = False  # the last life ended with a shutdown that saved all data
         self.server: DataProgram
-        self._tables = tables
 
     def _run(self) -> DataProgram:
-        self.server = self.make_server(self._tables)
+        self.server = self.make_server()
         return self.server
 
-    def make_server(self, tables: Tables) -> DataProgram:
+    def make_server(self) -> DataProgram:
         """Create the program for a new boot. Raises FatalConfigError."""
-        return DataProgram(self, tables)
+        return DataProgram(self)
 
     @property
     def engine(self) -> Engine:
@@ -93,15 +91,15 @@ class DataProgram(EngineProgram):
 
     parts: Parts
 
-    def __init__(self, node: SimDataNode, tables: Tables) -> None:
+    def __init__(self, node: SimDataNode) -> None:
         """Build the server from the node's configuration file. Raises FatalConfigError."""
-        super().__init__(node, tables)
+        super().__init__(node)
         self._node = node
         self._history = ("", 0)  # the replid and the full syncs so far
         self.engine.cron_jobs.remove(self.parts.memory.cron)  # it measures the real machine
         self.engine.replaced.append(self._on_copy)
 
-    def make_kind(self) -> Kind[Parts]:
+    def make_kind(self) -> NodeKind[Parts]:
         """Return the kind of a data server."""
         return DataKind()
 

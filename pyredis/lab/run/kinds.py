@@ -60,7 +60,7 @@ class Kind:
         self, run: Simulation, name: str, number: int, directives: Iterable[str]
     ) -> SimDataNode:
         """Create a host that runs a data server. ``directives`` are its configuration lines."""
-        return SimDataNode(run.world, run.network, run.trace, run.tables, name, number, directives)
+        return SimDataNode(run.world, run.network, run.trace, name, number, directives)
 
     def make_sentinel(
         self, run: Simulation, name: str, number: int, directives: Iterable[str]

@@ -15,14 +15,12 @@ from dataclasses import replace
 from typing import Final
 
 from pyredis.client.replies import Failure, Reply, show
-from pyredis.commands.table import command_table
 from pyredis.keyspace.digest import data_digest
 from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.checks.loss_checker import VIOLATION
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import TIMEOUT_US, SimClient
 from pyredis.lab.nodes.node import ProcessState, SimNode
-from pyredis.lab.nodes.program import Tables
 from pyredis.lab.nodes.server import PORT, SimDataNode
 from pyredis.lab.run.kinds import REPLICATION, Kind
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, directives, resolve
@@ -69,13 +67,11 @@ class Simulation:
         scenario: Scenario,
         seed: int,
         trace: Trace | None = None,
-        tables: Tables | None = None,
         kind: Kind = REPLICATION,
     ) -> None:
         """Build the network, nodes, clients and checkers.
 
-        Runs can share the command ``tables``, which halves the cost of a short run. ``kind``
-        must be the scenario's kind (``Runner`` looks it up); otherwise ValueError is raised.
+        ``kind`` must be the scenario's kind, which ``Runner`` looks up. Raises ValueError if not.
         """
         self.scenario = draw_faults(scenario, seed)
         self.trace = trace or Trace()
@@ -89,7 +85,6 @@ class Simulation:
         self._undecided: list[Expectation] = []  # not decided yet
         self._without_effect: set[int] = set()  # lines whose steps had no effect
         self._digests: dict[str, tuple[object, str]] = {}  # by node, with the version of its data
-        self.tables = tables or Tables(command_table)
         for words in self.scenario.network:
             self.network.settings.set(words)
         if kind.name != scenario.kind:
@@ -146,8 +141,6 @@ class Simulation:
             else:
                 self._await(each, each.within_us)
         self._collect_results()
-        for node in self.machines.values():
-            node.release()
         return outcome
 
     def _collect_results(self) -> None:

@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.nodes.node import SimNode
-from pyredis.lab.nodes.program import EngineProgram, Tables
+from pyredis.lab.nodes.program import EngineProgram
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.actions import Resolved, ScriptEnded, ScriptStarted
-from pyredis.sentinel.server.commands import command_table
 from pyredis.sentinel.server.kind import SentinelKind
 from pyredis.sentinel.server.service import SentinelNode as Parts
 
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     from pyredis.lab.world.world import World
 
 _SCRIPT_MAX_US: Final = 50_000
-_TABLES: Final = Tables(command_table)
 
 
 class SimSentinelNode(SimNode):
@@ -49,7 +47,7 @@ class SimSentinelNode(SimNode):
         self.current_program: SentinelProgram
 
     def _run(self) -> SentinelProgram:
-        self.current_program = SentinelProgram(self, _TABLES)
+        self.current_program = SentinelProgram(self)
         return self.current_program
 
     @property
@@ -63,11 +61,11 @@ class SentinelProgram(EngineProgram):
 
     parts: Parts
 
-    def __init__(self, node: SimSentinelNode, tables: Tables) -> None:
+    def __init__(self, node: SimSentinelNode) -> None:
         """Create the process. Raise FatalConfigError if its configuration is invalid."""
         self._node = node
         self._has_news = False
-        super().__init__(node, tables)
+        super().__init__(node)
         self.service = self.parts.service
         self.machine = self.service.machine
 
