@@ -1,4 +1,4 @@
-"""The ACL command: replies compared with real Redis where 7.0 and 7.2 agree."""
+"""The ACL command, compared with redis-server where 7.0 and 7.2 agree."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ OTHER = "acl-other"
 
 @pytest.fixture
 def users(twin: Twin) -> Iterator[Twin]:
-    """Both servers without any user but the default one."""
+    """Both servers, with only the default user."""
     twin.real("ACL", "DELUSER", NAME, OTHER)
     twin.real("ACL", "LOG", "RESET")
     yield twin
@@ -24,7 +24,7 @@ def users(twin: Twin) -> Iterator[Twin]:
 
 
 def facts(reply: Any) -> list[Any]:
-    """ACL GETUSER without what 7.2 prints otherwise: sanitize-payload and rules of commands."""
+    """Return ACL GETUSER without the parts that 7.2 changed: sanitize-payload and command rules."""
     fields = dict(zip(reply[::2], reply[1::2], strict=True))
     flags = [flag for flag in fields[b"flags"] if flag != b"sanitize-payload"]
     selectors = [selector[3:] for selector in fields[b"selectors"]]
@@ -32,12 +32,12 @@ def facts(reply: Any) -> list[Any]:
 
 
 def same_user(twin: Twin, name: str = NAME) -> None:
-    """Both have the same user."""
+    """Assert that the user is the same on both servers."""
     assert facts(twin.ours("ACL", "GETUSER", name)) == facts(twin.real("ACL", "GETUSER", name))
 
 
 def dry(twin: Twin, *request: Any) -> Any:
-    """ACL DRYRUN on both; 7.2 names the user."""
+    """Run ACL DRYRUN on both servers, allowing for 7.2 naming the user."""
     expected = twin.real("ACL", "DRYRUN", NAME, *request)
     expected = expected.replace(b"This user", b"User " + NAME.encode())
     got = twin.ours("ACL", "DRYRUN", NAME, *request)
@@ -46,7 +46,7 @@ def dry(twin: Twin, *request: Any) -> Any:
 
 
 def words(text: str) -> list[str]:
-    """What is between blanks."""
+    """Split a line at spaces."""
     return text.split()
 
 
@@ -75,7 +75,7 @@ REQUESTS = [
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_rules_mean_what_they_mean_in_redis(users: Twin, seed: int) -> None:
+def test_rule_combinations_match_redis(users: Twin, seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(60):
         rules = rng.choices(RULES, k=rng.randrange(1, 5))
@@ -89,7 +89,7 @@ def test_rules_mean_what_they_mean_in_redis(users: Twin, seed: int) -> None:
 
 
 @pytest.mark.parametrize("rule", RULES)
-def test_every_rule_alone(users: Twin, rule: str) -> None:
+def test_each_single_rule_matches_redis(users: Twin, rule: str) -> None:
     users("ACL", "SETUSER", NAME, "on", rule)
     if users.real("ACL", "GETUSER", NAME) is not None:
         same_user(users)
@@ -150,11 +150,11 @@ def test_categories_hold_the_same_commands(users: Twin) -> None:
         "ACL HELP x",
     ],
 )
-def test_replies(users: Twin, line: str) -> None:
+def test_acl_replies_match_redis(users: Twin, line: str) -> None:
     users(*line.split())
 
 
-def test_names(users: Twin) -> None:
+def test_user_names_match_redis(users: Twin) -> None:
     users("ACL", "SETUSER", "a b")
     users("ACL", "SETUSER", b"a\0b")
     users("ACL", "SETUSER", NAME)
@@ -164,7 +164,7 @@ def test_names(users: Twin) -> None:
     users("ACL", "USERS")
 
 
-def test_resp3_shapes(users: Twin) -> None:
+def test_resp3_reply_types_match_redis(users: Twin) -> None:
     for server in (users.real, users.ours):
         server("HELLO", 3)
     users("ACL", "GETUSER", "nobody")
@@ -177,13 +177,13 @@ def test_resp3_shapes(users: Twin) -> None:
     assert ours[1][-1] == theirs[1][-1]
 
 
-def test_cat_lists_what_the_specs_say(client: EngineClient) -> None:
+def test_acl_cat_follows_the_command_specs(client: EngineClient) -> None:
     assert b"multi" in client("ACL", "CAT", "Transaction")
     assert b"config|get" in client("ACL", "CAT", "dangerous")
     assert b"get" not in client("ACL", "CAT", "write")
 
 
-def test_printed_as_by_7_2(client: EngineClient) -> None:
+def test_users_are_printed_as_in_redis_7_2(client: EngineClient) -> None:
     assert client("ACL", "LIST") == [b"user default on nopass sanitize-payload ~* &* +@all"]
     client("ACL", "SETUSER", "joe", "on", ">password", "~a", "+@read", "-get", "(%R~b", "+get)")
     assert client("ACL", "LIST")[1].decode() == (
@@ -204,7 +204,7 @@ def test_printed_as_by_7_2(client: EngineClient) -> None:
     ]
 
 
-def test_passwords_made_up(client: EngineClient) -> None:
+def test_genpass_returns_the_requested_length(client: EngineClient) -> None:
     assert len(client("ACL", "GENPASS")) == 64
     assert len(client("ACL", "GENPASS", 5)) == 2
     assert len(client("ACL", "GENPASS", 4)) == 1
@@ -241,7 +241,7 @@ def test_requirepass_is_the_password_of_the_default_user(client: EngineClient) -
     assert client.another()("PING") == b"PONG"
 
 
-def test_acl_pubsub_default(client: EngineClient) -> None:
+def test_acl_pubsub_default_applies_to_new_users(client: EngineClient) -> None:
     client("CONFIG", "SET", "acl-pubsub-default", "allchannels")
     client("ACL", "SETUSER", "joe")
     assert b"&*" in client("ACL", "LIST")[1]
@@ -252,7 +252,7 @@ def test_acl_pubsub_default(client: EngineClient) -> None:
 
 
 class MemoryFiles:
-    """A disk for one file, which may break."""
+    """A disk with one file, which can be made to fail."""
 
     def __init__(self, text: bytes) -> None:
         self.text = text
@@ -270,14 +270,14 @@ class MemoryFiles:
 
 
 def with_file(text: str) -> tuple[EngineClient, MemoryFiles]:
-    """A client of a server with that ACL file."""
+    """Return a client of a server with the given ACL file."""
     client, files = new_client(), MemoryFiles(text.encode())
     client.engine.config.aclfile = "users.acl"
     client.node.guard.start(files)
     return client, files
 
 
-def test_load_and_save() -> None:
+def test_acl_file_is_loaded_and_saved() -> None:
     client, files = with_file("user joe on >password ~* +@all\n")
     assert client("ACL", "USERS") == [b"default", b"joe"]
     client("ACL", "SETUSER", "ann", "+get")
@@ -304,7 +304,7 @@ def test_a_bad_file_changes_nothing() -> None:
     assert client("ACL", "SAVE").startswith(b"ERR There was an error trying to save the ACLs.")
 
 
-def test_loading_ends_only_whom_it_concerns() -> None:
+def test_acl_load_disconnects_only_affected_clients() -> None:
     client, files = with_file("user joe on nopass ~* &a* +@all\nuser ann on nopass ~* &* +@all\n")
     joe, ann, idle = client.another(), client.another(), client.another()
     for each, name in ((joe, "joe"), (ann, "ann"), (idle, "joe")):

@@ -1,4 +1,4 @@
-"""Rights at work: on every way to a command, and when they change while they are in use."""
+"""ACL enforcement on every path to a command, and when permissions change while in use."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def no_command(name: str, user: str = "joe") -> bytes:
 
 
 def become(client: EngineClient, *rules: str, name: str = "joe") -> EngineClient:
-    """A new connection as a user with these rules, whom the client makes."""
+    """Create a user with these rules, and return a new connection authenticated as that user."""
     assert client("ACL", "SETUSER", name, "on", "nopass", *rules) == b"OK"
     other = client.another()
     assert other("AUTH", name, "any") == b"OK"
@@ -36,7 +36,7 @@ def become(client: EngineClient, *rules: str, name: str = "joe") -> EngineClient
 
 
 def log(client: EngineClient) -> list[dict[str, Any]]:
-    """The entries of ACL LOG."""
+    """Return the entries of ACL LOG."""
     return [
         dict(zip((name.decode() for name in entry[::2]), entry[1::2], strict=True))
         for entry in client("ACL", "LOG")
@@ -44,24 +44,24 @@ def log(client: EngineClient) -> list[dict[str, Any]]:
 
 
 def logged(client: EngineClient) -> Any:
-    """``reason context object`` of the newest entry."""
+    """Return ``reason context object`` of the newest entry."""
     entry = log(client)[0]
     return entry["reason"] + b" " + entry["context"] + b" " + entry["object"]
 
 
-# As in Redis
+# Compared with Redis
 
 
 @pytest.fixture
 def joe(twin: Twin) -> Iterator[Twin]:
-    """Connections as the same user on both servers, made by ``rules``."""
+    """Connections to both servers as the same user, defined by ``rules``."""
     yield twin
     twin.real("ACL", "DELUSER", "joe")
     twin.real("ACL", "LOG", "RESET")
 
 
 def as_in_7_2(reply: Any) -> Any:
-    """An error of 7.0 as 7.2 puts it."""
+    """Convert a Redis 7.0 error to the wording of 7.2."""
     if not isinstance(reply, bytes):
         return reply
     reply = reply.replace(_REAL_KEY, NO_KEY).replace(_REAL_CHANNEL, NO_CHANNEL)
@@ -81,7 +81,7 @@ SORT a STORE r|SORT a GET # FOO|WATCH a|ACL WHOAMI|ACL LIST|PING|ECHO x|AUTH x y
 
 
 @pytest.mark.parametrize("line", [line for line in LINES if line])
-def test_replies(joe: Twin, line: str) -> None:
+def test_permission_errors_match_redis(joe: Twin, line: str) -> None:
     rules = (
         "on nopass +get +mget +set +sort +exists +publish +spublish +subscribe +psubscribe "
         "+client|id +acl|whoami +select|0 ~a* %R~r* &c*"
@@ -93,7 +93,7 @@ def test_replies(joe: Twin, line: str) -> None:
     assert got == as_in_7_2(expected)
 
 
-def test_in_transactions(joe: Twin) -> None:
+def test_permission_errors_in_transactions_match_redis(joe: Twin) -> None:
     joe("ACL", "SETUSER", "joe", "on", "nopass", "+@all", "-del", "~a", "&c")
     other = joe.another()
     for line in (
@@ -111,7 +111,7 @@ def test_in_transactions(joe: Twin) -> None:
     assert other.ours("EXEC") == as_in_7_2(other.real("EXEC"))
 
 
-def test_the_log(joe: Twin) -> None:
+def test_acl_log_matches_redis(joe: Twin) -> None:
     joe("ACL", "SETUSER", "joe", "on", "nopass", "+@all", "-del", "-config|get", "~a", "&c")
     joe.another()("AUTH", "joe", "")
     other = joe.another()
@@ -134,7 +134,7 @@ def test_the_log(joe: Twin) -> None:
     assert b" cmd=del user=joe " in newest["client-info"]
 
 
-# What costs nothing
+# The hot path
 
 
 def test_an_unrestricted_user_has_no_gate(client: EngineClient) -> None:
@@ -152,12 +152,12 @@ def test_an_unrestricted_user_has_no_gate(client: EngineClient) -> None:
     assert not bound.session.gates
 
 
-def test_in_one_batch_with_the_command_that_restricts(client: EngineClient) -> None:
+def test_restriction_applies_within_the_same_batch(client: EngineClient) -> None:
     wire = client.raw(b"ACL SETUSER default -get\r\nGET x\r\n")
     assert wire == b"+OK\r\n-" + no_command("get", "default") + b"\r\n"
 
 
-def test_in_one_batch_with_the_login(client: EngineClient) -> None:
+def test_login_applies_within_the_same_batch(client: EngineClient) -> None:
     client("ACL", "SETUSER", "joe", "on", ">pw", "+@all", "~a")
     other = client.another()
     wire = other.raw(
@@ -169,7 +169,7 @@ def test_in_one_batch_with_the_login(client: EngineClient) -> None:
 # Authentication
 
 
-def test_default_user_switched_off(client: EngineClient) -> None:
+def test_disabled_default_user_requires_authentication(client: EngineClient) -> None:
     late = client.another()
     client("ACL", "SETUSER", "default", "off")
     assert client.another()("PING") == b"NOAUTH Authentication required."
@@ -184,14 +184,14 @@ def test_default_user_switched_off(client: EngineClient) -> None:
     assert other("PING") == b"NOAUTH Authentication required."
 
 
-def test_restrictions_of_the_default_user(client: EngineClient) -> None:
+def test_default_user_can_be_restricted(client: EngineClient) -> None:
     client("ACL", "SETUSER", "default", "-@all", "+acl", "+auth")
     assert client("PING") == no_command("ping", "default")
     assert client("HELLO", 3)[0] == "map"
     assert client.another()("GET", "x") == no_command("get", "default")
 
 
-def test_a_password_set_later_shuts_out_who_came_without(client: EngineClient) -> None:
+def test_password_set_later_locks_out_unauthenticated_clients(client: EngineClient) -> None:
     client("CONFIG", "SET", "requirepass", "x")
     late = client.another()
     client("ACL", "SETUSER", "default", "nopass")
@@ -216,10 +216,10 @@ def test_failed_logins_are_counted(client: EngineClient) -> None:
     assert [entry["object"] for entry in log(client)[-2:]] == [b"HELLO", b"AUTH"]
 
 
-# Rights that change while in use
+# Permissions that change while in use
 
 
-def test_a_blocked_command_is_judged_again(client: EngineClient) -> None:
+def test_blocked_command_is_checked_again(client: EngineClient) -> None:
     other = become(client, "+@all", "~*")
     other.send("BLPOP", "list", 0)
     client("ACL", "SETUSER", "joe", "resetkeys")
@@ -239,13 +239,13 @@ def test_a_deleted_user_loses_the_connection(client: EngineClient) -> None:
     assert not client.engine.waiters.blocked
 
 
-def test_who_deletes_himself_gets_the_answer(client: EngineClient) -> None:
+def test_client_that_deletes_its_own_user_gets_the_reply(client: EngineClient) -> None:
     other = become(client, "+@all", "~*")
     assert other("ACL", "DELUSER", "joe") == 1
     assert other.session.closing == "reply"
 
 
-def test_who_deletes_himself_may_do_nothing_more(client: EngineClient) -> None:
+def test_client_that_deletes_its_own_user_can_run_no_more_commands(client: EngineClient) -> None:
     other = become(client, "+@all", "~*")
     client("SET", "kept", "yes")
     other("MULTI")
@@ -276,7 +276,7 @@ def test_who_deletes_himself_may_do_nothing_more(client: EngineClient) -> None:
         ("&a* &p* &s", "off -@all", True),
     ],
 )
-def test_subscribers_that_may_no_longer_hear(
+def test_subscribers_that_lose_channel_access_are_disconnected(
     client: EngineClient, before: str, after: str, stays: bool
 ) -> None:
     other = become(client, "+@all", *before.split())
@@ -299,10 +299,10 @@ def test_a_subscriber_may_revoke_its_own_rights(client: EngineClient) -> None:
     assert other.session.closing == "reply"
 
 
-# Other commands that know users
+# Other commands that refer to users
 
 
-def test_client_list_and_kill(client: EngineClient) -> None:
+def test_client_list_and_kill_support_users(client: EngineClient) -> None:
     other = become(client, "+@all")
     assert b" user=joe " in client("CLIENT", "LIST")
     assert client("CLIENT", "KILL", "USER", "nobody") == b"ERR No such user 'nobody'"
@@ -323,7 +323,7 @@ def test_sort_needs_all_keys(client: EngineClient) -> None:
     assert other("SORT", "l", "ALPHA", "GET", "#") == [b"a", b"b"]
 
 
-def test_a_session_without_user_may_do_all(client: EngineClient) -> None:
+def test_session_without_a_user_is_unrestricted(client: EngineClient) -> None:
     client("ACL", "SETUSER", "default", "-get")
     link = client.engine.connect(Address("1.1.1.1:1", "1.1.1.2:2"))
     link.user, link.authenticated, link.restricted = None, True, False
@@ -364,7 +364,7 @@ def test_scripts_have_the_rights_of_their_caller(client: EngineClient) -> None:
 # Configuration
 
 
-def test_length_of_the_log(client: EngineClient) -> None:
+def test_acl_log_length_is_limited(client: EngineClient) -> None:
     client("CONFIG", "SET", "acllog-max-len", 2)
     other = become(client)
     for name in ("GET", "SET", "DEL"):
@@ -376,7 +376,7 @@ def test_length_of_the_log(client: EngineClient) -> None:
     assert log(client) == []
 
 
-def test_both_sources_of_users_are_a_mistake() -> None:
+def test_aclfile_and_user_directives_are_mutually_exclusive() -> None:
     node = new_client().node
     engine = node.engine
     engine.config.users.append(("joe", "on"))
@@ -387,7 +387,7 @@ def test_both_sources_of_users_are_a_mistake() -> None:
         node.guard.start(MemoryFiles(b""))
 
 
-def test_as_a_process() -> None:
+def test_server_process_enforces_its_acl_file() -> None:
     with tempfile.TemporaryDirectory() as folder:
         path = os.path.join(folder, "redis.conf")
         with open(path, "w") as file:
@@ -405,7 +405,7 @@ def test_as_a_process() -> None:
             text = file.read()
         assert "user ann on sanitize-payload ~a* resetchannels -@all +get (%R~b " in text
         assert text.count("user joe") == text.count("user default") == 1
-        with open(path, "w") as file:  # the working directory was the node's own
+        with open(path, "w") as file:  # a relative path would refer to the node's working directory
             file.writelines(line for line in text.splitlines(True) if not line.startswith("dir "))
         node = Node(path, "--save", "")
         try:

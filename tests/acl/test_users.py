@@ -1,4 +1,4 @@
-"""Rules of users: what they allow, how they are printed, what they are refused for."""
+"""ACL rules: what they allow, how they are printed, and why they are rejected."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ HASH = hashlib.sha256(b"pw").hexdigest()
 
 
 def user(rules: str = "") -> User:
-    """A user made by rules, separated by blanks."""
+    """Return a user defined by space-separated rules."""
     made = User(b"joe", WORDS)
     for rule in merge_selectors(rules.encode().split()):
         made.apply(rule)
@@ -32,7 +32,7 @@ def user(rules: str = "") -> User:
 
 
 def verdict(who: User, request: str) -> str:
-    """``ok``, or the reason with the argument at fault."""
+    """Return ``ok``, or the reason for the denial and the offending argument."""
     argv = request.encode().split()
     entry = TABLE.find(argv)
     assert entry is not None
@@ -101,7 +101,7 @@ def test_command_rules_are_kept_in_order(rules: str, printed: str) -> None:
         ("-@all", "PING", "command PING"),
     ],
 )
-def test_commands(rules: str, request_: str, expected: str) -> None:
+def test_command_rules_allow_and_deny_commands(rules: str, request_: str, expected: str) -> None:
     assert verdict(user(rules), request_) == expected
 
 
@@ -122,13 +122,13 @@ def test_commands(rules: str, request_: str, expected: str) -> None:
         ("+@all %W~a", "GETDEL a", "key a"),
         ("+@all %W~a %R~a", "GETDEL a", "ok"),
         ("+@all %R~a", "EXISTS a", "ok"),
-        ("+@all %W~a", "EXISTS a", "ok"),  # learns nothing of the value
+        ("+@all %W~a", "EXISTS a", "ok"),  # reveals nothing about the value
         ("+@all %R~a", "DEL a", "key a"),
         ("+@all %R~a", "BITFIELD a GET u8 0", "ok"),
         ("+@all %R~a", "BITFIELD a SET u8 0 1", "key a"),
         ("+@all %R~a", "SORT a STORE b", "key b"),
         ("+@all ~a", "ZUNIONSTORE a 2 a b", "key b"),
-        ("+@all ~a", "ZUNIONSTORE a 9 a b", "ok"),  # it is in error, so has no keys
+        ("+@all ~a", "ZUNIONSTORE a 9 a b", "ok"),  # a malformed request has no keys
         ("+@all ~a", "OBJECT ENCODING b", "key b"),
         ("+@all", "PING", "ok"),
         ("+@all ~* resetkeys ~a", "GET b", "key b"),
@@ -144,17 +144,19 @@ def test_commands(rules: str, request_: str, expected: str) -> None:
         ("+@all allchannels", "PSUBSCRIBE *", "ok"),
     ],
 )
-def test_keys_and_channels(rules: str, request_: str, expected: str) -> None:
+def test_patterns_allow_and_deny_keys_and_channels(
+    rules: str, request_: str, expected: str
+) -> None:
     assert verdict(user(rules), request_) == expected
 
 
-def test_equal_patterns_join_their_permissions() -> None:
+def test_equal_patterns_merge_their_permissions() -> None:
     root = user("%R~a ~b %W~a %rw~c %wr~d").selectors[0]
     assert root.describe_keys() == b"~a ~b ~c ~d"
     assert user("%R~a %W~b").selectors[0].describe_keys() == b"%R~a %W~b"
 
 
-def test_all_keys_by_a_pattern() -> None:
+def test_star_pattern_grants_all_keys() -> None:
     argv = [b"SORT", b"a"]
     entry = TABLE.find(argv)
     assert entry is not None
@@ -175,7 +177,7 @@ def test_all_keys_by_a_pattern() -> None:
 # Selectors
 
 
-def test_rights_of_selectors_do_not_add_up() -> None:
+def test_permissions_of_selectors_are_not_combined() -> None:
     who = user("+get ~a (+set ~b) (+publish &c)")
     assert verdict(who, "GET a") == "ok"
     assert verdict(who, "SET b 1") == "ok"
@@ -187,12 +189,12 @@ def test_rights_of_selectors_do_not_add_up() -> None:
     assert verdict(who, "SET b 1") == "command SET"
 
 
-def test_the_reason_that_came_furthest_is_told() -> None:
+def test_most_specific_denial_is_reported() -> None:
     who = user("+mget ~a ~b (+mget ~a) (~*)")
     assert who.denies(TABLE.entries["MGET"], [b"MGET", b"a", b"b", b"c"]) == Denial("key", 3)
 
 
-def test_merging_what_stands_between_parentheses() -> None:
+def test_arguments_between_parentheses_merge_into_a_selector() -> None:
     assert merge_selectors([b"on", b"(~a", b"+get)", b"(+set)"]) == [b"on", b"(~a +get)", b"(+set)"]
     assert merge_selectors([b"(", b")"]) == [b"( )"]
     assert merge_selectors([b"(~a", b"(~b", b"+get)", b")"]) == [b"(~a (~b +get)", b")"]
@@ -201,7 +203,7 @@ def test_merging_what_stands_between_parentheses() -> None:
 
 
 @pytest.mark.parametrize("rule", ["(on)", "(>pw)", "((~a))", "(~a reset)", "(clearselectors)"])
-def test_selectors_hold_rights_only(rule: str) -> None:
+def test_selector_rejects_user_level_rules(rule: str) -> None:
     with pytest.raises(RuleError, match="Syntax error"):
         user().apply(rule.encode())
 
@@ -209,7 +211,7 @@ def test_selectors_hold_rights_only(rule: str) -> None:
 # Users
 
 
-def test_passwords() -> None:
+def test_passwords_can_be_added_and_removed() -> None:
     who = user("on >pw")
     assert who.accepts(b"pw")
     assert not who.accepts(b"other")
@@ -258,7 +260,7 @@ def test_bad_rules_change_nothing(rule: str, reason: str) -> None:
     assert who.describe() == before
 
 
-def test_reset_makes_a_new_user() -> None:
+def test_reset_restores_the_defaults() -> None:
     who = user("on nopass ~* &* +@all (+get) skip-sanitize-payload")
     assert who.unrestricted
     who.apply(b"reset")
@@ -266,7 +268,7 @@ def test_reset_makes_a_new_user() -> None:
     assert who.describe() == b"user joe off sanitize-payload resetchannels -@all"
 
 
-def test_unrestricted_is_who_may_do_everything() -> None:
+def test_user_with_all_permissions_is_unrestricted() -> None:
     assert user("~* &* +@all").unrestricted
     assert user("~* &* +@all -get +get").unrestricted
     assert user("(~* &* +@all)").unrestricted
@@ -283,13 +285,13 @@ _RULES = (
 
 
 @given(st.lists(st.sampled_from(_RULES.split()), max_size=12))
-def test_what_is_printed_makes_the_same_user(rules: list[str]) -> None:
+def test_printed_rules_recreate_the_same_user(rules: list[str]) -> None:
     made = User(b"joe", WORDS)
     for rule in rules:
         try:
             made.apply(rule.replace("_", " ").replace('(~q"x', r'("~q\"x"').encode())
         except RuleError:
-            assert rule[0] in "~%&"  # a pattern after the pattern for all
+            assert rule[0] in "~%&"  # a pattern after the match-all pattern
     config = Config()
     source = Acl(TABLE, config)
     source.users[b"joe"] = made
@@ -304,7 +306,7 @@ def test_what_is_printed_makes_the_same_user(rules: list[str]) -> None:
 
 
 def split(line: str) -> list[str]:
-    """The words of a configuration line behind ``user``."""
+    """Return the words that follow ``user`` in a configuration line."""
     return [word.decode() for word in split_args(line.encode())[1:]]
 
 
@@ -325,7 +327,7 @@ def test_a_rejected_change_has_no_effect() -> None:
     assert users.open
 
 
-def test_channels_of_new_users() -> None:
+def test_new_users_get_the_default_channel_permissions() -> None:
     users = acl(acl_pubsub_default="allchannels")
     joe = users.changed_user(b"joe", [b"(+get)"])
     assert joe.describe() == b"user joe off sanitize-payload &* -@all (&* -@all +get)"
@@ -333,7 +335,7 @@ def test_channels_of_new_users() -> None:
     assert reset.describe() == b"user joe off sanitize-payload &* -@all"
 
 
-def test_the_password_of_the_default_user() -> None:
+def test_default_user_password_can_be_set_and_cleared() -> None:
     users = acl()
     users.users[DEFAULT] = users.default_with_password(b"pw")
     assert not users.open
@@ -360,7 +362,7 @@ def test_the_password_of_the_default_user() -> None:
         ),
     ],
 )
-def test_errors_in_acl_files(text: str, complaint: str) -> None:
+def test_acl_file_errors_are_reported(text: str, complaint: str) -> None:
     with pytest.raises(AclError) as raised:
         acl().parsed("f", text.encode())
     assert str(raised.value) == (
@@ -369,7 +371,7 @@ def test_errors_in_acl_files(text: str, complaint: str) -> None:
     )
 
 
-def test_acl_files() -> None:
+def test_acl_file_defines_the_users() -> None:
     users = acl().parsed("f", b"user joe on  >pw \r\n\n user  off\nuser ann on (~a +get)\n")
     assert sorted(users) == [b"", b"ann", b"default", b"joe"]
     assert users[b"joe"].accepts(b"pw")
@@ -378,7 +380,7 @@ def test_acl_files() -> None:
     assert not only[DEFAULT].selectors[0].all_channels
 
 
-def test_users_of_the_configuration_file() -> None:
+def test_configuration_file_defines_users() -> None:
     users, warnings = acl().configured([("joe", "on", "(~a", "+get)"), ("default", "+get")])
     assert users[0].describe().endswith(b"(~a resetchannels -@all +get)")
     assert users[1].describe() == b"user default off sanitize-payload resetchannels -@all +get"
@@ -400,7 +402,7 @@ def test_lines_of_the_configuration_file_are_checked() -> None:
 # The log
 
 
-def test_equal_refusals_become_one_entry() -> None:
+def test_identical_denials_share_a_log_entry() -> None:
     log = AclLog()
 
     def add(now_ms: int, what: bytes = b"get", limit: int = 128) -> None:
@@ -417,7 +419,7 @@ def test_equal_refusals_become_one_entry() -> None:
     for number in range(10):
         add(160_002, b"other %d" % number)
     add(160_003)
-    assert len(log.entries) == 13, "too many in between"
+    assert len(log.entries) == 13, "too many other entries in between to merge"
     add(160_003, b"last", limit=5)
     assert [entry.object for entry in log.entries][:2] == [b"last", b"get"]
     assert len(log.entries) == 5
@@ -425,12 +427,12 @@ def test_equal_refusals_become_one_entry() -> None:
     assert not log.entries
 
 
-def test_many_rules_take_no_longer_each(client: EngineClient) -> None:
+def test_time_per_rule_does_not_grow_with_the_number_of_rules(client: EngineClient) -> None:
     started_s = time.process_time()
     rules = [f"+select|{number}" for number in range(20_000)]
     assert client("ACL", "SETUSER", "joe", *rules, *["+get", "-get"] * 10_000) == b"OK"
     assert client("ACL", "SETUSER", "ann", *["(+get ~a)", "+get"] * 10_000) == b"OK"
-    assert time.process_time() - started_s < 5  # it would be minutes
+    assert time.process_time() - started_s < 5  # a quadratic algorithm would take minutes
     assert client("ACL", "LIST")[2].endswith(b" +select|19999 -get")
     assert client("ACL", "SETUSER", "joe", "-select") == b"OK"
     assert client("ACL", "LIST")[2].endswith(b" -@all -get -select")

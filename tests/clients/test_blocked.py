@@ -1,4 +1,4 @@
-"""Clients that wait: who is served, when, in which order, and what others see of it."""
+"""Blocked clients: which one is served, when and in what order, and what others observe."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ WRONGTYPE = ReplyError(b"WRONGTYPE Operation against a key holding the wrong kin
 
 
 class Stage:
-    """Several clients on a real server and as many on ours; all see the same."""
+    """Several clients of redis-server and as many of pyredis, which must receive the
+    same replies.
+    """
 
     def __init__(self, real: RealRedis, count: int) -> None:
         self.real = [real.client() for _ in range(count)]
@@ -32,7 +34,7 @@ class Stage:
         self.ours = [first, *(first.another() for _ in range(count - 1))]
 
     def waits(self, who: int, *args: Any) -> None:
-        """A client sends a command that has to block."""
+        """Send a command that must block."""
         number = self.real[who]("CLIENT", "ID")
         self.real[who].send(*args)
         while b"flags=b" not in self.real[0]("CLIENT", "LIST", "ID", number):
@@ -41,17 +43,17 @@ class Stage:
         assert self.ours[who].replies() == []
 
     def does(self, who: int, *args: Any) -> Any:
-        """A client runs a command; the replies are equal."""
+        """Run a command and assert that the replies are equal."""
         expected, got = self.real[who](*args), self.ours[who](*args)
         assert got == expected, f"{args!r}: redis {expected!r}, ours {got!r}"
         return got
 
     def acts(self, *args: Any) -> Any:
-        """Client 0 runs a command."""
+        """Run a command as client 0."""
         return self.does(0, *args)
 
     def gets(self, who: int) -> Any:
-        """What a client that waited now receives on both servers."""
+        """Return the reply that a blocked client now receives from both servers."""
         expected = self.real[who].read()
         got = self.ours[who].replies()
         assert got == [expected]
@@ -59,7 +61,7 @@ class Stage:
         return expected
 
     def still_waits(self, who: int) -> None:
-        """A client has got nothing, here and there; ends its wait."""
+        """Assert that a client has received nothing from either server, then unblock it."""
         assert self.ours[who].replies() == []
         assert self.ours[who].session.blocked is not None
         flags = self.real[0]("CLIENT", "LIST", "TYPE", "normal")
@@ -81,7 +83,7 @@ class Stage:
 
 @pytest.fixture
 def stage(real_redis: RealRedis) -> Iterator[Stage]:
-    """Client 0 acts, 1, 2 and 3 wait."""
+    """Client 0 runs commands; clients 1, 2 and 3 block."""
     stage = Stage(real_redis, 4)
     yield stage
     stage.close()
@@ -95,10 +97,10 @@ def transaction(client: Callable[..., Any], *commands: str) -> Any:
     return client("EXEC")
 
 
-# Who is served
+# Which client is served
 
 
-def test_first_come_first_served(stage: Stage) -> None:
+def test_blocked_clients_are_served_in_fifo_order(stage: Stage) -> None:
     for who in (1, 2, 3):
         stage.waits(who, "BLPOP", "l", 0)
     stage.does(0, "RPUSH", "l", "a", "b")
@@ -120,20 +122,20 @@ def test_a_served_client_leaves_all_its_queues(stage: Stage) -> None:
     assert stage.does(0, "LLEN", "k1") == 1
 
 
-def test_the_same_key_named_twice(stage: Stage) -> None:
+def test_key_named_twice_is_served_once(stage: Stage) -> None:
     stage.waits(1, "BLPOP", "k", "k", 0)
     stage.does(0, "RPUSH", "k", "a", "b")
     stage.gets(1)
     assert stage.does(0, "LRANGE", "k", 0, -1) == [b"b"]
 
 
-def test_all_elements_of_a_push_count_before_anybody_is_served(stage: Stage) -> None:
+def test_whole_push_is_applied_before_any_client_is_served(stage: Stage) -> None:
     stage.waits(1, "BLPOP", "l", 0)
     assert stage.does(0, "LPUSH", "l", "a", "b", "c") == 3
     assert stage.gets(1) == [b"l", b"c"]
 
 
-def test_multi_pop(stage: Stage) -> None:
+def test_blmpop_pops_several_elements(stage: Stage) -> None:
     stage.waits(1, "BLMPOP", 0, 2, "no", "l", "RIGHT", "COUNT", 2)
     stage.waits(2, "BLMPOP", 0, 1, "l", "LEFT", "COUNT", 9)
     stage.does(0, "RPUSH", "l", *"abcd")
@@ -141,7 +143,7 @@ def test_multi_pop(stage: Stage) -> None:
     assert stage.gets(2) == [b"l", [b"a", b"b"]]
 
 
-def test_other_types_do_not_wake(stage: Stage) -> None:
+def test_other_types_do_not_wake_a_blocked_client(stage: Stage) -> None:
     stage.waits(1, "BLPOP", "k", 0)
     stage.does(0, "SET", "k", 1)
     stage.still_waits(1)
@@ -153,7 +155,7 @@ def test_other_types_do_not_wake(stage: Stage) -> None:
     stage.gets(1)
 
 
-def test_waiters_for_another_type_are_passed_by(stage: Stage) -> None:
+def test_clients_blocked_on_another_type_are_skipped(stage: Stage) -> None:
     stage.waits(1, "BZPOPMIN", "k", 0)
     stage.waits(2, "BLPOP", "k", 0)
     stage.does(0, "RPUSH", "k", 1)
@@ -163,13 +165,13 @@ def test_waiters_for_another_type_are_passed_by(stage: Stage) -> None:
     stage.gets(1)
 
 
-def test_a_key_of_another_type_is_an_error_only_when_the_command_runs(stage: Stage) -> None:
+def test_wrong_type_is_an_error_only_when_the_command_runs(stage: Stage) -> None:
     stage.waits(1, "BLPOP", "k1", "k2", 0)
     stage.does(0, "SET", "k1", 1)
     stage.still_waits(1)
 
 
-def test_move_to_a_key_of_another_type_fails_late_and_takes_nothing(stage: Stage) -> None:
+def test_blmove_to_a_wrong_type_fails_on_wakeup_and_pops_nothing(stage: Stage) -> None:
     stage.does(0, "SET", "s", 1)
     stage.waits(1, "BLMOVE", "l", "s", "LEFT", "LEFT", 0)
     stage.waits(2, "BLPOP", "l", 0)
@@ -181,7 +183,7 @@ def test_move_to_a_key_of_another_type_fails_late_and_takes_nothing(stage: Stage
 # Chains
 
 
-def test_a_move_wakes_the_next(stage: Stage) -> None:
+def test_blmove_wakes_the_next_blocked_client(stage: Stage) -> None:
     stage.waits(1, "BLMOVE", "k2", "k3", "LEFT", "RIGHT", 0)
     stage.waits(2, "BLPOP", "k3", 0)
     stage.waits(3, "BRPOPLPUSH", "k1", "k2", 0)
@@ -191,7 +193,7 @@ def test_a_move_wakes_the_next(stage: Stage) -> None:
     assert stage.gets(2) == [b"k3", b"a"]
 
 
-def test_a_move_in_a_circle_ends(stage: Stage) -> None:
+def test_circular_blmove_terminates(stage: Stage) -> None:
     stage.waits(1, "BRPOPLPUSH", "k1", "k2", 0)
     stage.waits(2, "BRPOPLPUSH", "k2", "k1", 0)
     stage.does(0, "RPUSH", "k1", "a")
@@ -200,7 +202,7 @@ def test_a_move_in_a_circle_ends(stage: Stage) -> None:
     assert stage.does(0, "LRANGE", "k1", 0, -1) == [b"a"]
 
 
-def test_a_move_onto_itself(stage: Stage) -> None:
+def test_blmove_onto_the_same_list_rotates_it(stage: Stage) -> None:
     stage.waits(1, "BLMOVE", "l", "l", "LEFT", "RIGHT", 0)
     stage.does(0, "RPUSH", "l", "a", "b")
     assert stage.gets(1) == b"a"
@@ -217,7 +219,7 @@ def test_a_move_onto_itself(stage: Stage) -> None:
         "RPOPLPUSH src k", "SORT src ALPHA STORE k", "LINSERT k BEFORE a b", "LPUSHX k a",
     ],
 )  # fmt: skip
-def test_keys_made_in_other_ways(stage: Stage, command: str) -> None:
+def test_any_command_that_creates_the_key_wakes_the_client(stage: Stage, command: str) -> None:
     stage.does(0, "RPUSH", "src", "b", "a")
     stage.waits(1, "BLPOP", "k", 0)
     stage.does(0, *command.split())
@@ -227,7 +229,7 @@ def test_keys_made_in_other_ways(stage: Stage, command: str) -> None:
         stage.gets(1)
 
 
-def test_a_key_put_in_the_place_of_another_type(stage: Stage) -> None:
+def test_key_replacing_another_type_wakes_the_client(stage: Stage) -> None:
     for command in ("RENAME src k", "COPY src k REPLACE"):
         stage.does(0, "RPUSH", "src", "b", "a")
         stage.waits(1, "BLPOP", "k", 0)
@@ -237,7 +239,7 @@ def test_a_key_put_in_the_place_of_another_type(stage: Stage) -> None:
         stage.does(0, "DEL", "k")
 
 
-def test_keys_that_come_from_another_database(stage: Stage) -> None:
+def test_key_from_another_database_wakes_the_client(stage: Stage) -> None:
     stage.does(0, "SELECT", 9)
     stage.does(0, "RPUSH", "k", "a", "b")
     stage.waits(1, "BLPOP", "k", 0)
@@ -252,7 +254,7 @@ def test_keys_that_come_from_another_database(stage: Stage) -> None:
     stage.gets(3)
 
 
-def test_a_restored_key(stage: Stage) -> None:
+def test_restored_key_wakes_the_client(stage: Stage) -> None:
     stage.waits(1, "BLPOP", "k", 0)
     stage.real[0]("RPUSH", "src", "a", "b")
     dump = stage.real[0]("DUMP", "src")
@@ -262,17 +264,17 @@ def test_a_restored_key(stage: Stage) -> None:
     stage.gets(1)
 
 
-# Units
+# Transactions
 
 
-def test_a_transaction_is_over_before_anybody_is_served(stage: Stage) -> None:
+def test_transaction_completes_before_any_client_is_served(stage: Stage) -> None:
     stage.waits(1, "BLPOP", "l", 0)
     replies = transaction(stage.acts, "LPUSH l a", "LPUSH l b", "LRANGE l 0 -1")
     assert replies == [1, 2, [b"b", b"a"]]
     assert stage.gets(1) == [b"l", b"b"]
 
 
-def test_what_a_transaction_takes_back_wakes_nobody(stage: Stage) -> None:
+def test_push_undone_in_the_same_transaction_wakes_no_client(stage: Stage) -> None:
     stage.waits(1, "BLPOP", "l", 0)
     transaction(stage.acts, "LPUSH l a", "DEL l")
     stage.still_waits(1)
@@ -282,8 +284,8 @@ def test_what_a_transaction_takes_back_wakes_nobody(stage: Stage) -> None:
     assert stage.gets(1) == [b"l", b"b"]
 
 
-def test_the_order_in_which_the_waiter_named_its_keys_decides(client: EngineClient) -> None:
-    """New in 7.2, where the whole command runs again."""
+def test_key_order_of_the_blocked_command_decides(client: EngineClient) -> None:
+    """This is new in Redis 7.2, which executes the whole command again."""
     waiter, mover = client.another(), client.another()
     waiter.send("BLPOP", "k1", "k2", 0)
     transaction(client, "LPUSH k2 b", "LPUSH k1 a")
@@ -296,7 +298,7 @@ def test_the_order_in_which_the_waiter_named_its_keys_decides(client: EngineClie
     assert waiter.replies() == [[b"k1", b"a"]]
 
 
-def test_inside_a_transaction_nobody_waits(stage: Stage) -> None:
+def test_commands_do_not_block_in_a_transaction(stage: Stage) -> None:
     replies = transaction(
         stage.acts, "BLPOP l 0", "BRPOP l 1", "BLMOVE l m LEFT LEFT 0", "BRPOPLPUSH l m 0",
         "BLMPOP 0 1 l LEFT", "BLPOP l x", "RPUSH l a b", "BLPOP l 0", "BLMOVE l m LEFT LEFT 0",
@@ -304,7 +306,7 @@ def test_inside_a_transaction_nobody_waits(stage: Stage) -> None:
     assert replies[:5] == [NullArray(), NullArray(), None, None, NullArray()]
 
 
-def test_waiting_and_watching(stage: Stage) -> None:
+def test_serving_a_blocked_client_invalidates_watch(stage: Stage) -> None:
     stage.does(1, "WATCH", "l")
     stage.does(1, "WATCH", "m")
     stage.waits(2, "BLMOVE", "l", "m", "LEFT", "LEFT", 0)
@@ -315,7 +317,7 @@ def test_waiting_and_watching(stage: Stage) -> None:
     assert stage.does(1, "EXEC") == NullArray()
 
 
-# Input of a client that waits
+# Input from a blocked client
 
 
 def test_pipelined_commands_run_after_the_wait(client: EngineClient) -> None:
@@ -344,7 +346,7 @@ def test_pipelined_pushes_serve_one_by_one(client: EngineClient) -> None:
     assert two.replies() == [[b"l", b"2"]]
 
 
-def test_one_that_has_gone_takes_nothing(client: EngineClient) -> None:
+def test_disconnected_client_pops_nothing(client: EngineClient) -> None:
     one, two = client.another(), client.another()
     one.send("BLPOP", "l", "m", 5)
     two.send("BLPOP", "l", 5)
@@ -355,7 +357,7 @@ def test_one_that_has_gone_takes_nothing(client: EngineClient) -> None:
     assert client.engine.deadline_ms() is None
 
 
-def test_one_that_is_being_closed_takes_nothing(client: EngineClient) -> None:
+def test_closing_client_pops_nothing(client: EngineClient) -> None:
     waiter = client.another()
     waiter.send("BLPOP", "l", 0)
     client.engine.close(waiter.session, "now")
@@ -366,7 +368,7 @@ def test_one_that_is_being_closed_takes_nothing(client: EngineClient) -> None:
 # Time
 
 
-def test_timeouts(client: EngineClient) -> None:
+def test_timeout_returns_null(client: EngineClient) -> None:
     for command in (
         "BLPOP l 0.1", "BRPOP l m 0.1", "BLMPOP 0.1 1 l LEFT", "BLMOVE l m LEFT LEFT 0.1",
         "BRPOPLPUSH l m 0.1",
@@ -385,7 +387,7 @@ def test_timeouts(client: EngineClient) -> None:
     client.engine.waiters._check()
 
 
-def test_the_real_timeout_replies(stage: Stage) -> None:
+def test_timeout_replies_match_redis(stage: Stage) -> None:
     for command in (
         "BLPOP l 0.001", "BLMPOP 0.001 1 l LEFT", "BLMOVE l m LEFT LEFT 0.001",
         "BRPOPLPUSH l m 0.001",
@@ -396,7 +398,7 @@ def test_the_real_timeout_replies(stage: Stage) -> None:
         stage.gets(1)
 
 
-def test_deadlines_come_in_their_order(client: EngineClient) -> None:
+def test_timeouts_fire_in_deadline_order(client: EngineClient) -> None:
     waiters = [client.another() for _ in range(5)]
     for waiter, timeout_s in zip(waiters, (5, 3, 0, 4, 3), strict=True):
         waiter.send("BLPOP", "l", timeout_s)
@@ -408,7 +410,7 @@ def test_deadlines_come_in_their_order(client: EngineClient) -> None:
     assert [len(waiter.replies()) for waiter in waiters] == [0, 0, 0, 1, 0]
 
 
-def test_equal_deadlines_of_one_client(client: EngineClient) -> None:
+def test_equal_deadlines_of_one_client_each_fire(client: EngineClient) -> None:
     waiter = client.another()
     for key in ("a", "b", "c"):
         waiter.send("BLPOP", key, 5)
@@ -419,7 +421,7 @@ def test_equal_deadlines_of_one_client(client: EngineClient) -> None:
     assert waiter.replies() == [NullArray()]
 
 
-def test_deadlines_that_are_not_met_do_not_pile_up(client: EngineClient) -> None:
+def test_canceled_deadlines_do_not_accumulate(client: EngineClient) -> None:
     waiter = client.another()
     for _ in range(500):
         waiter.send("BLPOP", "l", 3600)
@@ -428,17 +430,17 @@ def test_deadlines_that_are_not_met_do_not_pile_up(client: EngineClient) -> None
     client.engine.waiters._check()
 
 
-def test_an_expired_key_serves_nobody(client: EngineClient) -> None:
+def test_expired_key_serves_no_client(client: EngineClient) -> None:
     waiter = client.another()
     waiter.send("BLPOP", "l", 0)
     transaction(client, "RPUSH l a", "PEXPIREAT l 1")
     assert waiter.replies() == []
 
 
-# What others see
+# Side effects
 
 
-def test_propagation_and_events(client: EngineClient) -> None:
+def test_served_commands_are_propagated_and_emit_events(client: EngineClient) -> None:
     units: list[list[str]] = []
     engine = client.engine
     engine.feeds.append(
@@ -465,7 +467,7 @@ def test_propagation_and_events(client: EngineClient) -> None:
     assert units == [["MULTI", "RPUSH l a", "SET x 1", "EXEC"], ["LPOP l"]]
 
 
-def test_an_expired_key_is_told_before_the_wait(client: EngineClient) -> None:
+def test_expiry_is_propagated_before_the_client_blocks(client: EngineClient) -> None:
     units: list[Any] = []
     client("RPUSH", "l", "a")
     client("PEXPIRE", "l", 10)
@@ -476,7 +478,7 @@ def test_an_expired_key_is_told_before_the_wait(client: EngineClient) -> None:
     assert units == [[(0, (b"DEL", b"l"))]]
 
 
-def test_a_command_that_waits_counts_once(client: EngineClient) -> None:
+def test_blocked_command_is_counted_once(client: EngineClient) -> None:
     waiter = client.another()
     entry = client.engine.table.entries["BLPOP"]
     waiter.send("BLPOP", "l", 0)
@@ -489,7 +491,7 @@ def test_a_command_that_waits_counts_once(client: EngineClient) -> None:
     assert entry.failed == 0
 
 
-def test_unblocking_from_outside(stage: Stage) -> None:
+def test_client_unblock_ends_the_wait(stage: Stage) -> None:
     for reason, reply in (
         ("TIMEOUT", NullArray()),
         ("ERROR", b"UNBLOCKED client unblocked via CLIENT UNBLOCK"),
@@ -506,8 +508,8 @@ def test_unblocking_from_outside(stage: Stage) -> None:
         assert stage.ours[0]("CLIENT", "UNBLOCK", ours, reason) == 0
 
 
-def test_own_messages_keep_their_order() -> None:
-    """Key events of a push and of the pops it causes reach the pusher in that order."""
+def test_notifications_to_the_pushing_client_keep_their_order() -> None:
+    """The pushing client receives the event of its push before those of the resulting pops."""
     client = new_client(notify_keyspace_events="El")
     client.send("HELLO", 3)
     client.send("PSUBSCRIBE", "*")
@@ -522,7 +524,7 @@ def test_own_messages_keep_their_order() -> None:
     ]  # fmt: skip
 
 
-def test_a_pause_that_began_meanwhile_holds_the_command(client: EngineClient) -> None:
+def test_pause_delays_a_command_that_was_already_blocked(client: EngineClient) -> None:
     waiter = client.another()
     waiter.send("BLPOP", "l", 0)
     transaction(client, "RPUSH l a", "CLIENT PAUSE 1000")
@@ -533,7 +535,7 @@ def test_a_pause_that_began_meanwhile_holds_the_command(client: EngineClient) ->
     client.engine.waiters._check()
 
 
-def test_rights_are_checked_again(client: EngineClient) -> None:
+def test_permissions_are_checked_again_on_wakeup(client: EngineClient) -> None:
     waiter = client.another()
     waiter.send("BLPOP", "l", 0)
     waiter.session.gates = (lambda *_: Error("NOPERM no more"),)
@@ -542,7 +544,7 @@ def test_rights_are_checked_again(client: EngineClient) -> None:
     assert client("LLEN", "l") == 1
 
 
-def test_random_traffic_loses_and_doubles_nothing() -> None:
+def test_random_traffic_loses_and_duplicates_nothing() -> None:
     rng = random.Random(11)
     client = new_client()
     workers = [client.another() for _ in range(6)]
@@ -570,7 +572,7 @@ def test_random_traffic_loses_and_doubles_nothing() -> None:
     assert popped > 100
 
 
-def test_a_key_born_past_its_time_wakes_nobody_and_stays_for_now() -> None:
+def test_key_created_already_expired_wakes_no_client() -> None:
     client = new_client(notify_keyspace_events="KEA")
     waiter, listener = client.another(), client.another()
     listener("PSUBSCRIBE", "__keyevent*")

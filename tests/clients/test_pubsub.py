@@ -1,4 +1,4 @@
-"""Channels, patterns, shard channels, and the notifications of the keyspace."""
+"""Pub/Sub: channels, patterns, shard channels and keyspace notifications."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.support import EngineClient, Listener, Push, Twin, new_client
 
 
 def speak(twin: Twin, protocol: int) -> None:
-    """Choose the protocol on both sides; the replies tell versions, which differ."""
+    """Select the protocol on both servers, ignoring the replies, whose versions differ."""
     twin.real("HELLO", protocol)
     twin.ours("HELLO", protocol)
 
@@ -17,7 +17,7 @@ def speak(twin: Twin, protocol: int) -> None:
     ("protocol", "word"),
     [(2, ""), (2, "P"), (2, "S"), (3, ""), (3, "P"), (3, "S")],
 )
-def test_subscribing(twin: Twin, protocol: int, word: str) -> None:
+def test_subscribe_and_unsubscribe_match_redis(twin: Twin, protocol: int, word: str) -> None:
     speak(twin, protocol)
     twin.messages(1, word + "UNSUBSCRIBE")
     twin.messages(2, word + "UNSUBSCRIBE", "x", "y")
@@ -35,7 +35,7 @@ def test_subscribing(twin: Twin, protocol: int, word: str) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_messages_to_channels_and_patterns(twin: Twin, protocol: int) -> None:
+def test_messages_reach_channel_and_pattern_subscribers(twin: Twin, protocol: int) -> None:
     sender = twin.another()
     speak(twin, protocol)
     twin.messages(2, "SUBSCRIBE", "news", "old")
@@ -68,7 +68,7 @@ def test_messages_to_channels_and_patterns(twin: Twin, protocol: int) -> None:
         "PUBLISH a",
     ],
 )
-def test_looking_at_channels(twin: Twin, line: str) -> None:
+def test_pubsub_introspection_matches_redis(twin: Twin, line: str) -> None:
     subscriber = twin.another()
     subscriber.messages(2, "SUBSCRIBE", "news", "other")
     subscriber.messages(2, "PSUBSCRIBE", "a*", "b*")
@@ -76,7 +76,7 @@ def test_looking_at_channels(twin: Twin, line: str) -> None:
     twin(*line.split())
 
 
-def test_all_channels(client: EngineClient) -> None:
+def test_pubsub_channels_lists_all_channels(client: EngineClient) -> None:
     client.send("SUBSCRIBE", "a", "b")
     assert client.another()("PUBSUB", "CHANNELS") == [b"a", b"b"]
     assert client.another()("PUBSUB", "SHARDCHANNELS") == []
@@ -102,7 +102,7 @@ def test_patterns_follow_the_channels_in_order_of_subscription(client: EngineCli
     ]
 
 
-def test_a_message_to_oneself_comes_behind_the_reply(client: EngineClient) -> None:
+def test_message_to_self_follows_the_reply(client: EngineClient) -> None:
     client("HELLO", 3)
     client("SUBSCRIBE", "a")
     client.send("PUBLISH", "a", "m")
@@ -112,7 +112,7 @@ def test_a_message_to_oneself_comes_behind_the_reply(client: EngineClient) -> No
     assert client.replies()[3:] == [[1, b"PONG"], Push([b"message", b"a", b"m"])]
 
 
-def test_in_a_pipeline_each_message_comes_behind_its_reply(client: EngineClient) -> None:
+def test_each_pipelined_message_follows_its_reply(client: EngineClient) -> None:
     client("HELLO", 3)
     client("SUBSCRIBE", "a")
     message = b">3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nm\r\n"
@@ -121,7 +121,7 @@ def test_in_a_pipeline_each_message_comes_behind_its_reply(client: EngineClient)
     assert wire == (b":1\r\n" + message) * 2 + b"+PONG\r\n"
 
 
-def test_subscribing_inside_multi(twin: Twin) -> None:
+def test_subscribe_in_a_transaction_matches_redis(twin: Twin) -> None:
     for protocol in (2, 3):
         speak(twin, protocol)
         twin("MULTI")
@@ -131,7 +131,7 @@ def test_subscribing_inside_multi(twin: Twin) -> None:
         twin("EXEC")
 
 
-def test_a_subscriber_may_do_little_under_resp2(twin: Twin) -> None:
+def test_resp2_subscriber_is_limited_to_pubsub_commands(twin: Twin) -> None:
     twin("SUBSCRIBE", "a")
     for line in ("GET a", "CLIENT ID", "MULTI", "EXEC", "HELLO 3", "GET", "NOSUCH"):
         twin(*line.split())
@@ -142,14 +142,14 @@ def test_a_subscriber_may_do_little_under_resp2(twin: Twin) -> None:
     twin("GET", "a")
 
 
-def test_a_subscriber_may_do_anything_under_resp3(client: EngineClient) -> None:
+def test_resp3_subscriber_may_run_any_command(client: EngineClient) -> None:
     client("HELLO", 3)
     client("SUBSCRIBE", "a")
     assert client("PING") == b"PONG"
     assert client("SET", "a", "1") == b"OK"
 
 
-def test_the_gone_receive_nothing(client: EngineClient) -> None:
+def test_disconnected_subscriber_receives_nothing(client: EngineClient) -> None:
     other = client.another()
     other("SUBSCRIBE", "a")
     other.send("PSUBSCRIBE", "a")
@@ -159,7 +159,7 @@ def test_the_gone_receive_nothing(client: EngineClient) -> None:
     assert other.replies() == []
 
 
-def test_publish_is_for_replicas_too(client: EngineClient) -> None:
+def test_publish_is_propagated_to_replicas(client: EngineClient) -> None:
     units: list[object] = []
     client.engine.feeds.append(Listener(units.append))
     client.engine.observe()
@@ -177,7 +177,7 @@ def test_publish_is_for_replicas_too(client: EngineClient) -> None:
 
 
 def events(classes: str, *lines: str) -> list[tuple[bytes, bytes]]:
-    """The notifications that commands cause: (channel, message) pairs."""
+    """Return the notifications that the commands cause, as (channel, message) pairs."""
     client = new_client(notify_keyspace_events=classes)
     observer = client.another()
     observer.send("PSUBSCRIBE", "__key*")
@@ -187,7 +187,7 @@ def events(classes: str, *lines: str) -> list[tuple[bytes, bytes]]:
     return [(message[2], message[3]) for message in observer.replies()]
 
 
-def test_both_kinds_of_channels() -> None:
+def test_keyspace_and_keyevent_channels_are_selectable() -> None:
     key, event = (b"__keyspace@0__:a", b"set"), (b"__keyevent@0__:set", b"a")
     assert events("KEA", "SET a 1") == [key, event]
     assert events("KA", "SET a 1") == [key]
@@ -201,7 +201,7 @@ def test_channels_name_the_database() -> None:
     assert events("K$", "SELECT 3", "SET a 1") == [(b"__keyspace@3__:a", b"set")]
 
 
-def test_new_keys_and_misses_are_not_in_all() -> None:
+def test_class_a_excludes_new_key_and_key_miss_events() -> None:
     assert events("EA", "GET a", "SET a 1", "SET a 2") == [(b"__keyevent@0__:set", b"a")] * 2
     assert events("Em", "GET a", "SET a 1", "GET a") == [(b"__keyevent@0__:keymiss", b"a")]
     assert events("En", "GET a", "SET a 1", "SET a 2") == [(b"__keyevent@0__:new", b"a")]
@@ -230,7 +230,7 @@ def test_each_class_has_its_events(classes: str, seen: str) -> None:
     assert [channel.split(b":")[1].decode() for channel, _ in found] == seen.split()
 
 
-def test_expiry_is_told_when_it_is_noticed() -> None:
+def test_expired_event_is_sent_when_the_expiry_is_noticed() -> None:
     client = new_client(notify_keyspace_events="Ex")
     observer = client.another()
     observer.send("SUBSCRIBE", "__keyevent@0__:expired")

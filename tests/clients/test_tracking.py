@@ -1,7 +1,7 @@
-"""Client-side caching: what clients hear of the keys they read, or of those with their prefixes.
+"""Client-side caching: invalidation messages for tracked keys and for prefixes.
 
-Most tests play a scene with several clients on a real server and on ours; a ``Peer`` is one
-client there and its like here.
+Most tests run several clients against both redis-server and pyredis. A ``Peer`` is one client of
+each.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ NewPeer = Callable[..., "Peer"]
 
 
 class Peer:
-    """One client of each server. Other peers in arguments stand for their numbers."""
+    """One client of each server. A peer passed as an argument is replaced by its client ID."""
 
     def __init__(self, real: WireClient, ours: EngineClient, protocol: int = 3) -> None:
         self.real, self.ours = real, ours
         self.number = real("CLIENT", "ID"), ours("CLIENT", "ID")
-        self.read: list[Any] = []  # what the real server said
+        self.read: list[Any] = []  # the replies of redis-server
         self.speak(protocol)
 
     def speak(self, protocol: int) -> None:
-        """Choose the protocol; the replies tell versions, which differ."""
+        """Select the protocol, ignoring the replies, whose versions differ."""
         self.real("HELLO", protocol)
         self.ours("HELLO", protocol)
 
     def tell(self, *args: Any) -> Peer:
-        """Send a command, or a line of words, and wait until it is answered."""
+        """Send a command or a line of words, and wait for the reply."""
         self.send(*args)
         self.read.append(self.real.read())
         while isinstance(self.read[-1], Push):
@@ -52,7 +52,7 @@ class Peer:
             send(*(arg.number[side] if isinstance(arg, Peer) else arg for arg in args))
 
     def heard(self) -> list[Any]:
-        """Everything received since the last look; it is asserted that both say the same."""
+        """Return everything received since the last call, asserting that both servers agree."""
         self.real.send("PING", "end")
         self.ours.send("PING", "end")
         while self.read[-1:] not in ([b"end"], [[b"pong", b"end"]]):
@@ -64,14 +64,14 @@ class Peer:
         return ours
 
     def invalidated(self) -> list[Any]:
-        """The keys in what was heard, a list for each message, None for all keys."""
+        """Return the invalidated keys: a list for each message, or None for all keys."""
         heard = self.heard()
         keys = [each[1] for each in heard if isinstance(each, Push) and each[0] == b"invalidate"]
         return keys + [each[2] for each in heard if isinstance(each, list) and len(each) == 3]
 
 
 def shape(heard: list[Any]) -> list[Any]:
-    """Replies with their types; numbers of clients, which differ, left out."""
+    """Return replies with their types, without client IDs, which differ."""
     broken = b"tracking-redir-broken"
     return [
         (type(each), broken if isinstance(each, list) and broken in each else each)
@@ -81,7 +81,7 @@ def shape(heard: list[Any]) -> list[Any]:
 
 @pytest.fixture
 def peer(real_redis: RealRedis) -> Iterator[NewPeer]:
-    """Makes peers on two empty servers."""
+    """A factory for peers on two empty servers."""
     first, clients = new_client(), [real_redis.client()]
     clients[0]("FLUSHALL")
 
@@ -94,10 +94,10 @@ def peer(real_redis: RealRedis) -> Iterator[NewPeer]:
         client.close()
 
 
-# Remembered keys
+# Tracked keys
 
 
-def test_a_reader_is_told_once(peer: NewPeer) -> None:
+def test_reader_is_invalidated_once(peer: NewPeer) -> None:
     reader, writer = peer().tell("CLIENT TRACKING ON"), peer()
     reader.tell("MGET a b")
     writer.tell("SET a 1").tell("SET a 2").tell("SET c 1")
@@ -110,7 +110,9 @@ def test_a_reader_is_told_once(peer: NewPeer) -> None:
 
 @pytest.mark.parametrize("end", ["CLIENT TRACKING OFF", "RESET"])
 @pytest.mark.parametrize("meanwhile", ["PING", "SET b 1", "DEL a", "FLUSHALL"])
-def test_what_was_read_before_a_break(peer: NewPeer, end: str, meanwhile: str) -> None:
+def test_keys_read_before_tracking_was_restarted_match_redis(
+    peer: NewPeer, end: str, meanwhile: str
+) -> None:
     reader, writer = peer().tell("CLIENT TRACKING ON"), peer()
     writer.tell("MSET a 1 b 1")
     reader.tell("MGET a b").tell(end)
@@ -130,7 +132,7 @@ def test_what_was_read_before_a_break(peer: NewPeer, end: str, meanwhile: str) -
     )
 
 
-def test_nothing_is_kept_when_all_readers_are_gone(client: EngineClient) -> None:
+def test_table_is_emptied_when_all_readers_disconnect(client: EngineClient) -> None:
     one, other = client.another(), client.another()
     for each in (one, other):
         each("CLIENT", "TRACKING", "ON")
@@ -143,7 +145,7 @@ def test_nothing_is_kept_when_all_readers_are_gone(client: EngineClient) -> None
     assert (len(tracking.keys), ks.observed) == (0, False)
 
 
-def test_its_own_changes_come_behind_the_reply(peer: NewPeer) -> None:
+def test_invalidation_of_own_write_follows_the_reply(peer: NewPeer) -> None:
     one = peer().tell("CLIENT TRACKING ON").tell("MGET a b").tell("SET a 1")
     assert one.heard()[2:] == [b"OK", [b"invalidate", [b"a"]]]
     one.tell("MGET a b").tell("MULTI").tell("SET a 1").tell("GET a").tell("DEL a").tell("EXEC")
@@ -169,7 +171,7 @@ def test_its_own_changes_come_behind_the_reply(peer: NewPeer) -> None:
     ],
 )
 @pytest.mark.parametrize("bcast", [False, True])
-def test_what_counts_as_a_change(peer: NewPeer, line: str, bcast: bool) -> None:
+def test_commands_that_invalidate_match_redis(peer: NewPeer, line: str, bcast: bool) -> None:
     reader, writer = peer(), peer()
     writer.tell("MSET k value l value").tell("RPUSH list a b c")
     reader.tell("CLIENT TRACKING ON" + " BCAST" * bcast)
@@ -193,7 +195,7 @@ def test_what_counts_as_a_change(peer: NewPeer, line: str, bcast: bool) -> None:
         *("ZDIFF 1 k", "GET", "SET k w GET", "COPY k m", "TOUCH k l"),
     ],
 )
-def test_what_counts_as_reading(peer: NewPeer, line: str) -> None:
+def test_commands_that_track_match_redis(peer: NewPeer, line: str) -> None:
     reader, writer = peer().tell("SET k v").tell("CLIENT TRACKING ON"), peer()
     reader.tell(line)
     reader.heard()
@@ -207,14 +209,14 @@ def test_databases_share_the_table(peer: NewPeer) -> None:
     assert reader.invalidated() == [[b"k"]]
 
 
-def test_reading_in_a_transaction(peer: NewPeer) -> None:
+def test_reads_in_a_transaction_are_tracked(peer: NewPeer) -> None:
     reader, writer = peer().tell("CLIENT TRACKING ON"), peer()
     reader.tell("MULTI").tell("SET a 1").tell("GET a").tell("EXEC")
     writer.tell("MULTI").tell("SET a 2").tell("SET b 2").tell("EXEC")
     assert reader.invalidated() == [[b"a"]]
 
 
-def test_waiting_clients_change_keys_too(peer: NewPeer) -> None:
+def test_served_blocked_clients_cause_invalidations(peer: NewPeer) -> None:
     reader, pusher, waiter = peer().tell("CLIENT TRACKING ON"), peer(), peer()
     pusher.tell("CLIENT TRACKING ON").tell("LLEN l")
     reader.tell("LLEN l")
@@ -224,14 +226,14 @@ def test_waiting_clients_change_keys_too(peer: NewPeer) -> None:
     assert reader.invalidated() == pusher.invalidated() == [[b"l"]]
 
 
-def test_expiry(client: EngineClient) -> None:
+def test_expiry_invalidates_the_key(client: EngineClient) -> None:
     client("HELLO", 3)
     client("CLIENT", "TRACKING", "ON")
     for key in "abc":
         client("SET", key, "1", "PX", "10")
         client("GET", key)
     client.clock.advance(20)
-    client.send("GET", "a")  # finds it gone, and has read it again
+    client.send("GET", "a")  # the read expires the key and tracks it again
     assert client.replies() == [None, [b"invalidate", [b"a"]]]
     client.engine.cron()
     assert sorted(client.replies()) == [[b"invalidate", [b"b"]], [b"invalidate", [b"c"]]]
@@ -239,7 +241,7 @@ def test_expiry(client: EngineClient) -> None:
     assert client.replies() == [[b"invalidate", [b"a"]]]
 
 
-def test_noloop(peer: NewPeer) -> None:
+def test_noloop_suppresses_own_invalidations(peer: NewPeer) -> None:
     one, other = peer().tell("CLIENT TRACKING ON NOLOOP"), peer().tell("CLIENT TRACKING ON")
     for each in (one, other):
         each.tell("MGET a b")
@@ -250,7 +252,7 @@ def test_noloop(peer: NewPeer) -> None:
     assert one.invalidated() == [None]
 
 
-def test_resp2_hears_nothing_without_redirection(peer: NewPeer) -> None:
+def test_resp2_client_needs_a_redirect_to_receive_invalidations(peer: NewPeer) -> None:
     reader, writer = peer(2).tell("CLIENT TRACKING ON").tell("GET a"), peer()
     writer.tell("SET a 1").tell("FLUSHALL")
     assert reader.invalidated() == []
@@ -260,7 +262,7 @@ def test_resp2_hears_nothing_without_redirection(peer: NewPeer) -> None:
     assert reader.invalidated() == [[b"a"]]
 
 
-def test_stopping(peer: NewPeer) -> None:
+def test_tracking_off_stops_invalidations(peer: NewPeer) -> None:
     reader, writer = peer(), peer()
     for stop in ("CLIENT TRACKING OFF", "RESET"):
         reader.tell("CLIENT TRACKING ON").tell("GET a").tell(stop)
@@ -291,7 +293,7 @@ def test_stopping(peer: NewPeer) -> None:
         "CACHING|BLPOP l 0.001|GET a",
     ],
 )
-def test_caching(peer: NewPeer, mode: str, word: str, lines: str) -> None:
+def test_client_caching_matches_redis(peer: NewPeer, mode: str, word: str, lines: str) -> None:
     reader, writer = peer(), peer()
     reader.tell("CLIENT TRACKING ON " + mode)
     for line in lines.split("|"):
@@ -305,7 +307,7 @@ def test_caching(peer: NewPeer, mode: str, word: str, lines: str) -> None:
 # Prefixes
 
 
-def test_broadcasts_gather_until_the_batch_ends(peer: NewPeer) -> None:
+def test_broadcasts_are_collected_until_the_batch_ends(peer: NewPeer) -> None:
     every, some, writer = peer(), peer(), peer()
     every.tell("CLIENT TRACKING ON BCAST")
     some.tell("CLIENT TRACKING ON BCAST PREFIX user: PREFIX item:")
@@ -318,13 +320,13 @@ def test_broadcasts_gather_until_the_batch_ends(peer: NewPeer) -> None:
     assert some.heard() == [b"OK", [b"invalidate", [b"user:1"]]]
 
 
-def test_broadcast_without_own_changes(peer: NewPeer) -> None:
+def test_broadcast_with_noloop_omits_own_changes(peer: NewPeer) -> None:
     one, other = (peer().tell("CLIENT TRACKING ON BCAST NOLOOP PREFIX a") for _ in "12")
     one.tell("SET a 1").tell("SET b 1")
     assert (one.invalidated(), other.invalidated()) == ([], [[b"a"]])
 
 
-def test_the_last_to_change_a_key_counts(client: EngineClient) -> None:
+def test_noloop_considers_the_last_writer_of_a_key(client: EngineClient) -> None:
     other = client.another()
     for each in (client, other):
         each("HELLO", 3)
@@ -338,7 +340,7 @@ def test_the_last_to_change_a_key_counts(client: EngineClient) -> None:
     assert other.replies() == [b"OK"]
 
 
-def test_more_prefixes(peer: NewPeer) -> None:
+def test_prefixes_can_be_added_later(peer: NewPeer) -> None:
     one = peer().tell("CLIENT TRACKING ON BCAST PREFIX b").tell("CLIENT TRACKING ON BCAST PREFIX a")
     one.tell("CLIENT TRACKINGINFO").tell("CLIENT TRACKING ON BCAST PREFIX ab")
     one.tell("CLIENT TRACKING ON BCAST").tell("CLIENT TRACKINGINFO").tell("MSET b 1 a 1 c 1")
@@ -346,7 +348,7 @@ def test_more_prefixes(peer: NewPeer) -> None:
     one.heard()
 
 
-def test_a_broadcasting_session_keeps_to_the_hot_path(client: EngineClient) -> None:
+def test_broadcasting_session_stays_on_the_hot_path(client: EngineClient) -> None:
     client("CLIENT", "TRACKING", "ON", "BCAST")
     assert client.session.gates == ()
     client("CLIENT", "TRACKING", "OFF")
@@ -363,7 +365,9 @@ def test_a_broadcasting_session_keeps_to_the_hot_path(client: EngineClient) -> N
 @pytest.mark.parametrize("tracking", [2, 3])
 @pytest.mark.parametrize("receiving", [2, 3])
 @pytest.mark.parametrize("options", ["", " BCAST", " NOLOOP"])
-def test_redirection(peer: NewPeer, tracking: int, receiving: int, options: str) -> None:
+def test_invalidations_go_to_the_redirect_target(
+    peer: NewPeer, tracking: int, receiving: int, options: str
+) -> None:
     reader, receiver, writer = peer(tracking), peer(receiving), peer()
     reader.tell("CLIENT", "TRACKING", "ON", "REDIRECT", receiver, *options.split()).tell("GET a")
     writer.tell("SET a 1")
@@ -375,13 +379,13 @@ def test_redirection(peer: NewPeer, tracking: int, receiving: int, options: str)
     assert receiver.invalidated() == [[b"a"]]
     reader.tell("GET a").tell("SET a 1")
     assert receiver.invalidated() == ([] if options == " NOLOOP" else [[b"a"]])
-    if tracking == receiving:  # else Redis sends a null of the wrong protocol
+    if tracking == receiving:  # otherwise Redis sends a null in the wrong protocol
         writer.tell("FLUSHALL")
         assert receiver.invalidated() == [None]
     assert reader.invalidated() == []
 
 
-def test_null_comes_in_the_protocol_of_the_receiver(client: EngineClient) -> None:
+def test_null_uses_the_protocol_of_the_receiver(client: EngineClient) -> None:
     receiver = client.another()
     client("HELLO", 3)
     receiver("SUBSCRIBE", "__redis__:invalidate")
@@ -392,7 +396,7 @@ def test_null_comes_in_the_protocol_of_the_receiver(client: EngineClient) -> Non
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_broken_redirection(peer: NewPeer, protocol: int) -> None:
+def test_broken_redirect_is_reported(peer: NewPeer, protocol: int) -> None:
     reader, receiver, writer = peer(protocol), peer(), peer()
     reader.tell("CLIENT", "TRACKING", "ON", "REDIRECT", receiver).tell("MGET a b c")
     for number, side in zip(receiver.number, (writer.real, writer.ours), strict=True):
@@ -410,7 +414,7 @@ def test_broken_redirection(peer: NewPeer, protocol: int) -> None:
     reader.heard()
 
 
-# What can be said wrong, and what is shown
+# Invalid options and introspection
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
@@ -439,15 +443,15 @@ def test_broken_redirection(peer: NewPeer, protocol: int) -> None:
         "CLIENT TRACKINGINFO|CLIENT TRACKINGINFO x|CLIENT TRACKING OFF|CLIENT TRACKINGINFO",
     ],
 )
-def test_options(peer: NewPeer, protocol: int, lines: str) -> None:
+def test_tracking_options_match_redis(peer: NewPeer, protocol: int, lines: str) -> None:
     one = peer(protocol)
     for line in lines.split("|"):
         one.tell(line)
         one.heard()
 
 
-def test_many_prefixes(client: EngineClient) -> None:
-    """Each is not compared with each."""
+def test_many_prefixes_are_checked_quickly(client: EngineClient) -> None:
+    """Prefixes are not compared pairwise."""
     names = [b"%05d" % number for number in range(20_000)]
     words = [word for name in names for word in (b"PREFIX", name)]
     started_s = time.process_time()
@@ -457,11 +461,11 @@ def test_many_prefixes(client: EngineClient) -> None:
     assert client("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "1999").startswith(
         b"ERR Prefix '1999' overlaps with an existing prefix '19990'."
     )
-    assert time.process_time() - started_s < 5  # it would be a minute
+    assert time.process_time() - started_s < 5  # pairwise comparison would take a minute
 
 
-def test_prefixes_of_many_lengths(client: EngineClient) -> None:
-    """A change is looked up once, and not once for each length."""
+def test_prefixes_of_many_lengths_are_matched_quickly(client: EngineClient) -> None:
+    """A changed key is looked up once, not once per prefix length."""
     client("HELLO", 3)
     for number in range(3000):
         name = b"a" * number + b"b"
@@ -474,7 +478,7 @@ def test_prefixes_of_many_lengths(client: EngineClient) -> None:
     assert client.replies() == [b"OK"]
 
 
-def test_prefixes_of_several_clients_within_each_other(client: EngineClient) -> None:
+def test_nested_prefixes_of_several_clients_all_match(client: EngineClient) -> None:
     listeners = [client.another() for _ in range(4)]
     for listener, names in zip(
         listeners,
@@ -503,13 +507,13 @@ def test_prefixes_of_several_clients_within_each_other(client: EngineClient) -> 
     assert not tracking._layers
 
 
-def test_redirecting_twice(peer: NewPeer) -> None:
+def test_second_redirect_matches_redis(peer: NewPeer) -> None:
     one, other = peer(), peer()
     one.tell("CLIENT", "TRACKING", "ON", "REDIRECT", other, "REDIRECT", "x")
     one.heard()
 
 
-def test_what_is_shown(client: EngineClient) -> None:
+def test_tracking_state_is_reported(client: EngineClient) -> None:
     def shown(of: EngineClient) -> tuple[str, str]:
         line = client("CLIENT", "LIST", "ID", of.session.id).decode()
         fields = dict(field.split("=", 1) for field in line.split())
@@ -534,7 +538,7 @@ def test_what_is_shown(client: EngineClient) -> None:
     assert counts() == [2, 2, 3, 0]
     one("RESET")
     client("CLIENT", "TRACKING", "OFF")
-    assert counts() == [0, 2, 3, 0], "they might track again"
+    assert counts() == [0, 2, 3, 0], "entries are kept because the clients might track again"
     client("CLIENT", "KILL", "ID", one.session.id)
     client("FLUSHALL")
     assert counts() == [0, 0, 0, 0]

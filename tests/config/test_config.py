@@ -59,13 +59,13 @@ def test_get_matches_names_and_aliases() -> None:
     assert config.get(["max?emory", "nothing", ""]) == [("maxmemory", "0")]
 
 
-def test_hidden_directives_want_their_exact_name() -> None:
+def test_hidden_directives_require_their_exact_name() -> None:
     config = Config()
     assert config.get(["rdb-key-*"]) == []
     assert config.get(["rdb-key-save-delay"]) == [("rdb-key-save-delay", "0")]
 
 
-def test_set_several() -> None:
+def test_several_settings_can_be_set_at_once() -> None:
     config = Config()
     config.set([("MAXMEMORY", "100mb"), ("save", "9 1 8 2"), ("slave-priority", "5")])
     assert config.maxmemory == 100 << 20
@@ -73,7 +73,7 @@ def test_set_several() -> None:
     assert config.replica_priority == 5
 
 
-def test_names_that_cannot_be_set() -> None:
+def test_unknown_and_immutable_settings_are_rejected() -> None:
     config = Config()
     assert refused(config, "Foo", "1", "databases", "2") == (
         "Unknown option or number of arguments for CONFIG SET - 'Foo'"
@@ -89,21 +89,21 @@ def test_names_that_cannot_be_set() -> None:
         config.set([("hz", "5"), ("dir", "/")], protected=True, loading=True)
 
 
-def test_all_or_nothing() -> None:
+def test_config_set_is_atomic() -> None:
     config = Config()
     assert refused(config, "hz", "7", "Timeout", "zz") == FAILED.format(
         "timeout", "argument couldn't be parsed into an integer"
     )
 
 
-def test_text_keeps_any_bytes() -> None:
+def test_string_settings_keep_arbitrary_bytes() -> None:
     config = Config()
     config.set([("requirepass", decode(b"a\xff\x00b")), ("masteruser", "a\0b")])
     assert encode(config.requirepass) == b"a\xff\x00b"
     assert config.masteruser == "a"
 
 
-def test_subscribers() -> None:
+def test_subscribers_are_notified_of_changes() -> None:
     config, seen = Config(), []
     config.subscribe(["hz", "timeout"], lambda: seen.append((config.hz, config.timeout)))
     config.set([("hz", "20"), ("timeout", "5")])
@@ -111,7 +111,7 @@ def test_subscribers() -> None:
     assert seen == [(20, 5)]
 
 
-def test_subscriber_refuses() -> None:
+def test_subscriber_can_reject_a_change() -> None:
     log: list[str] = []
     config, seen = Config(warn=log.append), []
 
@@ -136,7 +136,7 @@ def test_setting_a_certificate_again_reloads_it() -> None:
     assert seen == [1]
 
 
-def test_values_of_several_words() -> None:
+def test_multi_word_values_are_parsed() -> None:
     config = Config()
     config.set([("client-output-buffer-limit", "SLAVE 1mb 2k 3 pubsub 0 0 0")])
     assert config.client_output_buffer_limit.replica == BufferLimit(1 << 20, 2000, 3)
@@ -178,8 +178,8 @@ VALUES = {
 
 
 @pytest.mark.parametrize("name", VALUES)
-def test_values_as_on_a_real_server(name: str, real_redis: RealRedis) -> None:
-    """Same acceptance, same message, same CONFIG GET afterwards."""
+def test_value_parsing_matches_redis(name: str, real_redis: RealRedis) -> None:
+    """Acceptance, error message and the subsequent CONFIG GET are all the same."""
     redis, config = real_redis.client(), Config()
     before = redis("CONFIG", "GET", name)[1]
     config.set([(name, decode(before))])
@@ -196,8 +196,8 @@ def test_values_as_on_a_real_server(name: str, real_redis: RealRedis) -> None:
     redis.close()
 
 
-def test_names_of_every_version_since_7_0() -> None:
-    """The CPU lists have hyphens since 7.4, which also has a level that logs nothing."""
+def test_names_of_every_version_since_7_0_are_accepted() -> None:
+    """Redis 7.4 renamed the CPU lists with hyphens and added the log level "nothing"."""
     config = Config()
     for name in ("server", "bio", "aof-rewrite", "bgsave"):
         config.load(f"{name}-cpulist", ["0-1"])
@@ -207,7 +207,7 @@ def test_names_of_every_version_since_7_0() -> None:
         config.set([("loglevel", "loud")])
 
 
-def test_names_defaults_and_ranges_as_on_a_real_server(real_redis: RealRedis) -> None:
+def test_names_defaults_and_ranges_match_redis(real_redis: RealRedis) -> None:
     redis, config = real_redis.client(), Config(real_redis.folder)
     given = {"port", "bind", "save", "enable-debug-command"}
     reply = redis("CONFIG", "GET", "*")
@@ -236,7 +236,7 @@ def test_names_defaults_and_ranges_as_on_a_real_server(real_redis: RealRedis) ->
 
 
 def same_refusal(redis: WireClient, config: Config, name: str) -> None:
-    """A value that is too low, or no value at all, is refused in the same words."""
+    """Assert that a too low or malformed value is rejected with the same message."""
     for value in ("-9223372036854775807", "\x01/"):
         if BY_NAME[name].kind.__class__.__name__ not in ("Text", "Addresses"):
             reply = redis("CONFIG", "SET", name, value).decode()

@@ -26,7 +26,7 @@ TITLE = "*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***\n"
 
 
 class Disk(dict[str, str]):
-    """Files in memory; the folder /locked cannot be written."""
+    """An in-memory file system in which /locked is not writable."""
 
     def read(self, path: str) -> bytes:
         if path not in self:
@@ -46,7 +46,7 @@ class Disk(dict[str, str]):
 
 
 def loaded(text: str, *args: str, stdin: bytes = b"", disk: Disk | None = None) -> Config:
-    """A config read from /srv/redis.conf with that text, and from arguments."""
+    """Return the configuration from /srv/redis.conf with the given text, and from arguments."""
     disk = Disk() if disk is None else disk
     disk["/srv/redis.conf"] = text
     config = Config("/srv")
@@ -57,7 +57,7 @@ def loaded(text: str, *args: str, stdin: bytes = b"", disk: Disk | None = None) 
 
 
 def report(text: str, *args: str, disk: Disk | None = None) -> str:
-    """What the server prints before it gives up."""
+    """Return what the server prints before it exits."""
     with pytest.raises(FatalConfigError) as caught:
         loaded(text, *args, disk=disk)
     return str(caught.value)
@@ -66,12 +66,12 @@ def report(text: str, *args: str, disk: Disk | None = None) -> str:
 # Lines
 
 
-def test_lines() -> None:
+def test_directives_are_parsed() -> None:
     config = loaded('# no\n\n  TimeOut 5\t\r\nrequirepass "a b\\x41#"\nmaxmemory 1gb\nhz 20\nhz 30')
     assert (config.timeout, config.requirepass, config.hz) == (5, "a bA#", 30)
 
 
-def test_lines_that_add_up() -> None:
+def test_repeated_directives_accumulate() -> None:
     config = loaded(
         "save 900 1\nsave '300 2'\nbind 1.1.1.1\nbind 2.2.2.2 -::1\n"
         "client-output-buffer-limit normal 1 2 3\nclient-output-buffer-limit replica 1mb 0 0\n"
@@ -97,7 +97,7 @@ def test_lines_that_add_up() -> None:
         ("save 1 1\nsave ''\nsave 2 2", "2 2"),
     ],
 )
-def test_save(text: str, save: str) -> None:
+def test_save_directives_are_combined(text: str, save: str) -> None:
     assert loaded(text).show("save") == save
 
 
@@ -118,20 +118,20 @@ def test_save(text: str, save: str) -> None:
         ("appendfilename a/b", "appendfilename can't be a path, just a filename"),
     ],
 )
-def test_bad_lines(line: str, reason: str) -> None:
+def test_bad_line_is_reported(line: str, reason: str) -> None:
     assert report(f"\nport 1\n{line} \n") == (
         f"{TITLE}Reading the configuration file, at line 3\n>>> '{line}'\n{reason}"
     )
 
 
-def test_a_user_twice() -> None:
+def test_duplicate_user_is_rejected() -> None:
     assert report("user a\nuser a").endswith(
         "Error in user declaration 'a': Duplicate user found. "
         "A user can only be defined once in config files"
     )
 
 
-def test_settings_that_exclude_each_other() -> None:
+def test_conflicting_settings_are_rejected() -> None:
     text = "replicaof host 1\ncluster-enabled yes"
     assert report(text) == f"{TITLE}replicaof directive not allowed in cluster mode"
 
@@ -143,7 +143,7 @@ def test_log_file_exists_from_the_start() -> None:
     assert report("logfile /locked/log") == f"{TITLE}Can't open the log file: Permission denied"
 
 
-def test_hooks_check_where_the_line_stands() -> None:
+def test_hooks_validate_at_the_position_of_the_line() -> None:
     def check(words: tuple[str, ...]) -> None:
         raise ConfigError(f"No such command in rename-command {words}")
 
@@ -154,7 +154,7 @@ def test_hooks_check_where_the_line_stands() -> None:
     assert (caught.value.path, caught.value.line_number) == ("/a", 1)
 
 
-def test_sentinel_lines() -> None:
+def test_sentinel_lines_are_collected() -> None:
     config = Config()
     disk = Disk({"/s.conf": "port 5\nsentinel monitor m 1.1.1.1 1 2"})
     Loader(config, disk, "Redis", "7.2.4").load(parse_command_line(["/s.conf", "--sentinel"]))
@@ -166,7 +166,7 @@ def test_sentinel_lines() -> None:
 # Includes
 
 
-def test_includes() -> None:
+def test_included_files_are_read_in_place() -> None:
     disk = Disk({"/srv/a.conf": "hz 20\ntimeout 1", "/etc/d/1.conf": "hz 30", "/etc/d/2.conf": ""})
     config = loaded("include a.conf\ntimeout 2", disk=disk)
     assert (config.hz, config.timeout) == (20, 2)
@@ -205,7 +205,7 @@ def test_errors_in_includes_name_the_file() -> None:
         (["--", "hz", "5"], "hz", "5"),
     ],
 )
-def test_arguments(args: list[str], name: str, value: str) -> None:
+def test_arguments_override_the_file(args: list[str], name: str, value: str) -> None:
     assert loaded("hz 99\n", *args).show(name) == value
 
 
@@ -221,7 +221,7 @@ def test_standard_input_comes_after_the_file() -> None:
     assert (config.hz, config.timeout) == (44, 3)
 
 
-def test_no_file() -> None:
+def test_config_file_is_optional_but_must_exist_if_named() -> None:
     assert parse_command_line([]) == CommandLine()
     assert parse_command_line(["-"]) == CommandLine(from_stdin=True)
     assert parse_command_line(["--sentinel", "--port", "5"]).sentinel
@@ -233,7 +233,7 @@ def test_no_file() -> None:
 
 
 def rewritten(text: str, *pairs: tuple[str, str], **owned: list[str]) -> str:
-    """The file after it was loaded, CONFIG SET and rewritten; less lines that always appear."""
+    """Load a file, apply CONFIG SET, and return the rewritten file without its constant lines."""
     config = loaded(text)
     config.set(pairs)
     always = ("dir ", "latency-tracking-info", "save 3600", "save 300", "save 60 ")
@@ -241,7 +241,7 @@ def rewritten(text: str, *pairs: tuple[str, str], **owned: list[str]) -> str:
     return "".join(line for line in lines if not line.startswith(always))
 
 
-def test_rewrite_keeps_what_is_not_changed() -> None:
+def test_rewrite_keeps_unchanged_lines() -> None:
     text = "# Top\n\n  # indented\nTIMEOUT 5\nhz 10\ninclude *.x\nrename-command GET G\nuser a on"
     signature = "\n# Generated by CONFIG REWRITE\n"
     assert (
@@ -275,21 +275,21 @@ def test_rewrite_replaces_in_place_and_appends() -> None:
     ]
 
 
-def test_rewrite_comments_out_what_it_does_not_know() -> None:
+def test_rewrite_comments_out_unknown_directives() -> None:
     text = "list-max-ziplist-entries 5\n# Generated by CONFIG REWRITE\nhz 20"
     assert rewritten(text).startswith("# ??? list-max-ziplist-entries 5\n# Generated")
     assert rewritten(text).count("# Generated") == 1
 
 
-def test_rewrite_owned_lines() -> None:
+def test_rewrite_replaces_lines_owned_by_other_components() -> None:
     text = "user a on\nuser b on\nhz 10"
     assert rewritten(text, user=["user c off"]) == "user c off\n\nhz 10\n" + (
         "# Generated by CONFIG REWRITE\n"
     )
 
 
-def test_rewrite_lines_of_sentinel() -> None:
-    """Each takes the place of an old one of its option; what is over goes."""
+def test_rewrite_replaces_sentinel_lines() -> None:
+    """Each line replaces an old line of the same option, and surplus lines are removed."""
     lines = ["sentinel monitor m 1.1.1.1 1 2", "sentinel auth-pass m x", "sentinel myid x", "foo"]
     own = [("sentinel myid", "sentinel myid y"), ("sentinel monitor", "sentinel monitor n 1 2 3")]
     own.append(("sentinel monitor", "sentinel monitor o 1 2 3"))
@@ -309,7 +309,7 @@ def test_rewrite_twice_changes_nothing() -> None:
     assert "n" in again.notify_keyspace_events
 
 
-def test_rewrite_of_a_file(tmp_path: Path) -> None:
+def test_rewrite_writes_the_file(tmp_path: Path) -> None:
     path, link = tmp_path / "a.conf", tmp_path / "link.conf"
     link.symlink_to(path)
     config = Config(str(tmp_path))
@@ -325,7 +325,7 @@ def test_rewrite_of_a_file(tmp_path: Path) -> None:
         DiskFiles().replace(str(tmp_path / "no" / "a.conf"), b"")
 
 
-def test_resolve_dir(tmp_path: Path) -> None:
+def test_dir_is_resolved_and_validated(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     assert resolve_dir("/", str(tmp_path)) == str(tmp_path.resolve())
     for path, reason in (("no", "No such file or directory"), ("file", "Not a directory")):
@@ -333,7 +333,7 @@ def test_resolve_dir(tmp_path: Path) -> None:
             resolve_dir(str(tmp_path), path)
 
 
-# Against a real server
+# Compared with redis-server
 
 SETS = [("save", "9 9 8 8"), ("maxmemory", "1500mb"), ("masterauth", 'a b"c'), ("timeout", "0")]
 ALIASES_AND_REPEATS = """\
@@ -369,7 +369,7 @@ real = pytest.mark.needs("redis-server")
 
 @real
 @pytest.mark.parametrize("text", [ALIASES_AND_REPEATS, SPECIAL_KINDS])
-def test_rewrite_as_a_real_server(text: str, tmp_path: Path) -> None:
+def test_rewrite_matches_redis(text: str, tmp_path: Path) -> None:
     theirs, ours = tmp_path / "theirs.conf", tmp_path / "ours.conf"
     theirs.write_text(text)
     ours.write_text(text)
@@ -419,7 +419,7 @@ def test_rewrite_as_a_real_server(text: str, tmp_path: Path) -> None:
         "notify-keyspace-events K E",
     ],
 )
-def test_errors_as_a_real_server(text: str, tmp_path: Path) -> None:
+def test_errors_match_redis(text: str, tmp_path: Path) -> None:
     path = tmp_path / "redis.conf"
     path.write_text(text)
     done = subprocess.run(

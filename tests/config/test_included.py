@@ -1,4 +1,4 @@
-"""What CONFIG REWRITE makes of a file that includes others can be read, and says the same."""
+"""After CONFIG REWRITE, a file with includes still loads and yields the same configuration."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ CASES = {
 
 
 class Server:
-    """The settings and users of a server that starts with the files of a disk."""
+    """The settings and users of a server started from the files on a disk."""
 
     def __init__(self, disk: Disk) -> None:
         self.config = Config("/srv")
@@ -57,17 +57,17 @@ class Server:
             self.acl.users[user.name] = user
 
     def password(self) -> None:
-        """Make the default user's password that of ``requirepass``."""
+        """Set the default user's password from ``requirepass``."""
         user = self.acl.default_with_password(encode(self.config.requirepass))
         self.acl.users[user.name] = user
 
     def facts(self) -> object:
-        """All that must be the same after a restart."""
+        """Return everything that must be the same after a restart."""
         return self.config.get(["*"]), self.acl.file_text(), sorted(self.config.renamed_commands)
 
 
 def changed(case: str) -> tuple[Disk, Server]:
-    """A server after the changes of a case, and its files, rewritten."""
+    """Apply the changes of a case, and return the rewritten files and the server."""
     main, included, settings, users = CASES[case]
     disk = Disk({"/srv/redis.conf": main, "/srv/a.conf": included, "/srv/b.conf": "include a.conf"})
     server = Server(disk)
@@ -83,7 +83,7 @@ def changed(case: str) -> tuple[Disk, Server]:
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_it_says_the_same(case: str) -> None:
+def test_rewritten_file_yields_the_same_configuration(case: str) -> None:
     disk, server = changed(case)
     once = disk["/srv/redis.conf"]
     again = Server(disk)
@@ -92,7 +92,7 @@ def test_it_says_the_same(case: str) -> None:
     assert disk["/srv/redis.conf"].rstrip("\n") == once.rstrip("\n")
 
 
-def test_an_include_that_holds_stays() -> None:
+def test_include_is_kept_while_it_is_still_valid() -> None:
     for case in ("users", "a user came", "a setting", "no save points"):
         assert "\ninclude a.conf\n" in "\n" + changed(case)[0]["/srv/redis.conf"]
     assert "joe" not in changed("a user came")[0]["/srv/redis.conf"]
@@ -102,7 +102,7 @@ def test_an_include_that_holds_stays() -> None:
 @pytest.mark.parametrize(
     "case", ["users", "a user was changed", "other save points", "no password"]
 )
-def test_redis_reads_it(case: str, tmp_path: Path) -> None:
+def test_redis_loads_the_rewritten_file(case: str, tmp_path: Path) -> None:
     disk, server = changed(case)
     for path, text in disk.items():
         lines = [line for line in text.split("\n") if not line.startswith("dir ")]
@@ -124,7 +124,8 @@ def test_redis_reads_it(case: str, tmp_path: Path) -> None:
     until(listens)
     (client,) = clients
     try:
-        for name in ("hz", "requirepass"):  # of several save lines behind an include one counts
+        # Not save: only one of several save lines after an include counts.
+        for name in ("hz", "requirepass"):
             assert client("CONFIG", "GET", name)[1].decode() == server.config.show(name)
         names = [line.split()[1] for line in client("ACL", "LIST")]
         assert names == server.acl.names()

@@ -1,4 +1,4 @@
-"""The calendar may be set at any time: what waits or counts goes by the steady clock."""
+"""The wall clock may jump at any time, so timeouts and ages use the monotonic clock."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ jumps = pytest.mark.parametrize("jump_ms", [-HOUR_MS, HOUR_MS], ids=("back", "ah
     ],
     ids=lambda request_: request_[0],
 )
-def test_who_waits_is_told_in_time(jump_ms: int, request_: tuple[Any, ...]) -> None:
+def test_blocked_client_times_out_on_time(jump_ms: int, request_: tuple[Any, ...]) -> None:
     client = new_client()
     client.send(*request_)
     client.clock.time_ms += jump_ms
@@ -38,7 +38,7 @@ def test_who_waits_is_told_in_time(jump_ms: int, request_: tuple[Any, ...]) -> N
 
 
 @jumps
-def test_a_pause_ends_in_time(jump_ms: int) -> None:
+def test_pause_ends_on_time(jump_ms: int) -> None:
     client = new_client()
     client("CLIENT", "PAUSE", 5000)
     client.clock.time_ms += jump_ms
@@ -50,7 +50,7 @@ def test_a_pause_ends_in_time(jump_ms: int) -> None:
 
 
 @jumps
-def test_ages_are_what_has_passed(client: EngineClient, jump_ms: int) -> None:
+def test_ages_reflect_elapsed_time(client: EngineClient, jump_ms: int) -> None:
     client("SET", "used", "x")
     other = client.another()
     other("PING")
@@ -65,7 +65,7 @@ def test_ages_are_what_has_passed(client: EngineClient, jump_ms: int) -> None:
 
 
 @jumps
-def test_use_counters_are_kept(jump_ms: int) -> None:
+def test_lfu_counters_are_unaffected(jump_ms: int) -> None:
     client = new_client(maxmemory_policy="allkeys-lfu")
     for _ in range(200):
         client("SET", "often", "x")
@@ -77,7 +77,7 @@ def test_use_counters_are_kept(jump_ms: int) -> None:
 
 
 @jumps
-def test_a_save_point_is_reached_in_time(jump_ms: int) -> None:
+def test_save_point_is_reached_on_time(jump_ms: int) -> None:
     server = Server(save="60 1")
     server("SET", "a", "1")
     server.client.clock.time_ms += jump_ms
@@ -88,7 +88,7 @@ def test_a_save_point_is_reached_in_time(jump_ms: int) -> None:
 
 
 @jumps
-def test_writes_are_accepted_as_soon_as_the_log_can_be_written(jump_ms: int) -> None:
+def test_writes_are_accepted_as_soon_as_the_aof_is_writable(jump_ms: int) -> None:
     made = SimServer(SimDisk())
     made.disk.room_bytes = 0
     made("SET", "a", "1")
@@ -100,7 +100,7 @@ def test_writes_are_accepted_as_soon_as_the_log_can_be_written(jump_ms: int) -> 
 
 
 @jumps
-def test_replicas_stay_and_are_missed_in_time(jump_ms: int) -> None:
+def test_replicas_stay_connected_and_time_out_on_time(jump_ms: int) -> None:
     group = Group()
     primary, replica = group.pair(repl_timeout=5, repl_ping_replica_period=1)
     for member in (primary, replica):
@@ -117,7 +117,7 @@ def test_replicas_stay_and_are_missed_in_time(jump_ms: int) -> None:
 
 
 @jumps
-def test_a_failover_and_a_shutdown_give_up_in_time(jump_ms: int) -> None:
+def test_failover_and_shutdown_time_out_on_time(jump_ms: int) -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).held = True

@@ -1,4 +1,4 @@
-"""The keyspace against a dumb twin, and its promises one by one."""
+"""The keyspace, compared with a simple model, and each of its guarantees."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ways = st.sampled_from(["put", "replace", "store", "store_all"])
 
 
 class KeyspaceTwin(RuleBasedStateMachine):
-    """The twin: for each database a dict from key to (value, expiry time or None)."""
+    """The model is one dict per database, from key to (value, expiry time or None)."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -164,7 +164,7 @@ def _pass(db: Database, duration_ms: int) -> None:
     db.ks.set_time(db.ks.now_ms + duration_ms, db.ks.monotonic_ms + duration_ms)
 
 
-def test_types(db: Database) -> None:
+def test_typed_lookup_rejects_other_types(db: Database) -> None:
     for value in (b"", bytearray(), 7):
         db.put(b"a", value)
         assert type_name(value) == b"string"
@@ -183,7 +183,7 @@ def test_idle_time_survives_growth(db: Database) -> None:
     _pass(db, 100_000)
     for n in range(40_000):
         db.put(b"%d" % n, b"")
-    # A shared word may make a key look fresher, so ask for many: hardly any shares one.
+    # A shared slot can make a key look more recently used, so check many keys: few share one.
     assert db.idle_seconds(b"old") in (0, 100)
     _pass(db, 50_000)
     idle = [db.idle_seconds(b"%d" % n) for n in range(40_000)]
@@ -196,14 +196,14 @@ def test_idle_time_survives_growth(db: Database) -> None:
     assert db.idle_seconds(b"7") == 33
 
 
-def test_use_counter(db: Database) -> None:
+def test_lfu_counter_grows_and_saturates(db: Database) -> None:
     ks = db.ks
     ks.lfu, ks.touch_mode = True, TOUCH_LFU
     db.forget_use()
     db.put(b"a", b"")
     assert db.frequency(b"a") == 5
     db.put(b"a", b"")
-    assert db.frequency(b"a") == 5  # the look-up before a write counts, not the write
+    assert db.frequency(b"a") == 5  # the lookup before a write counts, not the write itself
     db.replace(b"a", b"")
     assert db.frequency(b"a") == 6
     for _ in range(3000):
@@ -219,7 +219,7 @@ def test_use_counter(db: Database) -> None:
     assert db.frequency(b"a") == 255
 
 
-def test_use_marks_can_be_left_alone(db: Database) -> None:
+def test_lookup_can_leave_access_data_unchanged(db: Database) -> None:
     db.put(b"a", b"")
     _pass(db, 10_000)
     db.ks.touch_mode = TOUCH_NOT
@@ -229,10 +229,10 @@ def test_use_marks_can_be_left_alone(db: Database) -> None:
     db.replace(b"a", b"")
     assert db.idle_seconds(b"a") == 10
     db.put(b"b", b"")
-    assert db.idle_seconds(b"b") == 0  # a new key was not idle before it was there
+    assert db.idle_seconds(b"b") == 0  # a new key starts with no idle time
 
 
-def test_hushed(db: Database) -> None:
+def test_silent_lookups_update_no_statistics(db: Database) -> None:
     db.put(b"a", b"")
     _pass(db, 10_000)
     with db.ks.without_marks():
@@ -257,7 +257,7 @@ def test_changes_are_recorded_only_for_observers(db: Database) -> None:
     assert (ks.dirty, ks.expired, ks.work_pending) == (3, 1, True)
 
 
-def test_who_waits_for_a_key_is_told(db: Database) -> None:
+def test_writing_a_key_signals_blocked_clients(db: Database) -> None:
     db.waiting[b"a"] = {}
     ready = db.ks.ready
 
@@ -300,7 +300,7 @@ def test_a_replica_hides_expired_keys(db: Database) -> None:
     assert (db.read(b"a"), db.expiry(b"a")) == (b"new", None)
 
 
-def test_marks_survive_growth_and_only_lfu_takes_four_words_a_key() -> None:
+def test_access_data_survive_growth_and_only_lfu_takes_four_words_per_key() -> None:
     ks = Keyspace(1, random.Random(1))
     ks.set_time(1_700_000_000_000, 1_000_000)
     db = ks.dbs[0]

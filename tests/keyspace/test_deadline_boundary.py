@@ -27,7 +27,7 @@ def at_deadline(client: EngineClient) -> EngineClient:
 
 
 @pytest.mark.parametrize(("command", "at", "after"), READS)
-def test_reads(
+def test_key_is_readable_at_its_deadline_but_not_after(
     at_deadline: EngineClient, command: tuple[object, ...], at: object, after: object
 ) -> None:
     assert at_deadline(*command) == at
@@ -35,7 +35,7 @@ def test_reads(
     assert at_deadline(*command) == after
 
 
-def test_the_active_cycle(at_deadline: EngineClient) -> None:
+def test_active_expiry_respects_the_deadline(at_deadline: EngineClient) -> None:
     for keys in (2, 0):
         at_deadline.tick()
         at_deadline.engine.expire.run("slow", 10, 1)
@@ -43,7 +43,7 @@ def test_the_active_cycle(at_deadline: EngineClient) -> None:
         at_deadline.clock.advance(1)
 
 
-def test_a_watched_key(at_deadline: EngineClient) -> None:
+def test_watched_key_expiring_after_the_deadline_aborts_exec(at_deadline: EngineClient) -> None:
     at_deadline("WATCH", "k")
     at_deadline.clock.advance(1)
     at_deadline("MULTI")

@@ -11,7 +11,7 @@ from tests.support.observe import Observer
 
 
 class TickingClock(ManualClock):
-    """Each look at it takes a fixed time."""
+    """A clock that advances by a fixed time on every read."""
 
     def __init__(self, step_us: int) -> None:
         super().__init__()
@@ -29,7 +29,7 @@ def _fill(client: EngineClient, count: int, ttl_ms: int, prefix: str = "k") -> N
         client("PEXPIRE", f"{prefix}{n}", ttl_ms)
 
 
-def test_cron_deletes_what_nobody_asks_for(client: EngineClient) -> None:
+def test_cron_deletes_expired_keys_that_are_never_accessed(client: EngineClient) -> None:
     _fill(client, 500, 10)
     client("SET", "stays", 1)
     observer = Observer(client)
@@ -40,11 +40,11 @@ def test_cron_deletes_what_nobody_asks_for(client: EngineClient) -> None:
     assert observer.events().count("0:k7 expired") == 1
     commands = observer.propagated()
     assert "0:DEL k7" in commands
-    assert len(commands) == 500  # each by itself, without MULTI
+    assert len(commands) == 500  # each is propagated separately, without MULTI
     client.engine.ks._check()
 
 
-def test_it_goes_on_while_more_than_a_tenth_is_dead(client: EngineClient) -> None:
+def test_cycle_continues_while_over_a_tenth_of_keys_are_expired(client: EngineClient) -> None:
     _fill(client, 400, 1_000_000, "alive")
     client.tick(1)
     engine = client.engine
@@ -61,7 +61,7 @@ def test_it_goes_on_while_more_than_a_tenth_is_dead(client: EngineClient) -> Non
     assert len(db.data) == 400
 
 
-def test_all_databases_get_their_turn_when_time_is_short(client: EngineClient) -> None:
+def test_every_database_is_visited_when_time_is_short(client: EngineClient) -> None:
     ks = client.engine.ks
     for db in ks.dbs:
         for n in range(1000):
@@ -76,7 +76,7 @@ def test_all_databases_get_their_turn_when_time_is_short(client: EngineClient) -
     assert [len(db.data) for db in ks.dbs][:3] == [980, 980, 1000]
 
 
-def test_effort_makes_pages_larger(client: EngineClient) -> None:
+def test_higher_effort_makes_pages_larger(client: EngineClient) -> None:
     _fill(client, 200, 1_000_000)
     ks = client.engine.ks
     cycle = ActiveExpire(ks, TickingClock(1), client.engine.close_unit)
@@ -104,13 +104,13 @@ def test_fast_cycles_run_only_under_pressure(client: EngineClient) -> None:
     assert run_with_dead_keys() == 10
 
 
-def test_statistics(client: EngineClient) -> None:
+def test_stale_percentage_is_tracked(client: EngineClient) -> None:
     _fill(client, 10, 1)
     _fill(client, 10, 5000, "long")
     client.tick(2)
     engine = client.engine
     engine.cron()
-    # A page of 10 dead and 10 alive, and because of it another of the 10 that were left.
+    # One page has 10 expired and 10 live keys, which triggers another page of the remaining 10.
     assert engine.expire.stale_percent == pytest.approx(100 * 10 / 30 * 0.05)
     assert engine.ks.dbs[0].ttl_mean_ms == pytest.approx(4998)
     engine.cron()
@@ -122,7 +122,7 @@ def test_statistics(client: EngineClient) -> None:
     assert engine.expire.stale_percent == 0
 
 
-def test_when_it_must_not_run(client: EngineClient) -> None:
+def test_cycle_does_not_run_while_expiry_is_suspended(client: EngineClient) -> None:
     _fill(client, 10, 1)
     client.tick(2)
     client.engine.ks.may_expire = False

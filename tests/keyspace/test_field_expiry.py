@@ -1,6 +1,7 @@
-"""Expired fields: what commands see of them, and how they go.
+"""Expired hash fields: how commands see them and how they are deleted.
 
-The reference server is 7.0 and has none. What is expected follows Redis' own tests of 7.4.
+The reference server, Redis 7.0, has no field expiry. The expectations follow the tests of Redis
+7.4.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from tests.support.observe import Observer
 
 @pytest.fixture
 def half_past(client: EngineClient) -> EngineClient:
-    """A client of a server with the hash `h`, of which `a` and `b` are past; `c` lives on."""
+    """A client of a server with the hash `h`, in which `a` and `b` have expired and `c` has not."""
     client("HSET", "h", "a", 1, "b", 2, "c", 3)
     client("HPEXPIRE", "h", 10, "FIELDS", 2, "a", "b")
     client("HPEXPIRE", "h", 10_000, "FIELDS", 1, "c")
@@ -54,7 +55,7 @@ LISTING = {
 
 
 @pytest.mark.parametrize("request_", NAMING)
-def test_naming_a_field_removes_it(half_past: EngineClient, request_: str) -> None:
+def test_accessing_an_expired_field_deletes_it(half_past: EngineClient, request_: str) -> None:
     client = half_past
     observer = Observer(client)
     assert client(*request_.split()) == NAMING[request_]
@@ -66,7 +67,7 @@ def test_naming_a_field_removes_it(half_past: EngineClient, request_: str) -> No
 
 
 @pytest.mark.parametrize("request_", LISTING)
-def test_listing_passes_by(half_past: EngineClient, request_: str) -> None:
+def test_listing_commands_skip_expired_fields(half_past: EngineClient, request_: str) -> None:
     client = half_past
     observer = Observer(client)
     assert client(*request_.split()) == LISTING[request_]
@@ -74,7 +75,7 @@ def test_listing_passes_by(half_past: EngineClient, request_: str) -> None:
     assert client("HLEN", "h") == 3
 
 
-def test_writing_over_and_deleting_do_not_look(half_past: EngineClient) -> None:
+def test_overwrite_and_delete_do_not_check_expiry(half_past: EngineClient) -> None:
     client = half_past
     tell = Observer(client).after
     assert tell("HSET", "h", "a", 5) == (["0:h hset"], ["0:HSET h a 5"])
@@ -83,7 +84,7 @@ def test_writing_over_and_deleting_do_not_look(half_past: EngineClient) -> None:
     assert client("HGETALL", "h") == [b"a", b"6", b"c", b"3"]
 
 
-def test_one_event_for_several_fields(half_past: EngineClient) -> None:
+def test_several_expired_fields_emit_one_event(half_past: EngineClient) -> None:
     tell = Observer(half_past).after
     assert tell("HMGET", "h", "a", "c", "b", "a") == (
         ["0:h hexpired"],
@@ -91,7 +92,7 @@ def test_one_event_for_several_fields(half_past: EngineClient) -> None:
     )
 
 
-def test_the_last_field_takes_the_hash_along(half_past: EngineClient) -> None:
+def test_expiry_of_the_last_field_deletes_the_hash(half_past: EngineClient) -> None:
     client = half_past
     client.clock.advance(10_000)
     assert (client("EXISTS", "h"), client("HLEN", "h")) == (1, 3)
@@ -103,7 +104,7 @@ def test_the_last_field_takes_the_hash_along(half_past: EngineClient) -> None:
     assert client("HTTL", "h", "FIELDS", 1, "c") == [-1]
 
 
-def test_hrandfield_removes_them_first(half_past: EngineClient) -> None:
+def test_hrandfield_deletes_expired_fields_first(half_past: EngineClient) -> None:
     client = half_past
     assert client("HRANDFIELD", "h", 5, "WITHVALUES") == [b"c", b"3"]
     assert (client("HLEN", "h"), client.engine.ks.expired_fields) == (1, 2)
@@ -112,7 +113,7 @@ def test_hrandfield_removes_them_first(half_past: EngineClient) -> None:
     assert client("EXISTS", "h") == 0
 
 
-def test_sort_by_a_field(client: EngineClient) -> None:
+def test_sort_by_an_expired_field_deletes_it(client: EngineClient) -> None:
     client("RPUSH", "l", 1, 2)
     client("HSET", "h1", "a", 9)
     client("HSET", "h2", "a", 5)
@@ -125,7 +126,7 @@ def test_sort_by_a_field(client: EngineClient) -> None:
     assert client("EXISTS", "h1", "h2") == 0
 
 
-def test_watch_learns_of_it(half_past: EngineClient) -> None:
+def test_field_expiry_invalidates_watch(half_past: EngineClient) -> None:
     client, other = half_past, half_past.another()
     client("WATCH", "h")
     other("HGET", "h", "a")
@@ -137,7 +138,7 @@ def test_watch_learns_of_it(half_past: EngineClient) -> None:
 # Replicas
 
 
-def test_a_replica_only_hides_them(half_past: EngineClient) -> None:
+def test_replica_only_hides_expired_fields(half_past: EngineClient) -> None:
     client = half_past
     client.engine.ks.may_expire = False
     observer = Observer(client)
@@ -151,7 +152,7 @@ def test_a_replica_only_hides_them(half_past: EngineClient) -> None:
     assert client("HLEN", "h") == 3
 
 
-def test_what_the_primary_sends_is_done_as_if_time_stood_still(half_past: EngineClient) -> None:
+def test_replicated_commands_ignore_field_expiry(half_past: EngineClient) -> None:
     client = half_past
     ks = client.engine.ks
     ks.may_expire, ks.ignore_expiry = False, True
@@ -164,7 +165,7 @@ def test_what_the_primary_sends_is_done_as_if_time_stood_still(half_past: Engine
 # The active cycle
 
 
-def test_the_cycle_removes_what_nobody_asks_for(client: EngineClient) -> None:
+def test_cycle_deletes_expired_fields_that_are_never_accessed(client: EngineClient) -> None:
     for key in ("h1", "h2"):
         client("HSET", key, "a", 1, "b", 2)
     client("HPEXPIRE", "h1", 10, "FIELDS", 2, "a", "b")
@@ -183,8 +184,8 @@ def test_the_cycle_removes_what_nobody_asks_for(client: EngineClient) -> None:
     assert b"expired_subkeys:3" in client("INFO", "stats")
 
 
-def test_it_asks_again_before_it_acts(client: EngineClient) -> None:
-    """Deadlines that were moved, fields and hashes that are gone, other values: no events."""
+def test_cycle_rechecks_a_deadline_before_deleting(client: EngineClient) -> None:
+    """Changed deadlines, deleted fields or hashes, and replaced values cause no events."""
     client("HSET", "later", "a", 1)
     client("HSET", "gone", "a", 1, "b", 1)
     client("HSET", "string", "a", 1)
@@ -204,8 +205,8 @@ def test_it_asks_again_before_it_acts(client: EngineClient) -> None:
     assert not client.engine.ks.dbs[0].field_deadlines.when
 
 
-def test_its_time_is_bounded(client: EngineClient) -> None:
-    """Out of time it stops after a page of fields; fast cycles go on."""
+def test_cycle_time_is_bounded(client: EngineClient) -> None:
+    """When time is up, the cycle stops after one page of fields, and fast cycles continue."""
     count = 20 * PAGE_FIELDS
     for n in range(0, count, 100):
         names = [f"f{n + more}" for more in range(100)]
@@ -226,7 +227,7 @@ def test_its_time_is_bounded(client: EngineClient) -> None:
     assert not expire.pressed
 
 
-def test_flushing_forgets_them(client: EngineClient) -> None:
+def test_flush_clears_field_deadlines(client: EngineClient) -> None:
     client("HSETEX", "h", "PX", 10, "FIELDS", 1, "a", 1)
     client("FLUSHALL")
     assert not client.engine.ks.dbs[0].field_deadlines.when
@@ -236,10 +237,10 @@ def test_flushing_forgets_them(client: EngineClient) -> None:
     assert client("HGET", "h", "a") == b"1"
 
 
-# What else knows of them
+# Other features
 
 
-def test_digest_and_memory(client: EngineClient) -> None:
+def test_field_ttls_affect_digest_and_memory_usage(client: EngineClient) -> None:
     client("HSET", "h", "a", 1)
     client("HSET", "g", "a", 1)
     assert client("MEMORY", "USAGE", "h") == client("MEMORY", "USAGE", "g")
@@ -255,7 +256,7 @@ spans_ms = st.integers(0, 20)
 
 
 class FieldsBesideDict(RuleBasedStateMachine):
-    """Commands against a dict of fields, with a replica that is told of all changes."""
+    """Commands compared with a dict of fields, and with a replica that receives all changes."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -279,7 +280,7 @@ class FieldsBesideDict(RuleBasedStateMachine):
                 del self.ends_ms[field], self.values[field]
 
     def deadline_ms(self, span_ms: int) -> int:
-        """A TTL of 0 deletes at once; any other lasts through its last millisecond."""
+        """A TTL of 0 deletes immediately; any other TTL includes its last millisecond."""
         return self.client.clock.now_ms() + (span_ms or -1)
 
     def do(self, *args: object) -> Any:

@@ -17,7 +17,7 @@ from pyredis.types.zset import ZSet
 
 
 class SlowClock(ManualClock):
-    """Each look at it takes a millisecond."""
+    """A clock that advances by one millisecond on every read."""
 
     def monotonic_ns(self) -> int:
         self.advance(1)
@@ -25,7 +25,7 @@ class SlowClock(ManualClock):
 
 
 def _large(kind: type) -> tuple[Value, list[object]]:
-    """A large value and the containers that must be empty in the end."""
+    """Return a large value and the containers that must end up empty."""
     names = [b"%d" % n for n in range(5000)]
     if kind is List:
         made = List.of(names, -2)
@@ -44,7 +44,7 @@ def _large(kind: type) -> tuple[Value, list[object]]:
 
 
 @pytest.mark.parametrize("kind", [List, Set, Hash, ZSet])
-def test_a_large_value_goes_in_slices(kind: type) -> None:
+def test_large_value_is_freed_in_slices(kind: type) -> None:
     value, parts = _large(kind)
     lazyfree = LazyFree(SlowClock())
     lazyfree.add(value)
@@ -66,7 +66,7 @@ def test_small_values_are_freed_at_once() -> None:
     assert not lazyfree.run()
 
 
-def test_a_database_counts_by_keys() -> None:
+def test_pending_count_of_a_database_is_its_number_of_keys() -> None:
     data: dict[bytes, Value] = {b"%d" % n: b"value" for n in range(1000)}
     large, parts = _large(Set)
     data[b"large"] = large
@@ -82,7 +82,7 @@ def test_a_database_counts_by_keys() -> None:
     assert not any(parts)
 
 
-def test_what_is_left_of_a_database_of_strings_goes_at_once() -> None:
+def test_remainder_of_a_database_of_strings_is_freed_at_once() -> None:
     lazyfree = LazyFree(SlowClock())
     lazyfree.add_database({b"%d" % n: b"value" for n in range(50_400)})
     assert lazyfree.run()
@@ -92,7 +92,7 @@ def test_what_is_left_of_a_database_of_strings_goes_at_once() -> None:
     assert (lazyfree.taken, lazyfree.done, lazyfree.freed) == (1, 1, 50_400)
 
 
-def test_only_parts_of_our_own_are_taken_apart() -> None:
+def test_only_internal_containers_are_dismantled() -> None:
     shared = deque([1])
 
     class Foreign:

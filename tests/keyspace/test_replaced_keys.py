@@ -1,4 +1,4 @@
-"""Who waits for a key gets it by whatever command it comes, also in place of another value."""
+"""A blocked client is served by any command that creates its key or replaces another value."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ SCENES = [
 @pytest.mark.sample(60)
 @pytest.mark.parametrize("before", ["SET k x", "SADD k x", "HSET k f x", "RPUSH k x", "ZADD k 1 x"])
 @pytest.mark.parametrize(("kind", "wait", "replace"), SCENES)
-def test_who_waits_is_served(
+def test_blocked_client_is_served(
     client: EngineClient, kind: str, wait: str, replace: str, before: str
 ) -> None:
     waiter = client.another()

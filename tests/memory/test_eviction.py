@@ -1,4 +1,4 @@
-"""Eviction: which keys go, when, who is told, and who is refused."""
+"""Eviction: which keys are evicted and when, the side effects, and which commands are rejected."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def used(client: EngineClient) -> int:
 
 
 def full_client(policy: str, keys: int = 100, **settings: Any) -> EngineClient:
-    """A client of a server that is full with keys k0, k1, ..., each a second younger."""
+    """Return a client of a server filled with keys k0, k1, ..., used one second apart."""
     client = new_client(maxmemory="1gb", maxmemory_policy=policy, **settings)
     for number in range(keys):
         client("SET", f"k{number}", "x" * 100)
@@ -36,7 +36,7 @@ def full_client(policy: str, keys: int = 100, **settings: Any) -> EngineClient:
 
 
 def limit(client: EngineClient, size: int) -> None:
-    """Set maxmemory, while no command is running that takes memory itself."""
+    """Set maxmemory directly, since a command would itself use memory."""
     client.tick(200)
     client.engine.config.set([("maxmemory", str(size))])
     client.tick()
@@ -49,7 +49,7 @@ def names(client: EngineClient) -> set[bytes]:
 # Policies
 
 
-def test_lru_evicts_what_was_not_used_for_long() -> None:
+def test_lru_evicts_least_recently_used_keys() -> None:
     client = full_client("allkeys-lru", maxmemory_samples=64)
     client("GET", "k0")
     client("SET", "new", "x" * 100)
@@ -58,7 +58,7 @@ def test_lru_evicts_what_was_not_used_for_long() -> None:
     assert client("DBSIZE") == 100
 
 
-def test_lfu_evicts_what_is_used_rarely() -> None:
+def test_lfu_evicts_least_frequently_used_keys() -> None:
     client = full_client("allkeys-lfu", 20, maxmemory_samples=64)
     for number in range(20):
         for _ in range(50 if number != 7 else 0):
@@ -81,7 +81,7 @@ def test_lfu_counters_decay() -> None:
     assert b"k3" not in names(client)
 
 
-def test_ttl_evicts_what_would_expire_first() -> None:
+def test_volatile_ttl_evicts_the_keys_that_expire_first() -> None:
     client = new_client(maxmemory="1gb", maxmemory_policy="volatile-ttl")
     for number, seconds in enumerate((500, 30, 400, 20, 700)):
         client("SET", f"k{number}", "x" * 100, "EX", seconds)
@@ -123,7 +123,7 @@ def test_keys_are_found_among_many_hidden_ones(policy: str) -> None:
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "allkeys-random"])
-def test_all_databases_give(policy: str) -> None:
+def test_keys_are_evicted_from_all_databases(policy: str) -> None:
     client = new_client(maxmemory="1gb", maxmemory_policy=policy)
     for number in range(200):
         client("SELECT", number % 3)
@@ -140,7 +140,7 @@ def test_all_databases_give(policy: str) -> None:
     client.node.account._check()
 
 
-def test_large_values_count_as_what_they_are() -> None:
+def test_large_values_count_with_their_full_size() -> None:
     client = full_client("allkeys-lru", lazyfree_lazy_eviction="yes", maxmemory_samples=64)
     client("RPUSH", "list", *("x" * 100 for _ in range(70)))
     assert client("LLEN", "list") == 70
@@ -153,7 +153,7 @@ def test_large_values_count_as_what_they_are() -> None:
     assert client.engine.lazyfree.freed == 1
 
 
-def test_a_pool_of_candidates_stays_and_may_go_stale() -> None:
+def test_candidate_pool_persists_and_tolerates_stale_entries() -> None:
     client = full_client("allkeys-lru")
     client("SET", "new", "x" * 100)
     pool = client.node.evictor._pool
@@ -175,7 +175,7 @@ def test_keys_are_found_among_deleted_ones() -> None:
     assert client.node.evictor.evicted_keys == 3
 
 
-def test_the_index_draws_fairly() -> None:
+def test_index_samples_uniformly() -> None:
     rng = random.Random(1)
     index = KeyIndex([b"%d" % number for number in range(1000)])
     for number in range(0, 1000, 3):
@@ -202,7 +202,7 @@ def test_the_index_draws_fairly() -> None:
 
 
 class TickingClock(ManualClock):
-    """Every look at the steady clock takes 100 us."""
+    """A monotonic clock that advances by 100 us on every read."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -213,7 +213,7 @@ class TickingClock(ManualClock):
         return super().monotonic_ns() + self.looks * 100_000
 
 
-def test_time_limits() -> None:
+def test_tenacity_determines_the_time_limit() -> None:
     assert time_limit_ns(0) == 0
     assert time_limit_ns(10) == 500_000
     assert time_limit_ns(20) == int(500 * 1.15**10) * 1000
@@ -228,14 +228,14 @@ def slow_client(monkeypatch: pytest.MonkeyPatch) -> EngineClient:
     return client
 
 
-def test_what_takes_too_long_goes_on_in_the_next_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_eviction_continues_in_later_loop_iterations(monkeypatch: pytest.MonkeyPatch) -> None:
     client = slow_client(monkeypatch)
     engine, evictor = client.engine, client.node.evictor
     client("CONFIG", "SET", "maxmemory", 200_000, "maxmemory-eviction-tenacity", 5)
     turns = 0
     while evictor.unfinished:
         assert engine.deadline_ms() == engine.monotonic_ms
-        assert client("SET", "meanwhile", "x") == b"OK"  # no error while there are keys left
+        assert client("SET", "meanwhile", "x") == b"OK"  # no error while evictable keys remain
         turns += 1
     assert 3 < turns < 40
     assert used(client) <= 200_000
@@ -260,7 +260,7 @@ def test_writers_do_not_outrun_eviction_when_the_limit_is_lowered(
     assert used(client) <= 200_000 + SLACK_BYTES
 
 
-def test_exceeded_time_and_counters_in_info(client: EngineClient) -> None:
+def test_info_reports_exceeded_time_and_eviction_counters(client: EngineClient) -> None:
     client("SET", "k", "v")
     client("CONFIG", "SET", "maxmemory", 1)
     client.clock.advance(5000)
@@ -281,7 +281,7 @@ def test_exceeded_time_and_counters_in_info(client: EngineClient) -> None:
     assert b"total_eviction_exceeded_time:0" in info
 
 
-def test_latency_events(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_eviction_is_recorded_as_a_latency_event(monkeypatch: pytest.MonkeyPatch) -> None:
     client = slow_client(monkeypatch)
     client("CONFIG", "SET", "latency-monitor-threshold", 1)
     client("CONFIG", "SET", "maxmemory-eviction-tenacity", 100)
@@ -299,14 +299,14 @@ def test_memory_that_grows_without_commands_is_noticed() -> None:
     client.engine.cron()
     assert client("DBSIZE") < 90
     assert b"mem_not_counted_for_evict:7000" in client("INFO", "memory")
-    assert used(client) > client.engine.config.maxmemory  # by what is not counted
+    assert used(client) > client.engine.config.maxmemory  # because of uncounted memory
     assert used(client) - 7000 <= client.engine.config.maxmemory
 
 
-# Telling
+# Side effects
 
 
-def test_an_eviction_is_a_unit_that_all_hear_of() -> None:
+def test_eviction_is_propagated_and_notified() -> None:
     client = full_client("allkeys-lru", 20, maxmemory_samples=64)
     watcher, tracked = client.another(), client.another()
     watcher("WATCH", "k0")
@@ -334,12 +334,12 @@ def test_set_maxmemory_warns(client: EngineClient) -> None:
     assert lines[0].startswith("warning WARNING: the new maxmemory value set via CONFIG SET (100)")
 
 
-# Refusing
+# Rejected commands
 
 
 @pytest.fixture
 def full(twin: Twin) -> Iterator[Twin]:
-    """Both servers with some keys and no room."""
+    """Both servers, with some keys and no free memory."""
     twin("MSET", "k", "v", "n", 1)
     twin("RPUSH", "list", "a", "b")
     twin("CONFIG", "SET", "maxmemory", 1)
@@ -359,11 +359,11 @@ CLIENT SETNAME x|GETEX n EX 100|LINSERT list BEFORE b a|BLPOP list 1|MOVE n 1|RE
 @pytest.mark.parametrize(
     "command", [each for line in COMMANDS.strip().split("\n") for each in line.split("|")]
 )
-def test_who_is_refused(full: Twin, command: str) -> None:
+def test_oom_rejections_match_redis(full: Twin, command: str) -> None:
     full(*shlex.split(command))
 
 
-def test_transactions(full: Twin) -> None:
+def test_oom_in_transactions_matches_redis(full: Twin) -> None:
     full("MULTI")
     full("GET", "k")
     full("EXEC")
@@ -386,7 +386,7 @@ def test_transactions(full: Twin) -> None:
     full("EXEC")
 
 
-def test_scripts(full: Twin) -> None:
+def test_oom_in_scripts_matches_redis(full: Twin) -> None:
     full("EVAL", "redis.call('del','k') return redis.pcall('set','k','new')", 0)
     full("GET", "k")
     full("EVAL", "#!lua\nreturn 1", 0)
@@ -397,7 +397,9 @@ def test_scripts(full: Twin) -> None:
 
 
 @pytest.mark.parametrize(("flag", "reply"), [("allow-stale", b"OOM"), ("allow-oom", b"ran")])
-def test_a_script_that_the_gate_did_not_know(client: EngineClient, flag: str, reply: bytes) -> None:
+def test_oom_is_enforced_for_a_script_unknown_at_admission(
+    client: EngineClient, flag: str, reply: bytes
+) -> None:
     script = f"#!lua flags={flag}\nreturn 'ran'"
     digest = client("SCRIPT", "LOAD", script)
     client("SCRIPT", "FLUSH")
@@ -408,7 +410,7 @@ def test_a_script_that_the_gate_did_not_know(client: EngineClient, flag: str, re
     assert client("EXEC")[1].startswith(reply)
 
 
-def test_blocked_clients_are_judged_when_they_go_on() -> None:
+def test_blocked_clients_are_checked_when_they_resume() -> None:
     client = new_client()
     waiting = client.another()
     waiting.send("BLMOVE", "source", "target", "LEFT", "LEFT", 0)
@@ -420,7 +422,7 @@ def test_blocked_clients_are_judged_when_they_go_on() -> None:
     assert client("EXISTS", "target") + client("EXISTS", "source") == 1
 
 
-def test_the_gate_stands_only_as_long_as_needed(client: EngineClient) -> None:
+def test_oom_gate_is_removed_when_memory_is_available(client: EngineClient) -> None:
     client("CONFIG", "SET", "maxmemory", "1gb")
     client("SET", "k", "x" * 1000)
     limit(client, used(client) + 500)
@@ -435,7 +437,7 @@ def test_the_gate_stands_only_as_long_as_needed(client: EngineClient) -> None:
     assert client.session.gates == ()
 
 
-def test_a_pipeline_is_refused_in_its_middle(client: EngineClient) -> None:
+def test_oom_can_begin_in_the_middle_of_a_pipeline(client: EngineClient) -> None:
     client("CONFIG", "SET", "maxmemory", "1gb")
     client.tick(200)
     client("CONFIG", "SET", "maxmemory", used(client) + 3000)
@@ -457,10 +459,10 @@ def test_volatile_policy_without_volatile_keys_is_refused() -> None:
     assert client("EXISTS", "k3") == 0
 
 
-# Not evicting
+# When eviction is suspended
 
 
-def test_not_while_writes_are_paused() -> None:
+def test_no_eviction_while_writes_are_paused() -> None:
     client = full_client("allkeys-lru", 20)
     client("CLIENT", "PAUSE", 1000, "WRITE")
     client("CONFIG", "SET", "maxmemory", 1000)
@@ -472,14 +474,14 @@ def test_not_while_writes_are_paused() -> None:
 
 
 @pytest.mark.parametrize("ignores", ["yes", "no"])
-def test_a_replica_leaves_it_to_its_primary(ignores: str) -> None:
+def test_replica_leaves_eviction_to_its_primary(ignores: str) -> None:
     client = full_client("allkeys-lru", 20, replica_ignore_maxmemory=ignores)
     client.engine.role = "replica"
     client("CONFIG", "SET", "maxmemory", 1000)
     assert (client("DBSIZE") == 20) is (ignores == "yes")
 
 
-def test_not_inside_a_transaction() -> None:
+def test_no_eviction_inside_a_transaction() -> None:
     client = full_client("allkeys-lru", 20)
     client("MULTI")
     for number in range(10):
@@ -489,13 +491,13 @@ def test_not_inside_a_transaction() -> None:
     assert client("DBSIZE") == 20
 
 
-def test_no_limit_no_account(client: EngineClient) -> None:
+def test_no_accounting_without_a_limit(client: EngineClient) -> None:
     assert not client.node.account.kept
     assert isinstance(client.node.evictor, Evictor)
     assert not client.node.evictor.on
 
 
-def test_whoever_is_woken_by_the_gate_leaves_the_running_client_its_database() -> None:
+def test_client_woken_by_eviction_does_not_change_the_current_database() -> None:
     client = new_client(maxmemory_policy="volatile-lru")
     reader = client.another()
     reader("SELECT", 1)
@@ -504,7 +506,7 @@ def test_whoever_is_woken_by_the_gate_leaves_the_running_client_its_database() -
     limit(client, 1)
     assert client("SET", "a", 1) == OOM
     client.engine.ks.dbs[1].set_expiry(b"s", client.clock.now_ms() + 10_000)
-    limit_bytes = used(client) - 50  # without the stream there is room
+    limit_bytes = used(client) - 50  # evicting the stream frees enough memory
     client.engine.config.maxmemory = limit_bytes
     assert client("SET", "a", 1) == b"OK"
     assert reader.replies()[0].startswith(b"NOGROUP")

@@ -1,4 +1,4 @@
-"""The account of the data: in step with every write, complete after a census, near the truth."""
+"""Memory accounting: updated by every write, complete after a census, and close to reality."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ score = st.integers(-9, 9)
 
 
 def made(name: str, *parts: Any) -> st.SearchStrategy[tuple[Any, ...]]:
-    """Commands of that name; a list among the drawn arguments is spliced in."""
+    """A strategy for the named command; a list among the drawn arguments is spliced in."""
     strategies = [part if isinstance(part, st.SearchStrategy) else st.just(part) for part in parts]
 
     def flat(args: tuple[Any, ...]) -> tuple[Any, ...]:
@@ -122,7 +122,7 @@ _IN_VAIN = (b"HEXPIRE", b"a", b"10", b"FIELDS", b"1", b"none")
     after=st.lists(COMMANDS, max_size=15),
 )
 @example(before=[], during=[(b"HSET", b"a", b"f", b"3")], after=[_IN_VAIN])
-def test_equals_a_count_from_scratch(before: Any, during: Any, after: Any) -> None:
+def test_ledger_equals_a_full_recount(before: Any, during: Any, after: Any) -> None:
     client = new_client(
         set_max_listpack_entries=4, hash_max_listpack_entries=4, stream_node_max_entries=3
     )
@@ -150,7 +150,7 @@ def test_equals_a_count_from_scratch(before: Any, during: Any, after: Any) -> No
 
 
 def check_usage(client: EngineClient) -> None:
-    """MEMORY USAGE of all keys comes to what the account says."""
+    """Assert that MEMORY USAGE of all keys adds up to the accounted total."""
     total = 0
     for index in (0, 1):
         client("SELECT", index)
@@ -177,7 +177,7 @@ def test_lists_of_any_length_keep_their_payload() -> None:
     client.node.account._check()
 
 
-def test_zsets_that_outgrow_a_plain_list() -> None:
+def test_zsets_that_outgrow_a_plain_list_are_accounted() -> None:
     client = new_client(maxmemory="1gb")
     client("ZADD", "k", *(part for at in range(5000) for part in (at, f"member {at}")))
     client("ZADD", "k", 3, "member 4999")
@@ -185,7 +185,7 @@ def test_zsets_that_outgrow_a_plain_list() -> None:
     client.node.account._check()
 
 
-def test_weights() -> None:
+def test_weight_rounds_up_to_the_allocation_size() -> None:
     sizes = [*range(70), 1000, 5000]
     for size in sizes:
         held = sys.getsizeof(bytes(size))
@@ -206,7 +206,7 @@ def test_databases_have_a_ledger_only_under_a_limit(client: EngineClient) -> Non
     assert client("GET", "k") == b"another value"
 
 
-def test_a_sample_stands_for_the_rest(client: EngineClient) -> None:
+def test_sample_is_extrapolated_to_the_remaining_keys(client: EngineClient) -> None:
     client("HSET", "h", *(part for at in range(1000) for part in (f"field {at:04}", "v" * 20)))
     client("XADD", "s", "*", "f", "v" * 30)
     for at in range(500):
@@ -219,7 +219,7 @@ def test_a_sample_stands_for_the_rest(client: EngineClient) -> None:
         assert abs(value_bytes(value, 5) - exact) < exact / 50
 
 
-def test_a_census_goes_in_slices() -> None:
+def test_census_runs_in_slices() -> None:
     client = new_client()
     for at in range(3000):
         client("SET", f"key {at}", "x" * at)
@@ -236,7 +236,7 @@ def test_a_census_goes_in_slices() -> None:
     account._check()
 
 
-def test_loaded_data_are_weighed(client: EngineClient) -> None:
+def test_loaded_data_are_accounted(client: EngineClient) -> None:
     client("CONFIG", "SET", "maxmemory", "1gb")
     client("SET", "old", "x")
     rng = random.Random(3)
@@ -329,7 +329,7 @@ print((node.memory.used_bytes() - counted) / (private() - before))
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("kind", ["strings", "hashes", "zsets", "streams", "sets", "lists"])
-def test_grows_as_the_process_does(kind: str) -> None:
+def test_accounted_memory_tracks_process_growth(kind: str) -> None:
     done = subprocess.run(
         [sys.executable, "-c", GROWTH, kind], cwd=ROOT, capture_output=True, text=True, timeout=100
     )

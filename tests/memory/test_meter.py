@@ -1,4 +1,4 @@
-"""Sizes of values and of the server, and MEMORY."""
+"""Memory usage of values and of the server, and the MEMORY command."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MB = 1 << 20
 
 
 class Machine(Host):
-    """A process whose size is set by hand."""
+    """A fake process whose size the test sets."""
 
     def __init__(self, resident_bytes: int, private_bytes: int) -> None:
         self.use = MemoryUse(resident_bytes, private_bytes)
@@ -39,7 +39,7 @@ def on_a_machine(client: EngineClient) -> Machine:
 
 
 def many(client: EngineClient) -> None:
-    """More keys than are weighed for a look."""
+    """Write more keys than a single estimate measures exactly."""
     client("MSET", *(part for number in range(10_001) for part in (f"k{number}", "")))
 
 
@@ -48,15 +48,17 @@ def memory_stats(client: EngineClient) -> dict[bytes, Any]:
     return dict(zip(found[::2], found[1::2], strict=True))
 
 
-def test_strings() -> None:
-    assert value_bytes(b"x" * 100) == 144  # 33 + 100, in units of 16
+def test_string_size_includes_object_overhead() -> None:
+    assert value_bytes(b"x" * 100) == 144  # 33 + 100, rounded up to a multiple of 16
     assert value_bytes(bytearray(1000)) >= 1000
     assert value_bytes(5) == 32
 
 
 @pytest.mark.parametrize("kind", ["list", "set", "hash", "zset"])
 @pytest.mark.parametrize("count", [3, 5000])
-def test_collections_come_near_the_truth(client: EngineClient, kind: str, count: int) -> None:
+def test_collection_estimates_are_close_to_the_real_size(
+    client: EngineClient, kind: str, count: int
+) -> None:
     names = [f"element {number:010}" for number in range(count)]
     pairs = [part for at, name in enumerate(names) for part in (name, f"{at}.5")]
     flipped = [part for at, name in enumerate(names) for part in (f"{at}.5", name)]
@@ -74,7 +76,7 @@ def test_collections_come_near_the_truth(client: EngineClient, kind: str, count:
 
 
 def deep_bytes(thing: object, seen: set[int]) -> int:
-    """All that is reachable, each object once; classes left out."""
+    """Return the size of all reachable objects, counting each once and excluding classes."""
     if id(thing) in seen or isinstance(thing, (type, type(None), bool)) or callable(thing):
         return 0
     seen.add(id(thing))
@@ -82,7 +84,7 @@ def deep_bytes(thing: object, seen: set[int]) -> int:
     return sys.getsizeof(thing) + sum(deep_bytes(part, seen) for part in parts)
 
 
-def test_what_many_servers_never_need_is_not_imported() -> None:
+def test_rarely_needed_modules_are_not_imported() -> None:
     program = (
         "import sys, pyredis.programs.data_node, pyredis.commands.table as table;"
         "table.command_table(); print(*sys.modules)"
@@ -91,7 +93,7 @@ def test_what_many_servers_never_need_is_not_imported() -> None:
     assert not {"hashlib", "sortedcontainers"}.intersection(imported)
 
 
-def test_usage(client: EngineClient) -> None:
+def test_memory_usage_reports_the_size_of_a_key(client: EngineClient) -> None:
     assert client("MEMORY", "USAGE", "k") is None
     client("SET", "k", "v")
     plain = client("MEMORY", "USAGE", "k")
@@ -108,7 +110,7 @@ def test_usage(client: EngineClient) -> None:
     ["", "nope", "USAGE", "USAGE k SAMPLES", "USAGE k SAMPLES -1", "USAGE k SAMPLES x",
      "USAGE k FOO 1", "USAGE k FOO", "USAGE k", "STATS x", "PURGE"],
 )  # fmt: skip
-def test_like_redis(twin: Twin, words: str) -> None:
+def test_memory_replies_match_redis(twin: Twin, words: str) -> None:
     twin("MEMORY", *words.split())
 
 
@@ -127,7 +129,7 @@ def test_stats_has_the_fields_of_redis(twin: Twin) -> None:
     assert [*of_ours, b"overhead.hashtable.slot-to-keys"] == of_theirs, "7.4 drops it"
 
 
-def test_what_a_small_server_uses_is_what_a_limit_would_count(client: EngineClient) -> None:
+def test_used_memory_of_a_small_server_is_the_accounted_size(client: EngineClient) -> None:
     on_a_machine(client)
     client("MSET", "k", "v" * 1000, "n", 5)
     client("APPEND", "k", "more")
@@ -146,7 +148,7 @@ def test_what_a_small_server_uses_is_what_a_limit_would_count(client: EngineClie
     assert client.node.memory.used_bytes() == pytest.approx(counted, abs=200)
 
 
-def test_what_a_large_server_uses_is_what_its_process_has_grown_by(client: EngineClient) -> None:
+def test_used_memory_of_a_large_server_is_its_process_growth(client: EngineClient) -> None:
     host = on_a_machine(client)
     client("SETBIT", "k", 8 * MB, 1)
     assert client.node.memory.used_bytes() < 2 * MB
@@ -159,17 +161,17 @@ def test_what_a_large_server_uses_is_what_its_process_has_grown_by(client: Engin
     assert stats[b"allocator.resident"] == 30 * MB
     assert stats[b"rss-overhead.bytes"] == 20 * MB
     host.use = MemoryUse(20 * MB, 9 * MB)
-    assert memory_stats(client)[b"total.allocated"] > 88 * 10_001, "its tables, for sure"
+    assert memory_stats(client)[b"total.allocated"] > 88 * 10_001, "at least its hash tables"
 
 
-def test_elements_count_as_keys_do(client: EngineClient) -> None:
+def test_elements_count_toward_the_threshold_like_keys(client: EngineClient) -> None:
     host = on_a_machine(client)
     client("SADD", "k", *range(10_001))
     host.use = MemoryUse(50 * MB, 40 * MB)
     assert client.node.memory.used_bytes() == 30 * MB
 
 
-def test_the_start_ends_when_the_shell_says_so(client: EngineClient) -> None:
+def test_startup_memory_is_fixed_when_startup_is_declared_complete(client: EngineClient) -> None:
     host = on_a_machine(client)
     host.use = MemoryUse(50 * MB, 40 * MB)
     client.node.memory.begin()
@@ -190,7 +192,7 @@ def test_the_peak_is_kept(client: EngineClient) -> None:
     assert b"used_memory_peak_perc:50.00%" in client("INFO", "memory")
 
 
-def test_doctor(client: EngineClient) -> None:
+def test_memory_doctor_reports_fragmentation(client: EngineClient) -> None:
     host = on_a_machine(client)
     assert b"nothing to diagnose" in client("MEMORY", "DOCTOR")
     many(client)
@@ -204,12 +206,12 @@ def test_doctor(client: EngineClient) -> None:
     assert b"Fragmentation:" in text
 
 
-def test_purge(client: EngineClient) -> None:
+def test_memory_purge_releases_memory(client: EngineClient) -> None:
     host = on_a_machine(client)
     assert client("MEMORY", "PURGE") == b"OK"
     assert host.released == 1
 
 
-def test_help_and_malloc_stats(client: EngineClient) -> None:
+def test_help_and_malloc_stats_reply(client: EngineClient) -> None:
     assert b"USAGE <key> [SAMPLES <count>]" in client("MEMORY", "HELP")
     assert client("MEMORY", "MALLOC-STATS").startswith(b"Stats not supported")

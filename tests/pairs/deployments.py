@@ -27,7 +27,7 @@ PATIENT_MS: Final = 60_000
 HASTY_MS: Final = 1000
 LIMIT_S: Final = 60
 
-# The rights that Redis' documentation of ACLs lists, and three more for a planned switch.
+# The permissions that Redis' ACL documentation lists, and three more for a planned switch.
 REPLICA_RIGHTS: Final = "+psync +replconf +ping"
 SENTINEL_RIGHTS: Final = (
     "allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info "
@@ -78,7 +78,7 @@ class Settings:
             yield f"masterauth {SECRET}"
 
     def operator(self, port: int) -> Target:
-        """How an operator with all rights connects."""
+        """Connection options of an operator with all permissions."""
         files = (self.ca, self.cert, self.cert) if "TLS" in self else ("", "", "")
         return Target(HOST, port, "", "", self.password, "TLS" in self, *files)
 
@@ -138,7 +138,7 @@ class Deployment:
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        """Start all processes and end them afterwards; a failure shows their logs."""
+        """Start all processes and stop them afterwards; on failure, show their logs."""
         try:
             for each in self.servers:
                 each.launch()
@@ -156,7 +156,7 @@ class Deployment:
                 each.close()
 
     def form(self) -> None:
-        """Introduce the servers to each other, if their files do not."""
+        """Introduce the servers to each other, unless their configuration files do."""
 
     def client(self) -> Any:
         """Return a new redis-py client with the application's credentials."""

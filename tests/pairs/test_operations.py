@@ -1,7 +1,8 @@
-"""Features in pairs: each operation meets each setting, on real processes.
+"""Pairwise feature tests: each operation runs with each setting, on real processes.
 
 A deployment is started once for each profile and goes through all of its operations. Before each
-operation an application writes new keys; afterwards it must read everything that it ever wrote.
+operation an application writes new keys; afterwards it must be able to read everything that it has
+written.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Lines of the log."""
+"""The format of log lines."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_an_entry_is_one_line(tmp_path: Path, text: str, shown: str) -> None:
     assert written.count("\n") == 1
 
 
-def test_syslog_takes_any_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_syslog_accepts_arbitrary_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     taken: list[str] = []
     monkeypatch.setattr("syslog.syslog", lambda level, text: taken.append(text.encode().decode()))
     log = Log(path=str(tmp_path / "log"))

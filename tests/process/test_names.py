@@ -1,4 +1,4 @@
-"""Files whose names are not ASCII, nor even UTF-8, in any locale."""
+"""File names that are not ASCII, or not even UTF-8, work in any locale."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ import pytest
 from tests.support import ROOT, WireClient, free_port
 from tests.support.processes import until
 
-ODD = b"d\xc3\xa4t\xe4 \xe6\x97\xa5"  # UTF-8 and Latin-1 in one name, and a blank
+ODD = b"d\xc3\xa4t\xe4 \xe6\x97\xa5"  # UTF-8, Latin-1 and a space in one name
 UTF8 = {"LC_ALL": "C.UTF-8"}
-ASCII = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}  # stands for all others
+# Represents all non-UTF-8 locales.
+ASCII = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
 ORDERS = [
     pytest.param(UTF8, ASCII, id="utf8-then-ascii"),
     pytest.param(ASCII, UTF8, id="ascii-then-utf8"),
@@ -49,7 +50,7 @@ def started(path: bytes, port: int, locale: dict[str, str]) -> Iterator[WireClie
     clients: list[WireClient] = []
 
     def serves() -> bool:
-        assert process.poll() is None, "the server has ended"
+        assert process.poll() is None, "the server has exited"
         with contextlib.suppress(OSError):
             clients.append(WireClient(port))
             if clients[-1]("PING") == b"PONG":
@@ -70,7 +71,7 @@ def started(path: bytes, port: int, locale: dict[str, str]) -> Iterator[WireClie
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("first", "second"), ORDERS)
-def test_data_are_found_again(
+def test_data_are_found_after_a_restart_in_another_locale(
     tmp_path: Path, first: dict[str, str], second: dict[str, str]
 ) -> None:
     folder = os.path.join(os.fsencode(tmp_path), ODD)
@@ -106,7 +107,7 @@ def test_data_are_found_again(
 
 
 def tool(locale: dict[str, str], *arguments: str | bytes) -> None:
-    """Run one of the tools, which has to succeed."""
+    """Run one of the tools and assert that it succeeds."""
     done = subprocess.run(
         [sys.executable, "-m", "pyredis.tools.cli", *arguments],
         capture_output=True,

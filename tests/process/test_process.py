@@ -1,4 +1,4 @@
-"""The process as scripts and tools see it: arguments, start-up text, signals, files."""
+"""The process as scripts and tools see it: arguments, startup text, signals and files."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def run(*arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_version_and_help() -> None:
+def test_version_and_help_are_printed() -> None:
     version = run("--version")
     assert version.returncode == 0
     assert version.stdout.startswith("Redis server v=7.")
@@ -54,8 +54,8 @@ def test_only_the_first_argument_can_be_a_flag() -> None:
     assert run("--port", "0", "--version").returncode == 1
 
 
-def test_start_up_text() -> None:
-    """A line like all others; with a logo, several that are meant for people."""
+def test_startup_text_is_logged_once() -> None:
+    """It is an ordinary log line, or several human-readable lines if the logo is enabled."""
     for logo, first in (("no", "Running mode=standalone, port="), ("yes", "Running in standalone")):
         with running("--save", "", "--always-show-logo", logo) as node:
             for text in (first, "Server initialized", "Ready to accept connections"):
@@ -67,7 +67,7 @@ def test_start_up_text() -> None:
 
 
 @pytest.mark.parametrize("options", [["--port", "0"], ["--bind", ""], ["--bind", "-192.0.2.1"]])
-def test_nowhere_to_listen_is_no_start(options: list[str], tmp_path: Path) -> None:
+def test_server_does_not_start_without_a_listener(options: list[str], tmp_path: Path) -> None:
     end = run("--port", str(free_port()), "--dir", str(tmp_path), "--pidfile", "pid", *options)
     assert end.returncode == 1
     assert end.stdout.endswith(" # Configured to not listen anywhere, exiting.\n")
@@ -75,8 +75,8 @@ def test_nowhere_to_listen_is_no_start(options: list[str], tmp_path: Path) -> No
     assert not list(tmp_path.iterdir())
 
 
-def test_a_missing_file_is_told_in_the_log(tmp_path: Path) -> None:
-    """Who starts servers for tests watches standard output."""
+def test_missing_config_file_is_reported_in_the_log(tmp_path: Path) -> None:
+    """Test harnesses that start servers watch standard output."""
     path = tmp_path / "redis.conf"
     for missing in (path, tmp_path / "included.conf"):
         end = run(str(path))
@@ -87,8 +87,8 @@ def test_a_missing_file_is_told_in_the_log(tmp_path: Path) -> None:
         path.write_text(f"include {tmp_path}/included.conf\n")
 
 
-def test_an_empty_name_of_a_file_is_no_file() -> None:
-    """As a script passes one on whose variable is not set."""
+def test_empty_config_file_name_is_ignored() -> None:
+    """A shell script passes an empty name when its variable is unset."""
     end = run("", "--port", "0")
     assert "Configured to not listen anywhere" in end.stdout
 
@@ -105,14 +105,14 @@ main(["--port", "0"])
 """
 
 
-def test_an_interrupt_during_the_start_is_silent() -> None:
+def test_interrupt_during_startup_is_silent() -> None:
     end = subprocess.run(
         [sys.executable, "-c", INTERRUPTED], capture_output=True, cwd=ROOT, timeout=30, check=False
     )
     assert (end.returncode, end.stdout, end.stderr) == (-signal.SIGINT, b"", b"")
 
 
-def test_a_small_maxmemory_holds_data() -> None:
+def test_small_maxmemory_still_holds_data() -> None:
     with running("--save", "", "--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru") as node:
         client = node.client()
         for number in range(30):
@@ -120,7 +120,7 @@ def test_a_small_maxmemory_holds_data() -> None:
         assert 10 < client("DBSIZE") < 20
 
 
-def test_an_alarm_shows_the_stacks() -> None:
+def test_sigalrm_logs_the_stacks() -> None:
     with running("--save", "") as node:
         os.kill(node.process.pid, signal.SIGALRM)
         node.wait_for("Received SIGALRM")
@@ -136,7 +136,7 @@ def test_the_oom_score_follows_its_directives(tmp_path: Path) -> None:
     assert score.apply(score.PRIMARY)
     assert file.read_text() == "7"
     config.set([("oom-score-adj-values", "10 20 -2000")])
-    assert file.read_text() == "7", "not ours"
+    assert file.read_text() == "7", "the score is left unchanged"
     config.set([("oom-score-adj", "yes")])
     assert file.read_text() == "17"
     assert score.apply(score.REPLICA)
@@ -147,7 +147,7 @@ def test_the_oom_score_follows_its_directives(tmp_path: Path) -> None:
     assert score.apply(score.CHILD)
     assert file.read_text() == "-1000"
     config.set([("oom-score-adj", "no")])
-    assert file.read_text() == "7", "as it was"
+    assert file.read_text() == "7", "the original score is restored"
     file.unlink()
     (tmp_path / "score").mkdir()
     with pytest.raises(ConfigError, match=r"Failed to set current oom_score_adj\. Check"):
@@ -177,7 +177,9 @@ def test_commands_are_renamed_and_removed(tmp_path: Path) -> None:
         ("loadmodule /x.so", "cannot be loaded"),
     ],
 )
-def test_what_cannot_be_done_is_refused_at_start(tmp_path: Path, line: str, reason: str) -> None:
+def test_unsupported_settings_are_rejected_at_startup(
+    tmp_path: Path, line: str, reason: str
+) -> None:
     conf = tmp_path / "redis.conf"
     conf.write_text(f"{line}\n")
     end = run(str(conf), "--port", "0")
@@ -185,7 +187,7 @@ def test_what_cannot_be_done_is_refused_at_start(tmp_path: Path, line: str, reas
     assert reason in end.stderr
 
 
-def test_config_file_stdin_and_arguments_in_order(tmp_path: Path) -> None:
+def test_config_file_stdin_and_arguments_apply_in_order(tmp_path: Path) -> None:
     path = tmp_path / "redis.conf"
     path.write_text("maxmemory 1gb\ntimeout 7\n# a comment\ntcp-keepalive 11\n")
     with running(str(path), "--timeout", "9", "--maxmemory 700mb", "-", stdin=b"hz 50\n") as node:
@@ -222,7 +224,7 @@ def test_rewrite_keeps_the_file_and_adds_what_changed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGINT"])
-def test_signals_end_the_process_in_order(name: str) -> None:
+def test_signals_shut_down_gracefully(name: str) -> None:
     with running("--save", "") as node:
         node.process.send_signal(getattr(signal, name))
         assert node.finish() == 0
@@ -231,8 +233,8 @@ def test_signals_end_the_process_in_order(name: str) -> None:
         assert "ready to exit, bye bye" in node.log
 
 
-def test_a_signal_after_the_end_finds_nothing_left_to_do() -> None:
-    """Here the process still waits to start again."""
+def test_signal_after_shutdown_does_nothing() -> None:
+    """At this point the process is waiting to restart."""
     with running("--save", "") as node:
         node.client().send("DEBUG", "RESTART", 100_000)
         node.wait_for("bye bye")
@@ -241,7 +243,7 @@ def test_a_signal_after_the_end_finds_nothing_left_to_do() -> None:
         assert node.log.endswith("bye bye...\n")
 
 
-def test_stop_and_continue_are_survived() -> None:
+def test_server_survives_sigstop_and_sigcont() -> None:
     with running("--save", "") as node:
         client = node.client()
         client("SET", "a", "1")
@@ -262,7 +264,7 @@ def test_shutdown_ends_the_process_without_a_reply() -> None:
         assert node.finish() == 0
 
 
-def test_log_file_relative_to_dir_and_pid_file(tmp_path: Path) -> None:
+def test_log_file_is_relative_to_dir_and_pid_file_is_written(tmp_path: Path) -> None:
     with running(
         "--dir", str(tmp_path), "--pidfile", "node.pid", "--save", "", "--loglevel", "verbose"
     ) as node:
@@ -273,7 +275,7 @@ def test_log_file_relative_to_dir_and_pid_file(tmp_path: Path) -> None:
         assert not pid_file.exists()
 
 
-def test_daemonize(tmp_path: Path) -> None:
+def test_daemonize_detaches_the_server(tmp_path: Path) -> None:
     port = free_port()
     result = run(
         "--port", str(port), "--daemonize", "yes", "--dir", str(tmp_path), "--logfile", "log",
@@ -296,7 +298,7 @@ def test_daemonize(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("mode", ["systemd", "auto"])
-def test_systemd_is_told(mode: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_systemd_is_notified(mode: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "notify"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
         channel.bind(str(path))
@@ -315,7 +317,7 @@ def test_systemd_is_told(mode: str, tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("mode", ["systemd", "upstart", "auto"])
-def test_a_supervisor_that_is_not_there(mode: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_supervisor_is_tolerated(mode: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
     monkeypatch.delenv("UPSTART_JOB", raising=False)
     with running("--supervised", mode, "--save", "") as node:
@@ -363,8 +365,8 @@ def test_second_interrupt_kills_at_once() -> None:
         client = node.client()
         node.client().send("EVAL", "while true do end", "0")
         while not client("PING").startswith(b"BUSY"):
-            pass  # it has not come to that yet
-        # Two signals at once would be merged, so the second follows when the first was taken.
+            pass  # the server has not reached that point yet
+        # Simultaneous signals would be merged, so the second is sent after the first was handled.
         while node.process.poll() is None:
             node.process.send_signal(signal.SIGINT)
         assert node.finish() == 1
@@ -385,7 +387,7 @@ def test_a_second_interrupt_leaves_no_temporary_file() -> None:
         assert not file.exists()
 
 
-def test_an_interrupt_after_a_shutdown_was_called_off_is_a_first_one() -> None:
+def test_interrupt_after_an_aborted_shutdown_counts_as_the_first() -> None:
     with running("--save", "") as node:
         client, replica = node.client(), node.client()
         replica.send("PSYNC", "?", "-1")

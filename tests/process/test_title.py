@@ -1,4 +1,4 @@
-"""What process lists show: the template filled in, and the running server's own title."""
+"""The process title: template expansion, and the title of a running server."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def titled(**settings: object) -> str:
     return title(config, "pyredis-server", "standalone", "/etc/redis.conf")
 
 
-def test_the_default_template() -> None:
+def test_default_template_shows_address_and_mode() -> None:
     assert titled() == "pyredis-server *:6379"
     assert titled(bind=("-::1",), port=0, tls_port=7000) == "pyredis-server ::1:7000"
     assert titled(port=0, unixsocket="/tmp/s") == "pyredis-server /tmp/s"
@@ -26,7 +26,7 @@ def test_the_default_template() -> None:
     assert cluster == "pyredis-server *:6379 [cluster]"
 
 
-def test_all_variables_and_a_brace() -> None:
+def test_template_expands_all_variables_and_escaped_braces() -> None:
     template = "{{{title}}|{port}|{tls-port}|{unixsocket}|{config-file}"
     assert titled(proc_title_template=template) == "{pyredis-server}|6379|0||/etc/redis.conf"
 

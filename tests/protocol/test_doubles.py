@@ -1,7 +1,7 @@
-"""Texts of doubles and long doubles.
+"""Parsing and formatting of doubles and long doubles.
 
-What is read, refused and summed was compared with a Redis 7.0 server. Printed scores follow the
-rules in `format_double`, as 7.0 still prints %.17g.
+Accepted input, rejected input and sums were compared with Redis 7.0. Formatted scores follow the
+rules in `format_double`, because 7.0 still prints %.17g.
 """
 
 from __future__ import annotations
@@ -55,13 +55,13 @@ from pyredis.protocol.doubles import (
         (1234567.1234567, b"1.2345671234567e+6"),
     ],
 )
-def test_format_double(x: float, text: bytes) -> None:
+def test_format_double_gives_the_expected_text(x: float, text: bytes) -> None:
     assert format_double(x) == text
 
 
 @settings(derandomize=True)
 @given(st.floats(allow_nan=False))
-def test_a_printed_double_reads_back(x: float) -> None:
+def test_formatted_double_round_trips(x: float) -> None:
     again = parse_double(format_double(x))
     assert struct.pack("d", again) == struct.pack("d", x)
     assert parse_double(format_scan_score(x)) == x
@@ -74,7 +74,7 @@ def test_printed_digits_are_those_of_repr(x: float) -> None:
         assert Fraction(format_double(x).decode()) == Fraction(repr(x))
 
 
-def test_format_scan_score() -> None:
+def test_format_scan_score_prints_17_digits() -> None:
     assert format_scan_score(3.3) == b"3.2999999999999998"
     assert format_scan_score(1e20) == b"1e+20"
     assert format_scan_score(2.0) == b"2"
@@ -89,7 +89,7 @@ def test_format_scan_score() -> None:
         (b"0e999999999999", 0.0), (b"0x0p99999999999", 0.0), (b"0.000", 0.0), (b"1" * 300, float("1" * 300)),  # noqa: E501
     ],
 )  # fmt: skip
-def test_parse_double(text: bytes, x: float) -> None:
+def test_parse_double_accepts_valid_text(text: bytes, x: float) -> None:
     assert parse_double(text) == x
 
 
@@ -104,7 +104,7 @@ NO_NUMBERS = [
 
 
 @pytest.mark.parametrize("text", [*NO_NUMBERS, b"1e400", b"-1e400", b"1e-400", b"1" * 400])
-def test_parse_double_refuses(text: bytes) -> None:
+def test_parse_double_rejects_invalid_text(text: bytes) -> None:
     with pytest.raises(ValueError):
         parse_double(text)
 
@@ -129,7 +129,7 @@ def test_long_texts_are_read_in_one_pass(digits: bytes) -> None:
 @example([b"1,2"])
 @example([b"9" * 400])
 @example([b"0." + b"0" * 400 + b"1"])
-def test_many_doubles_at_once(texts: list[bytes]) -> None:
+def test_parse_doubles_matches_parse_double(texts: list[bytes]) -> None:
     try:
         expected = list(map(parse_double, texts))
     except ValueError:
@@ -139,7 +139,7 @@ def test_many_doubles_at_once(texts: list[bytes]) -> None:
         assert list(map(repr, parse_doubles(texts))) == list(map(repr, expected))
 
 
-def test_parse_range_double() -> None:
+def test_parse_range_double_accepts_leading_whitespace() -> None:
     assert parse_range_double(b" 1") == parse_range_double(b"\t1") == 1.0
     assert parse_range_double(b"") == parse_range_double(b"1e-400") == 0.0
     assert parse_range_double(b"1e400") == parse_range_double(b"0x1p9999") == inf
@@ -169,7 +169,7 @@ def increment(a: bytes, b: bytes) -> bytes:
         (b"18446744073709551616", b"1", b"18446744073709551616"),
     ],
 )
-def test_increment(a: bytes, b: bytes, total: bytes) -> None:
+def test_increment_gives_the_expected_sum(a: bytes, b: bytes, total: bytes) -> None:
     assert increment(a, b) == total
 
 
@@ -193,7 +193,7 @@ def test_a_sum_must_be_finite(a: bytes, b: bytes) -> None:
 @pytest.mark.parametrize(
     "text", [*NO_NUMBERS, b"1e4933", b"1e-4951", b"0x1p-16447", b"1e999999999", b"1" * 5120]
 )
-def test_parse_long_double_refuses(text: bytes) -> None:
+def test_parse_long_double_rejects_invalid_text(text: bytes) -> None:
     with pytest.raises(ValueError):
         parse_long_double(text)
 

@@ -1,4 +1,4 @@
-"""Glob patterns against a recursive twin, and against a real server."""
+"""Glob patterns, compared with a recursive reference implementation and with redis-server."""
 
 import random
 import time
@@ -17,7 +17,7 @@ def lower(byte: int, nocase: bool) -> int:
 
 
 def match_slowly(pattern: bytes, text: bytes, nocase: bool = False) -> bool:
-    """One byte of the text at a time, trying everything."""
+    """Match one byte at a time, with full backtracking."""
     if not pattern or not text:
         return not text and not pattern
     kind, rest, byte = pattern[:1], pattern[1:], text[0]
@@ -72,13 +72,13 @@ TEXTS = st.text(alphabet="abAZz]-\\^_*", max_size=8)
         (b"a\\", [b"a\\"], [b"a"]),
     ],
 )
-def test_examples(pattern: bytes, fits: list[bytes], fails: list[bytes]) -> None:
+def test_patterns_match_the_examples(pattern: bytes, fits: list[bytes], fails: list[bytes]) -> None:
     matches = compile_glob(pattern)
     assert all(map(matches, fits))
     assert not any(map(matches, fails))
 
 
-def test_nocase() -> None:
+def test_nocase_ignores_case() -> None:
     assert compile_glob(b"Max*[P-S]y", nocase=True)(b"maxpolicySY")
     assert not compile_glob(b"[Z-a]", nocase=True)(b"z")
 
@@ -88,14 +88,16 @@ def test_nocase() -> None:
 @example("[Z-a]", "z", True)
 @example("**a**", "a", False)
 @example("*[^a]?*", "aab", False)
-def test_agrees_with_the_recursive_twin(texts: int, pattern: str, text: str, nocase: bool) -> None:
+def test_matcher_agrees_with_the_recursive_reference(
+    texts: int, pattern: str, text: str, nocase: bool
+) -> None:
     got = compile_glob(pattern.encode(), nocase, texts)(text.encode())
     assert got is match_slowly(pattern.encode(), text.encode(), nocase)
 
 
-def test_one_function_for_texts_of_all_lengths() -> None:
+def test_one_matcher_handles_texts_of_all_lengths() -> None:
     pattern = b"a?[bc]*[^a]b*"
-    matches = compile_glob(pattern + b"*" * 100)  # too long to be remembered
+    matches = compile_glob(pattern + b"*" * 100)  # too long to be cached
     rng = random.Random(3)
     for length in (1, 4, 2, 9, 6, 30, 5, 7, 8):
         for _ in range(50):
@@ -104,7 +106,7 @@ def test_one_function_for_texts_of_all_lengths() -> None:
 
 
 @pytest.mark.parametrize("texts", [1, 1000])
-def test_many_stars_do_not_explode(texts: int) -> None:
+def test_many_stars_do_not_cause_exponential_time(texts: int) -> None:
     assert not compile_glob(b"a*" * 40 + b"b", texts=texts)(b"a" * 5000)
     assert compile_glob(b"*?" * 40 + b"[b]", texts=texts)(b"a" * 5000 + b"b")
 
@@ -119,20 +121,21 @@ def test_many_stars_do_not_explode(texts: int) -> None:
         b"?" * 50_001,
     ],
 )
-def test_long_patterns_do_not_take_the_product_of_both_lengths(pattern: bytes) -> None:
+def test_long_patterns_do_not_take_quadratic_time(pattern: bytes) -> None:
     started_s = time.process_time()
     assert not compile_glob(pattern)(b"a" * 50_000)
-    assert time.process_time() - started_s < 5  # one by one it would be hundreds of millions
+    # Naive matching would take hundreds of millions of steps.
+    assert time.process_time() - started_s < 5
 
 
-def test_a_pattern_is_read_as_far_as_texts_are_long() -> None:
+def test_pattern_is_compiled_only_as_far_as_the_text_requires() -> None:
     matches = compile_glob(b"[ab]" * 20_000_000)
     started_s = time.process_time()
     assert not any(matches(b"a" * length) for length in range(100))
     assert time.process_time() - started_s < 1
 
 
-def test_little_is_kept_of_patterns() -> None:
+def test_pattern_cache_is_bounded() -> None:
     def match_many(first: int) -> None:
         for number in range(first, first + 130):
             for long in (b"", b"[^a]" * 50):
@@ -148,7 +151,7 @@ def test_little_is_kept_of_patterns() -> None:
     assert kept_bytes < 4 << 20
 
 
-def test_agrees_with_a_real_server(real_redis: RealRedis) -> None:
+def test_matcher_agrees_with_redis(real_redis: RealRedis) -> None:
     rng = random.Random(7)
     keys = {bytes(rng.choices(b"abAZz]-\\^_*", k=rng.randrange(6))) for _ in range(60)}
     redis = real_redis.client()
@@ -157,7 +160,7 @@ def test_agrees_with_a_real_server(real_redis: RealRedis) -> None:
         redis("SET", key, "")
     for _ in range(300):
         pattern = bytes(rng.choices(b"*?[]^\\-abAZz", k=rng.randrange(1, 9)))
-        if pattern != b"*":  # KEYS takes that as "all", without matching
+        if pattern != b"*":  # KEYS returns all keys for "*" without matching
             matches = compile_glob(pattern)
             assert set(redis("KEYS", pattern)) == {key for key in keys if matches(key)}, pattern
     redis.close()

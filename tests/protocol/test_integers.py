@@ -1,4 +1,4 @@
-"""Integers as C reads them: examples taken from a real server, and texts of any length."""
+"""Integer parsing as in C: examples taken from redis-server, and texts of any length."""
 
 import pytest
 
@@ -27,7 +27,7 @@ ZEROS = b"0" * 100_000
         *((text, None) for text in (b"", b" ", b"+", b"1 ", b"1_0", b"0x1", b"- 1", b"\xb2")),
     ],
 )
-def test_unsigned(text: bytes, number: int | None) -> None:
+def test_parse_unsigned_matches_the_examples(text: bytes, number: int | None) -> None:
     assert parse_unsigned(text) == number
 
 
@@ -45,7 +45,7 @@ def test_unsigned(text: bytes, number: int | None) -> None:
         *((text, None) for text in (b"", b"x", b"1x", b"1 ", b"-")),
     ],
 )
-def test_saturating(text: bytes, number: int | None) -> None:
+def test_parse_saturating_clamps_to_the_range(text: bytes, number: int | None) -> None:
     assert parse_saturating(text) == number
 
 
@@ -53,5 +53,5 @@ def test_saturating(text: bytes, number: int | None) -> None:
     ("text", "number"),
     [(b"6379 or so", 6379), (b"-1.5", -1), (b"http", 0), (b"", 0), (ZEROS + b"1", 1)],
 )
-def test_leading(text: bytes, number: int) -> None:
+def test_leading_integer_ignores_trailing_text(text: bytes, number: int) -> None:
     assert leading_integer(text) == number

@@ -1,8 +1,8 @@
-"""Every regular expression of the server needs a time that grows with the text, not its square.
+"""Every regular expression in the server runs in linear time.
 
-A text that an expression can match in two ways is tried in both when what follows does not fit.
-So each expression gets long runs of what might be repeated in it, followed by something odd.
-Linear ones take well under a millisecond here, quadratic ones seconds.
+An ambiguous expression backtracks when the rest of the text does not match. Each expression is
+therefore given long runs of repeatable characters followed by an unexpected one. Linear expressions
+take well under a millisecond on these, and quadratic ones take seconds.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ BEGINNINGS = ["", "0x", "1", '"', "'"]
 
 
 def expressions() -> Iterator[tuple[str, re.Pattern[str] | re.Pattern[bytes]]]:
-    """All that modules and classes hold, also where only a method of theirs is kept."""
+    """Return all expressions held by modules and classes, including through bound methods."""
     for module in pkgutil.walk_packages(pyredis.__path__, "pyredis."):
         if module.name.endswith("__main__"):
             continue
@@ -37,7 +37,7 @@ def expressions() -> Iterator[tuple[str, re.Pattern[str] | re.Pattern[bytes]]]:
                     yield f"{module.name}.{name}", pattern
 
 
-def test_all_are_found() -> None:
+def test_known_expressions_are_discovered() -> None:
     names = {name for name, _ in expressions()}
     assert {"pyredis.protocol.doubles._NUMBER", "pyredis.protocol.quoting._ARGUMENT"} <= names
 

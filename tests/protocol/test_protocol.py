@@ -1,4 +1,4 @@
-"""The protocol: cuts, limits, and garbage, on our engine and against a real server."""
+"""The protocol: fragmentation, limits and garbage input, compared with redis-server."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ requests = st.lists(
 
 
 @given(requests, st.randoms(use_true_random=False))
-def test_reader_gives_the_same_requests_whatever_the_cuts(
+def test_requests_do_not_depend_on_fragmentation(
     argvs: list[list[bytes]], rng: random.Random
 ) -> None:
     data = b"".join(map(encode_command, argvs))
@@ -46,7 +46,7 @@ def test_reader_gives_the_same_requests_whatever_the_cuts(
 
 @given(st.data(), st.randoms(use_true_random=False))
 @settings(max_examples=50)
-def test_reader_takes_many_arguments_at_once_whatever_they_hold(
+def test_reader_parses_many_arguments_with_any_content(
     data: st.DataObject, rng: random.Random
 ) -> None:
     odd = [b"", b"\r\n", b"\r\n$1\r\nx\r\n", b"$3", b"\0", b"x" * 1023, b"x" * 1024, b"y" * 3000]
@@ -77,7 +77,7 @@ def _cut(data: bytes, rng: random.Random) -> list[bytes]:
 
 @given(requests, st.randoms(use_true_random=False))
 @settings(max_examples=50)
-def test_engine_gives_the_same_replies_whatever_the_cuts(
+def test_replies_do_not_depend_on_fragmentation(
     argvs: list[list[bytes]], rng: random.Random
 ) -> None:
     argvs = [[b"ECHO", argv[0]] if len(argv) % 2 else [b"SET", argv[0], argv[-1]] for argv in argvs]
@@ -90,7 +90,7 @@ def test_engine_gives_the_same_replies_whatever_the_cuts(
 
 
 @pytest.mark.parametrize("size", [0, 1, 300, 4095, 4096, 16384, 16385, 40000, 3_000_000])
-def test_values_of_every_size(client: EngineClient, size: int) -> None:
+def test_values_of_every_size_round_trip(client: EngineClient, size: int) -> None:
     value = (b"\r\n*1\r\n$4\r\nPING\r\n" * (size // 16 + 1))[:size]
     data = encode_command([b"SET", b"k", value]) + encode_command([b"GET", b"k"])
     out = b""
@@ -99,13 +99,13 @@ def test_values_of_every_size(client: EngineClient, size: int) -> None:
     assert out == b"+OK\r\n$%d\r\n%b\r\n" % (size, value)
 
 
-def test_keys_with_anything_in_them(client: EngineClient) -> None:
+def test_keys_are_binary_safe(client: EngineClient) -> None:
     for key in (b"", b"\r\n", b"\0", b"$3\r\nfoo\r\n", bytes(range(256))):
         client("SET", key, key + b"!")
         assert client("GET", key) == key + b"!"
 
 
-def test_a_million_arguments_in_small_pieces(client: EngineClient) -> None:
+def test_a_million_arguments_are_parsed_from_small_chunks(client: EngineClient) -> None:
     count = 100_000
     data = encode_command([b"DEL"] + [b"k%d" % i for i in range(count)])
     client("SET", "k77", "x")
@@ -123,7 +123,7 @@ def test_bulk_limit_is_exact() -> None:
 
 
 @pytest.mark.parametrize("name", ["SRANDMEMBER", "HRANDFIELD", "ZRANDMEMBER"])
-def test_no_reply_is_made_that_would_close_its_client(name: str) -> None:
+def test_reply_that_would_exceed_the_output_limit_is_not_built(name: str) -> None:
     client = new_client(client_output_buffer_limit="normal 100000 0 0")
     client("ZADD" if name == "ZRANDMEMBER" else "HSET", "k", 1, 2)
     if name == "SRANDMEMBER":
@@ -154,7 +154,7 @@ def test_query_buffer_limit_closes_the_client() -> None:
     assert client.session.closing == "now"
 
 
-def test_before_auth_little_is_accepted() -> None:
+def test_request_size_is_limited_before_auth() -> None:
     node, clock = new_node(requirepass="secret")
     for data, error in (
         (b"*11\r\n", b"-ERR Protocol error: unauthenticated multibulk length\r\n"),
@@ -163,7 +163,7 @@ def test_before_auth_little_is_accepted() -> None:
         assert EngineClient(node, clock).raw(data) == error
 
 
-def test_before_auth_little_waits_to_be_sent() -> None:
+def test_output_is_limited_before_auth() -> None:
     node, clock = new_node(requirepass="secret", client_output_buffer_limit="normal 0 0 0")
     client, friend = EngineClient(node, clock), EngineClient(node, clock)
     friend("AUTH", "secret")
@@ -174,7 +174,7 @@ def test_before_auth_little_waits_to_be_sent() -> None:
     assert friend.raw(b"ECHO 1234567890123456789012345\r\n" * 600) != b""
 
 
-def test_reply_encodings() -> None:
+def test_replies_are_encoded_in_both_protocols() -> None:
     for value, resp2, resp3 in (
         (None, b"$-1\r\n", b"_\r\n"),
         (True, b":1\r\n", b"#t\r\n"),
@@ -206,7 +206,7 @@ GARBAGE = [
 
 
 def _from_real(real: RealRedis, data: bytes) -> bytes:
-    """What a real server answers until it closes, after we said that nothing more comes."""
+    """Send data to redis-server, half-close, and return everything it replies."""
     with socket.create_connection(("127.0.0.1", real.port), timeout=10) as connection:
         try:
             connection.sendall(data)
@@ -223,13 +223,13 @@ def _from_real(real: RealRedis, data: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("data", GARBAGE, ids=lambda data: repr(data[:20]))
-def test_errors_as_redis_words_them(real_redis: RealRedis, data: bytes) -> None:
+def test_protocol_errors_match_redis(real_redis: RealRedis, data: bytes) -> None:
     engine = new_node()[0].engine
     out, _closing = fuzz.feed(engine, data, [])
     assert out == _from_real(real_redis, data)
 
 
-def test_mutants_get_what_redis_gives(real_redis: RealRedis) -> None:
+def test_replies_to_mutated_requests_match_redis(real_redis: RealRedis) -> None:
     for data in fuzz.mutants(seed=11, count=400):
         _from_real(real_redis, b"FLUSHALL\r\n")
         engine = new_node()[0].engine
@@ -238,7 +238,7 @@ def test_mutants_get_what_redis_gives(real_redis: RealRedis) -> None:
 
 
 @pytest.mark.slow
-def test_noise_never_crashes_or_leaks() -> None:
+def test_random_input_never_crashes_or_leaks() -> None:
     kinds = fuzz.run(20_000, seed=3)
     assert kinds["ReplyError"] > 1000
     assert kinds["closed"] > 1000
@@ -247,15 +247,15 @@ def test_noise_never_crashes_or_leaks() -> None:
 def test_reader_raises_at_the_first_wrong_byte() -> None:
     reader = RequestReader()
     reader.receive(b"*1\r\n+")
-    assert reader.next() is None  # Redis, too, looks at the line only once it is whole
+    assert reader.next() is None  # like Redis, the reader checks a line only once it is complete
     reader.receive(b"\r\n")
     with pytest.raises(ProtocolError):
         reader.next()
 
 
 @pytest.mark.parametrize("piece_bytes", [1 << 20, 16384, 1000])
-def test_a_line_is_too_long_whatever_the_cuts(piece_bytes: int) -> None:
-    """The limit holds for a line that comes in one piece, too."""
+def test_line_limit_does_not_depend_on_fragmentation(piece_bytes: int) -> None:
+    """The limit also applies to a line that arrives in one piece."""
 
     def read(start: bytes, line_bytes: int) -> list[bytes] | None:
         data = start + b"1" * (line_bytes - len(start)) + b"\r\n"
@@ -275,7 +275,7 @@ def test_a_line_is_too_long_whatever_the_cuts(piece_bytes: int) -> None:
             read(start, INLINE_MAX_BYTES + 5)
 
 
-def test_an_error_in_a_pipeline_leaves_the_rest_alone(client: EngineClient) -> None:
+def test_error_in_a_pipeline_does_not_affect_other_requests(client: EngineClient) -> None:
     client.send("LPUSH", "l", "x")
     client.replies()
     data = b"".join(map(encode_command, [[b"GET", b"l"], [b"SET", b"a", b"1"], [b"INCR", b"a"]]))
@@ -299,9 +299,7 @@ def test_an_error_in_a_pipeline_leaves_the_rest_alone(client: EngineClient) -> N
     ),
     st.sampled_from([1000, 4096, 30_000, 70_000]),
 )
-def test_a_reader_knows_how_much_of_its_input_makes_no_request_yet(
-    wires: list[bytes], step: int
-) -> None:
+def test_reader_reports_the_size_of_its_incomplete_request(wires: list[bytes], step: int) -> None:
     data = b"".join(wires)
     ends = [0]
     for wire in wires:
@@ -316,6 +314,6 @@ def test_a_reader_knows_how_much_of_its_input_makes_no_request_yet(
 
 
 @pytest.mark.parametrize("count", [1024, 1025, 2048, 3100])
-def test_a_long_array_is_its_items_one_by_one(count: int) -> None:
+def test_long_array_encodes_like_its_items(count: int) -> None:
     items = [*[b"same"] * 1024, *(b"%d" % n for n in range(1500)), None, *[b""] * 600][:count]
     assert encode(items) == b"*%d\r\n" % count + b"".join(map(encode, items))

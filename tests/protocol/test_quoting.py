@@ -10,7 +10,7 @@ CONTROL = {"n": "\n", "r": "\r", "t": "\t", "b": "\b", "a": "\a"}
 
 
 def split_slowly(line: bytes) -> list[bytes]:
-    """The grammar as a loop over characters."""
+    """A reference implementation of the grammar, one character at a time."""
     text, at = line.decode("latin-1"), 0
     args: list[bytes] = []
     while True:
@@ -65,7 +65,7 @@ def split_slowly(line: bytes) -> list[bytes]:
         (b"\xff\x00 b", [b"\xff\x00", b"b"]),
     ],
 )
-def test_split(line: bytes, args: list[bytes]) -> None:
+def test_split_args_matches_the_examples(line: bytes, args: list[bytes]) -> None:
     assert split_args(line) == args
 
 
@@ -76,7 +76,7 @@ def test_split_refuses_unbalanced_quotes(line: bytes) -> None:
 
 
 @given(st.lists(st.sampled_from(list("\"'\\ \t\vxnaf4\0é")), max_size=12).map("".join))
-def test_split_agrees_with_the_slow_twin(text: str) -> None:
+def test_split_agrees_with_the_reference(text: str) -> None:
     line = text.encode("latin-1")
     try:
         expected = split_slowly(line)
@@ -88,13 +88,13 @@ def test_split_agrees_with_the_slow_twin(text: str) -> None:
 
 
 @given(st.lists(st.binary(max_size=20)))
-def test_quoted_arguments_come_back(args: list[bytes]) -> None:
+def test_quoted_arguments_round_trip(args: list[bytes]) -> None:
     line = b" ".join(map(quote, args))
     assert split_args(line) == args
     assert all(0x20 <= byte < 0x7F for byte in line)
 
 
-def test_quote() -> None:
+def test_quote_escapes_special_bytes() -> None:
     assert quote(b'a"\\\n\x00\xff') == rb'"a\"\\\n\x00\xff"'
 
 
@@ -115,11 +115,11 @@ def test_quote() -> None:
         ("18446744073709551615gb", (1 << 64) - (1 << 30)),
     ],
 )
-def test_memory(text: str, size: int) -> None:
+def test_parse_memory_accepts_units(text: str, size: int) -> None:
     assert parse_memory(text) == size
 
 
 @pytest.mark.parametrize("text", ["-1", "+1", " 1", "1 ", "1.5gb", "1tb", "x", "1kbb", "٣"])
-def test_memory_refuses(text: str) -> None:
+def test_parse_memory_rejects_invalid_sizes(text: str) -> None:
     with pytest.raises(ValueError, match="memory value"):
         parse_memory(text)

@@ -1,6 +1,6 @@
-"""Scripts that try to end the process, to hold it up, or to change what others run.
+"""Scripts that try to crash the process, stall it, or tamper with other scripts.
 
-What might end the process or hang it for good runs in a child process.
+Scripts that could crash or hang the process run in a child process.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ for script in ast.literal_eval(sys.stdin.read()):
 
 
 def run_apart(scripts: list[str], memory_mb: int = 256) -> list[str]:
-    """The replies to scripts that run one after the other in one child process."""
+    """Run scripts in sequence in one child process, and return their replies."""
     done = subprocess.run(
         [sys.executable, "-c", CHILD, str(memory_mb)],
         input=repr(scripts),
@@ -41,7 +41,7 @@ def run_apart(scripts: list[str], memory_mb: int = 256) -> list[str]:
     return replies
 
 
-# Ways to write where Lua must not, or to use up the stack
+# Out-of-bounds writes and stack exhaustion
 
 DEADLY = {
     "return unpack({1}, 0, 2147483647)": "too many results to unpack",
@@ -79,13 +79,13 @@ DEADLY = {
 }
 
 
-def test_the_process_outlives_every_script() -> None:
+def test_process_survives_every_script() -> None:
     for (script, expected), reply in zip(DEADLY.items(), run_apart(list(DEADLY)), strict=True):
         assert expected in reply, script
 
 
 def stack_writer(named: int) -> str:
-    """Calls a function that takes so many parameters and ``...`` at every filling of a stack."""
+    """Return a script that calls a vararg function with so many parameters at every stack depth."""
     names = ", ".join(f"p{at}" for at in range(1, named + 1))
     return f"""
     local t = setmetatable({{}}, {{__newindex = function() end}})
@@ -98,7 +98,7 @@ def stack_writer(named: int) -> str:
     """
 
 
-def test_named_parameters_before_dots() -> None:
+def test_named_parameters_before_varargs_are_safe() -> None:
     *replies, refused = run_apart([stack_writer(named) for named in range(1, NAMED_MAX + 2)])
     expected = [repr([1, named, 2, named + 1, named + 2]) for named in range(1, NAMED_MAX + 1)]
     assert replies == expected
@@ -107,14 +107,14 @@ def test_named_parameters_before_dots() -> None:
     assert new_client()("EVAL", old_style % ", ".join(map(str, range(52))), 0) == [50, 1, 51]
 
 
-def test_messages_name_the_right_variables_before_dots(twin: Twin) -> None:
+def test_errors_name_the_right_variables_in_vararg_functions(twin: Twin) -> None:
     for parameters in ("a, ...", "a, b, c, d, e, ..."):
         twin("EVAL", f"local f = function({parameters}) local x, y = ...\n y.z = 1 end f()", 0)
         twin("EVAL", f"local f = function({parameters}) return a.x, ... end\n f()", 0)
 
 
-def test_long_constructors(client: EngineClient) -> None:
-    """Of more than 25,550 elements: there the code holds numbers that look like instructions."""
+def test_long_table_constructors_work(client: EngineClient) -> None:
+    """Beyond 25,550 elements, the bytecode contains operands that look like instructions."""
     numbers = ",".join(map(str, range(1, 60_001)))
     script = (
         f"local t = {{{numbers}}} for at = 1, #t do assert(t[at] == at) end return tostring(#t)"
@@ -122,14 +122,14 @@ def test_long_constructors(client: EngineClient) -> None:
     assert client("EVAL", script, 0) == b"60000"
 
 
-def test_long_patterns_without_repetitions(client: EngineClient) -> None:
+def test_long_literal_patterns_work(client: EngineClient) -> None:
     script = "return {('x%s'):find(ARGV[1] %s)}"
     text = "?" * 20_000
     assert client("EVAL", script % ("' .. ARGV[1] .. '", ", 1, true"), 0, text) == [2, 20_001]
     assert client("EVAL", script % ("' .. ARGV[1] .. '", ""), 0, "y" * 20_000) == [2, 20_001]
 
 
-# Lua's memory is full
+# Lua runs out of memory
 
 FILL = (
     "local kept, size = {}, 1e6 while size > 4 do if not pcall(function() %s end) then %s end end "
@@ -155,7 +155,7 @@ FULL = [
 
 
 @pytest.mark.slow
-def test_want_of_memory_is_an_error_and_no_hang() -> None:
+def test_out_of_memory_is_an_error_not_a_hang() -> None:
     alive = "return 'alive'"
     scripts = [each for last in FULL for each in (FILLED + last, alive)]
     replies = run_apart(scripts, memory_mb=12)
@@ -164,7 +164,7 @@ def test_want_of_memory_is_an_error_and_no_hang() -> None:
     assert len(errors) >= len(FULL) - 3, replies[::2]
 
 
-def test_scripts_of_others_cannot_fill_the_memory_for_good(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_scripts_cannot_exhaust_memory_permanently(monkeypatch: pytest.MonkeyPatch) -> None:
     from pyredis.scripting import sandbox
 
     monkeypatch.setattr(sandbox, "MEMORY_MAX_BYTES", 16 << 20)
@@ -179,7 +179,7 @@ def test_scripts_of_others_cannot_fill_the_memory_for_good(monkeypatch: pytest.M
     assert client.node.scripting.evicted_scripts > 0
 
 
-# Scripts that do not want to be ended
+# Scripts that resist being killed
 
 STUBBORN = [
     "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
@@ -197,8 +197,8 @@ STUBBORN = [
 
 
 @pytest.mark.parametrize("script", STUBBORN)
-def test_a_killed_script_is_over_at_once(script: str) -> None:
-    """Also within a library; and those who come after it are left alone."""
+def test_killed_script_stops_immediately(script: str) -> None:
+    """This also holds inside a library function, and later scripts are unaffected."""
     caller, _, requests, replies = slow_pair()
     clock = caller.clock
     requests += [("PING",), ("SCRIPT", "KILL")]
@@ -213,13 +213,15 @@ def test_a_killed_script_is_over_at_once(script: str) -> None:
     caller.engine.poll_clients = watched_poll
     assert caller("EVAL", script, 0).startswith(KILLED)
     assert replies == [BUSY, b"OK"]
-    assert clock.monotonic_ns() - killed_ns[0] < 20_000_000, "it went on"  # 20 looks at the clock
+    assert clock.monotonic_ns() - killed_ns[0] < 20_000_000, (
+        "the script kept running"
+    )  # 20 clock reads
     for _ in range(3):
         assert caller("EVAL", "for i = 1, 1e5 do end return 1", 0) == 1
 
 
-def test_a_script_can_wait_by_the_clock() -> None:
-    """TIME stands still, until the script has used up its time."""
+def test_script_can_busy_wait_on_the_clock() -> None:
+    """TIME is frozen until the script exceeds its time limit."""
     wait = "local t = redis.call('TIME')[1] + 3 while redis.call('TIME')[1] + 0 < t do end return 1"
     for limit_ms in (20, 0):
         caller, _, _, _ = slow_pair()
@@ -284,12 +286,12 @@ return found
 """
 
 
-def test_nothing_can_be_planted_in_the_scripts_of_others(client: EngineClient) -> None:
+def test_script_cannot_tamper_with_other_scripts(client: EngineClient) -> None:
     assert client("EVAL", PLANT, 0, "evil") > 15
     assert client("EVAL", FIND, 0) == []
 
 
-def test_the_mark_of_arrays_can_be_handed_on(client: EngineClient) -> None:
+def test_array_marker_can_be_passed_on(client: EngineClient) -> None:
     script = """
     cjson.decode_array_with_array_mt(true)
     return cjson.encode({setmetatable({}, getmetatable(cjson.decode('[]')))})
@@ -297,6 +299,6 @@ def test_the_mark_of_arrays_can_be_handed_on(client: EngineClient) -> None:
     assert client("EVAL", script, 0) == b"[[]]"
 
 
-def test_no_path_of_this_machine_in_messages(client: EngineClient) -> None:
+def test_error_messages_contain_no_local_paths(client: EngineClient) -> None:
     reply = client("EVAL", "return {pcall(cjson.decode, '{'), pcall(string.rep)}", 0)
     assert str(Path(ROOT)) not in repr(reply)

@@ -30,12 +30,12 @@ redis.register_function('resp3', function() redis.setresp(3) return true end)
 
 
 def one(name: str, *functions: str) -> str:
-    """The code of a library whose functions return 1."""
+    """Return the code of a library whose functions return 1."""
     rows = [f"redis.register_function('{each}', function() return 1 end)" for each in functions]
     return f"#!lua name={name}\n" + "\n".join(rows)
 
 
-def test_calls(twin: Twin) -> None:
+def test_fcall_matches_redis(twin: Twin) -> None:
     twin("FUNCTION", "FLUSH")
     twin("FUNCTION", "LOAD", LIBRARY)
     twin("SET", "k", "v")
@@ -106,13 +106,13 @@ def test_calls(twin: Twin) -> None:
         ),
     ],
 )
-def test_loading(twin: Twin, code: str) -> None:
+def test_function_load_matches_redis(twin: Twin, code: str) -> None:
     twin("FUNCTION", "FLUSH")
     twin("FUNCTION", "LOAD", code)
     twin("FUNCTION", "LIST", "WITHCODE")
 
 
-def test_names_are_unique(twin: Twin) -> None:
+def test_function_names_are_unique(twin: Twin) -> None:
     twin("FUNCTION", "FLUSH")
     twin("FUNCTION", "LOAD", one("a", "f"))
     twin("FUNCTION", "LOAD", one("a", "g"))
@@ -131,7 +131,7 @@ def test_names_are_unique(twin: Twin) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_list_and_stats(twin: Twin, protocol: int) -> None:
+def test_function_list_and_stats_match_redis(twin: Twin, protocol: int) -> None:
     twin.real("HELLO", protocol)
     twin.ours("HELLO", protocol)
     twin("FUNCTION", "FLUSH")
@@ -152,7 +152,7 @@ def test_list_and_stats(twin: Twin, protocol: int) -> None:
     twin("FUNCTION", "STATS")
 
 
-def test_flush_kill_and_wrong_arguments(twin: Twin) -> None:
+def test_flush_kill_and_argument_errors_match_redis(twin: Twin) -> None:
     for args in (
         *(("FLUSH", "X"), ("FLUSH", "SYNC", "x"), ("FLUSH", "ASYNC"), ("KILL",), ("FOO",), ()),
         *(("RESTORE", "foo"), ("RESTORE", "foo", "BAR"), ("restore", "foo", "FLUSH", "x")),
@@ -161,7 +161,7 @@ def test_flush_kill_and_wrong_arguments(twin: Twin) -> None:
     assert twin.ours("FUNCTION", "HELP")[0].startswith(b"FUNCTION <subcommand>")
 
 
-def test_dump_and_restore(twin: Twin, real_redis: RealRedis) -> None:
+def test_function_dump_and_restore_match_redis(twin: Twin, real_redis: RealRedis) -> None:
     twin("FUNCTION", "FLUSH")
     twin("FUNCTION", "DUMP")
     twin("FUNCTION", "LOAD", LIBRARY + "-- " + "x" * 500)
@@ -195,7 +195,7 @@ def test_libraries_are_propagated() -> None:
 
 
 @pytest.mark.parametrize("name", ["FCALL", "fcall", "fCall"])
-def test_a_busy_function(name: str) -> None:
+def test_busy_function_can_be_killed(name: str) -> None:
     """FUNCTION STATS shows the request as it was sent."""
     caller, _, requests, replies = slow_pair()
     code = "#!lua name=l\nredis.register_function('loop', function() while true do end end)"
@@ -215,7 +215,7 @@ def test_a_busy_function(name: str) -> None:
     assert done == b"OK"
 
 
-def test_a_library_that_does_not_finish_loading() -> None:
+def test_library_that_does_not_finish_loading_times_out() -> None:
     caller, _, _, _ = slow_pair()
     reply = caller("FUNCTION", "LOAD", "#!lua name=l\nwhile true do end")
     assert reply == b"ERR Error registering functions: ERR FUNCTION LOAD timeout"
@@ -233,7 +233,7 @@ def test_scripts_and_functions_share_nothing(client: EngineClient) -> None:
     assert client("EVAL", "return redis.register_function", 0) is None
 
 
-def test_names_of_functions_are_taken_as_long_as_their_library_stays(client: EngineClient) -> None:
+def test_function_names_are_reserved_while_their_library_exists(client: EngineClient) -> None:
     def library(name: str, *functions: str) -> str:
         lines = [
             f"redis.register_function('{each}', function() return 1 end)" for each in functions

@@ -22,7 +22,7 @@ SCRIPTS = [
 
 
 class InterruptedClock(ManualClock):
-    """Raises KeyboardInterrupt in one reading, as Python's handler of SIGINT would."""
+    """A clock that raises KeyboardInterrupt on one read, as Python's SIGINT handler would."""
 
     readings_left = 0
 

@@ -1,4 +1,4 @@
-"""The libraries of scripts (cjson, cmsgpack, struct, bit, math) against those of a real server."""
+"""The Lua libraries (cjson, cmsgpack, struct, bit, math), compared with redis-server."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from tests.support import EngineClient, Twin, new_client
 
 
 @pytest.mark.parametrize("name", ["cjson", "cmsgpack", "struct", "bit", "basics"])
-def test_library(twin: Twin, name: str) -> None:
+def test_library_matches_redis(twin: Twin, name: str) -> None:
     twin("SCRIPT", "FLUSH")
     for script in corpus(name):
         twin("EVAL", script, 0)
 
 
-def test_settings_of_cjson_outlive_a_script_but_not_the_state(client: EngineClient) -> None:
+def test_cjson_settings_persist_across_scripts_until_the_vm_is_reset(client: EngineClient) -> None:
     nested = "return cjson.encode({{{1}}})"
     client("EVAL", "cjson.encode_max_depth(2)", 0)
     assert b"excessive nesting (3)" in client("EVAL", nested, 0)
@@ -37,15 +37,15 @@ def test_cjson_instances_have_settings_of_their_own(client: EngineClient) -> Non
     assert client("EVAL", "return cjson.encode({{1}})", 0) == b"[[1]]"
 
 
-def test_cjson_can_mark_what_was_an_array(client: EngineClient) -> None:
+def test_cjson_can_mark_decoded_arrays(client: EngineClient) -> None:
     script = 'return cjson.encode(cjson.decode(\'{"a":[],"b":{}}\'))'
     assert client("EVAL", script, 0) == b'{"a":{},"b":{}}'
     client("EVAL", "cjson.decode_array_with_array_mt(true)", 0)
     assert json.loads(client("EVAL", script, 0)) == {"a": [], "b": {}}
 
 
-def test_math_random_is_one_sequence_for_all(client: EngineClient) -> None:
-    """lrand48's, from its first number; neither a script nor SCRIPT FLUSH begins it anew."""
+def test_math_random_is_one_sequence_shared_by_all_scripts(client: EngineClient) -> None:
+    """The sequence is that of lrand48; neither a new script nor SCRIPT FLUSH restarts it."""
     first = client("EVAL", "return tostring(math.random())", 0)
     assert first == b"0.39646477363839"
     client("SCRIPT", "FLUSH")
@@ -55,7 +55,7 @@ def test_math_random_is_one_sequence_for_all(client: EngineClient) -> None:
     assert [random_numbers.random31() for _ in range(2)] == [366850414, 1610402240]
 
 
-# What goes in comes out, and what others wrote is understood
+# Round trips and interoperability
 
 TEXTS = st.binary(max_size=40)
 FLOATS = st.floats(allow_nan=False, allow_infinity=False)
@@ -81,14 +81,14 @@ def run(script: str, *args: bytes) -> bytes:
 @pytest.mark.slow
 @settings(deadline=None, max_examples=150)
 @given(VALUES)
-def test_cmsgpack_reads_and_writes_what_others_do(value: object) -> None:
+def test_cmsgpack_interoperates_with_msgpack(value: object) -> None:
     wire = run("return cmsgpack.pack(cmsgpack.unpack(ARGV[1]))", msgpack.packb(value))
     assert same(msgpack.unpackb(wire), value)
 
 
 @settings(deadline=None, max_examples=150)
 @given(VALUES)
-def test_cjson_reads_and_writes_what_others_do(value: object) -> None:
+def test_cjson_interoperates_with_json(value: object) -> None:
     text = json.dumps(value, ensure_ascii=False).encode("utf-8", "surrogatepass")
     wire = run("return cjson.encode(cjson.decode(ARGV[1]))", text)
     back = json.loads(wire.decode("utf-8", "surrogatepass"))
@@ -97,7 +97,7 @@ def test_cjson_reads_and_writes_what_others_do(value: object) -> None:
 
 @settings(deadline=None, max_examples=100)
 @given(st.binary(max_size=60))
-def test_noise_is_an_error_or_a_value(noise: bytes) -> None:
+def test_random_input_gives_an_error_or_a_value(noise: bytes) -> None:
     for library in ("cjson.decode", "cmsgpack.unpack"):
         reply = run(f"return {{tostring(pcall({library}, ARGV[1]))}}", noise)
         assert reply in ([b"true"], [b"false"])
@@ -120,7 +120,7 @@ def test_struct_agrees_with_python(number: int, real: float, text: bytes) -> Non
 
 
 def same(ours: object, theirs: object, digits: int = 17) -> bool:
-    """Equal, as far as Lua can tell: an empty dict is a list, whole floats are integers."""
+    """Compare as Lua would: an empty dict equals a list, and whole floats equal integers."""
     if isinstance(theirs, dict):
         if not theirs:
             return ours in ({}, [])

@@ -1,4 +1,4 @@
-"""What a script must not be able to do, attempt by attempt."""
+"""The Lua sandbox, tested with one escape attempt at a time."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ SEALED = "_G redis string table math os coroutine cjson cmsgpack struct bit".spl
 
 
 @pytest.mark.parametrize("name", ABSENT)
-def test_there_is_no(client: EngineClient, name: str) -> None:
+def test_dangerous_global_is_absent(client: EngineClient, name: str) -> None:
     expected = f"Script attempted to access nonexistent global variable '{name}'".encode()
     assert expected in client("EVAL", f"return {name}", 0)
     assert expected in client("EVAL", f"return _G.{name}", 0)
@@ -30,7 +30,7 @@ def test_there_is_no(client: EngineClient, name: str) -> None:
     assert client("EVAL", f"return rawget(_G, '{name}')", 0) is None
 
 
-def test_only_the_clock_is_left_of_os(client: EngineClient) -> None:
+def test_os_library_has_only_clock(client: EngineClient) -> None:
     names = "local t = {} for k in pairs(os) do t[#t + 1] = k end return t"
     assert client("EVAL", names, 0) == [b"clock"]
     assert client("EVAL", "return type(os.clock())", 0) == b"number"
@@ -56,7 +56,7 @@ def test_only_the_clock_is_left_of_os(client: EngineClient) -> None:
         "coroutine.wrap(function() {t}.x = 1 end)()",
     ],
 )
-def test_tables_of_the_server_are_sealed(client: EngineClient, table: str, attempt: str) -> None:
+def test_server_tables_are_read_only(client: EngineClient, table: str, attempt: str) -> None:
     assert READONLY in client("EVAL", attempt.format(t=table), 0)
     assert client("EVAL", f"return {table}.x" if table != "_G" else "return", 0) is None
 
@@ -80,7 +80,7 @@ def test_tables_of_the_server_are_sealed(client: EngineClient, table: str, attem
         "setmetatable(getmetatable(_G), {})",
     ],
 )
-def test_nothing_global_can_be_made_or_changed(client: EngineClient, attempt: str) -> None:
+def test_globals_cannot_be_created_or_changed(client: EngineClient, attempt: str) -> None:
     assert READONLY in client("EVAL", attempt, 0)
     assert client("EVAL", "return ('x'):rep(2)", 0) == b"xx"
 
@@ -121,13 +121,13 @@ PYTHON = [
 
 
 @pytest.mark.parametrize("attempt", PYTHON)
-def test_no_way_to_python(client: EngineClient, attempt: str) -> None:
+def test_script_cannot_reach_python(client: EngineClient, attempt: str) -> None:
     reply = client("EVAL", attempt, 0)
     assert reply is None or reply.startswith(b"ERR user_script:1:")
 
 
-def test_no_value_in_reach_is_an_object_of_python(client: EngineClient) -> None:
-    """Walks through everything a script can get at, metatables and upvalues of results included."""
+def test_no_reachable_value_is_a_python_object(client: EngineClient) -> None:
+    """Traverse everything a script can reach, including metatables and upvalues of results."""
     walk = """
     local seen, found = {}, {}
     local function visit(value, path)
@@ -156,8 +156,8 @@ def test_no_value_in_reach_is_an_object_of_python(client: EngineClient) -> None:
         "local ok, e = pcall(pcall, {f}) return {{type(ok), 'internal'}}",
     ],
 )
-def test_an_exception_of_python_is_only_a_text(client: EngineClient, catch: str) -> None:
-    """There should be none; here the clock fails, but only while a script runs."""
+def test_python_exception_reaches_the_script_as_a_string(client: EngineClient, catch: str) -> None:
+    """No exception should occur; this test makes the clock fail while a script runs."""
     engine = client.engine
     client("EVAL", "return 1", 0)
 
@@ -178,7 +178,7 @@ def test_an_exception_of_python_is_only_a_text(client: EngineClient, catch: str)
 
 @pytest.fixture
 def small(monkeypatch: pytest.MonkeyPatch) -> EngineClient:
-    """A client whose scripts may use little memory."""
+    """A client whose scripts have a low memory limit."""
     monkeypatch.setattr(sandbox, "MEMORY_MAX_BYTES", 16 << 20)
     monkeypatch.setattr(sandbox, "RESERVE_BYTES", 4 << 20)
     return new_client()
@@ -211,7 +211,7 @@ def test_memory_is_limited(small: EngineClient, script: str) -> None:
     assert small("EVAL", "return 'alive'", 0) == b"alive"
 
 
-def test_a_script_can_catch_that_memory_is_short(small: EngineClient) -> None:
+def test_script_can_catch_an_out_of_memory_error(small: EngineClient) -> None:
     script = """
     local t = {}
     local ok, e = pcall(function() while true do t = {t} end end)
@@ -222,7 +222,7 @@ def test_a_script_can_catch_that_memory_is_short(small: EngineClient) -> None:
     assert small("EVAL", script, 0) == [None, b"not enough memory"]
 
 
-def test_what_is_too_large_to_be_passed_is_refused(small: EngineClient) -> None:
+def test_oversized_values_are_rejected(small: EngineClient) -> None:
     big = b"x" * (20 << 20)
     assert b"not enough memory" in small("EVAL", "return 1", 0, big)
     assert b"not enough memory" in small("EVAL", b"return '" + big + b"'", 0)
@@ -252,14 +252,14 @@ def test_the_stack_is_limited(client: EngineClient, script: str) -> None:
 
 
 @pytest.mark.slow
-def test_the_collector_stays_on(client: EngineClient) -> None:
+def test_garbage_collector_cannot_be_disabled(client: EngineClient) -> None:
     client("EVAL", "collectgarbage('stop') collectgarbage('setpause', 1e9)", 0)
     for _ in range(300):
         client("EVAL", "local s = string.rep('x', 1e6) return 1", 0)
     assert client.node.scripting.eval_vm_bytes < 100 << 20
 
 
-# The one change to compiled code
+# The only bytecode transformation
 
 TAILS = [
     "return redis.call('nope')",
@@ -283,13 +283,13 @@ def test_tail_calls_keep_their_caller(twin: Twin, script: str) -> None:
 
 @settings(deadline=None, max_examples=200)
 @given(st.binary(max_size=200) | st.binary(max_size=200).map(HEADER.__add__))
-def test_what_is_no_dump_is_refused(noise: bytes) -> None:
+def test_invalid_bytecode_dump_is_rejected(noise: bytes) -> None:
     with pytest.raises(ValueError, match="not a chunk"):
         adapted(noise)
 
 
-def test_the_deprecated_functions(monkeypatch: pytest.MonkeyPatch) -> None:
-    """lua-enable-deprecated-api: they come back, but do not lead out of the sandbox."""
+def test_deprecated_api_stays_inside_the_sandbox(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With lua-enable-deprecated-api, these functions exist but cannot escape the sandbox."""
     client = new_client()
     client.engine.config.lua_enable_deprecated_api = True
     run = lambda script: client("EVAL", script, 0)  # noqa: E731

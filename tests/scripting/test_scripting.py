@@ -1,4 +1,4 @@
-"""EVAL and SCRIPT: results, errors, effects, and what happens when a script does not end."""
+"""EVAL and SCRIPT: results, errors, effects, and scripts that do not terminate."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ BUSY = b"BUSY Redis is busy running a script. You can only call SCRIPT KILL or S
 
 
 def corpus(name: str) -> list[str]:
-    """The scripts of a file in ``tests/lua``, one a line."""
+    """Return the scripts of a file in ``tests/lua``, one per line."""
     lines = (ROOT / "tests" / "lua" / f"{name}.txt").read_text("utf-8").splitlines()
     return [line for line in lines if not line.startswith("-- ")]
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_results(twin: Twin, protocol: int) -> None:
+def test_script_results_match_redis(twin: Twin, protocol: int) -> None:
     twin.real("HELLO", protocol)
     twin.ours("HELLO", protocol)
     for script in corpus("results"):
@@ -32,33 +32,33 @@ def test_results(twin: Twin, protocol: int) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_calls(twin: Twin, protocol: int) -> None:
+def test_redis_call_matches_redis(twin: Twin, protocol: int) -> None:
     twin.real("HELLO", protocol)
     twin.ours("HELLO", protocol)
     for script in corpus("calls"):
         twin("EVAL", script, 0)
 
 
-def test_errors_and_their_places(twin: Twin) -> None:
+def test_errors_and_their_locations_match_redis(twin: Twin) -> None:
     twin("HSET", "h", "a", 1)
     for script in corpus("errors"):
         twin("EVAL", script, 0)
         twin("EVAL", "\n\n" + script, 0)
 
 
-def test_numbers_as_arguments(client: EngineClient) -> None:
+def test_numeric_arguments_use_the_shortest_digits(client: EngineClient) -> None:
     """7.2 prints the shortest digits, where 7.0 printed seventeen."""
     for number, text in ((0.1, b"0.1"), (3.14, b"3.14"), (1e17, b"100000000000000000")):
         client("EVAL", f"redis.call('SET', 'k', {number!r})", 0)
         assert client("GET", "k") == text
 
 
-def test_a_reply_nests_as_deep_as_the_stack_is(client: EngineClient) -> None:
+def test_reply_nesting_is_limited_by_the_stack(client: EngineClient) -> None:
     client.send("EVAL", "local t = {} t[1] = t return t", 0)
     assert client.take() == b"*1\r\n" * 7995 + b"-ERR reached lua stack limit\r\n"
 
 
-def test_keys_and_arguments(twin: Twin) -> None:
+def test_keys_and_arguments_match_redis(twin: Twin) -> None:
     script = "return {KEYS, ARGV}"
     twin("EVAL", script, 0)
     twin("EVAL", script, 1, "a", "b", "c")
@@ -71,7 +71,7 @@ def test_keys_and_arguments(twin: Twin) -> None:
     twin("EVALSHA", "a" * 40, "x")
 
 
-def test_script_cache(twin: Twin) -> None:
+def test_script_cache_matches_redis(twin: Twin) -> None:
     sha = twin("SCRIPT", "LOAD", "return 1")
     twin("SCRIPT", "EXISTS", sha, sha.upper(), "b" * 40, "x")
     for name in (sha, sha.upper(), "b" * 40, "x"):
@@ -92,14 +92,14 @@ def test_script_cache(twin: Twin) -> None:
     twin("EVALSHA", sha, 0)
 
 
-def test_no_debugger(client: EngineClient) -> None:
+def test_script_debug_accepts_only_no(client: EngineClient) -> None:
     assert client("SCRIPT", "DEBUG", "NO") == b"OK"
     assert client("SCRIPT", "DEBUG", "YES") == b"ERR this server has no debugger for scripts"
     assert client("SCRIPT", "DEBUG", "x") == b"ERR Use SCRIPT DEBUG YES/SYNC/NO"
     assert client("SCRIPT", "HELP")[0].startswith(b"SCRIPT <subcommand>")
 
 
-def test_scripts_that_only_eval_brought_make_room(client: EngineClient) -> None:
+def test_scripts_cached_by_eval_are_evicted(client: EngineClient) -> None:
     kept = client("SCRIPT", "LOAD", "return 'kept'")
     first = sha1(b"return 0").hexdigest()
     for number in range(500):
@@ -121,7 +121,7 @@ def test_scripts_that_only_eval_brought_make_room(client: EngineClient) -> None:
         "#!lua flags=no-writes,allow-oom,allow-stale,no-cluster,allow-cross-slot-keys",
     ],
 )
-def test_shebang(twin: Twin, line: str) -> None:
+def test_shebang_flags_match_redis(twin: Twin, line: str) -> None:
     for command in ("EVAL", "EVAL_RO"):
         twin(command, line, 0)
         twin(command, line + "\nreturn 1", 0)
@@ -129,7 +129,7 @@ def test_shebang(twin: Twin, line: str) -> None:
         twin(command, line + "\nreturn redis.call('SET', 'a', 'b')", 0)
 
 
-def test_read_only_scripts(twin: Twin) -> None:
+def test_read_only_scripts_match_redis(twin: Twin) -> None:
     twin("EVAL_RO", "return redis.call('GET', 'x')", 0)
     twin("EVAL_RO", "return redis.call('SET', 'a', 'b')", 0)
     twin("EVAL_RO", "return redis.pcall('SET', 'a', 'b')", 0)
@@ -142,7 +142,7 @@ def test_blocking_commands_do_not_wait(client: EngineClient) -> None:
     assert client("EVAL", "return redis.call('BLPOP', 'l', 0)", 0) == [b"l", b"x"]
 
 
-def test_database_and_protocol_of_a_script_are_its_own(client: EngineClient) -> None:
+def test_database_and_protocol_are_local_to_a_script(client: EngineClient) -> None:
     client("EVAL", "redis.call('SELECT', 3) redis.setresp(3) redis.call('SET', 'k', 'v')", 0)
     assert client("GET", "k") is None
     assert client("EVAL", "return redis.call('HGETALL', 'h')", 0) == []
@@ -150,7 +150,7 @@ def test_database_and_protocol_of_a_script_are_its_own(client: EngineClient) -> 
     assert client("GET", "k") == b"v"
 
 
-def test_statistics(twin: Twin) -> None:
+def test_script_statistics_match_redis(twin: Twin) -> None:
     twin("SET", "a", "b")
     twin("CONFIG", "RESETSTAT")
     for script in (
@@ -173,7 +173,7 @@ def _numbers(client: Any) -> list[bytes]:
     )
 
 
-def test_slow_log_and_monitor_see_what_scripts_call(client: EngineClient) -> None:
+def test_slowlog_and_monitor_see_commands_called_by_scripts(client: EngineClient) -> None:
     client("CONFIG", "SET", "slowlog-log-slower-than", 0)
     client("SLOWLOG", "RESET")
     client("EVAL", "redis.call('SET', 'a', 'b')", 0)
@@ -190,7 +190,7 @@ def test_slow_log_and_monitor_see_what_scripts_call(client: EngineClient) -> Non
     ]
 
 
-def test_info_tells_of_scripts(client: EngineClient) -> None:
+def test_info_reports_scripts(client: EngineClient) -> None:
     client("EVAL", "return 1", 0)
     rows = dict(row.split(b":") for row in client("INFO", "memory").split(b"\r\n") if b":" in row)
     assert rows[b"number_of_cached_scripts"] == b"1"
@@ -223,7 +223,7 @@ def test_effects_are_propagated_as_one_unit() -> None:
     assert [commands(unit) for unit in units] == [[b"SET a 1 PXAT 1700000010000"]]
 
 
-def test_set_repl_limits_who_gets_what() -> None:
+def test_set_repl_selects_the_propagation_targets() -> None:
     client, everything = watched()
     aof: list[Any] = []
     replicas: list[Any] = []
@@ -249,7 +249,7 @@ def test_waiters_are_served_after_the_script(client: EngineClient) -> None:
     assert other.replies() == [[b"l", b"1"]]
 
 
-def test_watch_and_transactions(twin: Twin) -> None:
+def test_scripts_with_watch_and_transactions_match_redis(twin: Twin) -> None:
     twin("WATCH", "k")
     twin.another()("EVAL", "redis.call('SET', 'k', 1)", 0)
     twin("MULTI")
@@ -262,7 +262,7 @@ def test_watch_and_transactions(twin: Twin) -> None:
     twin("EXEC")
 
 
-def test_rights_are_those_of_the_caller(client: EngineClient) -> None:
+def test_script_has_the_permissions_of_its_caller(client: EngineClient) -> None:
     client("ACL", "SETUSER", "ann", "on", "nopass", "~mine:*", "+@all", "-flushall")
     client("AUTH", "ann", "x")
     assert client("EVAL", "return redis.call('SET', 'mine:1', 'x')", 0) == b"OK"
@@ -273,11 +273,11 @@ def test_rights_are_those_of_the_caller(client: EngineClient) -> None:
     assert client("EVAL", "return redis.acl_check_cmd('FLUSHALL')", 0) is None
 
 
-# Scripts that do not end
+# Scripts that do not terminate
 
 
 class PassingClock(ManualClock):
-    """A clock that goes on by a millisecond whenever it is read."""
+    """A clock that advances by one millisecond on every read."""
 
     __slots__ = ("read_ns",)
 
@@ -291,7 +291,7 @@ class PassingClock(ManualClock):
 
 
 def slow_pair() -> tuple[EngineClient, EngineClient, list[tuple[Any, ...]], list[Any]]:
-    """Two clients; what is put into the list the second one sends while a script is busy."""
+    """Two clients; the second sends the commands in the list while a script is busy."""
     engine = new_node(busy_reply_threshold=20)[0].engine
     clock = PassingClock()
     engine = Engine(engine.config, clock, engine.rng, engine.table)
@@ -335,7 +335,7 @@ def test_every_endless_script_can_be_killed(script: str) -> None:
     assert other("PING") == b"PONG"
 
 
-def test_what_a_busy_server_allows() -> None:
+def test_busy_server_allows_only_a_few_commands() -> None:
     caller, other, requests, replies = slow_pair()
     requests += [
         *(("FUNCTION", "KILL"), ("FUNCTION", "STATS"), ("SHUTDOWN",), ("MULTI",), ("GET", "x")),
@@ -357,7 +357,7 @@ def test_a_script_that_has_written_cannot_be_killed() -> None:
     assert caller.engine.exit_status == 0
 
 
-def test_time_stands_still_for_a_script() -> None:
+def test_time_is_frozen_during_a_script() -> None:
     caller, _, requests, replies = slow_pair()
     requests.append(("PING",))
     caller("SET", "k", "v", "PX", 5)
@@ -366,7 +366,7 @@ def test_time_stands_still_for_a_script() -> None:
     assert replies == [BUSY]
 
 
-def test_a_limit_of_zero_is_none() -> None:
+def test_time_limit_of_zero_disables_busy_replies() -> None:
     caller, _, requests, replies = slow_pair()
     caller("CONFIG", "SET", "busy-reply-threshold", 0)
     requests.append(("PING",))
@@ -374,8 +374,8 @@ def test_a_limit_of_zero_is_none() -> None:
     assert replies == []
 
 
-def test_busy_over_the_network(node: Node) -> None:
-    """A million calls in a loop, interrupted by a client that comes only then."""
+def test_busy_script_is_handled_over_real_connections(node: Node) -> None:
+    """A loop of a million calls is interrupted by a client that connects meanwhile."""
     first, second = node.client(), node.client()
     first("CONFIG", "SET", "busy-reply-threshold", 20)
     first.send("EVAL", "for i = 1, 1e6 do redis.call('GET', 'x') end while true do end", 0)
@@ -394,7 +394,7 @@ def test_busy_over_the_network(node: Node) -> None:
 
 
 def test_lua_is_loaded_only_when_it_is_needed() -> None:
-    """Looking for the module in a fresh process: this one has run scripts already."""
+    """This needs a fresh process, because the test process has already run scripts."""
     import subprocess
 
     code = (
@@ -406,7 +406,7 @@ def test_lua_is_loaded_only_when_it_is_needed() -> None:
 
 
 @pytest.mark.parametrize("count", [7899, 7900, 7996, 7998])
-def test_as_many_arguments_as_lua_can_unpack(client: EngineClient, count: int) -> None:
+def test_call_accepts_as_many_arguments_as_lua_can_unpack(client: EngineClient, count: int) -> None:
     script = "local a = {'RPUSH', 'l'} for i = 1, ARGV[1] do a[i + 2] = i end return redis.%s(%s)"
     for call in ("call", "pcall"):
         assert client("EVAL", script % (call, "unpack(a)"), 0, count - 1) == count - 1

@@ -1,4 +1,4 @@
-"""Keys of requests, for the key specs of all commands that a real server has."""
+"""Key extraction, for the key specs of all commands that redis-server has."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ WORDS = (
 
 
 def spec_of(info: list[Any]) -> Spec:
-    """The parts of a spec that matter here, from an entry of COMMAND's RESP2 reply."""
+    """Build the relevant parts of a spec from an entry of COMMAND's RESP2 reply."""
     flags = frozenset(flag.decode() for flag in info[2])
     return Spec(
         name=info[0].decode().upper().replace("|", " "),
@@ -49,13 +49,13 @@ def key_spec(fields: dict[bytes, Any]) -> KeySpec:
 
 @pytest.fixture(scope="module")
 def specs(real_redis: RealRedis) -> list[tuple[Spec, list[Any]]]:
-    """Specs made of all entries of COMMAND, and these entries."""
+    """Specs built from all entries of COMMAND, together with those entries."""
     entries = real_redis.client()("COMMAND")
     entries += [child for entry in entries for child in entry[9]]
     return [(spec_of(entry), entry) for entry in entries]
 
 
-def test_legacy_range(specs: list[tuple[Spec, list[Any]]]) -> None:
+def test_legacy_key_range_matches_redis(specs: list[tuple[Spec, list[Any]]]) -> None:
     for spec, info in specs:
         assert (*legacy_range(spec), movable(spec)) == (
             *info[3:6],
@@ -64,7 +64,7 @@ def test_legacy_range(specs: list[tuple[Spec, list[Any]]]) -> None:
 
 
 def requests(spec: Spec, rng: random.Random) -> list[list[bytes]]:
-    """Random requests with enough arguments, half of them with "" as the third as MIGRATE has."""
+    """Generate random requests; half have "" as the third argument, as MIGRATE can."""
     found = []
     for _ in range(12):
         count = max(abs(spec.arity), 3) - 1 + (rng.randrange(6) if spec.arity < 0 else 0)
@@ -79,17 +79,17 @@ MISLED = ("XREAD", "XREADGROUP", "GEORADIUS", "GEORADIUSBYMEMBER")
 """Where random words make Redis find keys that the command does not use, and miss others."""
 
 
-def test_keys_as_redis_finds_them(
+def test_extracted_keys_match_redis(
     specs: list[tuple[Spec, list[Any]]], real_redis: RealRedis
 ) -> None:
     real = real_redis.client()
     entries = {entry.spec.name: entry for entry in command_table().all()}
     for spec, info in specs:
         if info[9] or spec.name in MISLED:
-            continue  # a container
+            continue  # a container command
         usage = entries[spec.name].spec.usage if spec.name in entries else ""
         spec = replace(spec, usage=usage)
-        # Seeded by name: the reference lists its commands in an order of its own each time.
+        # Seeded by name, because the reference lists its commands in a different order each time.
         for argv in requests(spec, random.Random(spec.name)):
             reply = real("COMMAND", "GETKEYSANDFLAGS", *argv)
             if isinstance(reply, ReplyError):
@@ -112,7 +112,7 @@ def find(name: str, *args: str) -> list[int]:
     return [key.at for key in find_keys(entry.spec, [name.encode(), *(a.encode() for a in args)])]
 
 
-def test_places() -> None:
+def test_key_positions_are_found() -> None:
     assert find("MSET", "a", "1", "b", "2") == [1, 3]
     assert find("BLPOP", "a", "b", "0") == [1, 2]
     assert find("SORT", "a", "STORE", "b", "store", "c") == [1, 5]
@@ -121,7 +121,7 @@ def test_places() -> None:
     assert find("PING") == []
 
 
-def test_numbers_that_are_none() -> None:
+def test_invalid_numkeys_yields_no_keys() -> None:
     spec = spec_of([b"x", -3, [], 0, 0, 0, [], [], [], []])
     spec = replace(spec, keys=counted("RW", 1))
     for numkeys in (b"", b"-1", b"x", b"0", b"99999999999999999999", b"2"):
@@ -130,7 +130,7 @@ def test_numbers_that_are_none() -> None:
     assert find_keys(spec, [b"X"]) == []
 
 
-def test_channels_are_no_keys() -> None:
+def test_channels_are_not_keys() -> None:
     entry = command_table().find([b"SPUBLISH"])
     assert entry is not None
     assert not has_keys(entry.spec)

@@ -1,4 +1,4 @@
-"""Passwords stay out of MONITOR and the slow log, however odd the request is."""
+"""Passwords never appear in MONITOR or the slow log, even in malformed requests."""
 
 from __future__ import annotations
 
@@ -28,9 +28,7 @@ REQUESTS = [
 
 @pytest.mark.parametrize("request_", REQUESTS)
 @pytest.mark.parametrize("in_transaction", [False, True])
-def test_nobody_else_sees_a_password(
-    client: EngineClient, request_: str, in_transaction: bool
-) -> None:
+def test_passwords_are_redacted(client: EngineClient, request_: str, in_transaction: bool) -> None:
     client("CONFIG", "SET", "slowlog-log-slower-than", 0)
     client("SET", "a", 1)
     monitor = client.another()
@@ -46,7 +44,7 @@ def test_nobody_else_sees_a_password(
     assert b"hunter2" not in told
 
 
-def test_what_is_no_secret_is_shown(client: EngineClient) -> None:
+def test_other_arguments_are_not_redacted(client: EngineClient) -> None:
     client("CONFIG", "SET", "slowlog-log-slower-than", 0)
     client("CONFIG", "SET", "hz", "12", "requirepass", "x", "port", "1")
     shown = client.engine.stats.slow_calls[0].argv

@@ -1,8 +1,8 @@
-"""Every spec against what a real redis-server says of its command.
+"""Every command spec, compared with what redis-server reports for that command.
 
-The reference is Redis 7.0.15, we follow 7.2; what changed in between is in ``NEW``,
-``CHANGED`` and ``RENAMED``. Texts are our own: summaries and notes are not compared, of
-histories only the versions, of complexities only the formulas.
+The reference is Redis 7.0.15, and pyredis follows 7.2; the differences are listed in ``NEW``,
+``CHANGED`` and ``RENAMED``. The texts are our own, so summaries and notes are not compared,
+histories only by version, and complexities only by formula.
 """
 
 from __future__ import annotations
@@ -315,11 +315,11 @@ RENAMED = {
 FORMULA = re.compile(r"O\((?:[^()]|\([^()]*\))*\)")
 
 
-# Replies in one order and without our own words
+# Normalized replies, without free text
 
 
 def plain(reply: Any) -> Any:
-    """Sets sorted, maps as dictionaries."""
+    """Normalize a reply: sort sets and convert maps to dictionaries."""
     if isinstance(reply, tuple) and reply[0] == "set":
         return ("set", sorted(map(plain, reply[1]), key=repr))
     if isinstance(reply, tuple) and reply[0] == "map":
@@ -332,10 +332,10 @@ INFO_FIELDS = "name arity flags first last step categories tips key_specs subcom
 
 def info_of(reply: Any) -> dict[str, Any]:
     info = dict(zip(INFO_FIELDS.split(), plain(reply), strict=True))
-    info["key_specs"] = [plain(item) for item in reply[8][1]]  # the order counts
+    info["key_specs"] = [plain(item) for item in reply[8][1]]  # the order matters
     for spec in info["key_specs"]:
         spec.pop("notes", None)
-    if info["subcommands"] == ("set", []):  # of all things, the type tells whether there are any
+    if info["subcommands"] == ("set", []):  # Redis uses a different reply type when there are none
         info["subcommands"] = []
     info["subcommands"] = sorted(child[0].decode() for child in info["subcommands"])
     return info
@@ -352,7 +352,7 @@ def docs_of(docs: dict[str, Any]) -> dict[str, Any]:
 
 
 def written(argument: Any) -> str:
-    """One argument on a line: ``[EX seconds:integer@2.6.12 ...]``."""
+    """Format an argument on one line: ``[EX seconds:integer@2.6.12 ...]``."""
     kind = argument["type"].decode()
     token = argument.get("token", b"").decode()
     name = argument["name"].decode()
@@ -374,7 +374,7 @@ def written(argument: Any) -> str:
 
 
 def renamed(argument: Any, reference: Any) -> None:
-    """Give arguments of the reference our names where 7.2 renamed them."""
+    """Rename the reference's arguments where Redis 7.2 renamed them."""
     for ours, theirs in zip(argument, reference, strict=False):
         if theirs["name"].decode() in RENAMED.get(ours["name"].decode(), "").split():
             theirs["name"] = ours["name"]
@@ -390,15 +390,15 @@ def reference(real_redis: RealRedis) -> Iterator[WireClient]:
 
 
 @pytest.mark.parametrize("name", ENTRIES)
-def test_spec(name: str, reference: WireClient) -> None:
+def test_spec_matches_redis(name: str, reference: WireClient) -> None:
     entry: Entry = ENTRIES[name]
     client = new_client()
     client("HELLO", 3)
-    assert entry.spec.summary.endswith("."), "the docstring begins with a sentence"
+    assert entry.spec.summary.endswith("."), "the docstring must begin with a sentence"
     info, (_, docs) = client("COMMAND", "INFO", name)[0], client("COMMAND", "DOCS", name)
     real_info = reference("COMMAND", "INFO", name)[0]
     if name in NEW:
-        assert real_info is None, "not new"
+        assert real_info is None, "the command is listed as new but exists in the reference"
         if name in NEW_ARGUMENTS:
             assert docs_of(plain(docs[0][1]))["arguments"] == NEW_ARGUMENTS[name]
         return

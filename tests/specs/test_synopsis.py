@@ -20,7 +20,7 @@ def tree(
 
 
 def short(argument: Argument) -> Any:
-    """Name, type and what is not the default."""
+    """Format an argument as its name, its type and its non-default attributes."""
     marks = "?" * argument.optional + "*" * argument.multiple + "+" * argument.multiple_token
     text = f"{argument.token or ''}:{argument.name}:{argument.type}{marks}"
     return (text, *map(short, argument.children)) if argument.children else text
@@ -30,7 +30,7 @@ def shape(usage: str, keys: tuple[KeySpec, ...] = ()) -> list[Any]:
     return [short(argument) for argument in tree(usage, keys)]
 
 
-def test_tokens_and_values() -> None:
+def test_tokens_and_values_are_parsed() -> None:
     assert shape("key [MATCH pattern] [REV]", first("RO")) == [
         ":key:key", "MATCH:pattern:pattern?", "REV:rev:pure-token?",
     ]  # fmt: skip
@@ -50,7 +50,7 @@ def test_a_token_and_several_values_are_a_block() -> None:
     ]  # fmt: skip
 
 
-def test_choices() -> None:
+def test_alternatives_become_oneof() -> None:
     assert shape("[NX | XX] <LEFT|RIGHT> [AGGREGATE <SUM | MIN | MAX>]") == [
         (":condition:oneof?", "NX:nx:pure-token", "XX:xx:pure-token"),
         (":where:oneof", "LEFT:left:pure-token", "RIGHT:right:pure-token"),
@@ -64,7 +64,7 @@ def test_choices() -> None:
     ]  # fmt: skip
 
 
-def test_repetitions() -> None:
+def test_ellipsis_marks_repetition() -> None:
     assert shape("a [a ...]") == shape("a ...") == [":a:string*"]
     assert shape("[a [a ...]]") == shape("[a ...]") == [":a:string?*"]
     assert shape("field value [field value ...]") == [
@@ -78,12 +78,12 @@ def test_repetitions() -> None:
     ]
 
 
-def test_repeated_choices() -> None:
+def test_alternatives_can_repeat() -> None:
     choice = (":a-b:oneof?*", ":a:string", ":b:string")
     assert shape("[a | b [a | b ...]]") == shape("[<a | b> ...]") == [choice]
 
 
-def test_a_token_of_the_first_value_only() -> None:
+def test_token_can_apply_to_the_first_value_only() -> None:
     assert shape("<BYRADIUS radius <M | KM> | BYBOX width height <M | KM>>") == [
         (":byradius-m-km-bybox-height-m-km:oneof",
          (":byradius-m-km:block", "BYRADIUS:radius:double",
@@ -93,7 +93,7 @@ def test_a_token_of_the_first_value_only() -> None:
     ]  # fmt: skip
 
 
-def test_marks_for_types_and_names() -> None:
+def test_annotations_set_types_and_names() -> None:
     usage = "min:double where=<a | b> [BY by-pattern=pattern] ip:port"
     assert shape(usage) == [
         ":min:double", (":where:oneof", ":a:string", ":b:string"), "BY:by-pattern:pattern?",
@@ -127,7 +127,7 @@ def test_versions_come_from_the_history() -> None:
 
 
 @pytest.mark.parametrize("usage", ["[a", "a]", "<a]", "a | b", "<a | b"])
-def test_what_is_no_synopsis(usage: str) -> None:
+def test_invalid_synopsis_is_rejected(usage: str) -> None:
     with pytest.raises(ValueError, match="synopsis"):
         parse(usage)
 

@@ -1,9 +1,8 @@
-"""The keys that a request is said to use are those that its command uses.
+"""The keys that a command's spec declares are the keys that the command accesses.
 
-ACL rules for keys rest on that. Databases record here which keys are looked up and which are
-written, while all commands run with random arguments. Where keys are behind options, these are
-made to mislead: they come in any order and several times, and their values are words that the
-command takes for options elsewhere.
+ACL key patterns depend on this. All commands run with random arguments on databases that record
+which keys are read and written. Where keys follow options, the options are adversarial: they come
+in any order, repeat, and have values that are option names elsewhere.
 """
 
 from __future__ import annotations
@@ -27,7 +26,8 @@ WHOLE_DATABASES = "KEYS SCAN RANDOMKEY FLUSHALL FLUSHDB SWAPDB DBSIZE".split()
 NOT_RUN = (
     "PFSELFTEST SHUTDOWN DEBUG MONITOR SYNC PSYNC REPLICAOF SLAVEOF FAILOVER MULTI QUIT CLIENT"
 ).split()
-SCRIPTS = "EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO".split()  # their calls are judged
+# The commands they call are checked instead.
+SCRIPTS = "EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO".split()
 
 
 TRAPS = b"streams store STOREDIST keys by Get limit COUNT group auth 1".split()
@@ -46,7 +46,7 @@ MISLEADING = {
 
 
 class Recorder(dict[bytes, Any]):
-    """The keys and values of a database."""
+    """A database's key-value mapping that records accesses."""
 
     def __init__(self, data: dict[bytes, Any]) -> None:
         super().__init__(data)
@@ -79,18 +79,18 @@ class Recorder(dict[bytes, Any]):
 
 
 class RecordingDatabase(Database):
-    """Notes the keys of changes, too: most values are changed in place."""
+    """A database that also records changed keys, since most values are changed in place."""
 
     __slots__ = ()
 
     def changed(self, key: bytes, event: str, count: int = 1) -> None:
-        if event != "xgroup-createconsumer":  # XREADGROUP only reads, as far as ACL rules go
+        if event != "xgroup-createconsumer":  # for ACL purposes, XREADGROUP only reads
             self.data.written.add(key)  # type: ignore[attr-defined]
         super().changed(key, event, count)
 
 
 def fill(client: EngineClient) -> None:
-    """Values of all types under the names that requests draw from."""
+    """Create values of all types under the key names that requests use."""
     client("FLUSHALL")
     for number, key in enumerate(KEYS["string"]):
         client("SET", key, number)
@@ -112,7 +112,7 @@ def fill(client: EngineClient) -> None:
 
 
 def misleading(rng: random.Random, name: str) -> list[bytes]:
-    """A request with options in any order and number, and odd values."""
+    """Generate a request with options in any order and number, and with misleading values."""
     start, *options = MISLEADING[name]
     words = " ".join([name, start, *rng.choices(options, k=rng.randrange(1, 5))]).encode().split()
     if name == "MIGRATE" and rng.random() < 0.5:
@@ -133,7 +133,7 @@ def entries() -> list[Entry]:
 @pytest.mark.sample(50)
 @pytest.mark.parametrize("entry", [pytest.param(each, id=each.name) for each in entries()])
 @pytest.mark.pure
-def test_no_other_key_is_touched(entry: Entry) -> None:
+def test_command_accesses_only_its_declared_keys(entry: Entry) -> None:
     rng = random.Random(entry.name)
     client = new_client()
     template = Template(entry, [key for keys in KEYS.values() for key in keys], (99, 0))
@@ -157,6 +157,6 @@ def test_no_other_key_is_touched(entry: Entry) -> None:
             continue
         assert has_keys(entry.spec), argv
         needs = key_needs(entry, argv)
-        if not entry.name.startswith("sort"):  # BY and GET need the right to all keys
+        if not entry.name.startswith("sort"):  # BY and GET require access to all keys
             assert touched <= {argv[need.at] for need in needs}, argv
         assert written <= {argv[need.at] for need in needs if need.permission & WRITE}, argv

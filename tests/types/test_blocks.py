@@ -1,4 +1,4 @@
-"""Blocks beside a dumb twin: one sorted list."""
+"""Blocks, compared with a model: one sorted list."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyredis.types.blocks import Blocks, Entry
 
 @pytest.mark.parametrize("block_max", [4, 9, 32])
 @pytest.mark.parametrize("different_scores", [1, 7, 1000])
-def test_beside_a_list(block_max: int, different_scores: int) -> None:
+def test_blocks_behave_like_a_sorted_list(block_max: int, different_scores: int) -> None:
     rng = random.Random(block_max * different_scores)
     blocks = Blocks([], [], block_max)
     twin: list[Entry] = []
@@ -40,7 +40,7 @@ def _equal_scores(count: int) -> Blocks:
     return Blocks([0.0] * count, [b"%06d" % number for number in range(count)])
 
 
-def test_equal_scores_are_searched_by_halves() -> None:
+def test_equal_scores_use_binary_search() -> None:
     compared = []
 
     class Counting(bytes):
@@ -52,7 +52,7 @@ def test_equal_scores_are_searched_by_halves() -> None:
     assert 14 <= len(compared) <= 20
 
 
-def test_the_tree_is_not_built_for_the_ends_nor_anew_for_each_write() -> None:
+def test_tree_is_not_built_for_the_ends_nor_rebuilt_on_each_write() -> None:
     blocks = _equal_scores(5000)
     assert blocks.members_between(0, 1) + blocks.members_between(4999, 5000) == [
         b"000000",

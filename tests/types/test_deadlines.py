@@ -1,4 +1,4 @@
-"""Deadlines beside a dict that is searched."""
+"""Deadlines, compared with a model: a dict with linear search."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ times = st.integers(0, 30)
 
 
 class DeadlinesBesideDict(RuleBasedStateMachine):
-    """Every method."""
+    """A state machine that exercises every method."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -54,7 +54,7 @@ DeadlinesBesideDict.TestCase.settings = settings(
 TestDeadlinesBesideDict = DeadlinesBesideDict.TestCase
 
 
-def test_a_deadline_moved_often_leaves_little_behind() -> None:
+def test_frequently_changed_deadline_leaves_few_stale_entries() -> None:
     deadlines = Deadlines()
     for when_ms in range(10_000):
         deadlines.set(b"a", when_ms)

@@ -1,4 +1,4 @@
-"""KeyIndex against a plain set, with SCAN's guarantee checked on every walk."""
+"""KeyIndex, compared with a plain set; SCAN's guarantee is checked on every iteration."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ counts = st.integers(1, 200)
 
 
 class IndexBesideSet(RuleBasedStateMachine):
-    """Random writes, samples and sweeps, with one walk under way at a time."""
+    """Random writes, samples and sweeps, with one scan in progress at a time."""
 
     def __init__(self) -> None:
         super().__init__()
         self.live: set[bytes] = set()
         self.index = KeyIndex()
         self.cursor = 0
-        self.owed: set[bytes] | None = None  # present since the walk began, not yet returned
+        self.owed: set[bytes] | None = None  # present since the scan began, not yet returned
 
     @rule(start=starts, count=counts)
     def add(self, start: int, count: int) -> None:
@@ -78,7 +78,7 @@ class IndexBesideSet(RuleBasedStateMachine):
         assert len(page) == len(set(page)) <= count
         self.owed -= set(page)
         if self.cursor == 0:
-            assert not self.owed, "the walk ended without a key that was there all the time"
+            assert not self.owed, "the scan missed a key that was present throughout"
             self.owed = None
 
     @rule(budget=st.integers(1, 100))
@@ -114,7 +114,7 @@ def test_scan_walks_from_the_right_and_ends_at_zero() -> None:
     assert KeyIndex().scan(0, 10) == KeyIndex().scan(7, 10) == (0, [])
 
 
-def test_a_key_moved_over_the_cursor_comes_twice() -> None:
+def test_key_moved_across_the_cursor_is_returned_twice() -> None:
     index = KeyIndex(keys(4))
     cursor, page = index.scan(0, 1)
     assert page == [b"k3"]
@@ -123,7 +123,7 @@ def test_a_key_moved_over_the_cursor_comes_twice() -> None:
     assert index.scan(cursor, 9) == (0, [b"k3", b"k1", b"k2"])
 
 
-def test_samples_are_uniform_with_stale_entries_about() -> None:
+def test_samples_are_uniform_despite_stale_entries() -> None:
     rng = random.Random(7)
     for picks_at_once in (1, 500):
         index = KeyIndex(keys(100))
@@ -138,7 +138,7 @@ def test_samples_are_uniform_with_stale_entries_about() -> None:
         assert chi_square < 85.4, "beyond the 99.9% quantile of 49 degrees of freedom"
 
 
-def test_pops_are_uniform_with_stale_entries_about() -> None:
+def test_pops_are_uniform_despite_stale_entries() -> None:
     rng = random.Random(8)
     counts: Counter[bytes] = Counter()
     for _ in range(2_000):
@@ -178,7 +178,7 @@ def test_churn_does_not_grow_the_list() -> None:
     index._check(set(keys(1_000, start=19_000)))
 
 
-def test_tidy_removes_all_in_one_round() -> None:
+def test_one_cleanup_pass_removes_all_stale_entries() -> None:
     index = KeyIndex(keys(1_000))
     for key in keys(100, start=450):
         index.discard(key)

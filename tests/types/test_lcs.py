@@ -1,4 +1,4 @@
-"""Longest common subsequence: the bit-parallel rows beside the plain table."""
+"""Longest common subsequence: the bit-parallel algorithm, compared with the plain table."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def table_of(a: bytes, b: bytes) -> list[list[int]]:
 
 
 def walk_back(a: bytes, b: bytes) -> list[Run]:
-    """The choice among equally long subsequences, cell by cell."""
+    """Backtrack cell by cell, choosing among equally long subsequences."""
     table, i, j = table_of(a, b), len(a), len(b)
     runs: list[Run] = []
     while i and j:
@@ -42,7 +42,7 @@ def walk_back(a: bytes, b: bytes) -> list[Run]:
 @given(texts, texts)
 @example(b"", b"")
 @example(b"ohmytext", b"mynewtext")
-def test_same_length_and_same_runs_as_the_table(a: bytes, b: bytes) -> None:
+def test_length_and_runs_match_the_table(a: bytes, b: bytes) -> None:
     assert lcs_length(a, b) == table_of(a, b)[-1][-1]
     assert lcs_runs(a, b) == walk_back(a, b)
 

@@ -1,4 +1,4 @@
-"""Prefixes that do not overlap, against a plain list that is searched from end to end."""
+"""Non-overlapping prefixes, compared with a linear search of a list."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ words = st.binary(max_size=6).map(lambda data: bytes(byte % 3 for byte in data))
 
 
 @given(st.lists(words, max_size=30), st.lists(words, max_size=30))
-def test_like_a_list(offered: list[bytes], asked: list[bytes]) -> None:
+def test_prefixes_behave_like_a_list(offered: list[bytes], asked: list[bytes]) -> None:
     prefixes, twin = Prefixes(), list[bytes]()
     for word in offered:
         alike = sorted(each for each in twin if each.startswith(word) or word.startswith(each))

@@ -29,12 +29,12 @@ def data(size: int) -> bytes:
 
 
 @pytest.mark.parametrize("size", VECTORS)
-def test_every_recipe_and_its_limits(size: int) -> None:
+def test_hash_matches_the_reference_for_every_length_class(size: int) -> None:
     assert f"{xxh3_64(data(size)):016x}" == VECTORS[size]
     assert xxh3_64(bytearray(data(size))) == xxh3_64(data(size))
 
 
-def test_leading_zeros_count() -> None:
+def test_hash_with_leading_zeros_is_correct() -> None:
     """The value is from Redis' own tests."""
     text = (
         b"v8lf0c11xh8ymlqztfd3eeq16kfn4sspw7fqmnuuq3k3t75em5wdizgcdw7uc26nnf961u2jkfzkjytls2kwlj"

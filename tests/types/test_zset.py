@@ -1,4 +1,4 @@
-"""ZSet beside a dumb twin: a dict, sorted whenever somebody asks."""
+"""ZSet, compared with a model: a dict that is sorted on demand."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ from pyredis.types.zset import (
 
 members = st.sampled_from([b"", b"\0", b"a", b"a\0", b"\xff", *(b"m%02d" % n for n in range(45))])
 scores = st.sampled_from([-inf, -2.5, -1.0, 0.0, 5e-324, 0.1, 1.0, 3.0, 1e300, inf])
-parts = st.integers(0, 12)  # twelfths of the set, so that ranks hit whatever its size is
+parts = st.integers(0, 12)  # twelfths of the set, so that ranks are in range for any size
 seeds = st.integers(0, 99)
 
 
 class ZSetBesideDict(RuleBasedStateMachine):
-    """Every method with every argument, against the twin; as a list and in tiny blocks."""
+    """Every method compared with the model, both as a list and in tiny blocks."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -128,7 +128,7 @@ class ZSetBesideDict(RuleBasedStateMachine):
             cursor, page = self.zset.scan(cursor, count)
             seen += page
         assert sorted(seen) == self.ordered()
-        assert self.zset.skiplist or seen == self.ordered(), "a small set comes in order"
+        assert self.zset.skiplist or seen == self.ordered(), "a small set is scanned in order"
 
     @rule()
     def copy(self) -> None:
@@ -152,7 +152,7 @@ class TestBesideDict(ZSetBesideDict.TestCase):  # type: ignore[misc, valid-type]
 
 
 def build(*pairs: tuple[bytes, float]) -> ZSet:
-    """A set that is in tiny blocks if it has more than six entries."""
+    """Build a set that uses tiny blocks if it has more than six entries."""
     zset = ZSet.of(pairs, 128, 64)
     if len(zset) > 6:
         zset.order = Blocks(*in_order(zset.scores.values(), zset.scores), 8)
@@ -170,7 +170,7 @@ def test_a_list_becomes_blocks_and_each_zero_keeps_its_sign() -> None:
 
 
 @pytest.mark.parametrize("size", [5, 40])
-def test_lex_bounds(size: int) -> None:
+def test_lex_bounds_select_the_expected_members(size: int) -> None:
     words = [b"%02d" % number for number in range(size)]
     zset = build(*((word, 7.0) for word in words))
     for low, high, first, last in [
@@ -198,7 +198,7 @@ def test_lex_bounds(size: int) -> None:
     assert ZSet().lex_bounds(LEX_MIN, LEX_MAX) == (0, 0)
 
 
-def test_parse_bounds() -> None:
+def test_range_bounds_are_parsed() -> None:
     assert parse_lex_bound(b"-") == LEX_MIN
     assert parse_lex_bound(b"+") == LEX_MAX
     assert parse_lex_bound(b"[") == LexBound(b"", False)
