@@ -19,13 +19,16 @@ FILES = sorted(path for package in PACKAGES for path in package.rglob("*.py"))
 # The I/O layer: modules that may access the operating system. Everything else is the core.
 SHELL = {
     "pyredis/__main__.py",
+    "pyredis/client/blocking.py",
     "pyredis/config/file.py",
     "pyredis/lab/cli.py",
     "pyredis/ports/system.py",
     "cluster/server/process.py",
     "sentinel/server/process.py",
 }
-SHELL_ROOMS = tuple(f"pyredis/{room}/" for room in "net process programs lab/real tools".split())
+SHELL_ROOMS = tuple(
+    f"pyredis/{room}/" for room in "net process programs lab/real local tools".split()
+)
 FORBIDDEN_IMPORTS = {"socket", "asyncio", "select", "selectors", "subprocess", "threading", "ssl"}
 FORBIDDEN_CALLS = re.compile(
     r"\b(time\.(time|monotonic|perf_counter)(_ns)?|datetime\.now|os\.urandom"

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
+from typing import Final
+
+_FIELD: Final = re.compile(r"^([^#:\r\n][^:\r\n]*):([^\r\n]*)", re.MULTILINE)
 
 
 def parse_info(reply: bytes | str) -> dict[str, str]:
@@ -14,8 +18,7 @@ def parse_info(reply: bytes | str) -> dict[str, str]:
     {'role': 'master', 'connected_slaves': '0'}
     """
     text = reply if isinstance(reply, str) else reply.decode("utf-8", "surrogateescape")
-    lines = text.replace("\r\n", "\n").split("\n")
-    return dict(line.split(":", 1) for line in lines if ":" in line and line[0] != "#")
+    return dict(_FIELD.findall(text))
 
 
 def parse_pairs(reply: Sequence[bytes]) -> dict[str, str]:

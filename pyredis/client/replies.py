@@ -1,9 +1,10 @@
 """A client-side parser for RESP2 and RESP3 replies.
 
-    simple string   Status("OK")       integer   int            null      None
-    error           Failure("ERR ..")  bulk      bytes          array     list
-    map             dict               set       list           double    float
-    push            Push([...])
+    simple string   Status (a str)     integer   int                 null         None
+    error           Failure (a str)    bulk      bytes               array        list
+    map             Map (a dict)       set       Set (a list)        push         Push (a list)
+    double          Double (a float)   boolean   Boolean (0 or 1)    big number   BigNumber (an int)
+    verbatim        Verbatim (bytes)   attributes are skipped
 
 Input may be split at any byte. ``show`` formats a reply on one line for display, and ``text``
 converts it to plain text for comparisons.
@@ -11,7 +12,7 @@ converts it to plain text for comparisons.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 Reply = Any
@@ -39,6 +40,56 @@ class Push(list[Any]):
     """A RESP3 push message."""
 
 
+class Set(list[Any]):
+    """A RESP3 set, in the order in which it was sent."""
+
+
+class Map(dict[str, Any]):
+    """A RESP3 map. The keys are converted to text; ``pairs`` has them as they were sent."""
+
+    def __init__(self, items: list[Any]) -> None:
+        self.pairs = list(zip(items[::2], items[1::2], strict=True))
+        super().__init__((text(key), value) for key, value in self.pairs)
+
+
+class Double(float):
+    """A RESP3 double. ``digits`` is the number as the server has written it."""
+
+    def __init__(self, digits: bytes) -> None:
+        self.digits = digits
+
+
+class Boolean(int):
+    """A RESP3 boolean: 0 or 1, as RESP2 would send it."""
+
+
+class BigNumber(int):
+    """A RESP3 big number."""
+
+
+class Verbatim(bytes):
+    """A RESP3 verbatim string, without its format prefix."""
+
+
+_DEPTH_MAX: Final = 256  # deeper replies would exhaust the stack of the code that walks them
+_AGGREGATES: Final[dict[bytes, Callable[[list[Any]], Reply]]] = {
+    b"*": list,
+    b"~": Set,
+    b">": Push,
+    b"%": Map,
+    b"|": Map,
+}
+_SCALARS: Final[dict[bytes, Callable[[bytes], Reply]]] = {
+    b"+": lambda line: Status(line.decode("utf-8", "surrogateescape")),
+    b"-": lambda line: Failure(line.decode("utf-8", "surrogateescape")),
+    b":": int,
+    b"_": lambda line: None,
+    b"#": lambda line: Boolean(line == b"t"),
+    b",": Double,
+    b"(": BigNumber,
+}
+_KINDS: Final = {b"$", b"=", *_AGGREGATES, *_SCALARS}
+_INCOMPLETE: Final = object()
 _FREQUENT: Final[dict[bytes, Reply]] = {
     b"+PONG\r\n": Status("PONG"),
     b"+OK\r\n": Status("OK"),
@@ -47,79 +98,85 @@ _FREQUENT: Final[dict[bytes, Reply]] = {
 _FREQUENT_MAX_BYTES: Final = max(map(len, _FREQUENT))
 
 
-class _Short(Exception):
-    """Raised when a reply is incomplete and more bytes are needed."""
-
-
 class ReplyReader:
-    """An incremental reply parser. O(bytes), but an incomplete reply is reparsed each time."""
+    """An incremental reply parser. It takes O(bytes) time, however a reply is split."""
 
-    __slots__ = ("_buffer",)
+    __slots__ = ("_at", "_buffer", "_chunks", "_missing_bytes", "_open")
 
     def __init__(self) -> None:
         self._buffer = b""
+        self._at = 0  # the first byte of the buffer that has not been parsed
+        self._chunks: list[bytes] = []  # received, but not joined to the buffer yet
+        self._missing_bytes = 0  # of the bulk string that is being received
+        self._open: list[tuple[bytes, int, list[Reply]]] = []  # aggregates: kind, size, elements
 
     def receive(self, data: bytes) -> None:
         """Add bytes from the connection."""
-        self._buffer = self._buffer + data if self._buffer else data
+        self._chunks.append(data)
+        self._missing_bytes -= len(data)
 
     def replies(self) -> Iterator[Reply]:
         """Yield and consume all complete replies. Raises ValueError for malformed input."""
-        while data := self._buffer:
-            end = len(data)
-            reply = _FREQUENT.get(data) if end <= _FREQUENT_MAX_BYTES else None
-            if reply is None:
-                try:
-                    reply, end = _parse(data, 0)
-                except _Short:
-                    return
-            self._buffer = data[end:]
-            yield reply
+        while self._missing_bytes <= 0:
+            if self._chunks:
+                self._buffer = self._buffer[self._at :] + b"".join(self._chunks)
+                self._at = self._missing_bytes = 0
+                self._chunks.clear()
+            data = self._buffer
+            if self._at == len(data):
+                self._buffer, self._at = b"", 0
+                return
+            if len(data) <= _FREQUENT_MAX_BYTES and not self._open and data in _FREQUENT:
+                self._buffer = b""
+                yield _FREQUENT[data]
+            elif (reply := self._parse()) is _INCOMPLETE:
+                return
+            else:
+                yield reply
 
-
-def _parse(data: bytes, at: int) -> tuple[Reply, int]:
-    end = data.find(_CRLF, at)
-    if end < 0:
-        raise _Short
-    kind, line, after = data[at : at + 1], data[at + 1 : end], end + 2
-    if kind == b"+":
-        return Status(line.decode("utf-8", "surrogateescape")), after
-    if kind == b":":
-        return int(line), after
-    if kind == b"-":
-        return Failure(line.decode("utf-8", "surrogateescape")), after
-    if kind in (b"$", b"="):
-        size = int(line)
-        if size < 0:
-            return None, after
-        if len(data) < after + size + 2:
-            raise _Short
-        skip = 4 if kind == b"=" else 0
-        return data[after + skip : after + size], after + size + 2
-    if kind in (b"*", b"~", b">"):
-        size = int(line)
-        if size < 0:
-            return None, after
-        items: list[Any] = Push() if kind == b">" else []
-        for _ in range(size):
-            item, after = _parse(data, after)
-            items.append(item)
-        return items, after
-    if kind == b"%":
-        pairs: list[Any] = []
-        for _ in range(2 * int(line)):
-            item, after = _parse(data, after)
-            pairs.append(item)
-        return dict(zip(map(text, pairs[::2]), pairs[1::2], strict=True)), after
-    if kind == b"_":
-        return None, after
-    if kind == b"#":
-        return int(line == b"t"), after
-    if kind == b",":
-        return float(line), after
-    if kind == b"(":
-        return int(line), after
-    raise ValueError(f"not a reply: {data[at : at + 40]!r}")
+    def _parse(self) -> Reply:
+        """Parse elements until a reply is complete, or return _INCOMPLETE."""
+        data, stack = self._buffer, self._open
+        while kind := data[self._at : self._at + 1]:
+            at = self._at
+            if kind not in _KINDS:
+                raise ValueError(f"not a reply: {data[at : at + 40]!r}")
+            end = data.find(_CRLF, at)
+            if end < 0:
+                break
+            line, after = data[at + 1 : end], end + 2
+            if kind in _SCALARS:
+                value = _SCALARS[kind](line)
+            elif (size := int(line)) < 0:
+                value = None
+            elif kind not in _AGGREGATES:
+                start, after = after, after + size + 2
+                if len(data) < after:
+                    self._missing_bytes = after - len(data)
+                    break
+                value = data[start : after - 2]
+                if kind == b"=":
+                    value = Verbatim(value[4:])
+            elif size:
+                if len(stack) == _DEPTH_MAX:
+                    raise ValueError("reply is nested too deeply")
+                stack.append((kind, 2 * size if kind in b"%|" else size, []))
+                self._at = after
+                continue
+            else:
+                value = _AGGREGATES[kind]([])
+            self._at = after
+            # Add the value to its aggregate, and close each aggregate that this completes.
+            while kind != b"|":  # attributes describe the next value, and are not an element
+                if not stack:
+                    return value
+                kind, size, items = stack[-1]
+                items.append(value)
+                if len(items) < size:
+                    break
+                stack.pop()
+                value = _AGGREGATES[kind](items)
+        return _INCOMPLETE
 
 
 def text(reply: Reply) -> str:

@@ -31,10 +31,10 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, BinaryIO, Final, NamedTuple
 
+from pyredis.client.blocking import Client, ResponseError, Target
 from pyredis.persistence.aof.manifest import SUFFIX, Manifest, ManifestError, Part, decode
 from pyredis.tools.check_aof import AOF_FOLDER, Failed, Options, check, good_size
 from pyredis.tools.check_rdb import RdbCheck
-from pyredis.tools.client import Client, Refused, Target
 from pyredis.tools.console import CHUNK_BYTES, ToolError, cause, chunks, free_path, reason
 
 LISTING: Final = "backup.json"
@@ -215,9 +215,9 @@ class Maker:
         deadline_s = time.monotonic() + self._timeout_s
         while True:
             try:
-                client("BGSAVE")
+                client.call("BGSAVE")
                 break
-            except Refused as error:
+            except ResponseError as error:
                 busy = "already in progress" in str(error) or "Another child" in str(error)
                 if not busy or time.monotonic() > deadline_s:
                     raise

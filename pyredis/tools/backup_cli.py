@@ -7,6 +7,7 @@ import os
 import sys
 import time
 
+from pyredis.client.blocking import Client, Target
 from pyredis.tools.backup import (
     Backup,
     Maker,
@@ -17,9 +18,9 @@ from pyredis.tools.backup import (
     rotate,
     verify,
 )
-from pyredis.tools.client import Client, Target, add_login, target_of
 from pyredis.tools.console import ToolError, exit_on_signals, human
 from pyredis.tools.folder_users import user_of
+from pyredis.tools.login import add_login, target_of
 
 _DESCRIPTION = """\
 Copy the data of a running node to a folder; list, verify and restore such copies.

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from pyredis.client.blocking import ClientError
 from pyredis.process.names import ignore_locale
 from pyredis.tools.console import ToolError
 from pyredis.version import VERSION
@@ -151,7 +152,7 @@ def main(arguments: Sequence[str] | None = None, name: str | None = None) -> int
         status = program(words, title)
         sys.stdout.flush()
         return status
-    except ToolError as error:
+    except (ToolError, ClientError) as error:
         print(error, file=sys.stderr)
         return 1
     except BrokenPipeError:

@@ -11,12 +11,13 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
+from pyredis.client.blocking import Client, ClientError, ResponseError, Target
 from pyredis.cluster.model.slots import describe, of
 from pyredis.protocol.nodes import Line
 from pyredis.quorum import majority
-from pyredis.tools.client import Client, Refused, Target, add_login, target_at
 from pyredis.tools.cluster_views import View, disputed, read_view, uncovered
-from pyredis.tools.console import Arguments, ToolError
+from pyredis.tools.console import Arguments
+from pyredis.tools.login import add_login, target_at
 from pyredis.tools.open_slots import STAGES, Diagnosis, Step, diagnose, opened
 
 PAGE_KEYS: Final = 100
@@ -53,11 +54,11 @@ class Patient:
             if line is not first.myself and line.is_member:
                 try:
                     self._ask(Client(target._replace(host=line.host, port=line.port), 5.0))
-                except ToolError as error:
+                except ClientError as error:
                     self.silent[line.address] = str(error)
 
     def _ask(self, client: Client) -> View:
-        view = read_view(client("CLUSTER", "NODES").decode("utf-8", "replace"))
+        view = read_view(client.call("CLUSTER", "NODES").decode("utf-8", "replace"))
         view.myself.host, view.myself.port = client.target.host, client.target.port
         self._clients[view.myself.id] = client
         self.views.append(view)
@@ -71,7 +72,9 @@ class Patient:
     def count(self, slot: int) -> dict[str, int]:
         """Return the number of keys in a slot on each primary, by node ID."""
         return {
-            view.myself.id: self._clients[view.myself.id]("CLUSTER", "COUNTKEYSINSLOT", str(slot))
+            view.myself.id: self._clients[view.myself.id].call(
+                "CLUSTER", "COUNTKEYSINSLOT", str(slot)
+            )
             for view in self.views
             if view.myself.is_primary
         }
@@ -88,8 +91,8 @@ class Patient:
     def tasks(self, view: View) -> list[dict[bytes, Any]]:
         """Return a node's atomic slot migration tasks; empty if it lacks CLUSTER MIGRATION."""
         try:
-            found = self._clients[view.myself.id]("CLUSTER", "MIGRATION", "STATUS", "ALL")
-        except Refused:
+            found = self._clients[view.myself.id].call("CLUSTER", "MIGRATION", "STATUS", "ALL")
+        except ResponseError:
             return []
         return [dict(zip(task[::2], task[1::2], strict=True)) for task in found]
 
@@ -100,8 +103,8 @@ class Patient:
             self._move(client, step.slot, step.target)
             return
         try:
-            client("CLUSTER", "SETSLOT", str(step.slot), *step.words)
-        except Refused as error:
+            client.call("CLUSTER", "SETSLOT", str(step.slot), *step.words)
+        except ResponseError as error:
             if "only with masters" not in str(error):  # it lost its last slot and became a replica
                 raise
 
@@ -115,10 +118,10 @@ class Patient:
         login = ("AUTH2", user, password) if user else ("AUTH", password)
         place = target.host, str(target.port), "", "0", str(MOVE_MS)
         options = (*(() if is_homeward else ("REPLACE",)), *(login if password else ()), "KEYS")
-        while keys := client("CLUSTER", "GETKEYSINSLOT", str(slot), str(PAGE_KEYS)):
+        while keys := client.call("CLUSTER", "GETKEYSINSLOT", str(slot), str(PAGE_KEYS)):
             try:
-                client("MIGRATE", *place, *options, *keys)
-            except Refused as error:
+                client.call("MIGRATE", *place, *options, *keys)
+            except ResponseError as error:
                 if "BUSYKEY" not in str(error):
                     raise
                 for key in keys:
@@ -127,12 +130,12 @@ class Patient:
     def _bring_home(self, client: Client, words: tuple[str | bytes, ...]) -> None:
         """Move one key to the owner of its slot, or delete it if the owner has it."""
         try:
-            client("MIGRATE", *words)
-        except Refused as error:
+            client.call("MIGRATE", *words)
+        except ResponseError as error:
             if "BUSYKEY" not in str(error):
                 raise
-            client("ASKING")
-            client("DEL", words[-1])
+            client.call("ASKING")
+            client.call("DEL", words[-1])
 
 
 # Findings

@@ -11,8 +11,7 @@ import os
 import re
 from contextlib import suppress
 
-from pyredis.tools.client import Client, Refused, Target, is_listening
-from pyredis.tools.console import ToolError
+from pyredis.client.blocking import Client, ClientError, Target, is_listening
 
 _SERVER = re.compile(rb"(redis|valkey|keydb)-server")
 
@@ -43,12 +42,7 @@ def user_of(folder: str, target: Target) -> str:
 def _folder_of(target: Target) -> str:
     """Return a node's ``dir`` setting, or "" if it cannot be read."""
     try:
-        client = Client(target, 2.0)
-    except ToolError:
+        with Client(target, 2.0) as client:
+            return client.config("dir")
+    except ClientError:
         return ""
-    try:
-        return client.config("dir")
-    except (Refused, ToolError):
-        return ""
-    finally:
-        client.close()

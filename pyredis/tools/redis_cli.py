@@ -19,10 +19,11 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import unquote, urlsplit
 
+from pyredis.client.blocking import Client, ClientError, Target
+from pyredis.client.replies import Failure, Push, Reply, Status
 from pyredis.protocol.quoting import split_args
-from pyredis.tools.answers import Answer, pretty, raw
-from pyredis.tools.client import Client, Target
 from pyredis.tools.console import Arguments, ToolError
+from pyredis.tools.reply_format import pretty, raw
 from pyredis.version import REDIS_VERSION
 
 _STREAMS: Final = frozenset((b"subscribe", b"psubscribe", b"ssubscribe", b"monitor"))
@@ -98,8 +99,8 @@ def main(arguments: list[str], program: str = "pyredis cli") -> int:
     if options.last_from_stdin:
         words.append(sys.stdin.buffer.read())
     if words:
-        answer = session.run(words)
-        return int(options.errors_fail and answer.kind == b"-")
+        reply = session.run(words)
+        return int(options.errors_fail and isinstance(reply, Failure))
     if sys.stdin.isatty():
         return _prompt(session)
     for line in sys.stdin.buffer:
@@ -139,7 +140,7 @@ class Session:
 
     def __init__(self, options: argparse.Namespace) -> None:
         self.target = _target(options)
-        self._show: Callable[[Answer], bytes] = raw if options.raw else pretty
+        self._show: Callable[[Reply], bytes] = raw if options.raw else pretty
         self._errors_fail = options.errors_fail
         self._redirections_max = _REDIRECTIONS_MAX if options.follows else 0
         self._protocol = options.protocol
@@ -158,30 +159,29 @@ class Session:
         return f"{self.target.name}{database}{'(TX)' if self._in_transaction else ''}> "
 
     def connect(self) -> Client:
-        """Return the connection, opening and setting it up if there is none. Raises ToolError."""
+        """Return the connection, opening and setting it up if there is none. Raises ClientError."""
         if self._client is None:
             self._is_lost = True
             self._in_transaction = False
             target = self.target
             client = Client(target._replace(password=""), timeout_s=None)
-            steps = []
-            if target.password:
-                user = [target.user] if target.user else []
-                steps.append(["AUTH", *user, target.password])
+            steps = [target.auth_command] if target.password else []
             if self._protocol:
-                steps.append(["HELLO", self._protocol])
+                steps.append(("HELLO", self._protocol))
             if self._database != "0":
-                steps.append(["SELECT", self._database])
+                steps.append(("SELECT", self._database))
             for step in steps:
-                answer = client.ask(*step)
-                if answer.kind == b"-":  # redis-cli goes on, too: the node may need no password
-                    print(f"{step[0]} failed: {answer.text.decode()}", file=sys.stderr)
+                reply = client.request(*step)
+                if isinstance(
+                    reply, Failure
+                ):  # redis-cli goes on, too: the node may need no password
+                    print(f"{step[0]} failed: {reply}", file=sys.stderr)
             self._client = client
             self._is_lost = False
         return self._client
 
     def run_line(self, line: bytes) -> None:
-        """Split a line of input into arguments, and run it as a command. Raises ToolError."""
+        """Split a line of input into arguments, and run it as a command. Raises ClientError."""
         try:
             words = split_args(line)
         except ValueError:
@@ -190,53 +190,53 @@ class Session:
         if words:
             self.run(words)
 
-    def run(self, words: list[bytes]) -> Answer:
+    def run(self, words: list[bytes]) -> Reply:
         """Run a command and print its reply. After SUBSCRIBE or MONITOR, keep printing messages.
 
-        Raises ToolError if the connection cannot be opened or is lost.
+        Raises ClientError if the connection cannot be opened or is lost.
         """
         client = self.connect()
         names = words[0].lower(), b".".join(words[:2]).lower()
         show = self._show if _TEXTS.isdisjoint(names) else _as_text
         try:
-            answer = self._ask(words)
+            reply = self._request(words)
             for _ in range(self._redirections_max):
-                if not self._follow(answer):
+                if not self._follow(reply):
                     break
                 client = self.connect()
-                answer = self._ask(words)
-            self._print(answer, show)
-            self._note(words, answer)
-            if names[0] in _STREAMS and answer.kind != b"-":
+                reply = self._request(words)
+            self._print(reply, show)
+            self._track_state(words, reply)
+            if names[0] in _STREAMS and not isinstance(reply, Failure):
                 if show is pretty:
                     print("Reading messages... (press Ctrl-C to quit)", flush=True)
                 while True:
                     self._print(client.read(), show)
-        except (ToolError, KeyboardInterrupt) as error:
-            self._is_lost = isinstance(error, ToolError)
+        except (ClientError, KeyboardInterrupt) as error:
+            self._is_lost = isinstance(error, ClientError)
             self._client = None
             client.close()
             if names[0] != b"shutdown" or not self._is_lost:
                 raise
-            answer = Answer(b"_")  # the end of the connection is the reply
-        return answer
+            reply = None  # the end of the connection is the reply
+        return reply
 
-    def _ask(self, words: list[bytes]) -> Answer:
+    def _request(self, words: list[bytes]) -> Reply:
         client = self.connect()
-        answer = client.ask(*words)
-        while answer.kind == b">" and not words[0].lower().endswith(b"subscribe"):
-            self._print(answer, self._show)  # a message that came before the reply
-            answer = client.read()
-        return answer
+        reply = client.request(*words)
+        while isinstance(reply, Push) and not words[0].lower().endswith(b"subscribe"):
+            self._print(reply, self._show)  # a message that came before the reply
+            reply = client.read()
+        return reply
 
-    def _follow(self, answer: Answer) -> bool:
+    def _follow(self, reply: Reply) -> bool:
         """Follow a MOVED or ASK redirection, and return whether there was one to follow.
 
         Redirections inside a transaction are not followed: the other node would run its commands
         one by one, without MULTI.
         """
-        found = _REDIRECTION.fullmatch(answer.text.decode("latin-1"))
-        if answer.kind != b"-" or found is None or self._in_transaction:
+        found = _REDIRECTION.fullmatch(reply) if isinstance(reply, Failure) else None
+        if found is None or self._in_transaction:
             return False
         word, slot, host, port = found.groups()
         self.connect().close()
@@ -247,35 +247,35 @@ class Session:
         if self._show is pretty:
             print(f"-> Redirected to slot [{slot}] located at {self.target.name}", flush=True)
         if word == "ASK":
-            self._ask([b"ASKING"])
+            self._request([b"ASKING"])
         return True
 
-    def _print(self, answer: Answer, show: Callable[[Answer], bytes]) -> None:
-        failed = self._errors_fail and answer.kind == b"-"
+    def _print(self, reply: Reply, show: Callable[[Reply], bytes]) -> None:
+        failed = self._errors_fail and isinstance(reply, Failure)
         file = sys.stderr.buffer if failed else sys.stdout.buffer
-        file.write(show(answer) + b"\n")
+        file.write(show(reply) + b"\n")
         file.flush()
 
-    def _note(self, words: list[bytes], answer: Answer) -> None:
+    def _track_state(self, words: list[bytes], reply: Reply) -> None:
         """Track the selected database and the MULTI state, for the prompt and for reconnecting."""
         name = words[0].lower()
-        if name == b"select" and answer.kind == b"+":
+        if name == b"select" and isinstance(reply, Status):
             self._database = words[1].decode()
-        elif name == b"multi" and answer.kind == b"+":
+        elif name == b"multi" and isinstance(reply, Status):
             self._in_transaction = True
             self._database_before = self._database
-        elif name == b"reset" and answer.kind == b"+":
+        elif name == b"reset" and isinstance(reply, Status):
             self._in_transaction = False
             self._database = "0"
         elif name in (b"exec", b"discard") and self._in_transaction:
             self._in_transaction = False
-            if answer.kind != b"*":  # nothing was executed
+            if not isinstance(reply, list):  # nothing was executed
                 self._database = self._database_before
 
 
-def _as_text(answer: Answer) -> bytes:
+def _as_text(reply: Reply) -> bytes:
     """Format a human-readable reply, such as INFO's, unquoted and without its final newline."""
-    return raw(answer).removesuffix(b"\n")
+    return raw(reply).removesuffix(b"\n")
 
 
 def _prompt(session: Session) -> int:
@@ -286,7 +286,7 @@ def _prompt(session: Session) -> int:
         try:
             session.connect()
             session.run_line(os.fsencode(line))
-        except ToolError as error:
+        except ClientError as error:
             print(error, file=sys.stderr)
         except KeyboardInterrupt:
             print()  # the end of a stream, or of a long wait

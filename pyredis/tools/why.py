@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
-from contextlib import closing
 from typing import Any, Final, NamedTuple
 
-from pyredis.tools.client import Client, Target, add_login, target_at
+from pyredis.client.blocking import Client, ClientError, Target
 from pyredis.tools.cluster_views import read_view
 from pyredis.tools.console import Arguments, ToolError
+from pyredis.tools.login import add_login, target_at
 
-_PATIENCE_S: Final = 5.0
+_TIMEOUT_S: Final = 5.0
 _DESCRIPTION: Final = """\
 Ask all nodes of a cluster, or all Sentinels of a group: what keeps a failover from starting or
 ending, which replica would take over, who has voted for whom, and what must not be lost.
@@ -37,17 +37,17 @@ class Question(NamedTuple):
 def questions(client: Client) -> Iterator[Question]:
     """Yield one question for a cluster, or one per primary that a Sentinel monitors.
 
-    Raises ToolError.
+    Raises ClientError.
     """
-    info = client("INFO", "server")
-    if b"redis_mode:cluster" in info:
-        view = read_view(_text(client("CLUSTER", "NODES")))
+    mode = client.info("server").get("redis_mode")
+    if mode == "cluster":
+        view = read_view(_text(client.call("CLUSTER", "NODES")))
         lines = [each for each in view.lines.values() if each.is_member and each is not view.myself]
         yield Question("Cluster", ("CLUSTER", "WHY"), [(each.host, each.port) for each in lines])
-    elif b"redis_mode:sentinel" in info:
-        for group in client("SENTINEL", "MASTERS"):
+    elif mode == "sentinel":
+        for group in client.call("SENTINEL", "MASTERS"):
             name = _text(_fields(group)["name"])
-            peers = map(_fields, client("SENTINEL", "SENTINELS", name))
+            peers = map(_fields, client.call("SENTINEL", "SENTINELS", name))
             others = [(_text(peer["ip"]), int(peer["port"])) for peer in peers]
             yield Question(f"Group {name}", ("SENTINEL", "WHY", name), others)
 
@@ -59,10 +59,10 @@ def show(question: Question, first: Target) -> bool:
     print(question.title)
     for host, port in places:
         try:
-            with closing(Client(first._replace(host=host, port=port), _PATIENCE_S)) as client:
-                answers = _fields(client(*question.words))
-        except ToolError as error:
-            print(f"  {host}:{port} does not tell: {error}")
+            with Client(first._replace(host=host, port=port), _TIMEOUT_S) as client:
+                answers = _fields(client.call(*question.words))
+        except ClientError as error:
+            print(f"  {host}:{port} did not answer: {error}")
             continue
         for topic, answer in answers.items():
             if lines := tuple(map(_text, answer if isinstance(answer, list) else [answer])):
@@ -96,7 +96,7 @@ def main(arguments: list[str], program: str = "pyredis why") -> int:
     add_login(parser)
     options = parser.parse_args(arguments)
     target = target_at(options, options.address)
-    with closing(Client(target, _PATIENCE_S)) as client:
+    with Client(target, _TIMEOUT_S) as client:
         found = list(questions(client))
     if not found:
         raise ToolError(f"{options.address} is neither in a cluster nor a Sentinel with a group")

@@ -25,9 +25,9 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
+from pyredis.client.blocking import ClientError, Target
 from pyredis.cluster.model.slots import members, slot_of
 from pyredis.protocol.resp import encode_command
-from pyredis.tools.client import Target
 from pyredis.tools.cluster_doctor import Patient, examine
 from pyredis.tools.console import ToolError, exit_on_signals
 from pyredis.tools.open_slots import Step, diagnose
@@ -160,7 +160,7 @@ class Mover:
                 with contextlib.closing(self.look()) as patient:
                     self.repair(patient)
                     ways[0](patient)
-            except (ToolError, OSError, TookTooLongError, IndexError):
+            except (ToolError, ClientError, OSError, TookTooLongError, IndexError):
                 self.interrupted += 1  # somebody has died: go on from what is there
                 self._stops.wait(0.5)
 

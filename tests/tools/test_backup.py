@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 import trustme
 
+from pyredis.client.blocking import Target
 from pyredis.persistence.aof.manifest import Manifest, decode
 from pyredis.tools.backup import LISTING, backups, node_name
 from pyredis.tools.check_aof import AOF_FOLDER
 from pyredis.tools.cli import main
-from pyredis.tools.client import Target
 from pyredis.tools.folder_users import user_of
 from tests.support import Node, RealRedis, WireClient, free_port
 from tests.support.processes import info, until

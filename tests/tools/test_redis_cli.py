@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import fcntl
-import io
 import os
 import pty
 import subprocess
@@ -14,8 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.tools.answers import pretty, raw, read_answer
+from pyredis.client.replies import ReplyReader
 from pyredis.tools.cli import main
+from pyredis.tools.reply_format import pretty, raw
 from tests.support import ROOT, Node, free_port
 
 OURS = [sys.executable, "-m", "pyredis.tools.cli", "cli"]
@@ -66,7 +66,9 @@ def run(
     ],
 )
 def test_replies_as_text(wire: bytes, at_a_terminal: str | None, in_a_pipe: str | None) -> None:
-    answer = read_answer(io.BytesIO(wire))
+    reader = ReplyReader()
+    reader.receive(wire)
+    (answer,) = reader.replies()
     if at_a_terminal is not None:
         assert pretty(answer).decode() == at_a_terminal
     if in_a_pipe is not None:

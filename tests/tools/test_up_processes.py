@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.client.blocking import Client, Target
 from pyredis.tools import cli
-from pyredis.tools.client import Client, Target
 from tests.sentinel.groups import until
 from tests.support import REDIS_SERVER, ROOT
 

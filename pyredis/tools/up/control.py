@@ -17,6 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from pyredis.client.blocking import ClientError
 from pyredis.tools.console import ToolError, reason
 
 PREFIX: Final = "pyredis-up-"
@@ -47,7 +48,7 @@ def serve(home: Path, answer: Callable[[list[str]], str]) -> None:
                 return  # a liveness probe from ``running``
             try:
                 reply = f"+{answer(words)}"
-            except ToolError as error:
+            except (ToolError, ClientError) as error:
                 reply = f"-{error}"
             except OSError as error:
                 reply = f"-{reason(error)}"

@@ -13,6 +13,7 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Final
 
+from pyredis.client.blocking import ClientError
 from pyredis.tools.console import ToolError
 from pyredis.tools.up import events
 from pyredis.tools.up.events import Event
@@ -261,7 +262,7 @@ def _answers(process: Process) -> bool:
         raise ToolError(f"{process.node.name} cannot start. The end of its log:\n{log}")
     try:
         return bool(ask(process.node, "PING"))
-    except ToolError:
+    except ClientError:
         return False
 
 

@@ -15,7 +15,7 @@ import socket
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from pyredis.tools.client import Target, is_listening
+from pyredis.client.blocking import Target, is_listening
 from pyredis.tools.console import ToolError, reason
 
 GROUP_NAME: Final = "mymaster"  # the name that Redis' own documents give to a group

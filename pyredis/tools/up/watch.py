@@ -14,8 +14,9 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 
-from pyredis.tools.client import Client, Refused
-from pyredis.tools.console import ToolError
+from pyredis.client.blocking import Client, ClientError, ResponseError
+from pyredis.client.info import parse_info, parse_pairs
+from pyredis.protocol.nodes import read_line
 from pyredis.tools.up.layout import GROUP_NAME, Layout, Node
 
 PERIOD_S: Final = 0.5
@@ -83,9 +84,9 @@ class Watch:
                 if client is None:
                     client = Client(node.target, SILENCE_S)
                 self.seen[node.name] = self._ask(node, client)
-            except Refused as refusal:
-                self.seen[node.name] = str(refusal).removeprefix(f"{node.address}: ")
-            except ToolError:
+            except ResponseError as error:
+                self.seen[node.name] = str(error.reply)
+            except ClientError:
                 if client is not None:
                     client.close()
                 client = None
@@ -97,9 +98,9 @@ class Watch:
     def _ask(self, node: Node, client: Client) -> Seen:
         if not node.has_data:
             return sentinel_seen(
-                client("SENTINEL", "MASTER", GROUP_NAME),
-                client("SENTINEL", "REPLICAS", GROUP_NAME),
-                client("SENTINEL", "SENTINELS", GROUP_NAME),
+                client.call("SENTINEL", "MASTER", GROUP_NAME),
+                client.call("SENTINEL", "REPLICAS", GROUP_NAME),
+                client.call("SENTINEL", "SENTINELS", GROUP_NAME),
             )
         offsets = {
             each.address: seen.offset
@@ -108,7 +109,7 @@ class Watch:
         }
         seen = server_seen(client.info("replication"), client.info("keyspace"), offsets)
         if self._layout.kind == "cluster":
-            nodes, info = client("CLUSTER", "NODES"), client("CLUSTER", "INFO")
+            nodes, info = client.call("CLUSTER", "NODES"), client.call("CLUSTER", "INFO")
             seen = seen._replace(member=member_seen(nodes.decode(), info.decode()))
         return seen
 
@@ -116,11 +117,11 @@ class Watch:
         while True:
             try:
                 client = Client(node.target, None)
-                client.ask("PSUBSCRIBE", "*")
+                client.request("PSUBSCRIBE", "*")
                 while True:
-                    _, _, channel, message = client.read().items
-                    self._told(node, channel.text.decode(), message.text.decode())
-            except ToolError:
+                    _, _, channel, message = client.read()
+                    self._told(node, channel.decode(), message.decode())
+            except ClientError:
                 time.sleep(START_PERIOD_S)
 
 
@@ -145,22 +146,21 @@ def member_seen(nodes: str, info: str) -> Member:
     """Build a cluster node's view from its replies to CLUSTER NODES and CLUSTER INFO."""
     slots: tuple[str, ...] = ()
     epoch, down = 0, []
-    for line in nodes.splitlines():
-        _, address, flags, _, _, _, config_epoch, _, *ranges = line.split()
-        words = flags.split(",")
-        if "myself" in words:
-            slots, epoch = tuple(each for each in ranges if each[0] != "["), int(config_epoch)
-        elif "fail" in words or "fail?" in words:
-            down.append(address.partition("@")[0])
-    return Member(slots, epoch, "cluster_state:ok" in info, tuple(sorted(down)))
+    for line in map(read_line, nodes.splitlines()):
+        if "myself" in line.flags:
+            slots, epoch = line.ranges, line.config_epoch
+        elif line.flags & {"fail", "fail?"}:
+            down.append(line.address)
+    is_ok = parse_info(info).get("cluster_state") == "ok"
+    return Member(slots, epoch, is_ok, tuple(sorted(down)))
 
 
 def sentinel_seen(
     primary: list[bytes], replicas: Iterable[list[bytes]], peers: Iterable[list[bytes]]
 ) -> Sentinel:
     """Build a Sentinel's view from its replies to SENTINEL MASTER, REPLICAS and SENTINELS."""
-    first = _fields(primary)
-    members = [first, *map(_fields, replicas), *map(_fields, peers)]
+    first = parse_pairs(primary)
+    members = [first, *map(parse_pairs, replicas), *map(parse_pairs, peers)]
     return Sentinel(
         _address(first),
         int(first["config-epoch"]),
@@ -169,19 +169,11 @@ def sentinel_seen(
     )
 
 
-def _fields(flat: list[bytes]) -> dict[str, str]:
-    texts = [item.decode("utf-8", "replace") for item in flat]
-    return dict(zip(texts[::2], texts[1::2], strict=True))
-
-
 def _address(fields: dict[str, str]) -> str:
     return f"{fields['ip']}:{fields['port']}"
 
 
 def ask(node: Node, *words: str | bytes) -> Any:
-    """Send one command to a node on a new connection, and return the reply. Raises ToolError."""
-    client = Client(node.target, SILENCE_S)
-    try:
-        return client(*words)
-    finally:
-        client.close()
+    """Send one command to a node on a new connection, and return the reply. Raises ClientError."""
+    with Client(node.target, SILENCE_S) as client:
+        return client.call(*words)
