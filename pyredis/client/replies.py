@@ -140,14 +140,18 @@ class ReplyReader:
         while kind := data[self._at : self._at + 1]:
             at = self._at
             if kind not in _KINDS:
-                raise ValueError(f"not a reply: {data[at : at + 40]!r}")
+                raise _malformed(data, at)
             end = data.find(_CRLF, at)
             if end < 0:
                 break
             line, after = data[at + 1 : end], end + 2
+            try:
+                header = _SCALARS.get(kind, int)(line)  # the value itself, or its size
+            except ValueError:
+                raise _malformed(data, at) from None
             if kind in _SCALARS:
-                value = _SCALARS[kind](line)
-            elif (size := int(line)) < 0:
+                value = header
+            elif (size := header) < 0:
                 value = None
             elif kind not in _AGGREGATES:
                 start, after = after, after + size + 2
@@ -177,6 +181,10 @@ class ReplyReader:
                 stack.pop()
                 value = _AGGREGATES[kind](items)
         return _INCOMPLETE
+
+
+def _malformed(data: bytes, at: int) -> ValueError:
+    return ValueError(f"not a reply: {data[at : at + 40]!r}")
 
 
 def text(reply: Reply) -> str:

@@ -1,8 +1,7 @@
 """The parser for a data node's INFO reply, which extracts the fields that Sentinel acts on.
 
-The reply has a hundred or more ``name:value`` lines. Sentinel polls often, so only the few that it
-needs are parsed. ``read`` accepts any text and never fails: a missing field gets the default that
-Redis' Sentinel uses. Fields about following a primary are read only for a replica.
+``read`` accepts any text and never fails: a missing field gets the default that Redis' Sentinel
+uses. Fields about following a primary are read only for a replica.
 """
 
 from __future__ import annotations
@@ -10,14 +9,9 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from pyredis.config.config import decode
+from pyredis.client.info import parse_info
 from pyredis.sentinel.model.settings import PORT_MAX
 
-_FIELD: Final = re.compile(
-    rb"\n(run_id|role|slave\d+|slave_priority|slave_repl_offset|replica_announced|master_(?:host|port"
-    rb"|link_status|link_down_since_seconds|repl_offset|failover_state|replid2?)|second_repl_offset"
-    rb"|startup_guard|uptime_in_seconds|master_sync_last_io_seconds_ago):([^\r\n]*)"
-)
 _SLAVE: Final = re.compile(r"slave\d+\Z")
 # no whitespace: hosts are written to the configuration file
 _HOST: Final = re.compile(r"[!-~]{1,255}")
@@ -67,7 +61,7 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
     Some facts are kept from ``last`` if the reply omits them: the priority, which a primary does
     not report, and the uptime and the number of keys, which ``INFO replication`` does not show.
     """
-    fields = {name.decode(): decode(value) for name, value in _FIELD.findall(b"\n" + text)}
+    fields = parse_info(text)
     is_primary = fields.get("role") == "master"
     replids = (fields.get("master_replid", ""), fields.get("master_replid2", ""))
     _, has_keyspace, keyspace = text.partition(b"# Keyspace")

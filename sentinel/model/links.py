@@ -110,16 +110,13 @@ class Connection:
         self.received_ms = now_ms
         self._unread_bytes += len(data)
         self._reader.receive(data)
-        try:
-            for reply in self._reader.replies():
-                self._unread_bytes = 0
-                on_reply = self.pending.popleft() if self.pending else self._on_reply
-                if on_reply is not None:
-                    on_reply(now_ms, reply)
-                if self._number is None:
-                    return  # the callback has closed the connection
-        except RecursionError as error:
-            raise ValueError("a reply nested too deeply") from error
+        for reply in self._reader.replies():
+            self._unread_bytes = 0
+            on_reply = self.pending.popleft() if self.pending else self._on_reply
+            if on_reply is not None:
+                on_reply(now_ms, reply)
+            if self._number is None:
+                return  # the callback has closed the connection
         if self._unread_bytes > REPLY_MAX_BYTES:
             raise ValueError("a reply without end")
 

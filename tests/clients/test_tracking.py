@@ -16,6 +16,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from redis.cache import CacheConfig
 
+from pyredis.client.info import parse_info
 from pyredis.clients.tracking import EFFORT_KEYS
 from tests.support import EngineClient, Node, Push, RealRedis, WireClient, new_client
 
@@ -521,8 +522,7 @@ def test_tracking_state_is_reported(client: EngineClient) -> None:
 
     def counts() -> list[int]:
         names = ("clients", "total_keys", "total_items", "total_prefixes")
-        lines = client("INFO", "clients", "stats").decode().splitlines()
-        found = dict(line.split(":") for line in lines if line.startswith("tracking_"))
+        found = parse_info(client("INFO", "clients", "stats"))
         return [int(found["tracking_" + name]) for name in names]
 
     one, other = client.another(), client.another()

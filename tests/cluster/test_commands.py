@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from pyredis.client.info import parse_info
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules.redirects import stable_slots
@@ -158,7 +159,7 @@ def test_failures_are_counted(world: World) -> None:
     first, victim = world.members[1], world.members[0]
     world.kill(victim)
     assert world.run(5000, lambda: first.cluster.nodes[victim.id].health is Health.FAIL)
-    info = dict(line.split(":") for line in run(first, "INFO").decode().splitlines())
+    info = parse_info(run(first, "INFO"))
     assert info["cluster_state"] == "fail"
     assert info["cluster_slots_fail"] == "5461"
     assert run(first, "COUNT-FAILURE-REPORTS", victim.id) == 1

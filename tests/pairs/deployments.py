@@ -16,11 +16,10 @@ from typing import Any, Final
 import redis
 import trustme
 
-from pyredis.tools.client import Client, Refused, Target
-from pyredis.tools.console import ToolError
+from pyredis.client.blocking import Client, ClientError, ResponseError, Target
 from tests.cluster.groups import is_served, port_with_bus, settle
 from tests.sentinel.groups import DATA, HOST, NAME, OURS, SENTINELS, Process, quiet_port, until
-from tests.support import ROOT, ReplyError, to_argv
+from tests.support import ROOT, ReplyError
 
 SECRET: Final = "s3cret"
 PATIENT_MS: Final = 60_000
@@ -105,10 +104,11 @@ class Server(Process):
         try:
             if self._client is None:
                 self._client = Client(self.target, LIMIT_S)  # type: ignore[assignment]
-            return self._client(*to_argv(argv))  # type: ignore[misc]
-        except Refused as error:
+            reply = self._client.call(*argv)
+            return reply.encode() if isinstance(reply, str) else reply
+        except ResponseError as error:
             return ReplyError(str(error).encode())
-        except ToolError as error:
+        except ClientError as error:
             self.hang_up()
             raise ConnectionError(str(error)) from error
 

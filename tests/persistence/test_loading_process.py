@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from pyredis.client.info import parse_info
 from tests.support import Node, RealRedis, WireClient
 from tests.support.processes import info, real, running, until
 
@@ -47,7 +48,7 @@ def loading(client: WireClient) -> dict[str, str]:
     """Wait until loading has begun, and return the INFO fields about it."""
     until(lambda: info(client, "loading") == "1" and info(client, "loading_loaded_bytes") != "0")
     text: str = client("INFO", "persistence").decode()
-    lines = dict(line.split(":", 1) for line in text.split("\r\n") if ":" in line)
+    lines = parse_info(text)
     return {name: value for name, value in lines.items() if "load" in name}
 
 

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from pyredis.client.info import parse_info
 from pyredis.persistence.loading import LoadError
 from pyredis.persistence.store import SYNC_INTERVAL_BYTES, StoreError, store
 from pyredis.ports.system import ChildEnd, Report
@@ -50,7 +51,7 @@ class Server:
 
     def info(self, name: str) -> str:
         text = self("INFO", "everything")
-        fields = dict(line.split(":", 1) for line in text.decode().split("\r\n") if ":" in line)
+        fields = parse_info(text)
         return fields[name]
 
     def logged(self, text: str) -> bool:

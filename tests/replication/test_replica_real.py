@@ -9,6 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from pyredis.client.info import parse_info
 from pyredis.ports.machine import (
     Close,
     Connect,
@@ -149,8 +150,7 @@ def primary(*options: str) -> Iterator[RealRedis]:
 
 def replicas(client: WireClient) -> list[dict[str, str]]:
     """Return the replicas that INFO lists."""
-    info = client("INFO", "replication").decode().splitlines()
-    lines = [line.split(":", 1) for line in info if ":" in line]
+    lines = parse_info(client("INFO", "replication")).items()
     return [
         dict(pair.split("=") for pair in value.split(","))
         for name, value in lines

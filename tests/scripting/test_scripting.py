@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from pyredis.client.info import parse_info
 from pyredis.engine.engine import Engine
 from pyredis.node.node import DataNode
 from pyredis.ports.system import ManualClock
@@ -192,9 +193,9 @@ def test_slowlog_and_monitor_see_commands_called_by_scripts(client: EngineClient
 
 def test_info_reports_scripts(client: EngineClient) -> None:
     client("EVAL", "return 1", 0)
-    rows = dict(row.split(b":") for row in client("INFO", "memory").split(b"\r\n") if b":" in row)
-    assert rows[b"number_of_cached_scripts"] == b"1"
-    assert int(rows[b"used_memory_vm_eval"]) > 10_000
+    rows = parse_info(client("INFO", "memory"))
+    assert rows["number_of_cached_scripts"] == "1"
+    assert int(rows["used_memory_vm_eval"]) > 10_000
 
 
 # Effects

@@ -16,6 +16,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+from pyredis.client.info import parse_info
 from pyredis.clients.session import Session
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
@@ -250,8 +251,7 @@ class Member:
 
     def info(self, section: str = "replication") -> dict[str, str]:
         """INFO as a dict."""
-        lines = self("INFO", section).decode().splitlines()
-        return dict(line.split(":", 1) for line in lines if ":" in line)
+        return parse_info(self("INFO", section))
 
     def digest(self) -> bytes:
         """DEBUG DIGEST."""

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
+from pyredis.client.info import parse_info
 from tests.support import Node, RealRedis, WireClient
 from tests.support.samples import VALUES
 
@@ -56,7 +57,7 @@ def until(is_so: Callable[[], bool]) -> None:
 
 def info(client: WireClient, name: str) -> str:
     text: str = client("INFO", "persistence").decode()
-    return dict(line.split(":", 1) for line in text.split("\r\n") if ":" in line)[name]
+    return parse_info(text)[name]
 
 
 def children_of(node: Node) -> list[int]:

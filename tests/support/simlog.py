@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyredis.client.info import parse_info
 from pyredis.inmemory.disk import SimDisk
 from pyredis.keyspace.digest import data_digest
 from pyredis.protocol.resp import encode_command
@@ -50,4 +51,4 @@ def digest(made: SimServer) -> bytes:
 
 def info(made: SimServer, name: str) -> str:
     text: str = made("INFO", "persistence").decode()
-    return dict(line.split(":", 1) for line in text.split("\r\n") if ":" in line)[name]
+    return parse_info(text)[name]

@@ -382,8 +382,9 @@ def test_what_is_no_redis(reply: bytes, capsys: pytest.CaptureFixture[str]) -> N
         thread.start()
         assert main(["backup", "create", "x", "--port", str(port)]) == 1
         thread.join()
-    first = reply.decode().strip()
-    assert capsys.readouterr().err == f"127.0.0.1:{port}: this is no Redis: {first}\n"
+    assert capsys.readouterr().err == (
+        f"127.0.0.1:{port} is not a Redis server: not a reply: {reply!r}\n"
+    )
 
 
 @pytest.mark.needs("redis-server")

@@ -57,7 +57,7 @@ class Up:
     def ask(self, *words: str, host: str = HOSTS[0]) -> object:
         client = Client(Target(host, self.port))
         try:
-            return client(*words)
+            return client.call(*words)
         finally:
             client.close()
 

@@ -21,7 +21,7 @@ def test_a_cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
         other.kill()
         assert main(["why", place(one)], "pyredis") == 0
         told = capsys.readouterr().out
-        assert f"{place(other)} does not tell" in told
+        assert f"{place(other)} did not answer" in told
         assert f"state\n  {place(one)}:\n" in told
 
 
@@ -35,7 +35,7 @@ def test_sentinels(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
         one.start()
         assert main(["why", place(one)], "pyredis") == 0
         told = capsys.readouterr().out
-        assert told.startswith(f"Group shop\n  {HOST}:{gone} does not tell")
+        assert told.startswith(f"Group shop\n  {HOST}:{gone} did not answer")
         assert f"failover\n  {place(one)}:\n" in told
         one("SENTINEL", "REMOVE", "shop")
         assert main(["why", place(one)], "pyredis") == 1

@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from pyredis.client.info import parse_info
 from pyredis.client.replies import NO_ANSWER, Reply, Status, text
 from pyredis.lab.real.addresses import BUS_PORT, PORT
 from pyredis.lab.real.network import RealNetwork
@@ -148,8 +149,7 @@ class Servers:
     def info(self, name: str, *sections: str) -> dict[str, str]:
         """Return a server's INFO fields, or {} if it does not reply."""
         reply = self.ask(name, ["INFO", *sections])
-        lines = text(reply).splitlines() if isinstance(reply, bytes) else []
-        return dict(line.split(":", 1) for line in lines if ":" in line)
+        return parse_info(reply) if isinstance(reply, bytes) else {}
 
     def count_syncs(self, names: Iterable[str]) -> Counter[str]:
         """Refresh these servers' sync counters; return the totals of all processes seen."""

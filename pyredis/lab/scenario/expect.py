@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from pyredis.client.info import parse_info
 from pyredis.client.replies import NO_ANSWER, Failure, Reply, show, text
 from pyredis.lab.scenario import shards
 from pyredis.lab.scenario.groups import GroupQueries, count_events, describe, disagreement
@@ -153,8 +154,6 @@ def _check_reply(reply: Reply, operator: str, value: str) -> str:
 def _check_field(reply: Reply, field: str, operator: str, value: str) -> str:
     if isinstance(reply, Failure):
         return _check_reply(reply, operator, value)
-    for line in text(reply).splitlines():
-        name, _, found = line.partition(":")
-        if name == field:
-            return compare(found, operator, value)
+    if (found := parse_info(text(reply)).get(field)) is not None:
+        return compare(found, operator, value)
     return "there is no such field"

@@ -36,6 +36,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from pyredis.client.info import parse_info
 from pyredis.client.replies import text
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.nodes.node import ProcessState
@@ -298,8 +299,7 @@ class Liveness:
 
     def _was_current_us(self, node: SimDataNode) -> int:
         """Return when a server last replicated, by its INFO; negative if it restarted empty."""
-        lines = text(node.ask_now("INFO", "replication")).split()
-        facts = dict(line.split(":", 1) for line in lines if ":" in line)
+        facts = parse_info(text(node.ask_now("INFO", "replication")))
         down_s = int(facts.get("master_link_down_since_seconds", 0))
         if facts.get("role") == "slave" and down_s >= 0:
             return self._world.now_us - (down_s + 1) * US_PER_S
