@@ -109,7 +109,7 @@ class Leader:
         """Record the commands that would be propagated to replicas, or stop that."""
         self.tap.commands()
         self.engine.feeds[:] = [self.tap] if wanted else []
-        self.engine.observe()
+        self.engine.update_observers()
 
     def follow_time(self) -> None:
         """Set the engine's wall clock to real time, and advance its monotonic clock to match."""

@@ -88,7 +88,7 @@ class DataKind(NodeKind[DataNode]):
         node = DataNode(engine)
         connect_storage(node, ports)
         if engine.config.replicaof is not None:
-            node.replication.begin_as_replica(*engine.config.replicaof)
+            node.replication.start_as_replica(*engine.config.replicaof)
         return node
 
 

@@ -57,8 +57,8 @@ def _count_slots(kind: type) -> int:
     return len(names)
 
 
-def size_of(thing: object) -> int:
+def size_of(obj: object) -> int:
     """Return ``sys.getsizeof`` as in the pure build, so that both builds evict the same keys."""
-    kind: type = type(thing)
+    kind: type = type(obj)
     slots = _count_slots(kind)
-    return _HEAD_BYTES + _ATTRIBUTE_BYTES * slots if slots else sys.getsizeof(thing)
+    return _HEAD_BYTES + _ATTRIBUTE_BYTES * slots if slots else sys.getsizeof(obj)

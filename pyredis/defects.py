@@ -15,7 +15,7 @@ import traceback
 from collections.abc import Callable
 from typing import Final
 
-_AGAIN_NS: Final = 60_000_000_000
+_REPEAT_INTERVAL_NS: Final = 60_000_000_000
 
 
 class Defects:
@@ -38,18 +38,18 @@ class Defects:
         """
         error = error or sys.exc_info()[1]
         assert error is not None
-        key = what, type(error), _place(error)
+        key = what, type(error), _location(error)
         now_ns = self._clock_ns()
-        reported_ns, count = self._reported.get(key, (now_ns - _AGAIN_NS, -1))
+        reported_ns, count = self._reported.get(key, (now_ns - _REPEAT_INTERVAL_NS, -1))
         count += 1
-        if now_ns - reported_ns < _AGAIN_NS:
+        if now_ns - reported_ns < _REPEAT_INTERVAL_NS:
             self._reported[key] = reported_ns, count
             return
         self._reported[key] = now_ns, 0
         if count:
             self._log(f"=== BUG REPORT: {what} failed again, {count} times since the last report")
         else:
-            lines = story(self._hides(), error)
+            lines = traceback_lines(self._hides(), error)
             for line in (f"=== BUG REPORT: {what} failed{detail}: {lines[-1]}", *lines):
                 self._log(line)
 
@@ -59,7 +59,7 @@ def name_of(job: Callable[..., object]) -> str:
     return getattr(getattr(job, "func", job), "__qualname__", type(job).__name__)
 
 
-def story(hidden: bool, error: BaseException | None = None) -> list[str]:
+def traceback_lines(hidden: bool, error: BaseException | None = None) -> list[str]:
     """Return the traceback lines of ``error`` (default: the exception being handled).
 
     With ``hidden``, exception messages are omitted because they may contain user data. A message
@@ -79,7 +79,7 @@ def story(hidden: bool, error: BaseException | None = None) -> list[str]:
     return lines
 
 
-def _place(error: BaseException) -> str:
+def _location(error: BaseException) -> str:
     """Return the file name and line number at which an exception was raised."""
     at = error.__traceback__
     while at is not None and at.tb_next is not None:

@@ -45,7 +45,7 @@ def surroundings() -> dict[str, Any]:
     server = SimpleNamespace(
         wall_ms=lambda: 0, offset=lambda: 0, silence_ms=lambda: 0, slots_with_keys=lambda: 0
     )
-    facts = new_node()[0].replication.replica.facts
+    facts = new_node()[0].replication.replica.context
     events = iter([Tick(), Tick()])
 
     def next_event(until: int | None) -> Tick:

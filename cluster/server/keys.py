@@ -38,7 +38,7 @@ class SlotIndex(KeyIndex):
         """Convert a plain key index, keeping each key's position so that no SCAN misses one."""
         found = cls()
         found.order, found.stale = index.order, index.stale
-        found.place, found.numbers = index.place, index.numbers
+        found.sweep_position, found.hashes = index.sweep_position, index.hashes
         for key in found.order:
             if key not in found.stale:
                 found._add_to_slot(key)

@@ -38,5 +38,5 @@ class ClusterKind(NodeKind[ClusterNode]):
         # The role is set before the data is loaded, to allow a partial resynchronization.
         primary = cluster.myself.primary
         if primary is not None and primary.host:
-            node.replication.begin_as_replica(*data_address(cluster, primary))
+            node.replication.start_as_replica(*data_address(cluster, primary))
         return node

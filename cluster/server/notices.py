@@ -81,7 +81,7 @@ class Notices:
         engine = self._engine
         number = engine.rng.getrandbits(48)  # no other node of the cluster may use the same
         for session in list(engine.sessions.values()):
-            if session.wants_notices and session.resp3:
+            if session.wants_notifications and session.resp3:
                 engine.push(session, encode(PushReply([name, number, *words_for(session)]), True))
 
     def notify_switch(self, switch: Switched) -> None:

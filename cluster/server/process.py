@@ -223,4 +223,4 @@ class ClusterServer(DataServer):
 
     def give_up(self, link: int, reason: str) -> None:
         """Close a bus link, and report it to the state machine as ``Lost``."""
-        self._driver.give_up(link, reason)
+        self._driver.abort_link(link, reason)

@@ -40,8 +40,8 @@ from pyredis.cluster.server.notices import Notices
 from pyredis.cluster.server.shutdown_failover import ClusterShutdownFailover
 from pyredis.commands.data.databases import flush
 from pyredis.config.config import TABLE
-from pyredis.engine.gates import Place
-from pyredis.engine.hooks import Due, Last
+from pyredis.engine.gates import GateOrder
+from pyredis.engine.hooks import BeforeReplyOrder, TimerOrder
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.node.context import DataContext
 from pyredis.node.node import DataNode
@@ -114,12 +114,12 @@ class Service(StateMachineComponent):
         self._followed_ms = -1  # when this node became a replica in that shard
         self._is_started = False
         engine = self.engine
-        engine.set_gate(Place.REDIRECT, self.admission.check, True)
-        engine.first.append(self.catch_up)
-        engine.last.set(Last.CONFIG, self.persist, True)
+        engine.set_gate(GateOrder.REDIRECT, self.admission.check, True)
+        engine.on_batch_start.append(self.catch_up)
+        engine.before_reply.set(BeforeReplyOrder.CONFIG, self.persist, True)
         engine.cron_jobs.append(self._limit_links)
-        engine.endings.append(self._end)
-        engine.replaced.append(self._data_replaced)
+        engine.on_exit.append(self._end)
+        engine.on_data_replaced.append(self._data_replaced)
         engine.config.subscribe(SETTINGS, self._settings_changed)
 
     # Lifecycle
@@ -217,7 +217,7 @@ class Service(StateMachineComponent):
     def _follow(self, action: Follow) -> None:
         replication = self.node.replication
         address = action.host, action.port
-        if replication.address == address and not replication.replica.resting:
+        if replication.address == address and not replication.replica.is_suspended:
             return
         shard_id, primary = self.cluster.myself.shard_id, self.cluster.myself.primary
         # The ID also changes when the same primary first reports it, as after a Redis 7.0 file.
@@ -230,7 +230,7 @@ class Service(StateMachineComponent):
         if action.host or replication.address is None:
             replication.follow(*address)
         else:
-            replication.rest("the address of the primary is not known")
+            replication.suspend("the address of the primary is not known")
 
     def _data_replaced(self) -> None:
         """Cancel migrations and reset the slots to trim: a full sync or DEBUG replaced the data."""
@@ -255,17 +255,17 @@ class Service(StateMachineComponent):
 
     def _pause(self, action: PauseWrites) -> None:
         engine = self.engine
-        engine.serving.set_pause(
+        engine.unblocker.set_pause(
             PAUSE, engine.monotonic_ms + action.duration_ms, all_commands=False
         )
-        self.node.replication.moving.expect(action.duration_ms // 1000)
+        self.node.replication.notifications.notify_failing_over(action.duration_ms // 1000)
 
     def _resume(self, action: ResumeWrites) -> None:
-        self.engine.serving.lift_pause(PAUSE)
-        self.node.replication.moving.stay()
+        self.engine.unblocker.lift_pause(PAUSE)
+        self.node.replication.notifications.notify_failed_over()
 
     def _defer_writes(self, action: DeferWrites) -> None:
-        serving = self.engine.serving
+        serving = self.engine.unblocker
         if action.is_on:
             serving.set_pause(STALL_PAUSE, self.engine.monotonic_ms + LONG_MS, all_commands=False)
         else:
@@ -285,7 +285,7 @@ class Service(StateMachineComponent):
         self.cluster.paused_slots = slots
         self.admission.update()
         if is_over:
-            self.engine.serving.pause_lifted = True
+            self.engine.unblocker.pause_lifted = True
             self.cluster.changed()  # re-evaluate postponed claims and epoch collisions
             manual_failover.resume(self.cluster)
             self.finish()
@@ -309,18 +309,18 @@ class Service(StateMachineComponent):
         self.notices.on_slots_changed()
         if self.engine.ks.unit.depth:
             # The transaction may undo the change: ``--cluster fix`` sends DELSLOTS and ADDSLOTS.
-            self.engine.due.set(Due.LINKS, self._redirect_waiters, True)
+            self.engine.on_timers.set(TimerOrder.LINKS, self._redirect_waiters, True)
         else:
             self._redirect_waiters()
 
     def _redirect_waiters(self) -> None:
         """Unblock clients and end shard subscriptions whose slots are no longer served here."""
         engine = self.engine
-        engine.due.set(Due.LINKS, self._redirect_waiters, False)
+        engine.on_timers.set(TimerOrder.LINKS, self._redirect_waiters, False)
         for session in list(engine.waiters.for_key):
             error = self.admission.check_blocked(session)
             if error is not None:
-                engine.serving.unblock(session, error.text.decode("utf-8", "surrogateescape"))
+                engine.unblocker.unblock(session, error.text.decode("utf-8", "surrogateescape"))
         shard = self.cluster.myself.shard
         for channel, sessions in list(engine.pubsub.shard_channels.items()):
             if self.cluster.table.owners[slot_of(channel)] is shard:

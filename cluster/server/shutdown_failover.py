@@ -48,7 +48,7 @@ class ClusterShutdownFailover(ShutdownFailover):
         elif not self._are_redirected:
             self._are_redirected = True
             self._service.notices.notify_shutdown(self._cluster.myself.shard)
-            self._engine.serving.lift_pause(PAUSE)
+            self._engine.unblocker.lift_pause(PAUSE)
 
     def stop(self) -> None:
         """Reset the state, because the shutdown was aborted."""
@@ -70,23 +70,23 @@ class ClusterShutdownFailover(ShutdownFailover):
             found = [node for node in found if node.host in (replica.host, replica.announced_host)]
         return found[0] if len(found) == 1 else None
 
-    def _may_ask(self) -> bool:
+    def _may_request(self) -> bool:
         return self._cluster.myself.is_voter and has_majority(self._cluster)
 
-    def _may_lead(self, replica: AttachedReplica) -> bool:
+    def _may_be_promoted(self, replica: AttachedReplica) -> bool:
         node = self._member(replica)
         if node is None or node.no_failover:
             return False
         return node.health is Health.OK and node.is_connected
 
-    def _is_asking(self) -> bool:
+    def _is_in_progress(self) -> bool:
         if self._asked_ms is None:
             return False
         failover = self._cluster.manual_failover
         is_under_way = failover.is_pausing or failover.postponed is not None
         return is_under_way or self._engine.monotonic_ms < self._asked_ms + ANSWER_MS
 
-    def _ask(self, replica: AttachedReplica) -> None:
+    def _request_failover(self, replica: AttachedReplica) -> None:
         node = self._member(replica)
         assert node is not None
         self._asked_ms = self._engine.monotonic_ms

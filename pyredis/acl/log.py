@@ -14,12 +14,12 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-_LOOKED_AT: Final = 10
+_GROUPING_WINDOW: Final = 10
 _GROUPED_MS: Final = 60_000
 
 
 @dataclass(slots=True)
-class Refusal:
+class AclLogEntry:
     """An ACL log entry.
 
     ``reason`` is command, key, channel or auth; ``context`` is toplevel, multi or lua.
@@ -36,7 +36,7 @@ class Refusal:
     monotonic_ms: int  # time of the last update, on the monotonic clock
     count: int = 1
 
-    def repeats(self, other: Refusal) -> bool:
+    def repeats(self, other: AclLogEntry) -> bool:
         """Return whether this event duplicates ``other`` and is recent enough to merge into it."""
         return (self.reason, self.context, self.object, self.user) == (
             other.reason,
@@ -52,7 +52,7 @@ class AclLog:
     __slots__ = ("entries", "next")
 
     def __init__(self) -> None:
-        self.entries: deque[Refusal] = deque()
+        self.entries: deque[AclLogEntry] = deque()
         self.next = 0
 
     def add(
@@ -71,8 +71,10 @@ class AclLog:
         ``now_ms`` is wall-clock time, ``monotonic_ms`` monotonic time. ``what`` is the denied
         command, key or channel.
         """
-        new = Refusal(self.next, reason, context, what, user, client, now_ms, now_ms, monotonic_ms)
-        for old in islice(self.entries, _LOOKED_AT):
+        new = AclLogEntry(
+            self.next, reason, context, what, user, client, now_ms, now_ms, monotonic_ms
+        )
+        for old in islice(self.entries, _GROUPING_WINDOW):
             if new.repeats(old):
                 self.entries.remove(old)
                 old.count += 1

@@ -9,8 +9,8 @@ Users are stored either as ``user`` lines in the configuration file, with that f
 the ACL file, where words are separated by single spaces and never quoted. A server uses only one of
 the two. A file is parsed completely before any of it takes effect.
 
-Source: redis.io, "ACL". This module does no I/O; `pyredis.acl.guard` deals with sessions and reads
-and writes the ACL file.
+Source: redis.io, "ACL". This module does no I/O; `pyredis.acl.enforcer` deals with sessions and
+reads and writes the ACL file.
 """
 
 from __future__ import annotations

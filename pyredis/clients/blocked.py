@@ -33,7 +33,7 @@ class Waiters:
     """The blocked clients of one server, indexed by what they wait for."""
 
     __slots__ = (
-        *("_alarms", "_deadlines", "_next", "_timed", "_unkeyed", "blocked", "ks"),
+        *("_retry_times", "_deadlines", "_next", "_timed", "_wake_on_delete", "blocked", "ks"),
         *("for_disk", "for_freeing", "for_key", "for_pause", "for_replicas"),
     )
 
@@ -47,10 +47,10 @@ class Waiters:
         self.for_freeing: dict[Session, None] = {}  # lazy freeing of flushed databases
         self.for_pause: dict[Session, None] = {}  # the end of a pause
         self._deadlines: Deadlines[int] = Deadlines()
-        self._alarms: Deadlines[int] = Deadlines()
+        self._retry_times: Deadlines[int] = Deadlines()
         self._timed: dict[int, Session] = {}  # sessions with either timer, by wait number
         self._next = 0  # numbers the waits: equal deadlines fire in order of arrival
-        self._unkeyed = 0  # clients that are to be woken by a key's removal too
+        self._wake_on_delete = 0  # clients that are to be woken by a key's removal too
 
     def block(
         self, session: Session, block: Block, entry: Entry, argv: list[bytes], since_ns: int
@@ -58,7 +58,7 @@ class Waiters:
         """Block a session: append it to each key's queue and start its timers."""
         if block.argv is not None:
             argv = list(block.argv)
-        kin = self._kin(session, block)
+        kin = self._group_of(session, block)
         kin[session] = None
         state = Blocked(block, entry, argv, session.db, since_ns, self._next, kin)
         self._next += 1
@@ -66,13 +66,13 @@ class Waiters:
         self.blocked[session] = None
         for key in block.keys:
             session.db.waiting.setdefault(key, {})[session] = None
-        self._unkeyed += block.on_removal
+        self._wake_on_delete += block.on_removal
         if block.deadline_ms:
             self._deadlines.set(state.number, block.deadline_ms)
             self._timed[state.number] = session
-        self.set_alarm(session, block.again_ms)
+        self.set_retry_time(session, block.retry_ms)
 
-    def _kin(self, session: Session, block: Block) -> dict[Session, None]:
+    def _group_of(self, session: Session, block: Block) -> dict[Session, None]:
         if session.postponed:
             return self.for_pause
         if block.on_sync:
@@ -81,18 +81,18 @@ class Waiters:
             return self.for_replicas
         return self.for_freeing if block.freed else self.for_key
 
-    def set_alarm(self, session: Session, again_ms: int) -> None:
+    def set_retry_time(self, session: Session, again_ms: int) -> None:
         """Set or replace the retry time of a blocked session; 0 cancels it."""
         state = session.blocked
         if again_ms and state is not None:
-            self._alarms.set(state.number, again_ms)
+            self._retry_times.set(state.number, again_ms)
             self._timed[state.number] = session
-        elif self._alarms and state is not None:
-            self._alarms.discard(state.number)
+        elif self._retry_times and state is not None:
+            self._retry_times.discard(state.number)
 
-    def alarmed(self, now_ms: int) -> list[Session]:
+    def due_for_retry(self, now_ms: int) -> list[Session]:
         """Return the sessions whose retry time has come, in order, and clear those times."""
-        return [self._timed[each] for each in self._alarms.due(now_ms, len(self._alarms))]
+        return [self._timed[each] for each in self._retry_times.due(now_ms, len(self._retry_times))]
 
     def release(self, session: Session) -> Blocked | None:
         """Remove a session from all queues; return its ``Blocked`` state, if it had one."""
@@ -100,17 +100,17 @@ class Waiters:
         if state is None:
             return None
         session.blocked = None
-        del self.blocked[session], state.kin[session]
+        del self.blocked[session], state.group[session]
         waiting = state.db.waiting
         for key in set(state.block.keys):
             queue = waiting[key]
             del queue[session]
             if not queue:
                 del waiting[key]
-        self._unkeyed -= state.block.on_removal
+        self._wake_on_delete -= state.block.on_removal
         if self._timed.pop(state.number, None) is not None:
             self._deadlines.discard(state.number)
-            self._alarms.discard(state.number)
+            self._retry_times.discard(state.number)
         return state
 
     def queue(self, db: Database, key: bytes) -> Iterator[Session]:
@@ -128,7 +128,7 @@ class Waiters:
 
     def none_served_by(self, value: Any) -> bool:
         """Return whether ``value`` can unblock no client: it is None and none awaits a deletion."""
-        return value is None and not self._unkeyed
+        return value is None and not self._wake_on_delete
 
     def may_serve(self, session: Session, value: Any) -> bool:
         """Return whether retrying a session's command could unblock it, given the key's value.
@@ -145,7 +145,7 @@ class Waiters:
 
     def next_deadline_ms(self) -> int | None:
         """Return the monotonic time of the next timeout or retry, or None."""
-        times = (self._deadlines.next_ms(), self._alarms.next_ms())
+        times = (self._deadlines.next_ms(), self._retry_times.next_ms())
         return min((each for each in times if each is not None), default=None)
 
     def expired(self, now_ms: int) -> list[Session]:
@@ -181,11 +181,11 @@ class Waiters:
                     assert session.blocked is not None
                     assert key in session.blocked.block.keys
         self._deadlines._check()
-        self._alarms._check()
-        patient = {state.number for state in self._states() if state.block.deadline_ms}
-        assert self._deadlines.when.keys() == patient
-        assert self._timed.keys() >= patient | self._alarms.when.keys()
+        self._retry_times._check()
+        with_timeout = {state.number for state in self._states() if state.block.deadline_ms}
+        assert self._deadlines.when.keys() == with_timeout
+        assert self._timed.keys() >= with_timeout | self._retry_times.when.keys()
         for number, session in self._timed.items():
             assert session.blocked is not None
             assert session.blocked.number == number
-        assert self._unkeyed == sum(state.block.on_removal for state in self._states())
+        assert self._wake_on_delete == sum(state.block.on_removal for state in self._states())

@@ -39,10 +39,11 @@ class Block:
     - ``on_timeout``: the timeout reply, or a function that returns it. It is also sent at once
       where blocking is impossible (MULTI, scripts).
     - ``on_removal``: also wake the client when a key is deleted (along with its consumer group).
-    - ``again_ms``: a monotonic time at which to retry even if no key has changed, or 0 for none.
+    - ``retry_ms``: a monotonic time at which to retry even if no key has changed, or 0 for none.
     - ``on_ack``: wake the client whenever a replica acknowledges an offset.
     - ``on_sync``: wake it on such acknowledgments and also after a local fsync.
-    - ``freed``: wait until this many databases have been lazily freed (``LazyFree.done``).
+    - ``freed``: wait until this many databases have been lazily freed
+    (``LazyFree.freed_databases``).
     """
 
     keys: tuple[bytes, ...]
@@ -51,12 +52,12 @@ class Block:
     kind: type | None = None
     on_removal: bool = False
     argv: tuple[bytes, ...] | None = None
-    again_ms: int = 0
+    retry_ms: int = 0
     on_ack: bool = False
     on_sync: bool = False
     freed: int = 0
 
-    def given_up(self) -> Any:
+    def timeout_reply(self) -> Any:
         """Return the timeout reply."""
         return self.on_timeout() if callable(self.on_timeout) else self.on_timeout
 
@@ -71,15 +72,15 @@ class Blocked:
     db: Database
     since_ns: int
     number: int  # the sequence number of this wait
-    kin: dict[Session, None]  # the ``Waiters.for_*`` group that the session is in
+    group: dict[Session, None]  # the ``Waiters.for_*`` group that the session is in
     weight: int = -1  # memory used by the wait, in bytes; computed on first use
 
 
-class Follower(Protocol):
+class ReplicaState(Protocol):
     """The state of a connected replica, as seen by code outside the replication package."""
 
     acked_ms: int  # the monotonic time of its last sign of life
-    held_bytes: int  # stream bytes buffered until its snapshot has been transferred
+    buffered_bytes: int  # stream bytes buffered until its snapshot has been transferred
 
     @property
     def attached(self) -> bool:
@@ -145,6 +146,7 @@ class Session:
         "gates",
         "held",
         "id",
+        "is_preempted",
         "last_command",
         "last_ms",
         "lib_name",
@@ -179,9 +181,8 @@ class Session:
         "unsent_bytes",
         "unsent_pieces",
         "user",
-        "waits_turn",
         "wanted_bytes",
-        "wants_notices",
+        "wants_notifications",
         "watching",
         "wire",
         "write_offset",
@@ -203,7 +204,9 @@ class Session:
         self.db = db
         self.reader = RequestReader()
         self.held = False  # the reader holds bytes of an unfinished request
-        self.waits_turn = False  # time slice used up: the rest of its input runs in the next batch
+        self.is_preempted = (
+            False  # time slice used up: the rest of its input runs in the next batch
+        )
         self.out: list[bytes] = []
         self.queued = False  # already among the engine's sessions with output
         self.measured_bytes = 0  # what output_bytes() has counted of out
@@ -218,7 +221,7 @@ class Session:
         )
         self.gated = False  # has gates but no filter, so it cannot take the hot path
         self.reply_mode = REPLY_ON
-        self.wants_notices = False  # failover notices: CLIENT MAINT_NOTIFICATIONS
+        self.wants_notifications = False  # failover notices: CLIENT MAINT_NOTIFICATIONS
         self.moved: Gate | None = None  # a gate for a client that should move to another node
         self.no_touch = False
         self.readonly = False  # in a cluster: it has sent READONLY
@@ -241,7 +244,7 @@ class Session:
         self.wanted_bytes = 0  # bytes still missing from the argument being read
         self.query_peak_bytes = 0
         self.wire: Any = None  # the event loop's connection object
-        self.replica: Follower | None = None  # its state, if it is a replica of this server
+        self.replica: ReplicaState | None = None  # its state, if it is a replica of this server
         self.from_primary = False  # it carries the primary's replication stream
         self.refill: Callable[[], None] | None = None  # appends to ``out`` when all is sent
         self.write_offset = 0  # the offset of the replication stream after its last write
@@ -283,7 +286,7 @@ class Session:
         return len(self.channels) + len(self.patterns)
 
     @property
-    def listens(self) -> bool:
+    def receives_stream(self) -> bool:
         """Whether the client receives a stream of commands, as a replica or a monitor."""
         return self.monitor or (self.replica is not None and self.replica.attached)
 

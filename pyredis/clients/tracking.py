@@ -83,7 +83,7 @@ class Tracker:
     prefixes: Prefixes = field(default_factory=Prefixes)
 
     @property
-    def remembers(self) -> bool:
+    def tracks_reads(self) -> bool:
         """Whether the keys that the current command reads are added to the tracking table."""
         if self.mode is Mode.OPTIN:
             return self.caching
@@ -113,7 +113,7 @@ class Tracking:
     __slots__ = (
         "_changed",
         "_deliver",
-        "_goes",
+        "_eviction_attempts",
         "_index",
         "_layers",
         "_rng",
@@ -138,7 +138,7 @@ class Tracking:
         self.may_read: Callable[[Session, bytes], bool] = lambda session, key: True
         self._layers: list[Prefixes] = []  # each prefix is in one of them
         self._changed: dict[bytes, None] = {}  # the prefixes with changed keys
-        self._goes = 0  # consecutive eviction attempts that did not reach the limit
+        self._eviction_attempts = 0  # consecutive eviction attempts that did not reach the limit
         self._forget_all()
 
     def _forget_all(self) -> None:
@@ -222,7 +222,7 @@ class Tracking:
 
     # Invalidation
 
-    def remember(self, session: Session, keys: Iterable[bytes]) -> None:
+    def track_keys(self, session: Session, keys: Iterable[bytes]) -> None:
         """Record in the tracking table that a client has read these keys."""
         number = session.id
         for key in keys:
@@ -261,7 +261,7 @@ class Tracking:
             if session is None or tracker is None or tracker.mode is Mode.BCAST:
                 continue
             if not (tracker.noloop and session is author):
-                self._tell(session, tracker, [key], wires)
+                self._send_invalidation(session, tracker, [key], wires)
 
     def flush(self) -> None:
         """Tell every tracking client to drop its whole cache, after FLUSHDB or FLUSHALL."""
@@ -269,9 +269,9 @@ class Tracking:
         wires: dict[bool, bytes] = {}
         for session in list(self.clients):
             if session.tracker is not None:
-                self._tell(session, session.tracker, None, wires)
+                self._send_invalidation(session, session.tracker, None, wires)
 
-    def command_over(self, session: Session, entry: Entry | None) -> None:
+    def after_command(self, session: Session, entry: Entry | None) -> None:
         """Reset a client's CLIENT CACHING flag after a command, and enforce the table's size limit.
 
         The flag lasts for a whole transaction or blocking command, and CLIENT commands do not reset
@@ -305,7 +305,7 @@ class Tracking:
             if tracker is None:
                 continue
             if not (tracker.noloop or session.restricted):
-                self._tell(session, tracker, keys, wires)
+                self._send_invalidation(session, tracker, keys, wires)
                 continue
             own = [
                 key
@@ -313,21 +313,21 @@ class Tracking:
                 if not (tracker.noloop and changed[key] is session) and self.may_read(session, key)
             ]
             if own:
-                self._tell(session, tracker, own, {})
+                self._send_invalidation(session, tracker, own, {})
 
     def _shrink(self) -> None:
         """Shrink the table by invalidating random keys, a bounded number per call."""
         if self._index is None:
             self._index = KeyIndex(self.keys)
-        self._goes += 1
-        for _ in range(min(EFFORT_KEYS * self._goes, len(self.keys) - self.keys_max)):
+        self._eviction_attempts += 1
+        for _ in range(min(EFFORT_KEYS * self._eviction_attempts, len(self.keys) - self.keys_max)):
             key = self._index.sample(self._rng)
             assert key is not None
             self._release(key, None)
         if len(self.keys) <= self.keys_max:
-            self._goes = 0
+            self._eviction_attempts = 0
 
-    def _tell(
+    def _send_invalidation(
         self,
         session: Session,
         tracker: Tracker,

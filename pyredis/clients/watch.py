@@ -70,7 +70,7 @@ class Watches:
             if gone and session.watching[db, key]:
                 session.watching[db, key] = False  # it had already expired when it was watched
             else:
-                _spoil(session)
+                _mark_dirty(session)
 
     def touch_all(self, db: Database, gained: Database | None = None) -> None:
         """Fail the transactions affected by flushing ``db``, or by replacing it with ``gained``.
@@ -91,8 +91,8 @@ class Watches:
                 elif not had and gets_expired:
                     session.watching[db, key] = True
                     continue
-                _spoil(session)
+                _mark_dirty(session)
 
 
-def _spoil(session: Session) -> None:
+def _mark_dirty(session: Session) -> None:
     session.dirty_exec = session.dirty_exec or "cas"

@@ -3,9 +3,9 @@
 import re
 
 
-def _base_name(value: str, directive: str, thing: str) -> str | None:
+def _base_name(value: str, directive: str, noun: str) -> str | None:
     if "/" in value or "\\" in value:
-        return f"{directive} can't be a path, just a {thing}"
+        return f"{directive} can't be a path, just a {noun}"
     return None
 
 

@@ -23,7 +23,7 @@ from pyredis.config.kinds import (
     decode,
     encode,
 )
-from pyredis.config.table import BY_NAME, TABLE, Change, Directive, Settings, config_docs
+from pyredis.config.table import BY_NAME, TABLE, Directive, Mutability, Settings, config_docs
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.quoting import split_args
 
@@ -32,12 +32,12 @@ __all__ = [
     "TABLE",
     "BufferLimit",
     "BufferLimits",
-    "Change",
     "Config",
     "ConfigError",
     "ConfigLoadingError",
     "Directive",
     "LineError",
+    "Mutability",
     "PrimaryAddress",
     "SavePoint",
     "SentinelLine",
@@ -192,9 +192,9 @@ class Config(Settings):
                 raise ConfigError(
                     f"Unknown option or number of arguments for CONFIG SET - '{name}'"
                 )
-            if row.change is Change.AT_START:
+            if row.change is Mutability.AT_START:
                 raise _failed(name, "can't set immutable config")
-            if row.change is Change.PROTECTED and not protected:
+            if row.change is Mutability.PROTECTED and not protected:
                 raise _failed(name, "can't set protected config")
             if row.not_loading and loading:
                 raise ConfigLoadingError("Redis is loading the dataset in memory")

@@ -347,7 +347,7 @@ class _Rewriter:
             return f"sentinel {words[1].lower()}"
         return BY_NAME[name].name if name in BY_NAME else name
 
-    def say(self, option: str, lines: Sequence[tuple[str, bool]]) -> None:
+    def set_directive(self, option: str, lines: Sequence[tuple[str, bool]]) -> None:
         """Replace the lines of one directive with `lines`, a sequence of (text, needed).
 
         A line that has no old line to replace is appended only if `needed` is true.
@@ -356,7 +356,7 @@ class _Rewriter:
             self._put(option, line, needed)
         self._clear(option)
 
-    def say_all(self, lines: Sequence[tuple[str, str]]) -> None:
+    def set_sentinel_lines(self, lines: Sequence[tuple[str, str]]) -> None:
         """Replace all `sentinel ...` lines with `lines`, a sequence of (option, text)."""
         for option, line in lines:
             self._put(option, line, True)
@@ -373,7 +373,7 @@ class _Rewriter:
         for line in lines:
             self._put(option, line, True)
 
-    def take_over(self, included: Included) -> None:
+    def inline_includes(self, included: Included) -> None:
         """Comment out the `include` lines and copy their `rename-command` lines into this file.
 
         The other included directives are written from the current configuration by later calls.
@@ -432,7 +432,7 @@ def rewrite(
     state = _Rewriter(lines, known | frozenset(given), is_sentinel)
     inherited: set[str] = set()
     if present is not None and takes_over:
-        state.take_over(present.included)
+        state.inline_includes(present.included)
     elif present is not None:
         inherited = present.included.settings
     for row in TABLE:
@@ -447,11 +447,13 @@ def rewrite(
             row.name == "replicaof" and config.cluster_enabled
         )
         lines_wanted = [] if absent else row.kind.lines(row.name, value, row.default)
-        state.say(row.name, [(line, needed or everything) for line, needed in lines_wanted])
+        state.set_directive(
+            row.name, [(line, needed or everything) for line, needed in lines_wanted]
+        )
     for option, wanted in given.items():
-        state.say(option, [(line, True) for line in wanted])
+        state.set_directive(option, [(line, True) for line in wanted])
     if sentinel is not None:
-        state.say_all(sentinel)
+        state.set_sentinel_lines(sentinel)
     return state.text()
 
 

@@ -48,7 +48,7 @@ from pyredis.config.kinds import (
 )
 
 
-class Change(Enum):
+class Mutability(Enum):
     """When a directive may change."""
 
     ANY_TIME = "any time"
@@ -56,12 +56,12 @@ class Change(Enum):
     PROTECTED = "any time, if enable-protected-configs allows it"
 
 
-class Facts(TypedDict, total=False):
+class DirectiveOptions(TypedDict, total=False):
     """The optional keyword arguments of a directive declaration; see `Directive`."""
 
     name: str
     aliases: tuple[str, ...]
-    change: Change
+    change: Mutability
     hidden: bool
     debug: bool
     sensitive: bool
@@ -79,7 +79,7 @@ class Directive:
     attribute: str = ""
     name: str = ""
     aliases: tuple[str, ...] = ()
-    change: Change = Change.ANY_TIME
+    change: Mutability = Mutability.ANY_TIME
     hidden: bool = False  # CONFIG GET returns it only by exact name, not by glob
     debug: bool = False  # relevant to a crash report
     sensitive: bool = False  # its value must not appear in the log, SLOWLOG or MONITOR
@@ -88,14 +88,14 @@ class Directive:
     note: str = ""  # how the behavior differs from Redis
 
 
-AT_START, PROTECTED = Change.AT_START, Change.PROTECTED
+AT_START, PROTECTED = Mutability.AT_START, Mutability.PROTECTED
 
 
-def _row(kind: Kind[Any], default: object, facts: Facts) -> Any:
+def _row(kind: Kind[Any], default: object, facts: DirectiveOptions) -> Any:
     return Directive(kind, default, **facts)
 
 
-def yes_no(default: bool, **facts: Unpack[Facts]) -> Any:
+def yes_no(default: bool, **facts: Unpack[DirectiveOptions]) -> Any:
     return _row(YesNo(), default, facts)
 
 
@@ -104,12 +104,12 @@ def number(
     low: int = 0,
     high: int = INT_MAX,
     clamp: tuple[int, int] | None = None,
-    **facts: Unpack[Facts],
+    **facts: Unpack[DirectiveOptions],
 ) -> Any:
     return _row(Integer(low, high, clamp), default, facts)
 
 
-def tcp_port(default: int = 0, **facts: Unpack[Facts]) -> Any:
+def tcp_port(default: int = 0, **facts: Unpack[DirectiveOptions]) -> Any:
     return _row(Integer(0, 65535), default, facts)
 
 
@@ -118,29 +118,29 @@ def size(
     low: int = 0,
     high: int = LONG_MAX,
     clamp: tuple[int, int] | None = None,
-    **facts: Unpack[Facts],
+    **facts: Unpack[DirectiveOptions],
 ) -> Any:
     return _row(Memory(low, high, clamp), default, facts)
 
 
-def choice(default: str, names: str, **facts: Unpack[Facts]) -> Any:
+def choice(default: str, names: str, **facts: Unpack[DirectiveOptions]) -> Any:
     return _row(Choice(names.split()), default, facts)
 
 
-def text(default: str, **facts: Unpack[Facts]) -> Any:
+def text(default: str, **facts: Unpack[DirectiveOptions]) -> Any:
     return _row(Text(), default, facts)
 
 
-def optional(**facts: Unpack[Facts]) -> Any:
+def optional(**facts: Unpack[DirectiveOptions]) -> Any:
     """Declare a string directive that is empty by default and not rewritten while empty."""
     return _row(Text(unset_by_empty=True), "", facts)
 
 
-def special(kind: Kind[Any], default: object, **facts: Unpack[Facts]) -> Any:
+def special(kind: Kind[Any], default: object, **facts: Unpack[DirectiveOptions]) -> Any:
     return _row(kind, default, facts)
 
 
-def tls_file(**facts: Unpack[Facts]) -> Any:
+def tls_file(**facts: Unpack[DirectiveOptions]) -> Any:
     return _row(Text(unset_by_empty=True), "", {"always_applied": True, **facts})
 
 

@@ -95,7 +95,7 @@ def serve(
                 or not is_plain
                 or (fast_filter is not None and not fast_filter.reach(parts, 0, end))
             ):
-                engine.feed_carefully(session, hotpath.run_split(engine, session, data, parts))
+                engine.feed_general(session, hotpath.run_split(engine, session, data, parts))
                 continue
 
             # Run it.
@@ -115,7 +115,7 @@ def serve(
             except Error as error:
                 reply = engine.count_failure(entry, error)
             except Exception:
-                reply = engine.crashed(entry, end // 2 - 1)
+                reply = engine.on_handler_crash(entry, end // 2 - 1)
             spent_ns = clock_ns() - start_ns
             if ks.has_feeds and not ks.work_pending and ks.dirty != dirty:
                 unit.mark = ks.dirty
@@ -130,7 +130,7 @@ def serve(
             elif kind is bytes and len(reply) < SMALL:
                 session.out.append(BULK_HEADS[len(reply)] + reply + CRLF)
             elif kind is Block:
-                engine.serving.park(session, reply, entry, parts[2:end:2])
+                engine.unblocker.block(session, reply, entry, parts[2:end:2])
             else:
                 put_reply(engine, session, reply)
             if kind is not Block:  # a blocked call is counted when it completes

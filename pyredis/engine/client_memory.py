@@ -24,7 +24,7 @@ from pyredis.clients.session import Session
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
 
-NOTABLE_BYTES: Final = 16 * 1024  # a request of this size triggers a new measurement
+LARGE_REQUEST_BYTES: Final = 16 * 1024  # a request of this size triggers a new measurement
 LIMIT_MIN: Final = 128 * 1024  # a lower limit would evict even the client that could raise it
 
 _BUCKET_MIN: Final = 15
@@ -99,7 +99,7 @@ class ClientMemory:
     def may_run(self, session: Session, argv: list[bytes]) -> bool:
         """Charge a large request to its client; return False if the client is then being closed."""
         size = sum(map(len, argv))
-        if size >= NOTABLE_BYTES:
+        if size >= LARGE_REQUEST_BYTES:
             self.measure(session, size)
             self.stale[session] = None
             if self.total >= self.limit_bytes:

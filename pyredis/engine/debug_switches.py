@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 
 @dataclass(slots=True)
-class Switches:
+class DebugSwitches:
     """The DEBUG switches of one server, all off by default."""
 
     cron_paused: bool = False

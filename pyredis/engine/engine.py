@@ -37,24 +37,24 @@ from pyredis.clients.watch import Watches
 from pyredis.engine import hotpath
 from pyredis.engine.client_memory import ClientMemory
 from pyredis.engine.context import Context
-from pyredis.engine.debug_switches import Switches
-from pyredis.engine.gates import Pause, Place, request_error, set_gates
-from pyredis.engine.hooks import Hooks, Last
+from pyredis.engine.debug_switches import DebugSwitches
+from pyredis.engine.gates import GateOrder, Pause, request_error, set_gates
+from pyredis.engine.hooks import BeforeReplyOrder, Hooks
+from pyredis.engine.jobs import JobRunner
 from pyredis.engine.latency import LatencyMonitor
 from pyredis.engine.limits import (
     ATTACK_LOG_MS,
-    TURN_NS,
+    TIME_SLICE_NS,
     abort_attack,
     abort_replica,
     check_input,
     check_output,
-    refuse,
+    reject_protocol_error,
 )
 from pyredis.engine.settings import apply_settings
 from pyredis.engine.stats import Stats
-from pyredis.engine.unblocking import Serving
-from pyredis.engine.work import Work
-from pyredis.keyspace.database import TOUCH_NOT, Database
+from pyredis.engine.unblocking import Unblocker
+from pyredis.keyspace.database import TOUCH_NONE, Database
 from pyredis.keyspace.expiry import ActiveExpire, Kind
 from pyredis.keyspace.keyspace import Keyspace
 from pyredis.keyspace.lazyfree import LazyFree
@@ -71,9 +71,9 @@ if TYPE_CHECKING:
     from pyredis.ports.system import Clock, Rng
 
 _UNMONITORED: Final = frozenset(("skip_monitor", "admin"))
-_TIDY_STEPS: Final = 1000  # key index positions examined per cron run
+_COMPACT_STEPS: Final = 1000  # key index positions examined per cron run
 
-_OF_BROWSERS: Final = (b"post", b"host:")
+_HTTP_COMMANDS: Final = (b"post", b"host:")
 """Words that start a line of an HTTP request, which indicates cross-protocol scripting."""
 
 
@@ -120,23 +120,27 @@ class Engine(Hooks):
         self.sessions: dict[int, Session] = {}
         self.next_id = 1
         self.waiters = Waiters(self.ks)
-        self.serving = Serving(self)
+        self.unblocker = Unblocker(self)
         self.pubsub = PubSub(self.push)
-        self.watches = Watches(self.observe)
+        self.watches = Watches(self.update_observers)
         self.tracking = Tracking(self.sessions, self.push, rng)
         self.expire = ActiveExpire(self.ks, clock, self.close_unit)
         self.lazyfree = LazyFree(clock)
         self.ks.free = self.lazyfree.add
         self.client_memory = ClientMemory(self)
         self.latency = LatencyMonitor()
-        self.switches = Switches()
+        self.switches = DebugSwitches()
         self.pause = Pause()
         self.own_writes = OwnWrites(self.ks)
         self.monitors: dict[Session, None] = {}
-        self.doomed: list[Session] = []
-        self.work = Work(self)
-        self.run, self.attend, self.end = self.work.run, self.work.attend, self.work.end
-        self.endings = self.work.endings
+        self.to_close: list[Session] = []
+        self.jobs = JobRunner(self)
+        self.run, self.run_for_client, self.end = (
+            self.jobs.run,
+            self.jobs.run_for_client,
+            self.jobs.end,
+        )
+        self.on_exit = self.jobs.on_exit
         self.input = b""  # the latest input of the current client
         self.config_path: str | None = None
         self.arguments: list[str] = []
@@ -148,7 +152,7 @@ class Engine(Hooks):
         self.deferred: list[tuple[Session, bytes]] = []
         self.clock_ns = clock.monotonic_ns
         self.notify_flags: frozenset[str] = frozenset()
-        self.attack_logged_ms = self.disk_told_ms = -ATTACK_LOG_MS
+        self.attack_logged_ms = self.disk_error_logged_ms = -ATTACK_LOG_MS
         apply_settings(self)
 
     # Interface for the shell
@@ -156,7 +160,7 @@ class Engine(Hooks):
     @property
     def exit_status(self) -> int | None:
         """The exit status of the process, or None until ``end`` is called."""
-        return self.work.exit_status
+        return self.jobs.exit_status
 
     @property
     def now_ms(self) -> int:
@@ -216,38 +220,38 @@ class Engine(Hooks):
         now_ms, monotonic_ms = self.clock.now_ms(), self.clock.monotonic_ns() // 1_000_000
         if self.was_busy:
             self.was_busy = False
-            for report in self.stalls:
+            for report in self.on_stall:
                 self.run(report, monotonic_ms - ks.monotonic_ms)
         if now_ms != ks.now_ms or monotonic_ms != ks.monotonic_ms:
             ks.set_time(now_ms, monotonic_ms)
-            for job in self.first:
+            for job in self.on_batch_start:
                 self.run(job)
         if self.client_memory.limit_bytes:
             self.run(self.client_memory.begin_batch)  # sent output no longer counts
-        if self.serving.turn_over:
-            self.run(self.serving.next_turns)
+        if self.unblocker.preempted:
+            self.run(self.unblocker.resume_time_slices)
 
     def end_batch(self) -> None:
         """Finish a batch: handle timeouts, then run the hooks that must precede the replies.
 
         This corresponds to Redis' ``beforeSleep``.
         """
-        run, serving = self.run, self.serving
+        run, serving = self.run, self.unblocker
         if self.waiters.blocked:
-            run(serving.serve_times)
-        if serving.confirmed:
-            run(serving.retry_confirmed)
-        for job in self.due.callbacks:
+            run(serving.serve_timeouts)
+        if serving.ack_received:
+            run(serving.retry_after_ack)
+        for job in self.on_timers.callbacks:
             run(job)
         if serving.pause_lifted or self.pause.reasons:
             run(serving.serve_paused)
         if self.ks.work_pending:
             run(self.close_unit)
-        if self.expire.pressed:
+        if self.expire.needs_fast_cycle:
             run(self._expire, "fast")
         if serving.resumed:
             run(serving.resume)
-        for job in self.last.callbacks:
+        for job in self.before_reply.callbacks:
             run(job)
 
     def cron(self) -> None:
@@ -255,7 +259,7 @@ class Engine(Hooks):
         if self.switches.cron_paused:
             return
         self.run(self._expire, "slow")
-        self.run(self.ks.tidy, _TIDY_STEPS)
+        self.run(self.ks.compact_indexes, _COMPACT_STEPS)
         self.run(self.lazyfree.run)
         self.run(self.client_memory.cron)
         for job in self.cron_jobs:
@@ -268,8 +272,8 @@ class Engine(Hooks):
 
     def deadline_ms(self) -> int | None:
         """Return the monotonic time by which a batch must run even without input, or None."""
-        blocked, serving = self.waiters.blocked, self.serving
-        if serving.resumed or serving.turn_over or (blocked and self.lazyfree.awaited):
+        blocked, serving = self.waiters.blocked, self.unblocker
+        if serving.resumed or serving.preempted or (blocked and self.lazyfree.awaited):
             return self.ks.monotonic_ms
         first_ms = self.pause.end_ms() if self.pause.reasons else None
         deadlines = self.deadlines.callbacks
@@ -302,16 +306,16 @@ class Engine(Hooks):
         if session.refill is not None:
             session.refill()
 
-    def take_doomed(self) -> list[Session]:
+    def take_closing(self) -> list[Session]:
         """Return and dequeue the sessions to close; ``Session.closing`` says when to close each."""
-        doomed, self.doomed = self.doomed, []
+        doomed, self.to_close = self.to_close, []
         return doomed
 
     def feed(self, session: Session, data: bytes) -> None:
         """Process input from a client: run the requests in it, in order.
 
         Replies are appended to ``session.out``. An incomplete request, and all input of a blocked
-        client, is buffered. A protocol error becomes the last reply, and ``take_doomed`` then
+        client, is buffered. A protocol error becomes the last reply, and ``take_closing`` then
         returns the session.
         """
         session.last_ms = self.ks.monotonic_ms
@@ -319,8 +323,8 @@ class Engine(Hooks):
         if session.closing:
             return  # a closing client runs no more commands
         if session.held:
-            stopped = session.blocked or session.waits_turn
-            held = None if stopped else session.reader.take_back(_HELD_MAX_BYTES)
+            stopped = session.blocked or session.is_preempted
+            held = None if stopped else session.reader.take_unparsed(_HELD_MAX_BYTES)
             if held is not None:
                 session.held = False
                 data = held + data
@@ -328,11 +332,11 @@ class Engine(Hooks):
             len(data) <= hotpath.INPUT_MAX_BYTES
         ):
             data = hotpath.run(self, session, data)
-        self.feed_carefully(session, data)
+        self.feed_general(session, data)
 
     # The general path
 
-    def feed_carefully(self, session: Session, data: bytes) -> None:
+    def feed_general(self, session: Session, data: bytes) -> None:
         """Run the input that the hot path left over (possibly none), and queue the output."""
         if data:
             reader = session.reader
@@ -346,7 +350,7 @@ class Engine(Hooks):
         """Run a session's buffered requests through the full parser.
 
         Stops when no complete request is left, the session blocks or closes, or its time slice
-        (``TURN_NS``) is used up.
+        (``TIME_SLICE_NS``) is used up.
         """
         reader = session.reader
         bulk_max_bytes = self.config.proto_max_bulk_len
@@ -354,13 +358,13 @@ class Engine(Hooks):
             bulk_max_bytes = sys.maxsize  # the primary or the AOF already accepted these requests
         elif session.replica is not None:
             session.replica.acked_ms = self.monotonic_ms  # a newline is a sign of life, too
-        turn_end_ns = self.clock_ns() + TURN_NS
-        while session.blocked is None and not (session.closing or session.waits_turn):
+        turn_end_ns = self.clock_ns() + TIME_SLICE_NS
+        while session.blocked is None and not (session.closing or session.is_preempted):
             try:
                 known = session.authenticated or not self.needs_password
                 argv = reader.next(bulk_max_bytes, known)
             except ProtocolError as error:
-                refuse(self, session, error)
+                reject_protocol_error(self, session, error)
                 return
             if argv is None:
                 break
@@ -368,7 +372,7 @@ class Engine(Hooks):
                 return
             self.execute(session, argv)
             if self.clock_ns() > turn_end_ns and reader.busy and not session.trusted:
-                self.serving.end_turn(session)
+                self.unblocker.end_time_slice(session)
         session.held = reader.busy
         if session.held:
             session.wanted_bytes = reader.wanted_bytes
@@ -386,14 +390,14 @@ class Engine(Hooks):
                 reply = self.call(session, entry, argv)
         if type(reply) is Block:
             assert entry is not None
-            self.serving.park(session, reply, entry, argv)
+            self.unblocker.block(session, reply, entry, argv)
         else:
             self.reply(session, reply)
         if self.ks.work_pending:
             self.after_command(session, argv)
         self.running = None
         if session.tracker is not None:
-            self.tracking.command_over(session, entry)
+            self.tracking.after_command(session, entry)
 
     def admit(self, session: Session, argv: list[bytes]) -> tuple[Entry | None, Any]:
         """Look up the command and run the admission checks, like Redis' ``processCommand``.
@@ -402,7 +406,7 @@ class Engine(Hooks):
         the reply to send instead. An error makes an open transaction fail.
         """
         entry = self.table.find(argv)
-        if entry is None and argv[0].lower() in _OF_BROWSERS:
+        if entry is None and argv[0].lower() in _HTTP_COMMANDS:
             abort_attack(self, session)
             return None, NO_REPLY
         problem = request_error(entry, argv)
@@ -443,9 +447,9 @@ class Engine(Hooks):
         ctx = self.ctx
         ctx.argv = argv
         mode = ks.touch_mode
-        hush = session.no_touch or mode == TOUCH_NOT  # a script inherits its caller's NO-TOUCH
-        if hush:
-            ks.touch_mode = TOUCH_NOT if entry.spec.name != "TOUCH" else ks.touch_mode_usual
+        no_touch = session.no_touch or mode == TOUCH_NONE  # a script inherits its caller's NO-TOUCH
+        if no_touch:
+            ks.touch_mode = TOUCH_NONE if entry.spec.name != "TOUCH" else ks.default_touch_mode
         db_index = session.db.index
         start_ns = self.clock_ns()
         try:
@@ -453,20 +457,20 @@ class Engine(Hooks):
         except Error as error:
             reply = self.count_failure(entry, error)
         except Exception:
-            reply = self.crashed(entry, len(argv) - 1)
+            reply = self.on_handler_crash(entry, len(argv) - 1)
         finally:
-            if hush:
-                ks.touch_mode = mode if mode == TOUCH_NOT else ks.touch_mode_usual
+            if no_touch:
+                ks.touch_mode = mode if mode == TOUCH_NONE else ks.default_touch_mode
         spent_ns = self.clock_ns() - start_ns
         if type(reply) is Block and unit.depth:
-            reply = reply.given_up()
+            reply = reply.timeout_reply()
         if type(reply) is not Block:
             entry.latency[spent_ns.bit_length()] += 1
             entry.duration_ns += spent_ns
             if spent_ns > self.slow_ns:
                 self.record_slow(session, entry, argv, spent_ns)
         if self.monitors and not again and not entry.spec.flags & _UNMONITORED:
-            self.stats.show_to_monitors(self, session, argv)
+            self.stats.feed_monitors(self, session, argv)
         if ks.has_feeds:
             unit.end_command(ks.dirty, db_index, tuple(argv))
             if unit.commands:
@@ -474,12 +478,12 @@ class Engine(Hooks):
         if unit.depth and unit.changes:
             # Inside EXEC and scripts, notify after each command, in order with PUBLISH messages.
             changes, unit.changes = unit.changes, []
-            self.announce(changes)
+            self.notify_changes(changes)
         if self.tracking.clients and "readonly" in entry.spec.flags:
-            self._remember_keys(entry, argv)
+            self._track_read_keys(entry, argv)
         return reply
 
-    def _remember_keys(self, entry: Entry, argv: list[bytes]) -> None:
+    def _track_read_keys(self, entry: Entry, argv: list[bytes]) -> None:
         """Add the keys that the current client has read to the tracking table.
 
         Changes caused by the read (the deletion of an expired key) are announced first, so that
@@ -488,14 +492,14 @@ class Engine(Hooks):
         """
         session = self.running
         tracker = session.tracker if session is not None else None
-        if tracker is None or not tracker.remembers or "scripting" in entry.spec.categories:
+        if tracker is None or not tracker.tracks_reads or "scripting" in entry.spec.categories:
             return
         assert session is not None
         unit = self.ks.unit
         if unit.changes:
             changes, unit.changes = unit.changes, []
-            self.announce(changes)
-        self.tracking.remember(session, [argv[key.at] for key in find_keys(entry.spec, argv)])
+            self.notify_changes(changes)
+        self.tracking.track_keys(session, [argv[key.at] for key in find_keys(entry.spec, argv)])
 
     def reply(self, session: Session, reply: Any) -> None:
         """Append a reply to the session's output, honoring CLIENT REPLY and output limits."""
@@ -526,7 +530,7 @@ class Engine(Hooks):
                 self.flush_deferred()
             ledger = session.db.ledger
             if ledger is not None and ledger.bytes > ledger.hard:
-                self.make_room()
+                self.on_memory_limit()
 
     def close_unit(self) -> None:
         """Finish the execution unit: notify, propagate, and serve clients blocked on ready keys.
@@ -539,18 +543,18 @@ class Engine(Hooks):
             ks.work_pending = False
             if unit.changes:
                 changes, unit.changes = unit.changes, []
-                self.announce(changes)
+                self.notify_changes(changes)
             if unit.commands:
-                unit.hand_out(self.feeds)
-            if ks.ready and not self.serving.busy:
-                self.serving.serve_ready()
+                unit.propagate_to(self.feeds)
+            if ks.ready and not self.unblocker.busy:
+                self.unblocker.serve_ready()
 
     def propagate_raw(self, db_index: int, wire: bytes) -> None:
         """Propagate RESP-encoded requests verbatim to all feeds (the AOF and the replicas)."""
         for feed in self.feeds:
             feed.take(db_index, wire)
 
-    def announce(self, changes: list[tuple[Database, bytes, str]]) -> None:
+    def notify_changes(self, changes: list[tuple[Database, bytes, str]]) -> None:
         """Report key changes to WATCH, client tracking and keyspace notifications."""
         notify = self.notify_flags
         tracking = self.tracking if self.tracking.needs_changes else None
@@ -590,21 +594,21 @@ class Engine(Hooks):
                 check_output(self, session)
                 self.queue_output(session)
 
-    def set_gate(self, place: Place, gate: Gate, wanted: bool) -> None:
-        """Add or remove a server-wide admission check; ``place`` determines its order."""
-        if self.gates.set(place, gate, wanted):
+    def set_gate(self, order: GateOrder, gate: Gate, wanted: bool) -> None:
+        """Add or remove a server-wide admission check; ``order`` determines its order."""
+        if self.gates.set(order, gate, wanted):
             self.refresh_all()
 
     def data_replaced(self) -> None:
         """Tell the components that the dataset has been replaced with the primary's."""
-        for job in self.replaced:
+        for job in self.on_data_replaced:
             self.run(job)
 
     def close(self, session: Session, when: str = "reply") -> None:
         """Ask the shell to close a connection: "now", or after its output is sent ("reply")."""
         if session.closing != "now":
             if not session.closing or when == "now":
-                self.doomed.append(session)
+                self.to_close.append(session)
             session.closing = when
         self.ks.work_pending = True
 
@@ -637,7 +641,7 @@ class Engine(Hooks):
         )
         self.ks.work_pending = True
 
-    def observe(self) -> None:
+    def update_observers(self) -> None:
         """Recompute whether key changes and commands have consumers and so must be recorded."""
         ks = self.ks
         ks.has_feeds = bool(self.feeds)
@@ -645,19 +649,21 @@ class Engine(Hooks):
         ks.observed = bool(
             self.notify_flags or self.tracking.needs_changes or self.watches.sessions
         )
-        self.last.set(Last.TRACKING, self.tracking.end_batch, bool(self.tracking.clients))
+        self.before_reply.set(
+            BeforeReplyOrder.TRACKING, self.tracking.end_batch, bool(self.tracking.clients)
+        )
 
     def untrack(self, session: Session) -> None:
         """Turn off client tracking for a session, if it is on."""
         if session.tracker is not None:
             self.tracking.disable(session)
-            self.observe()
+            self.update_observers()
             self.refresh(session)
 
     def _forget_reader(self, session: Session) -> None:
         if self.tracking.needs_changes:
             self.tracking.forget(session)
-            self.observe()
+            self.update_observers()
 
     def discard(self, session: Session) -> None:
         """Leave MULTI without executing."""
@@ -681,9 +687,9 @@ class Engine(Hooks):
         self.stats.count_error(error)
         return error.caught()
 
-    def crashed(self, entry: Entry, argument_count: int) -> Error:
+    def on_handler_crash(self, entry: Entry, argument_count: int) -> Error:
         """Log an unexpected exception in a handler, and return the error reply for the client."""
-        self.work.defects.report(entry.name, f" with {argument_count} arguments")
+        self.jobs.defects.report(entry.name, f" with {argument_count} arguments")
         entry.failed += 1
         self.stats.unexpected_errors += 1
         return Error(f"ERR internal error in '{entry.name}', see the server's log")

@@ -4,7 +4,7 @@ A gate is a function ``gate(engine, session, entry, argv)``. It returns None to 
 pass, or else the reply to send instead. An ``Error`` counts as a rejected call and makes an open
 transaction fail. The order matters and follows Redis: authentication, whether the command is
 allowed in a transaction, ACL permissions, pauses, server-wide conditions (memory, persistence,
-role: see ``Place``), the session's mode, and finally queuing for MULTI.
+role: see ``GateOrder``), the session's mode, and finally queuing for MULTI.
 
 Components install server-wide gates with ``Engine.set_gate``. The gate of a user with limited
 permissions is ``Session.restricted``. A gate that tests command flags uses ``flags_of``, so that
@@ -42,8 +42,8 @@ _SUBSCRIBED = frozenset(
     "PING SUBSCRIBE SSUBSCRIBE PSUBSCRIBE UNSUBSCRIBE SUNSUBSCRIBE PUNSUBSCRIBE QUIT RESET".split()
 )
 _NOT_QUEUED = frozenset("EXEC DISCARD MULTI WATCH QUIT RESET".split())
-_WRITING: Final = frozenset(("write", "may_replicate"))
-_TOUCHING: Final = _WRITING | {"readonly"}
+_WRITE_FLAGS: Final = frozenset(("write", "may_replicate"))
+_KEY_ACCESS_FLAGS: Final = _WRITE_FLAGS | {"readonly"}
 _DISK_LOG_MS: Final = 10_000
 
 MISCONF: Final = (
@@ -92,21 +92,21 @@ def loading(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -
     return Error(LOADING)
 
 
-def streamed_to(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def replica_or_monitor(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
     """Reject commands that access keys on the connection of a replica or a monitor."""
-    if flags_of(engine, session, entry, argv) & _TOUCHING:
+    if flags_of(engine, session, entry, argv) & _KEY_ACCESS_FLAGS:
         return Error("ERR Replica can't interact with the keyspace")
     return None
 
 
-def unsaved(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def rdb_save_failed(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
     """Reject writes and PING with MISCONF after an RDB save has failed."""
     if "write" in flags_of(engine, session, entry, argv) or entry.spec.name == "PING":
         return Error(MISCONF)
     return None
 
 
-def few_replicas(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def too_few_replicas(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
     """Reject writes while fewer than ``min-replicas-to-write`` good replicas are connected."""
     if "write" in flags_of(engine, session, entry, argv):
         return Error(NOREPLICAS)
@@ -129,7 +129,7 @@ def link_down(engine: Engine, session: Session, entry: Entry, argv: list[bytes])
     return Error(MASTERDOWN)
 
 
-def undurable(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def replica_disk_error(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
     """Stop the server if the primary sends a write while this replica cannot write to disk.
 
     With ``replica-ignore-disk-write-errors`` the write is applied instead. Both cases are logged.
@@ -137,19 +137,19 @@ def undurable(engine: Engine, session: Session, entry: Entry, argv: list[bytes])
     if "write" not in entry.spec.flags:
         return None
     if engine.config.replica_ignore_disk_write_errors:
-        if engine.monotonic_ms - engine.disk_told_ms >= _DISK_LOG_MS:
-            engine.disk_told_ms = engine.monotonic_ms
+        if engine.monotonic_ms - engine.disk_error_logged_ms >= _DISK_LOG_MS:
+            engine.disk_error_logged_ms = engine.monotonic_ms
             engine.log(
                 "warning",
                 "Replica is applying a command even though it is unable to write to disk.",
             )
         return None
     engine.log("warning", "Replica was unable to write command to disk.")
-    engine.end(1, truthful=False)
+    engine.end(1, send_replies=False)
     return NO_REPLY
 
 
-def loading_aside(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def async_loading(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
     """Reject ``no_async_loading`` commands while a new dataset loads and the old one is served."""
     if "no_async_loading" in flags_of(engine, session, entry, argv):
         return Error(LOADING)
@@ -169,7 +169,7 @@ def subscribed_resp2(engine: Engine, session: Session, entry: Entry, argv: list[
 def paused(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
     """Postpone a command that an active pause (such as CLIENT PAUSE) applies to."""
     flags = flags_of(engine, session, entry, argv)
-    return POSTPONED if engine.pause.holds(flags) else None
+    return POSTPONED if engine.pause.applies_to(flags) else None
 
 
 def queue_in_multi(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
@@ -183,18 +183,18 @@ def queue_in_multi(engine: Engine, session: Session, entry: Entry, argv: list[by
     return QUEUED
 
 
-def always(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def admit_all(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
     """Accept every command. This gate exists only to keep a session off the hot path."""
     return None
 
 
-class Place(IntEnum):
+class GateOrder(IntEnum):
     """The order of the server-wide gates in ``Engine.gates``."""
 
     REDIRECT = 0  # another node serves the key
     MEMORY = 1  # maxmemory is exceeded
     SNAPSHOT = 2  # saving has failed
-    LOG = 3  # the append-only file cannot be written
+    AOF = 3  # the append-only file cannot be written
     REPLICAS = 4  # too few good replicas
     ROLE = 5  # read-only replica
     LINK = 6  # the link to the primary is down
@@ -223,12 +223,14 @@ def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
     """Return the gates that apply to a session in its current mode, in order."""
     found: list[Any] = []
     if session.trusted:
-        if session.from_primary and (Place.SNAPSHOT in engine.gates or Place.LOG in engine.gates):
-            found.append(undurable)
+        if session.from_primary and (
+            GateOrder.SNAPSHOT in engine.gates or GateOrder.AOF in engine.gates
+        ):
+            found.append(replica_disk_error)
         if session.multi is not None:
             found.append(queue_in_multi)
         if not found and session.from_primary and engine.monitors:
-            found.append(always)
+            found.append(admit_all)
         return tuple(found)
     if engine.needs_password and not session.authenticated:
         found.append(require_auth)
@@ -250,13 +252,13 @@ def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
     if engine.busy:
         found.append(script_busy)
     if session.monitor or session.kind == "replica":
-        found.append(streamed_to)
+        found.append(replica_or_monitor)
     if session.multi is not None:
         found.append(queue_in_multi)
     remembering = session.tracker is not None and session.tracker.mode is not Mode.BCAST
     silent = session.reply_mode != REPLY_ON
     if engine.monitors or session.no_touch or silent or remembering:
-        found.append(always)
+        found.append(admit_all)
     return tuple(found)
 
 
@@ -317,7 +319,7 @@ class Pause:
             del self.reasons[reason]
         return bool(over)
 
-    def holds(self, flags: frozenset[str]) -> bool:
+    def applies_to(self, flags: frozenset[str]) -> bool:
         """Return whether a command with these flags must wait.
 
         A write pause applies to every command that may write. As in Redis, no command is exempt:
@@ -326,7 +328,7 @@ class Pause:
         """
         if any(all_commands for _, all_commands in self.reasons.values()):
             return True
-        return bool(self.reasons) and not _WRITING.isdisjoint(flags)
+        return bool(self.reasons) and not _WRITE_FLAGS.isdisjoint(flags)
 
 
 def request_error(entry: Entry | None, argv: list[bytes]) -> Error | None:
@@ -337,7 +339,7 @@ def request_error(entry: Entry | None, argv: list[bytes]) -> Error | None:
     if entry is None:
         return _unknown_command(argv)
     if entry.children and len(argv) > 1:
-        shown = _shown(argv[1], _SHOWN_BYTES)
+        shown = _truncated(argv[1], _SHOWN_BYTES)
         container = entry.spec.name.encode()
         return Error(b"ERR unknown subcommand '%b'. Try %b HELP." % (shown, container))
     if not entry.arity_min <= len(argv) <= entry.arity_max:
@@ -345,7 +347,7 @@ def request_error(entry: Entry | None, argv: list[bytes]) -> Error | None:
     return None
 
 
-def _shown(data: bytes, limit: int) -> bytes:
+def _truncated(data: bytes, limit: int) -> bytes:
     """Truncate ``data`` to ``limit`` bytes and at the first NUL, as C's printf does."""
     return data[:limit].split(b"\0", 1)[0]
 
@@ -356,6 +358,6 @@ def _unknown_command(argv: list[bytes]) -> Error:
     for arg in argv[1:]:
         if len(text) >= _SHOWN_BYTES:
             break
-        text += b"'%b' " % _shown(arg, _SHOWN_BYTES - len(text))
-    name = _shown(argv[0], _SHOWN_BYTES)
+        text += b"'%b' " % _truncated(arg, _SHOWN_BYTES - len(text))
+    name = _truncated(argv[0], _SHOWN_BYTES)
     return Error(b"ERR unknown command '%b', with args beginning with: %b" % (name, text))

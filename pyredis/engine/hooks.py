@@ -4,13 +4,13 @@ A component (eviction, the append-only file, replication, Sentinel) is an object
 engine; the engine does not refer to any by name. A component registers a callback only while it has
 work to do, so idle components cost nothing. The main hooks are:
 
-    Engine.first       at the start of a batch, if time has advanced, before any client is served
-    Engine.due         at the end of a batch, first: timers and events from other nodes
-    Engine.last        at the end of a batch, after all clients and before replies are sent,
-                       in the order of ``Last``
-    Engine.deadlines   returns the time by which a batch must run even without input
+    Engine.on_batch_start   if time has advanced, before any client is served
+    Engine.on_timers        first at the end of a batch: timers and events from other nodes
+    Engine.before_reply     last in a batch, after all clients and before replies are sent (Redis'
+                            ``beforeSleep``), in the order of ``BeforeReplyOrder``
+    Engine.deadlines        returns the time by which a batch must run even without input
     Engine.on_disconnect    when a client has disconnected
-    Engine.cron_jobs   ``hz`` times per second
+    Engine.cron_jobs        ``hz`` times per second
 
 ``Hooks`` declares all hooks, and the engine calls them. Components register admission checks
 (``gates.py``) in the same way.
@@ -34,20 +34,22 @@ Job = Callable[[], object]
 _position = itemgetter(0)
 
 
-class Due(IntEnum):
-    """The order of the callbacks in ``Engine.due``."""
+class TimerOrder(IntEnum):
+    """The order of the callbacks in ``Engine.on_timers``."""
 
     LINKS = 0  # state machines with links to other nodes
     SHUTDOWN = 1  # finish a shutdown that has nothing left to wait for
 
 
-class Last(IntEnum):
-    """The order of the callbacks in ``Engine.last``. Each may create work for the later ones."""
+class BeforeReplyOrder(IntEnum):
+    """The order of the callbacks in ``Engine.before_reply``. Each may create work for the later
+    ones.
+    """
 
     ACKS = 0  # ask replicas for their offsets
     MEMORY = 1  # evict keys
     TRACKING = 2  # send invalidation messages
-    LOG = 3  # write the AOF before the replies are sent; no data may change after this
+    AOF = 3  # write the AOF before the replies are sent; no data may change after this
     CONFIG = 4  # write the configuration file, once for the batch
 
 
@@ -89,9 +91,9 @@ class Hooks:
     def __init__(self) -> None:
         self.gates: OrderedHook[Gate] = OrderedHook()
         self.filter_for: Callable[[Session], FastPathFilter | None] = lambda session: None
-        self.first: list[Job] = []
-        self.due: OrderedHook[Job] = OrderedHook()
-        self.last: OrderedHook[Job] = OrderedHook()
+        self.on_batch_start: list[Job] = []
+        self.on_timers: OrderedHook[Job] = OrderedHook()
+        self.before_reply: OrderedHook[Job] = OrderedHook()
         self.deadlines: OrderedHook[Callable[[], int | None]] = OrderedHook()
         self.cron_jobs: list[Job] = []
         self.on_connect: list[Callable[[Session], None]] = []
@@ -99,13 +101,15 @@ class Hooks:
         # Called, respectively, when a pause ends, when the dataset is replaced, and with the
         # number of milliseconds for which a long command stalled the server.
         self.on_pause_end: list[Job] = []
-        self.replaced: list[Job] = []
-        self.stalls: list[Callable[[int], None]] = []
+        self.on_data_replaced: list[Job] = []
+        self.on_stall: list[Callable[[int], None]] = []
         self.feeds: list[Feed] = []  # consumers of propagated commands: the AOF and the replicas
         self.flags_of: Callable[[Entry, list[bytes]], frozenset[str]] = _flags_of
-        self.make_room: Job = lambda: None  # called when a command exceeds the hard memory limit
+        self.on_memory_limit: Job = lambda: (
+            None
+        )  # called when a command exceeds the hard memory limit
         self.poll_clients: Callable[[], None] = lambda: None  # set by the shell, for busy scripts
-        self.bundle_output: Callable[[Session], None] = lambda session: None  # set by the shell
+        self.enable_nagle: Callable[[Session], None] = lambda session: None  # set by the shell
         # Raises OSError. With ``everything``, settings that have their default are written too.
         self.rewrite_config: Callable[..., None] | None = None
 

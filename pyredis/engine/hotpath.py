@@ -12,7 +12,7 @@ input. The full parser and ``Engine.execute`` continue from there. They also tak
 request that the session's fast-path filter (see ``gates.py``) does not accept.
 
 Most pipelines are uniform: they repeat one command with the same number of arguments.
-``_run_alike`` detects this with a few slices, after which a request costs little more than its
+``_run_uniform`` detects this with a few slices, after which a request costs little more than its
 handler. GET, SET and MSET can even process a whole pipeline in one call (``Spec.at_once``).
 
 Apart from calling the handler, the hot path does little more than encode the reply. A command
@@ -29,7 +29,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.clients.session import Block, Session
-from pyredis.engine.limits import TURN_NS, check_output
+from pyredis.engine.limits import TIME_SLICE_NS, check_output
 from pyredis.protocol.resp import (
     BULK_HEADS,
     CRLF,
@@ -53,8 +53,8 @@ LINES: Final = {b"*%d" % count: 2 * count + 1 for count in range(1, 1025)}
 """The number of lines in a request, keyed by its array header."""
 LENGTHS: Final = tuple(b"$%d" % n for n in range(INPUT_MAX_BYTES + 1))
 _SINGLE_NS: Final = 1_000_000
-_ALIKE_MIN: Final = 4
-_ALIKE_PARTS_MIN: Final = _ALIKE_MIN * 5
+_UNIFORM_MIN: Final = 4
+_UNIFORM_PARTS_MIN: Final = _UNIFORM_MIN * 5
 
 
 def run(engine: Engine, session: Session, data: bytes) -> bytes:
@@ -73,7 +73,7 @@ def run_split(engine: Engine, session: Session, data: bytes, parts: list[bytes])
     engine.ctx.session = engine.running = session
     engine.ctx.db = session.db
     end, fast_filter = len(parts) - 1, session.fast_filter
-    at = _run_alike(engine, session, data, parts, end) if end >= _ALIKE_PARTS_MIN else 0
+    at = _run_uniform(engine, session, data, parts, end) if end >= _UNIFORM_PARTS_MIN else 0
     if at < end and not (
         at and (session.closing or session.gated or session.fast_filter is not fast_filter)
     ):
@@ -148,7 +148,7 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
                     break
                 if entry is not timed:
                     if timed is not None:
-                        start_ns = _credit(engine, timed, calls, start_ns)
+                        start_ns = _record_calls(engine, timed, calls, start_ns)
                     timed, calls = entry, 0
                     single = alone or not entry.constant_time
                 reply = entry.handler(ctx, key, value)
@@ -162,7 +162,7 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
                     break
                 if entry is not timed:
                     if timed is not None:
-                        start_ns = _credit(engine, timed, calls, start_ns)
+                        start_ns = _record_calls(engine, timed, calls, start_ns)
                     timed, calls = entry, 0
                     single = alone or not entry.constant_time
                 reply = entry.handler(ctx, key)
@@ -183,7 +183,7 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
                     break
                 if entry is not timed:
                     if timed is not None:
-                        start_ns = _credit(engine, timed, calls, start_ns)
+                        start_ns = _record_calls(engine, timed, calls, start_ns)
                     timed, calls = entry, 0
                     single = alone or not entry.constant_time
                 reply = entry.handler(ctx, key, value, last)
@@ -194,19 +194,19 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
                     break
                 if entry is not timed:
                     if timed is not None:
-                        start_ns = _credit(engine, timed, calls, start_ns)
+                        start_ns = _record_calls(engine, timed, calls, start_ns)
                     timed, calls = entry, 0
                     single = alone or not entry.constant_time
                 reply = entry.handler(ctx, *parts[at + 4 : after : 2])
         except Error as error:
             reply = engine.count_failure(entry, error)
         except Exception:
-            reply = engine.crashed(entry, (after - at) // 2 - 1)
+            reply = engine.on_handler_crash(entry, (after - at) // 2 - 1)
         calls += 1
         if feeds and not ks.work_pending and ks.dirty != dirty:
             dirty = unit.mark = ks.dirty
-            alone_in_input = not at and after == end and not parts[end]
-            wire = data if alone_in_input else CRLF.join(parts[at:after]) + CRLF
+            is_whole_input = not at and after == end and not parts[end]
+            wire = data if is_whole_input else CRLF.join(parts[at:after]) + CRLF
             engine.propagate_raw(session.db.index, wire)
         kind = type(reply)
         if kind is Simple:
@@ -219,9 +219,9 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
             argv = parts[at + 2 : after : 2]
             at = after
             if calls > 1:
-                _credit(engine, entry, calls - 1, start_ns)
+                _record_calls(engine, entry, calls - 1, start_ns)
             timed = None  # the call is counted when its wait ends
-            engine.serving.park(session, reply, entry, argv)
+            engine.unblocker.block(session, reply, entry, argv)
             if ks.work_pending:
                 engine.after_command(session, argv)
             break
@@ -231,13 +231,13 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
             spent_ns = clock_ns() - start_ns
             if spent_ns > engine.slow_ns:
                 engine.record_slow(session, entry, parts[at + 2 : after : 2], spent_ns)
-            start_ns = _credit(engine, entry, calls, start_ns)
+            start_ns = _record_calls(engine, entry, calls, start_ns)
             timed = None
-            if start_ns - begun_ns > TURN_NS:
+            if start_ns - begun_ns > TIME_SLICE_NS:
                 stop = 0
         if ks.work_pending:
             if timed is not None:
-                _credit(engine, entry, calls, start_ns)
+                _record_calls(engine, entry, calls, start_ns)
                 timed = None
             argv = parts[at + 2 : after : 2]
             at = after
@@ -250,19 +250,21 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
             feeds = ks.has_feeds  # the command may have added a feed
             dirty = unit.mark = ks.dirty
             start_ns = clock_ns()
-            if start_ns - begun_ns > TURN_NS:
+            if start_ns - begun_ns > TIME_SLICE_NS:
                 stop = 0
         else:
             at = after
         session.last_command = entry
     if timed is not None:
-        now_ns = _credit(engine, timed, calls, start_ns)
+        now_ns = _record_calls(engine, timed, calls, start_ns)
         if now_ns - start_ns > engine.slow_ns:
             engine.record_slow(session, timed, _last_request(parts, at), now_ns - start_ns)
     return at
 
 
-def _run_alike(engine: Engine, session: Session, data: bytes, parts: list[bytes], end: int) -> int:
+def _run_uniform(
+    engine: Engine, session: Session, data: bytes, parts: list[bytes], end: int
+) -> int:
     """Run a uniform pipeline and return the number of lines consumed, or 0 if it does not qualify.
 
     If a command sets ``ks.work_pending``, that work is done and the function returns early.
@@ -287,15 +289,15 @@ def _run_alike(engine: Engine, session: Session, data: bytes, parts: list[bytes]
         _put_replies(engine, session, replies)
     stride = 2 * len(columns) + 3
     after = done * stride
-    spent_ns = _credit(engine, entry, done, start_ns) - start_ns
+    spent_ns = _record_calls(engine, entry, done, start_ns) - start_ns
     if spent_ns > engine.slow_ns:
         engine.record_slow(session, entry, parts[after - stride + 2 : after : 2], spent_ns)
     session.last_command = entry
     if ks.has_feeds and entry.write:
         # If the last command has pending effects, ``after_command`` propagates it with them.
-        passed_on = done - 1 if ks.work_pending else done
-        whole = passed_on * stride == end and not idle and not parts[end]
-        wire = data if whole else _without(parts, idle, stride, passed_on)
+        propagated = done - 1 if ks.work_pending else done
+        whole = propagated * stride == end and not idle and not parts[end]
+        wire = data if whole else _without(parts, idle, stride, propagated)
         if wire:
             engine.propagate_raw(session.db.index, wire)
         if ks.work_pending:
@@ -316,7 +318,7 @@ def _columns(entry: Entry, parts: list[bytes], end: int) -> list[list[bytes]]:
     count = end // stride
     limit = count * stride
     if (
-        count < _ALIKE_MIN
+        count < _UNIFORM_MIN
         or entry.children
         or not entry.arity_min <= stride // 2 <= entry.arity_max
         or parts[2:limit:stride].count(parts[2]) != count
@@ -358,7 +360,7 @@ def _call_all(
         except Error as error:
             reply = engine.count_failure(entry, error)
         except Exception:
-            reply = engine.crashed(entry, width)
+            reply = engine.on_handler_crash(entry, width)
         if feeds:
             if ks.dirty == dirty:
                 idle.append(done)
@@ -405,7 +407,7 @@ def _without(parts: list[bytes], idle: list[int], stride: int, count: int) -> by
     return b"".join(CRLF.join(parts[at * stride : (at + 1) * stride]) + CRLF for at in wanted)
 
 
-def _credit(engine: Engine, entry: Entry, calls: int, start_ns: int) -> int:
+def _record_calls(engine: Engine, entry: Entry, calls: int, start_ns: int) -> int:
     """Add ``calls`` calls that began at ``start_ns`` to the statistics; return the current time."""
     now_ns = engine.clock_ns()
     spent_ns = now_ns - start_ns

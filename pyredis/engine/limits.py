@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.engine.client_memory import NOTABLE_BYTES
+from pyredis.engine.client_memory import LARGE_REQUEST_BYTES
 from pyredis.protocol.resp import Error, ProtocolError
 
 if TYPE_CHECKING:
     from pyredis.clients.session import Session
     from pyredis.engine.engine import Engine
 
-TURN_NS: Final = 10_000_000
+TIME_SLICE_NS: Final = 10_000_000
 """A client's time slice, after which other clients are served. A command is never interrupted."""
 ATTACK_LOG_MS: Final = 60_000
-_STRANGER_MAX_BYTES: Final = 17 << 10
+_UNAUTHENTICATED_MAX_BYTES: Final = 17 << 10
 """The output buffer limit of an unauthenticated client."""
 _ELEMENT_BYTES_MIN: Final = 6  # an empty string in a reply
 
@@ -27,7 +27,7 @@ def check_output(engine: Engine, session: Session) -> None:
         return  # the primary or the AOF: replies are discarded, and every command must run
     hard, soft, soft_s = getattr(limits, kind)
     if engine.needs_password and not session.authenticated:
-        hard = min(hard or _STRANGER_MAX_BYTES, _STRANGER_MAX_BYTES)
+        hard = min(hard or _UNAUTHENTICATED_MAX_BYTES, _UNAUTHENTICATED_MAX_BYTES)
     if not hard and not soft:
         return
     if kind == "replica" and hard:
@@ -36,7 +36,7 @@ def check_output(engine: Engine, session: Session) -> None:
     monotonic_ms = engine.monotonic_ms
     left = session.unsent_bytes  # of earlier batches
     if session.replica is not None:
-        left += session.replica.held_bytes
+        left += session.replica.buffered_bytes
     held = left + session.output_bytes()
     over_soft = bool(soft) and held > soft
     if not over_soft:
@@ -56,7 +56,7 @@ def check_output(engine: Engine, session: Session) -> None:
         engine.close(session, "now")
 
 
-def elements_wanted(engine: Engine, session: Session, count: int) -> int:
+def cap_reply_elements(engine: Engine, session: Session, count: int) -> int:
     """Cap the element count of a reply at what certainly exceeds the hard output buffer limit.
 
     The client is disconnected at that point anyway, so generating more would only waste resources.
@@ -73,7 +73,7 @@ def check_input(engine: Engine, session: Session) -> None:
         return  # requests from the primary or the AOF must never be refused
     held = session.reader.held_bytes
     session.query_peak_bytes = max(session.query_peak_bytes, held)
-    if held >= NOTABLE_BYTES and engine.client_memory.on:
+    if held >= LARGE_REQUEST_BYTES and engine.client_memory.on:
         engine.client_memory.stale[session] = None
     if held > engine.config.client_query_buffer_limit:
         engine.stats.query_limit_disconnections += 1
@@ -85,7 +85,7 @@ def check_input(engine: Engine, session: Session) -> None:
         engine.close(session, "now")
 
 
-def refuse(engine: Engine, session: Session, error: ProtocolError) -> None:
+def reject_protocol_error(engine: Engine, session: Session, error: ProtocolError) -> None:
     """Reply with a protocol error, then close the connection."""
     engine.log(
         "warning" if session.from_primary else "verbose",

@@ -27,7 +27,7 @@ def apply_settings(engine: Engine) -> None:
     def notify() -> None:
         flags = config.notify_keyspace_events
         engine.notify_flags = flags if flags & {"K", "E"} else frozenset()
-        engine.observe()
+        engine.update_observers()
 
     def touch() -> None:
         """Select LRU or LFU tracking. Switching between them resets the access data of all keys."""
@@ -39,7 +39,7 @@ def apply_settings(engine: Engine) -> None:
             ks.lfu = lfu
             ks.touch_mode = TOUCH_LFU if lfu else TOUCH_LRU
             for db in ks.dbs:
-                db.forget_use()
+                db.reset_access_data()
 
     def lazy_expire() -> None:
         engine.ks.lazy_expire_unlink = config.lazyfree_lazy_expire

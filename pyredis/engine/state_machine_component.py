@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, get_args
 
-from pyredis.engine.hooks import Due
+from pyredis.engine.hooks import TimerOrder
 from pyredis.ports.machine import Action, Decision, Log, Persist, Tick
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ class StateMachineComponent:
         deadline.
         """
         self._due_ms = self.deadline() if wanted else None
-        self.engine.due.set(Due.LINKS, self.catch_up, wanted)
+        self.engine.on_timers.set(TimerOrder.LINKS, self.catch_up, wanted)
         self.engine.deadlines.set(0, self._next_deadline, wanted)
 
     def catch_up(self) -> None:

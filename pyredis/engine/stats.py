@@ -118,7 +118,7 @@ class Stats:
         while len(self.slow_calls) > limit:
             self.slow_calls.pop()
 
-    def show_to_monitors(self, engine: Engine, session: Session, argv: list[bytes]) -> None:
+    def feed_monitors(self, engine: Engine, session: Session, argv: list[bytes]) -> None:
         """Send the line MONITOR prints for a command to every monitor."""
         now_us = engine.clock.now_us()
         peer = session.address.peer

@@ -19,53 +19,53 @@ if TYPE_CHECKING:
     from pyredis.specs.registry import Entry
 
 
-class Serving:
+class Unblocker:
     """The scheduler that blocks, retries and unblocks the clients of one engine."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.busy = False  # clients that wait for keys are being served
         self.resumed: list[Session] = []  # unblocked clients that may have buffered input
-        self.turn_over: list[Session] = []  # clients that used up their time slice in this batch
+        self.preempted: list[Session] = []  # clients that used up their time slice in this batch
         self.pause_lifted = False
-        self.confirmed = False  # a replica has acknowledged an offset, or none ever will
+        self.ack_received = False  # a replica has acknowledged an offset, or none ever will
 
     # Time slices. A pipeline of fast commands can take seconds in total. After a few milliseconds
     # the other clients are served first, and nothing is read from this one until it resumes.
 
-    def end_turn(self, session: Session) -> None:
+    def end_time_slice(self, session: Session) -> None:
         """Defer the rest of a client's input to the next batch."""
-        session.waits_turn = True
-        self.turn_over.append(session)
+        session.is_preempted = True
+        self.preempted.append(session)
 
-    def next_turns(self) -> None:
+    def resume_time_slices(self) -> None:
         """Resume the clients whose time slice ended in the previous batch."""
-        waiting, self.turn_over = self.turn_over, []
+        waiting, self.preempted = self.preempted, []
         for session in waiting:
-            session.waits_turn = False
-            self._go_on(session)
+            session.is_preempted = False
+            self._run_buffered(session)
 
-    def _go_on(self, session: Session) -> None:
+    def _run_buffered(self, session: Session) -> None:
         """Run a client's buffered requests, unless it is blocked or closing."""
         if not session.closing and session.blocked is None:
-            self._engine.attend(session, self._engine.drain, session)
+            self._engine.run_for_client(session, self._engine.drain, session)
             self._engine.queue_output(session)
 
     # At the end of a batch
 
-    def serve_times(self) -> None:
+    def serve_timeouts(self) -> None:
         """Serve blocked clients whose timeout or retry time has come, or whose flush is done."""
         engine = self._engine
         waiters, monotonic_ms = engine.waiters, engine.monotonic_ms
         if engine.lazyfree.awaited:
-            self._free_on()
-        for session in waiters.alarmed(monotonic_ms):
+            self._run_lazyfree()
+        for session in waiters.due_for_retry(monotonic_ms):
             if session.blocked is not None:
-                engine.attend(session, self.retry, session)
+                engine.run_for_client(session, self.retry, session)
         for session in waiters.expired(monotonic_ms):
-            engine.attend(session, self.unblock, session)
+            engine.run_for_client(session, self.unblock, session)
 
-    def _free_on(self) -> None:
+    def _run_lazyfree(self) -> None:
         """Run one slice of lazy freeing, and unblock the clients whose flush is complete."""
         engine = self._engine
         lazyfree = engine.lazyfree
@@ -73,10 +73,10 @@ class Serving:
         lazyfree.awaited = False
         for session in list(engine.waiters.for_freeing):
             state = session.blocked
-            if state is not None and state.block.freed > lazyfree.done:
+            if state is not None and state.block.freed > lazyfree.freed_databases:
                 lazyfree.awaited = True
             else:
-                engine.attend(session, self.unblock, session)
+                engine.run_for_client(session, self.unblock, session)
 
     def serve_paused(self) -> None:
         """Expire pauses, and retry the postponed commands if a pause has ended."""
@@ -97,9 +97,9 @@ class Serving:
         while self.resumed:
             resumed, self.resumed = self.resumed, []
             for session in resumed:
-                self._go_on(session)
+                self._run_buffered(session)
 
-    def park(self, session: Session, block: Block, entry: Entry, argv: list[bytes]) -> None:
+    def block(self, session: Session, block: Block, entry: Entry, argv: list[bytes]) -> None:
         """Block a client. Its further input is buffered until it is unblocked.
 
         The sessions of the primary and of the AOF loader never block, because nothing could unblock
@@ -107,7 +107,7 @@ class Serving:
         """
         engine = self._engine
         if session.trusted:
-            engine.reply(session, block.given_up())
+            engine.reply(session, block.timeout_reply())
             return
         session.postponed = block is POSTPONED
         session.last_command = entry
@@ -149,7 +149,7 @@ class Serving:
             # A key that was created already expired counts as missing but is not deleted here.
             value = None if db.is_expired(key) else db.data.get(key)
             if waiters.may_serve(session, value):
-                engine.attend(session, self.retry, session)
+                engine.run_for_client(session, self.retry, session)
             elif waiters.none_served_by(value):
                 break
 
@@ -173,10 +173,10 @@ class Serving:
                 engine.own_writes.found = True  # a local write, even if the primary triggered it
         if reply is POSTPONED:  # a pause has begun: the command restarts when it ends
             engine.waiters.release(session)
-            self.park(session, reply, state.entry, state.argv)
+            self.block(session, reply, state.entry, state.argv)
         elif type(reply) is Block:
             engine.ks.unit.begin_command(engine.ks.dirty)
-            engine.waiters.set_alarm(session, reply.again_ms)
+            engine.waiters.set_retry_time(session, reply.retry_ms)
         else:
             engine.waiters.release(session)
             engine.reply(session, reply)
@@ -188,7 +188,7 @@ class Serving:
                 engine.flush_deferred()
         engine.running = None
         if session.tracker is not None:
-            engine.tracking.command_over(session, state.entry)
+            engine.tracking.after_command(session, state.entry)
 
     def unblock(self, session: Session, error: str = "") -> bool:
         """Unblock a client with its timeout reply or with ``error``; the command counts as run.
@@ -207,9 +207,9 @@ class Serving:
             engine.stats.count_error(problem)
             engine.reply(session, problem)
         else:
-            engine.reply(session, state.block.given_up())
+            engine.reply(session, state.block.timeout_reply())
         if session.tracker is not None:
-            engine.tracking.command_over(session, state.entry)
+            engine.tracking.after_command(session, state.entry)
         self.resumed.append(session)
         engine.queue_output(session)
         return True
@@ -238,15 +238,15 @@ class Serving:
             state = engine.waiters.release(session)
             if state is not None:
                 session.postponed = False
-                engine.attend(session, engine.execute, session, state.argv)
+                engine.run_for_client(session, engine.execute, session, state.argv)
                 self.resumed.append(session)
                 engine.queue_output(session)
         for job in engine.on_pause_end:
             job()
 
-    def retry_confirmed(self) -> None:
+    def retry_after_ack(self) -> None:
         """Retry the clients blocked in WAIT or WAITAOF after an acknowledgment has arrived."""
-        self.confirmed = False
+        self.ack_received = False
         self.retry_waiting()
 
     def retry_waiting(self, for_disk_only: bool = False) -> None:
@@ -254,4 +254,4 @@ class Serving:
         engine, waiters = self._engine, self._engine.waiters
         for session in [*waiters.for_disk, *(() if for_disk_only else waiters.for_replicas)]:
             if session.blocked is not None:
-                engine.attend(session, self.retry, session)
+                engine.run_for_client(session, self.retry, session)

@@ -64,7 +64,7 @@ class InlineChildren:
     def kill(self) -> None:
         """Report the job as killed, unless its result has been collected. Its files remain."""
         if self._end is not None:
-            self._end = ChildEnd(0, _SIGUSR1, excused=True)
+            self._end = ChildEnd(0, _SIGUSR1, was_killed=True)
 
     def _report_keys(self, keys: int) -> None:
         self.report = ChildReport(keys)

@@ -16,7 +16,7 @@ next one raises ``PowerCut``, and so does every call until ``power_cut``. ``faul
 the errno with which they fail. ``room_bytes`` is the free space: a longer write is partial, as on a
 full disk.
 
-A sync started by ``sync_later`` completes when the simulation calls ``finish_syncs``.
+A sync started by ``sync_in_background`` completes when the simulation calls ``finish_syncs``.
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ class SimOutput:
         self._act("sync")
         self._file.sync()
 
-    def sync_later(self) -> None:
+    def sync_in_background(self) -> None:
         """Start a background sync of the current content; ``finish_syncs`` completes it."""
         assert not self.syncing
         self.syncing = True
@@ -219,7 +219,7 @@ class SimDisk:
         self._dead = False
 
     def finish_syncs(self) -> None:
-        """Complete all syncs that ``sync_later`` has started."""
+        """Complete all syncs that ``sync_in_background`` has started."""
         pending, self.pending = self.pending, []
         for finish in pending:
             finish()
@@ -311,9 +311,9 @@ class SimDisk:
 
         self._change((_parent(name),), change)
 
-    def sync_folder(self, name: str = "") -> None:
+    def sync_directory(self, name: str = "") -> None:
         """Make a directory's entries durable, together with all earlier changes in the journal."""
-        self.act("sync_folder")
+        self.act("sync_directory")
         last = max((at for at, (where, _) in enumerate(self._journal) if name in where), default=-1)
         for _, change in self._journal[: last + 1]:
             change(self._safe_names, self._safe_folders)
@@ -402,9 +402,9 @@ class SimFolder:
         """Delete a file from this directory."""
         self._disk.remove(self._path(name))
 
-    def sync_folder(self) -> None:
+    def sync_directory(self) -> None:
         """Make this directory's entries durable."""
-        self._disk.sync_folder(self._name)
+        self._disk.sync_directory(self._name)
 
 
 def _parent(name: str) -> str:

@@ -21,7 +21,7 @@ class MemoryFiles:
         folder, _, _ = _name(path).rpartition("/")
         if folder:
             self.disk.make_folder(folder)
-            self.disk.sync_folder()
+            self.disk.sync_directory()
         self.replace(path, content)
 
     def read(self, path: str) -> bytes:
@@ -54,7 +54,7 @@ class MemoryFiles:
             self.disk.remove(temporary)
             raise
         if is_safe:
-            self.disk.sync_folder(name.rpartition("/")[0])
+            self.disk.sync_directory(name.rpartition("/")[0])
 
 
 def _name(path: str) -> str:

@@ -5,7 +5,7 @@ the representation that is fastest in CPython:
 
 * A string is ``bytes``. After APPEND, SETRANGE or SETBIT it is a ``bytearray``, which those
   commands modify in place (encoding ``raw``). The result of INCR is an ``int``, and an integral
-  result of INCRBYFLOAT is a ``Printed``.
+  result of INCRBYFLOAT is a ``RawInteger``.
 * The other types are small objects from ``pyredis.types``.
 
 Redis stores the last access time or the LFU counter in each object's header. A ``bytes`` object has
@@ -53,17 +53,17 @@ WRONGTYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of 
 
 
 @mypyc_attr(native_class=False)
-class Printed(bytes):
+class RawInteger(bytes):
     """A string that looks like an integer but does not have the ``int`` encoding."""
 
     __slots__ = ()
 
 
-STRING_TYPES: Final = frozenset((bytes, bytearray, int, Printed))
+STRING_TYPES: Final = frozenset((bytes, bytearray, int, RawInteger))
 _BYTES_OR_NONE: Final = frozenset((bytes, type(None)))
 
 # How a look-up marks the key as used.
-TOUCH_LRU, TOUCH_LFU, TOUCH_NOT = 0, 1, 2
+TOUCH_LRU, TOUCH_LFU, TOUCH_NONE = 0, 1, 2
 
 LFU_INIT: Final = 5
 _WORDS_MIN: Final = 65536
@@ -156,7 +156,7 @@ class Database:
         """
         ks = self.ks
         value = self.data.get(key)
-        if value is None or (key in self.expires and self._gone(key)):
+        if value is None or (key in self.expires and self._expire_if_needed(key)):
             ks.misses += 1
             if ks.observed:
                 ks.unit.changes.append((self, key, "keymiss"))
@@ -177,7 +177,7 @@ class Database:
         value = self.data.get(key)
         if value is None:
             return None
-        if key in self.expires and self._gone(key):
+        if key in self.expires and self._expire_if_needed(key):
             if self.ks.on_expiry is not None and key in self.data:
                 self.delete_expired(key)
             return None
@@ -187,7 +187,7 @@ class Database:
             self._words[hash(key) & self._mask] = self.ks.lru_clock
         return value
 
-    def look(self, key: bytes) -> Value | None:
+    def read_no_touch(self, key: bytes) -> Value | None:
         """Look up a key like ``read``, but without updating its LRU or LFU data."""
         ks = self.ks
         value = self.peek(key)
@@ -203,7 +203,7 @@ class Database:
     def peek(self, key: bytes) -> Value | None:
         """Return a key's value, or None. The only side effect is the deletion of an expired key."""
         value = self.data.get(key)
-        if value is None or (key in self.expires and self._gone(key)):
+        if value is None or (key in self.expires and self._expire_if_needed(key)):
             return None
         return value
 
@@ -221,7 +221,7 @@ class Database:
             return value
         raise Error(WRONGTYPE)
 
-    def obtain(self, key: bytes, kind: type[T]) -> T:
+    def write_or_create(self, key: bytes, kind: type[T]) -> T:
         """Look up a key like ``write_as``, creating an empty value if the key is missing.
 
         The caller must add an element before anything can fail, so that no empty value is left
@@ -241,7 +241,7 @@ class Database:
         """Look up a string like ``write_as``, returning an integer in its decimal form."""
         return _as_bytes(self.write(key))
 
-    def read_at_once(self, keys: list[bytes]) -> list[bytes | None] | None:
+    def read_bulk(self, keys: list[bytes]) -> list[bytes | None] | None:
         """Read many keys in bulk and return their values, with None for a missing key. O(n).
 
         Returns None and changes nothing if a value is not ``bytes`` or ``_are_plain`` is false.
@@ -274,7 +274,7 @@ class Database:
         The LFU counter is kept too, since the preceding lookup has already counted this access.
         """
         data = self.data
-        if key in self.expires and self._gone(key) and key in data:
+        if key in self.expires and self._expire_if_needed(key) and key in data:
             self.delete_expired(key)  # a replica only hides it; the new value must not get its TTL
         if self.ledger is not None:
             self.ledger.replaced(key, data.get(key), value)
@@ -316,11 +316,11 @@ class Database:
 
     def store_all(self, keys: Sequence[bytes], values: Sequence[bytes], event: str) -> None:
         """Call ``store`` for each key and its value, in order. O(n)."""
-        if not self.store_at_once(keys, values):
+        if not self.store_bulk(keys, values):
             for key, value in zip(keys, values, strict=True):
                 self.store(key, value, event)
 
-    def store_at_once(self, keys: Sequence[bytes], values: Sequence[bytes]) -> bool:
+    def store_bulk(self, keys: Sequence[bytes], values: Sequence[bytes]) -> bool:
         """Store many keys in bulk and return True, or do nothing and return False.
 
         The bulk path is refused if a key needs individual handling (TTL, notifications, blocked
@@ -329,7 +329,7 @@ class Database:
         if (
             not self._are_plain(keys)
             or (self.waiting and not self.waiting.keys().isdisjoint(keys))
-            or (self.ledger is not None and not self.ledger.enter_at_once(keys, values, self.data))
+            or (self.ledger is not None and not self.ledger.add_bulk(keys, values, self.data))
         ):
             return False
         ks = self.ks
@@ -382,7 +382,7 @@ class Database:
         if self.ledger is not None:
             self.ledger.changed(key, self.data)
 
-    def changed_unseen(self, key: bytes, count: int = 1) -> None:
+    def changed_silently(self, key: bytes, count: int = 1) -> None:
         """Record a modification that emits no notification and does not affect WATCH.
 
         Redis treats changes inside a consumer group this way.
@@ -419,7 +419,7 @@ class Database:
         self._drop_expiry(key)
         return True
 
-    def schedule(self, key: bytes, value: Value) -> None:
+    def track_field_expiry(self, key: bytes, value: Value) -> None:
         """Register a hash with the active expire cycle if any of its fields has a TTL.
 
         Call this after giving a field an earlier expiry time, or after storing a prebuilt value.
@@ -446,7 +446,7 @@ class Database:
         if ks.has_feeds:
             ks.propagate(self.index, ks.expire_argv(key), implied=True)
 
-    def _gone(self, key: bytes) -> bool:
+    def _expire_if_needed(self, key: bytes) -> bool:
         """Return whether a key with a TTL has expired, deleting it if this server may do so."""
         ks = self.ks
         if self.expires[key] >= ks.now_ms or ks.ignore_expiry:
@@ -470,7 +470,7 @@ class Database:
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
         """Return the next cursor and a page of keys for SCAN. The first use costs O(n)."""
         cursor, page = self.indexed().scan(cursor, count)
-        return cursor, page if self.hidden is None else self._shown(page)
+        return cursor, page if self.hidden is None else self._visible(page)
 
     def random_key(self, rng: Rng) -> bytes | None:
         """Return a uniformly random unexpired key, or None if empty. The first use costs O(n).
@@ -482,7 +482,7 @@ class Database:
             key = keys.sample(rng)
             if hidden is not None and key in hidden:
                 continue
-            if key is None or key not in self.expires or not self._gone(key):
+            if key is None or key not in self.expires or not self._expire_if_needed(key):
                 return key
         # So many misses happen only where expired keys may not be deleted, or most are hidden.
         return key if hidden is None else next(iter(self.live_keys()), None)
@@ -501,7 +501,7 @@ class Database:
 
     def live_keys(self) -> list[bytes]:
         """Return a new list of all keys that are neither expired nor hidden. O(n)."""
-        keys = list(self.data) if self.hidden is None else self._shown(self.data)
+        keys = list(self.data) if self.hidden is None else self._visible(self.data)
         if not self.expires or self.ks.ignore_expiry:
             return keys
         expires, now_ms = self.expires, self.ks.now_ms
@@ -515,7 +515,7 @@ class Database:
         """Return the number of keys with a TTL, excluding hidden keys."""
         return len(self.expires) - (0 if self.hidden is None else self.hidden.count_expiring())
 
-    def _shown(self, keys: Iterable[bytes]) -> list[bytes]:
+    def _visible(self, keys: Iterable[bytes]) -> list[bytes]:
         hidden = self.hidden
         return [key for key in keys if hidden is None or key not in hidden]
 
@@ -550,10 +550,10 @@ class Database:
         self.data, self.expires = data, expires
         if self.ledger is not None:
             self.ledger.begin(data)
-        self.forget_use()
+        self.reset_access_data()
         for key, value in data.items():
             if type(value) is Hash:
-                self.schedule(key, value)
+                self.track_field_expiry(key, value)
         for key in self.waiting:
             if key in data:
                 self.signal(key)
@@ -581,7 +581,7 @@ class Database:
 
     def frequency(self, key: bytes) -> int:
         """Return a key's LFU counter (0 to 255) with decay applied."""
-        return self.use_ranks((hash(key),))[0]
+        return self.eviction_ranks((hash(key),))[0]
 
     def set_frequency(self, key: bytes, counter: int) -> None:
         """Set a key's LFU counter, for RESTORE ... FREQ."""
@@ -589,12 +589,12 @@ class Database:
         word = self.ks.minutes << 8 | counter
         self._words[number & mask] = self._more_words[number >> 32 & mask] = word
 
-    def use_mark(self, key: bytes) -> int:
+    def access_data(self, key: bytes) -> int:
         """Return a key's LRU time or LFU counter, so that it can be carried over in a rename."""
-        return self.use_ranks((hash(key),))[0]
+        return self.eviction_ranks((hash(key),))[0]
 
-    def set_use_mark(self, key: bytes, mark: int) -> None:
-        """Set a key's LRU time or LFU counter to a value from ``use_mark``."""
+    def set_access_data(self, key: bytes, mark: int) -> None:
+        """Set a key's LRU time or LFU counter to a value from ``access_data``."""
         if self.ks.lfu:
             self.set_frequency(key, mark)
         else:
@@ -606,7 +606,7 @@ class Database:
         periods = elapsed // ks.lfu_decay_time if ks.lfu_decay_time else 0
         return max(0, (word & 0xFF) - periods)
 
-    def use_ranks(self, numbers: Iterable[int]) -> list[int]:
+    def eviction_ranks(self, numbers: Iterable[int]) -> list[int]:
         """Return the LRU time, or under an LFU policy the counter, for each key hash in
         ``numbers``.
 
@@ -627,7 +627,7 @@ class Database:
 
     def _touch(self, key: bytes) -> None:
         ks = self.ks
-        if ks.touch_mode == TOUCH_NOT:
+        if ks.touch_mode == TOUCH_NONE:
             return
         number, mask, minutes = hash(key), self._mask, ks.minutes
         words, more_words = self._words, self._more_words
@@ -685,15 +685,15 @@ class Database:
                 return
             self._words = _as_array(self._words, _WORDS_MIN)
             self._more_words = _as_array(self._more_words, _WORDS_MIN if self.ks.lfu else 1)
-        words_a_key = _LFU_WORDS if self.ks.lfu else 1
-        size = max(_WORDS_MIN, 1 << (keys * words_a_key - 1).bit_length())
+        words_per_key = _LFU_WORDS if self.ks.lfu else 1
+        size = max(_WORDS_MIN, 1 << (keys * words_per_key - 1).bit_length())
         self._words *= size // len(self._words)
         if self.ks.lfu:
             self._more_words *= size // len(self._more_words)
         self._mask = size - 1
-        self._words_limit = size // words_a_key
+        self._words_limit = size // words_per_key
 
-    def forget_use(self) -> None:
+    def reset_access_data(self) -> None:
         """Reset all keys to "just accessed", as is needed after a switch between LRU and LFU."""
         self._reset_words(self.ks.minutes << 8 | LFU_INIT if self.ks.lfu else self.ks.lru_clock)
         self._grow_words(len(self.data))
@@ -730,6 +730,6 @@ def _as_bytes(value: Value | None) -> bytes | bytearray | None:
         return value
     if kind is int:
         return b"%d" % value
-    if kind is Printed:
+    if kind is RawInteger:
         return bytes(value)
     raise Error(WRONGTYPE)

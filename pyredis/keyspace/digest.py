@@ -44,52 +44,52 @@ _EXPIRES_MARK: Final = b"!!expire!!"
 _FIELD_EXPIRES_MARK: Final = b"!!hexpire!!"
 
 
-def blend(digest: bytes, data: bytes) -> bytes:
+def xor_digest(digest: bytes, data: bytes) -> bytes:
     """Return ``digest`` combined with ``data`` in an order-independent way."""
     mixed = int.from_bytes(digest, "big") ^ int.from_bytes(sha1(data).digest(), "big")
     return mixed.to_bytes(_SIZE, "big")
 
 
-def chain(digest: bytes, data: bytes) -> bytes:
+def mix_digest(digest: bytes, data: bytes) -> bytes:
     """Return ``digest`` combined with ``data`` in an order-dependent way."""
-    return sha1(blend(digest, data)).digest()
+    return sha1(xor_digest(digest, data)).digest()
 
 
 def value_digest(digest: bytes, db: Database, key: bytes, value: Value) -> bytes:
     """Return ``digest`` combined with a value, its type and whether its key has a TTL."""
-    digest = chain(digest, _TYPE_NUMBERS[type_name(value)].to_bytes(4, "big"))
+    digest = mix_digest(digest, _TYPE_NUMBERS[type_name(value)].to_bytes(4, "big"))
     if isinstance(value, (bytes, bytearray)):
-        digest = chain(digest, bytes(value))
+        digest = mix_digest(digest, bytes(value))
     elif isinstance(value, int):
-        digest = chain(digest, b"%d" % value)
+        digest = mix_digest(digest, b"%d" % value)
     elif isinstance(value, List):
         for element in value:
-            digest = chain(digest, element)
+            digest = mix_digest(digest, element)
     elif isinstance(value, Set):
         for member in value.members:
-            digest = blend(digest, member)
+            digest = xor_digest(digest, member)
     elif isinstance(value, ZSet):
         pairs = ((member, b"%.17g" % score) for member, score in value.scores.items())
-        digest = _blend_pairs(digest, pairs)
+        digest = _xor_pairs(digest, pairs)
     elif isinstance(value, Hash):
         when = value.deadlines.when if value.deadlines is not None else {}
-        digest = _blend_pairs(digest, value.fields.items(), when)
+        digest = _xor_pairs(digest, value.fields.items(), when)
     else:
         for part in value.digest_parts():  # other types supply their own digest input
-            digest = chain(digest, part)
+            digest = mix_digest(digest, part)
     if key in db.expires:
-        digest = blend(digest, _EXPIRES_MARK)
+        digest = xor_digest(digest, _EXPIRES_MARK)
     return digest
 
 
-def _blend_pairs(
+def _xor_pairs(
     digest: bytes, pairs: Iterable[tuple[bytes, bytes]], expiring: Container[bytes] = ()
 ) -> bytes:
     for name, content in pairs:
-        element = chain(chain(ZERO, name), content)
+        element = mix_digest(mix_digest(ZERO, name), content)
         if name in expiring:
-            element = blend(element, _FIELD_EXPIRES_MARK)
-        digest = blend(digest, element)
+            element = xor_digest(element, _FIELD_EXPIRES_MARK)
+        digest = xor_digest(digest, element)
     return digest
 
 
@@ -99,7 +99,7 @@ def data_digest(dbs: Iterable[Database]) -> bytes:
     for db in dbs:
         if not db.data:
             continue
-        digest = chain(digest, db.index.to_bytes(4, "big"))
+        digest = mix_digest(digest, db.index.to_bytes(4, "big"))
         for key, value in db.data.items():
-            digest = blend(digest, value_digest(chain(ZERO, key), db, key, value))
+            digest = xor_digest(digest, value_digest(mix_digest(ZERO, key), db, key, value))
     return digest

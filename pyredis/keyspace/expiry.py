@@ -35,7 +35,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Literal
 
-from pyredis.keyspace.field_expiry import announce_past
+from pyredis.keyspace.field_expiry import notify_expired
 from pyredis.types.hashes import Hash
 
 if TYPE_CHECKING:
@@ -67,8 +67,8 @@ class ActiveExpire:
         self.stale_share = 0.0  # estimated expired fraction of the keys with a TTL, 0 to 1
         self.time_cap_reached = 0  # cycles that ran out of time
         self.spent_ns = 0
-        self.pressed = False  # whether fast cycles are called for
-        self._cut_short = False  # the last cycle ran out of time
+        self.needs_fast_cycle = False  # whether fast cycles are called for
+        self._timed_out = False  # the last cycle ran out of time
         self._fast_start_ns = -(1 << 62)
         self._db_next = 0
 
@@ -95,7 +95,7 @@ class ActiveExpire:
         tolerated = (STALE_PERCENT - extra) / 100
         start_ns = self.clock.monotonic_ns()
         if kind == "fast":
-            if not self._cut_short and self.stale_share < tolerated:
+            if not self._timed_out and self.stale_share < tolerated:
                 return 0
             if start_ns < self._fast_start_ns + 2 * fast_us * 1000:
                 return 0
@@ -108,7 +108,7 @@ class ActiveExpire:
         dead, seen = self._walk(page_keys, tolerated, start_ns + budget_ns)
         self._walk_fields(start_ns, budget_ns)
         self.stale_share += (dead / seen if seen else 0.0) * 0.05 - self.stale_share * 0.05
-        self.pressed = self._cut_short or self.stale_share >= tolerated
+        self.needs_fast_cycle = self._timed_out or self.stale_share >= tolerated
         self.spent_ns += self.clock.monotonic_ns() - start_ns
         return dead
 
@@ -117,8 +117,8 @@ class ActiveExpire:
         dbs = self.ks.dbs
         size = len(dbs)
         # After a cycle that ran out of time, visit all databases so that none is starved.
-        count = size if self._cut_short else min(DBS_PER_CYCLE, size)
-        self._cut_short = False
+        count = size if self._timed_out else min(DBS_PER_CYCLE, size)
+        self._timed_out = False
         dead_all = seen_all = 0
         for _ in range(count):
             db = dbs[self._db_next]
@@ -128,7 +128,7 @@ class ActiveExpire:
                 dead_all += dead
                 seen_all += seen
                 if self.clock.monotonic_ns() > end_ns:
-                    self._cut_short = True
+                    self._timed_out = True
                     self.time_cap_reached += 1
                     return dead_all, seen_all
                 if seen and dead <= seen * tolerated:
@@ -146,7 +146,7 @@ class ActiveExpire:
                 if next_ms >= now_ms:
                     break
                 if self.clock.monotonic_ns() > end_ns:
-                    self._cut_short = True
+                    self._timed_out = True
                     self.time_cap_reached += 1
                     return
                 for key in db.field_deadlines.due(now_ms - 1, 1):
@@ -167,10 +167,10 @@ class ActiveExpire:
             if ks.has_feeds:
                 ks.propagate(db.index, (b"HDEL", key, field), implied=True)
                 self.close_unit()
-        db.schedule(key, value)
+        db.track_field_expiry(key, value)
         if gone:
             ks.expired_fields += len(gone)
-            announce_past(db, key, value)
+            notify_expired(db, key, value)
             if ks.work_pending:
                 self.close_unit()
 

@@ -48,11 +48,11 @@ def remove_expired(
         return NO_FIELDS
     past = list(dict.fromkeys(past))
     if ks.may_expire:
-        remove_past(db, key, value, past)
+        delete_expired(db, key, value, past)
     return frozenset(past)
 
 
-def living(db: Database, value: Hash) -> Mapping[bytes, bytes]:
+def unexpired(db: Database, value: Hash) -> Mapping[bytes, bytes]:
     """Return the unexpired fields, leaving the hash as is. O(n) if any has expired, else O(1)."""
     deadlines = value.deadlines
     if deadlines is None or db.ks.ignore_expiry:
@@ -73,11 +73,11 @@ def sampled(db: Database, key: bytes, value: Hash) -> Hash | None:
 
     A primary deletes the expired fields; a server that may not expire data returns a filtered copy.
     """
-    alive = living(db, value)
+    alive = unexpired(db, value)
     if alive is value.fields:
         return value
     if db.ks.may_expire:
-        remove_past(db, key, value, list(value.fields.keys() - alive.keys()))
+        delete_expired(db, key, value, list(value.fields.keys() - alive.keys()))
     else:
         other = Hash()
         other.fields = dict(alive)
@@ -86,17 +86,17 @@ def sampled(db: Database, key: bytes, value: Hash) -> Hash | None:
     return value if value.fields else None
 
 
-def remove_past(db: Database, key: bytes, value: Hash, fields: Sequence[bytes]) -> None:
+def delete_expired(db: Database, key: bytes, value: Hash, fields: Sequence[bytes]) -> None:
     """Delete expired fields and propagate an HDEL for each; delete the key if the hash is empty."""
     ks = db.ks
     for field in fields:
         value.remove(field)
         ks.propagate(db.index, (b"HDEL", key, field), implied=True)
     ks.expired_fields += len(fields)
-    announce_past(db, key, value)
+    notify_expired(db, key, value)
 
 
-def announce_past(db: Database, key: bytes, value: Hash) -> None:
+def notify_expired(db: Database, key: bytes, value: Hash) -> None:
     """Emit the "hexpired" notification, and delete the key if the hash is now empty."""
     db.changed(key, "hexpired", 0)
     if not value.fields:

@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.keyspace.database import LFU_MINUTES, TOUCH_LFU, TOUCH_LRU, TOUCH_NOT, Database, Value
+from pyredis.keyspace.database import LFU_MINUTES, TOUCH_LFU, TOUCH_LRU, TOUCH_NONE, Database, Value
 from pyredis.keyspace.unit import Argv, Unit
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ class Keyspace:
         self.lru_clock = _LRU_START_S
         self.minutes = 0  # the LFU clock, 16 bits
         self.touch_mode = TOUCH_LRU
-        self.lfu = False  # the policy is LFU, even while touch_mode is TOUCH_NOT
+        self.lfu = False  # the policy is LFU, even while touch_mode is TOUCH_NONE
         self.lfu_log_factor = 10
         self.lfu_decay_time = 1
         self.may_expire = True  # False on a replica, while loading and while writes are paused
@@ -77,7 +77,7 @@ class Keyspace:
         self.dbs = [Database(self, index) for index in range(count)]
 
     @property
-    def touch_mode_usual(self) -> int:
+    def default_touch_mode(self) -> int:
         """The access tracking mode that the eviction policy implies: LFU or LRU."""
         return TOUCH_LFU if self.lfu else TOUCH_LRU
 
@@ -106,23 +106,23 @@ class Keyspace:
                 unit.explicit = True
         self.work_pending = True
 
-    def tidy(self, steps: int) -> None:
+    def compact_indexes(self, steps: int) -> None:
         """Compact the key indexes incrementally, examining ``steps`` positions of each."""
         for db in self.dbs:
             if db.key_index is not None:
-                db.key_index.tidy(steps)
+                db.key_index.compact(steps)
             if db.expires_index is not None:
-                db.expires_index.tidy(steps)
+                db.expires_index.compact(steps)
 
     def expire_argv(self, key: bytes) -> Argv:
         """Return the DEL or UNLINK command that propagates the expiry of a key."""
         return (b"UNLINK" if self.lazy_expire_unlink else b"DEL", key)
 
     @contextlib.contextmanager
-    def without_marks(self) -> Any:
+    def untracked_access(self) -> Any:
         """Suspend LRU/LFU updates and hit/miss counting in the block, for debugging commands."""
         saved = self.touch_mode, self.hits, self.misses
-        self.touch_mode = TOUCH_NOT
+        self.touch_mode = TOUCH_NONE
         try:
             yield
         finally:

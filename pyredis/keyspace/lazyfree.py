@@ -35,12 +35,12 @@ if TYPE_CHECKING:
 SMALL_MAX: Final = 64  # values with at most this many elements are freed immediately
 SLICE_NS: Final = 1_000_000
 _CHUNK: Final = 256  # elements freed between two clock readings
-_AT_ONCE: Final = 50_000  # a dict of this many strings is cleared in about two milliseconds
+_BULK_MAX: Final = 50_000  # a dict of this many strings is cleared in about two milliseconds
 _PARTS_DEPTH: Final = 3  # a value, its list of blocks, ...
 
 _CONTAINERS: Final = frozenset((dict, list, set, deque))
 _PLAIN: Final = STRING_TYPES | {float, str, bool, tuple, type(None)}
-_OURS: Final = "pyredis.types."  # objects from this package own their containers exclusively
+_OWN_PACKAGE: Final = "pyredis.types."  # objects from this package own their containers exclusively
 
 
 _PUBLIC: Final = ("awaited", "done", "freed", "pending", "taken")
@@ -55,8 +55,8 @@ class LazyFree:
         self._clock = clock
         self.pending = 0
         self.freed = 0
-        self.taken = 0  # databases queued so far
-        self.done = 0  # databases completely freed so far
+        self.queued_databases = 0  # databases queued so far
+        self.freed_databases = 0  # databases completely freed so far
         self.awaited = False  # a client is blocked until a database is freed
         self._values: deque[Value] = deque()
         self._databases: deque[dict[bytes, Value]] = deque()
@@ -74,7 +74,7 @@ class LazyFree:
         """Queue all values of a flushed database for freeing. Takes ownership of the dict."""
         if data:
             self._databases.append(data)
-            self.taken += 1
+            self.queued_databases += 1
             self.pending += len(data)
 
     def reset_stats(self) -> None:
@@ -98,7 +98,7 @@ class LazyFree:
         parts = self._parts
         if parts:
             part = parts.pop()
-            found = _take_apart(part)
+            found = _free_chunk(part)
             if part:
                 parts.append(part)
             parts.extend(found)
@@ -115,9 +115,9 @@ class LazyFree:
         """Drop the small values at the end of a flushed database; queue the large ones."""
         data = self._databases[0]
         dropped = len(data)
-        if dropped <= _AT_ONCE and not self._mixed:
+        if dropped <= _BULK_MAX and not self._mixed:
             self._mixed = not _PLAIN.issuperset(map(type, data.values()))
-        if dropped <= _AT_ONCE and not self._mixed:
+        if dropped <= _BULK_MAX and not self._mixed:
             data.clear()
         else:
             pop = data.popitem
@@ -128,7 +128,7 @@ class LazyFree:
         self._finished(dropped)
         if not data:
             self._databases.popleft()
-            self.done += 1
+            self.freed_databases += 1
             self._mixed = False
 
     def _finished(self, count: int) -> None:
@@ -136,7 +136,7 @@ class LazyFree:
         self.freed += count
 
 
-def _take_apart(part: Any) -> list[Any]:
+def _free_chunk(part: Any) -> list[Any]:
     """Remove a chunk of a container's elements, and return the containers nested in them."""
     kind = type(part)
     removed: list[Any] = []
@@ -160,6 +160,6 @@ def _containers(value: Any, depth: int = _PARTS_DEPTH) -> Iterator[Any]:
     if kind in _CONTAINERS:
         if value:
             yield value
-    elif depth and kind.__module__.startswith(_OURS):
+    elif depth and kind.__module__.startswith(_OWN_PACKAGE):
         for attribute in get_referents(value):
             yield from _containers(attribute, depth - 1)

@@ -39,13 +39,13 @@ class OwnWrites:
         self._streams = False
         self.found = False
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Clear the record of local writes: the dataset now matches the replication history."""
         self.found = False
         self._known = self._ks.dirty
 
-    def look(self) -> bool:
-        """Return whether there has been a local write since the last ``forget``."""
+    def check(self) -> bool:
+        """Return whether there has been a local write since the last ``reset``."""
         if self._ks.dirty != self._known and not self._streams:
             self._known = self._ks.dirty
             self.found = True
@@ -53,7 +53,7 @@ class OwnWrites:
 
     def begin_stream(self) -> None:
         """Attribute changes to the primary's replication stream, until ``end_stream``."""
-        self.look()
+        self.check()
         self._streams = True
 
     def end_stream(self) -> None:

@@ -78,7 +78,15 @@ class Unit:
     """The effects recorded since the last unit was closed. Each server reuses one instance."""
 
     __slots__ = (
-        "apart", "changes", "commands", "depth", "explicit", "implied", "limits", "mark", "time_us",
+        "changes",
+        "commands",
+        "depth",
+        "explicit",
+        "implied",
+        "is_unwrapped",
+        "limits",
+        "mark",
+        "time_us",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -90,7 +98,7 @@ class Unit:
         self.time_us = 0  # the result of TIME within this unit; 0 until it is called
         self.limits: dict[int, str] = {}  # command index -> the only kind of feed that gets it
         self.implied: set[int] = set()  # indexes of commands caused by expiry; all feeds get them
-        self.apart = False  # the commands are propagated without MULTI and EXEC
+        self.is_unwrapped = False  # the commands are propagated without MULTI and EXEC
 
     def begin_command(self, dirty: int) -> None:
         """Start a new command within the unit. ``dirty`` is the current change counter."""
@@ -112,18 +120,18 @@ class Unit:
         places = range(since, len(self.commands))
         self.limits.update(dict.fromkeys((at for at in places if at not in self.implied), kind))
 
-    def part(self) -> None:
+    def propagate_separately(self) -> None:
         """Propagate the recorded commands individually, unless inside a transaction or script.
 
         This is for a command that only deleted the expired keys it came across: deletions of
         unrelated keys should not form a transaction.
         """
-        self.apart = bool(self.commands) and not self.depth
+        self.is_unwrapped = bool(self.commands) and not self.depth
 
-    def hand_out(self, feeds: list[Feed]) -> None:
+    def propagate_to(self, feeds: list[Feed]) -> None:
         """Send the recorded commands to the feeds, as one transaction if there are several."""
         commands, self.commands = self.commands, []
-        apart, self.apart = self.apart, False
+        apart, self.is_unwrapped = self.is_unwrapped, False
         limits, self.limits = self.limits, {}
         self.implied.clear()
         if not limits:
@@ -142,7 +150,8 @@ class Unit:
 def _pieces(commands: list[tuple[int, Argv]], apart: bool) -> list[tuple[int, bytes, bytes]]:
     """Encode commands as ``(db index, RESP, head)`` tuples for ``Feed.take``.
 
-    A transaction is split wherever the database changes. With ``apart``, each command is one tuple.
+    A transaction is split wherever the database changes. With ``is_unwrapped``, each command is one
+    tuple.
     """
     if apart or len(commands) <= 1:
         return [(db_index, encode_command(argv), b"") for db_index, argv in commands]

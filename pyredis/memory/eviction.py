@@ -41,8 +41,8 @@ from itertools import groupby, islice, repeat
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.engine.gates import Place, flags_of
-from pyredis.engine.hooks import Last
+from pyredis.engine.gates import GateOrder, flags_of
+from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.memory.ledger import NO_LIMIT, evict
 from pyredis.protocol.resp import Error
 
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from pyredis.clients.session import Session
     from pyredis.engine.engine import Engine
     from pyredis.keyspace.database import Database
-    from pyredis.memory.ledger import Account
+    from pyredis.memory.ledger import MemoryAccounting
     from pyredis.memory.meter import MemoryMeter
     from pyredis.specs.registry import Entry
     from pyredis.types.index import KeyIndex
@@ -61,11 +61,11 @@ POOL_MAX: Final = 16
 SLACK_BYTES: Final = 256 * 1024
 
 _BATCH_MAX: Final = 64  # maximum number of victims selected at once
-_DRAWN_MAX: Final = 1000  # approximate largest sample when looking for a non-hidden key
-_TIDY_STEPS: Final = 8  # index cleanup steps per sampling: a moved victim leaves a stale entry
+_RANDOM_MAX: Final = 1000  # approximate largest sample when looking for a non-hidden key
+_COMPACT_STEPS: Final = 8  # index cleanup steps per sampling: a moved victim leaves a stale entry
 _SPARE_SHARE: Final = 1000  # evict one extra key per this many keys ...
 _SPARE_MAX: Final = 15  # ... but at most this many extra keys
-_CENSUS_NS: Final = 5_000_000
+_INITIAL_SCAN_NS: Final = 5_000_000
 _LIMIT_US_BASE: Final = 50  # microseconds per step of tenacity, up to 10
 _LIMIT_GROWTH: Final = 1.15  # for each step beyond 10
 OOM: Final = "OOM command not allowed when used memory > 'maxmemory'."
@@ -118,7 +118,7 @@ class Evictor:
         "unfinished",
     )
 
-    def __init__(self, engine: Engine, account: Account, memory: MemoryMeter) -> None:
+    def __init__(self, engine: Engine, account: MemoryAccounting, memory: MemoryMeter) -> None:
         """Create the evictor. It is inactive until ``maxmemory`` is set."""
         self._engine = engine
         self._account = account
@@ -130,11 +130,11 @@ class Evictor:
         self._exceeded_total_ns = 0
         self.evicted_keys = 0
         self._is_suspended = False
-        self.exempt_bytes: Callable[[], int] = lambda: 0  # not counted yet; see ``weigh``
+        self.exempt_bytes: Callable[[], int] = lambda: 0  # not counted yet; see ``measure_write``
         self.on = False  # a limit is set
         self.full = False  # the last attempt has found nothing to evict
         self.unfinished = False  # eviction must continue after the next batch
-        engine.make_room = self.make_room
+        engine.on_memory_limit = self.evict_to_fit
         engine.cron_jobs.append(self.cron)
         engine.config.subscribe(("maxmemory", "maxmemory-policy"), self.apply_settings)
         engine.config.subscribe(("maxmemory",), self._warn)
@@ -147,13 +147,13 @@ class Evictor:
         engine = self._engine
         self._pool = []
         self.on = engine.config.maxmemory > 0
-        engine.last.set(Last.MEMORY, self.end_batch, self.on)
+        engine.before_reply.set(BeforeReplyOrder.MEMORY, self.end_batch, self.on)
         engine.deadlines.set(0, self._deadline, self.on)
         if self.on:
-            self._account.keep()
+            self._account.enable()
             self.unfinished = True
-        elif self._account.kept:
-            self._account.drop()
+        elif self._account.is_enabled:
+            self._account.disable()
             self._done(Outcome.FITS)
             self._lift_gate()
 
@@ -183,11 +183,11 @@ class Evictor:
         account, clients = self._account, self._engine.client_memory
         if clients.stale:
             clients.measure_stale()
-        grown = clients.total > self._clients_bytes + SLACK_BYTES or account.grown()
+        grown = clients.total > self._clients_bytes + SLACK_BYTES or account.exceeds_soft_limit()
         due = grown or self.unfinished or self.full
         self.unfinished = False  # if this attempt raises, the cron retries
-        if due and (account.complete or account.census(_CENSUS_NS)):
-            self.make_room()
+        if due and (account.complete or account.run_initial_scan(_INITIAL_SCAN_NS)):
+            self.evict_to_fit()
         elif due:
             self.unfinished = True
 
@@ -198,7 +198,7 @@ class Evictor:
             self.end_batch()
             self._lift_gate()
 
-    def make_room(self) -> Outcome:
+    def evict_to_fit(self) -> Outcome:
         """Evict keys until usage fits ``maxmemory`` or the cycle's time limit is reached.
 
         Inside a transaction or script, evict nothing and report whether the server was full.
@@ -214,7 +214,7 @@ class Evictor:
         excess = self._memory.excess_bytes(config.maxmemory) - self.exempt_bytes()
         if excess <= 0:
             slack = 0 if config.maxmemory_policy == "noeviction" else SLACK_BYTES
-            self._account.allow(-excess, slack - excess)
+            self._account.set_headroom(-excess, slack - excess)
             return self._done(Outcome.FITS)
         if config.maxmemory_policy == "noeviction":
             return self._done(Outcome.FULL)
@@ -230,7 +230,7 @@ class Evictor:
     def _is_allowed(self) -> bool:
         """Return whether eviction may run now.
 
-        It may not while writes are paused, during ``weigh``, or on a replica with
+        It may not while writes are paused, during ``measure_write``, or on a replica with
         replica-ignore-maxmemory.
         """
         engine = self._engine
@@ -238,7 +238,7 @@ class Evictor:
             return False
         return not (engine.pause.pauses_writes or self._is_suspended)
 
-    def weigh(self, write: Callable[[], None]) -> int:
+    def measure_write(self, write: Callable[[], None]) -> int:
         """Call ``write`` with eviction suspended. Return the bytes added, or 0 without a limit.
 
         This is for data that may yet be discarded, such as that of a slot being imported. The
@@ -275,13 +275,13 @@ class Evictor:
         elif self._exceeded_since_ns is None:
             self._exceeded_since_ns = engine.clock_ns()
         if self.full:
-            engine.set_gate(Place.MEMORY, self.out_of_memory, True)
+            engine.set_gate(GateOrder.MEMORY, self.out_of_memory, True)
         return outcome
 
     def _lift_gate(self) -> None:
         """Remove the OOM gate unless the server is full. This costs O(clients)."""
         if not self.full:
-            self._engine.set_gate(Place.MEMORY, self.out_of_memory, False)
+            self._engine.set_gate(GateOrder.MEMORY, self.out_of_memory, False)
 
     # Victims
 
@@ -290,24 +290,24 @@ class Evictor:
         engine = self._engine
         config, clock_ns = engine.config, engine.clock_ns
         end_ns = clock_ns() + time_limit_ns(config.maxmemory_eviction_tenacity)
-        by_lot = config.maxmemory_policy.endswith("random")
+        is_random = config.maxmemory_policy.endswith("random")
         volatile = config.maxmemory_policy.startswith("volatile")
         keys = sum([len(db.data) for db in engine.ks.dbs])
-        mean_bytes = self._account.settled_bytes() // (keys or 1) or 1
+        mean_bytes = self._account.current_bytes() // (keys or 1) or 1
         spare = mean_bytes * min(_SPARE_MAX, keys // _SPARE_SHARE)
         while excess > 0:
             wanted = min(-(-(excess + spare) // mean_bytes), _BATCH_MAX)
-            candidates = self._drawn(wanted) if by_lot else self._ranked(wanted)
+            candidates = self._random_candidates(wanted) if is_random else self._ranked(wanted)
             if not candidates:
                 return Outcome.FULL
             excess -= self._delete(candidates[:wanted], volatile)
-            if not by_lot:
+            if not is_random:
                 self._pool = candidates[wanted : wanted + POOL_MAX]
             if excess > 0 and clock_ns() > end_ns:
                 # Beyond the slack, every write evicts; otherwise writes could outpace eviction.
-                self._account.allow(0, max(0, SLACK_BYTES - excess))
+                self._account.set_headroom(0, max(0, SLACK_BYTES - excess))
                 return Outcome.UNFINISHED
-        self._account.allow(-excess, SLACK_BYTES - excess)
+        self._account.set_headroom(-excess, SLACK_BYTES - excess)
         return Outcome.FITS
 
     def _ranked(self, wanted: int) -> list[Candidate]:
@@ -335,16 +335,18 @@ class Evictor:
         count = self._engine.config.maxmemory_samples * wanted
         order, stale = index.order, index.stale
         if stale:
-            index.tidy(_TIDY_STEPS)
+            index.compact(_COMPACT_STEPS)
         # Accessing a key is a CPU cache miss, so only the lowest ranks are checked for existence.
         for exact in (by_ttl or db.hidden is not None, True):
             places = (
-                self._places(db, index, count) if exact else index.spread(self._engine.rng, count)
+                self._random_positions(db, index, count)
+                if exact
+                else index.spread(self._engine.rng, count)
             )
             if by_ttl:
                 ranks = [db.expires[order[place]] for place in places]
             else:
-                ranks = db.use_ranks(index.numbers_at(places))
+                ranks = db.eviction_ranks(index.hashes_at(places))
             live = (
                 (ranks[at], key, places[at], db)
                 for at in sorted(range(len(ranks)), key=ranks.__getitem__)
@@ -365,11 +367,11 @@ class Evictor:
                 for _, key, place, _ in group
                 if key in table and (hidden is None or key not in hidden)
             }
-            ranks = map(table.get, places) if by_ttl else db.use_ranks(map(hash, places))
+            ranks = map(table.get, places) if by_ttl else db.eviction_ranks(map(hash, places))
             found += zip(ranks, places, places.values(), repeat(db))
         return found
 
-    def _drawn(self, wanted: int) -> list[Candidate]:
+    def _random_candidates(self, wanted: int) -> list[Candidate]:
         """Return random eviction candidates from one database, choosing databases round-robin."""
         volatile = self._engine.config.maxmemory_policy.startswith("volatile")
         dbs = self._engine.ks.dbs
@@ -378,11 +380,11 @@ class Evictor:
             self._db_next += 1
             if db.expires if volatile else db.data:
                 index = db.expiring() if volatile else db.indexed()
-                if places := self._places(db, index, wanted):
+                if places := self._random_positions(db, index, wanted):
                     return [(0, index.order[place], place, db) for place in places]
         return []
 
-    def _places(self, db: Database, index: KeyIndex, wanted: int) -> list[int]:
+    def _random_positions(self, db: Database, index: KeyIndex, wanted: int) -> list[int]:
         """Return random positions in ``index``, excluding keys in ``db.hidden``.
 
         Hidden keys belong to cluster slots that this node does not serve, and are never evicted. If
@@ -394,7 +396,7 @@ class Evictor:
             return places
         while True:
             shown = [place for place in places if index.order[place] not in hidden]
-            if shown or wanted >= min(len(index), _DRAWN_MAX):
+            if shown or wanted >= min(len(index), _RANDOM_MAX):
                 return shown
             wanted *= 4
             places = index.draw(self._engine.rng, wanted)
@@ -467,7 +469,7 @@ class Evictor:
         This gate returns None to let a command run. Inside MULTI, queuing itself uses memory, so
         every command is refused except those that end the transaction.
         """
-        if engine.busy or self.make_room() is not Outcome.FULL:
+        if engine.busy or self.evict_to_fit() is not Outcome.FULL:
             return None
         grows = "denyoom" in flags_of(engine, session, entry, argv)
         if grows or (session.multi is not None and entry.spec.name not in _LEAVES_MULTI):

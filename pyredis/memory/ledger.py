@@ -19,16 +19,16 @@ Frame and payload are computed in O(1), because collections track their payload 
 Incremental accounting: a server without ``maxmemory`` does no accounting and has no overhead;
 ``counted_bytes`` then measures a small dataset on demand. With ``maxmemory``, each database reports
 every write to its ``Ledger``. A string is measured when it is stored. A collection is modified in
-place, so its key is only marked *dirty*, and ``weigh_changed`` measures it again once per batch.
+place, so its key is only marked *dirty*, and ``measure_changed`` measures it again once per batch.
 ``sizes`` holds the size last recorded for it. The invariant is:
 
-    ledger.bytes == recount(...), after ``weigh_changed``
+    ledger.bytes == recount(...), after ``measure_changed``
 
 Initial measurement: a million keys cannot be measured at once, so the *census* walks a list of the
 initial keys in time slices. Size differences are recorded from the start, so the census must add
 the size that each value had at the start. The first change to a key therefore saves its previous
 size in ``touched``, and the census adds that size when it reaches the key. For a collection the
-saved size is 0: its whole size is added by ``weigh_changed`` or by the census, whichever comes
+saved size is 0: its whole size is added by ``measure_changed`` or by the census, whichever comes
 first.
 """
 
@@ -61,13 +61,13 @@ _INT_BYTES: Final = 32
 _LISTED_ENTRY_BYTES: Final = 32 + 64  # of a small sorted set: a float and a tuple
 _BLOCK_ENTRY_BYTES: Final = 32 + 18  # of a large one: a float, and block slots with spare capacity
 _DEADLINE_BYTES: Final = 64 + 8 + 32  # the heap's tuple and slot, and the time
-_CENSUS_KEYS: Final = 500  # keys measured between clock checks
+_SCAN_KEYS: Final = 500  # keys measured between clock checks
 _PLAIN: Final = frozenset((bytes, int, type(None)))  # immutable: measured when stored
 
 
-def object_bytes(thing: object) -> int:
+def object_bytes(obj: object) -> int:
     """Return the shallow size of an object, rounded up to the allocator's granularity."""
-    return -(-size_of(thing) // UNIT_BYTES) * UNIT_BYTES
+    return -(-size_of(obj) // UNIT_BYTES) * UNIT_BYTES
 
 
 def string_bytes(value: bytes | bytearray | int) -> int:
@@ -113,7 +113,7 @@ def key_bytes(db: Database, key: bytes) -> int:
     return weight(key) + KEY_BYTES + (EXPIRY_BYTES if key in db.expires else 0)
 
 
-def _weigh(value: Value) -> int:
+def _measure(value: Value) -> int:
     """Return the memory size of a value, and make a collection track its payload from now on."""
     if type(value) not in STRING_TYPES and value.payload is None:
         value.payload = value.elements_bytes()
@@ -189,7 +189,7 @@ class Ledger:
         elif type(old) is bytes is type(new) and len(old) == len(new) and self.pending is None:
             return
         else:
-            added = -self.leaves(key, old)
+            added = -self.release(key, old)
         if type(new) is bytes:
             added += weight(new)
         elif type(new) is int:
@@ -200,7 +200,7 @@ class Ledger:
         if self.bytes > self.hard:
             self._ks.work_pending = True
 
-    def enter_at_once(
+    def add_bulk(
         self, keys: Sequence[bytes], values: Sequence[bytes], data: dict[bytes, Value]
     ) -> bool:
         """Record, in bulk, string values that are about to be stored. O(n).
@@ -230,15 +230,15 @@ class Ledger:
         if kind not in _PLAIN:
             self.dirty.add(key)
             if kind is bytearray:  # can grow by far more than the request size (SETRANGE)
-                self.weigh_changed(data)
+                self.measure_changed(data)
                 if self.bytes > self.hard:
                     self._ks.work_pending = True
 
     def removed(self, key: bytes, old: Value) -> None:
         """Record that ``key``, whose value was ``old``, has been deleted."""
-        self.bytes -= self.leaves(key, old) + weight(key) + KEY_BYTES
+        self.bytes -= self.release(key, old) + weight(key) + KEY_BYTES
 
-    def leaves(self, key: bytes, old: Value) -> int:
+    def release(self, key: bytes, old: Value) -> int:
         """Forget a value that is being replaced or deleted, and return the size to subtract."""
         if type(old) in _PLAIN:
             size = string_bytes(old)
@@ -249,14 +249,14 @@ class Ledger:
             self.touched.setdefault(key, 0)
         return self.sizes.pop(key, 0)
 
-    def weigh_changed(self, data: dict[bytes, Value]) -> None:
+    def measure_changed(self, data: dict[bytes, Value]) -> None:
         """Measure the values marked dirty again and update the total."""
         dirty, sizes = self.dirty, self.sizes
         for key in dirty:
             value = data.get(key)
             if type(value) in _PLAIN:
                 continue  # deleted or overwritten in the meantime
-            size = _weigh(value)
+            size = _measure(value)
             self.bytes += size - sizes.get(key, 0)
             sizes[key] = size
             if self.pending is not None:
@@ -288,7 +288,7 @@ class Ledger:
             elif type(value) is int:
                 total += _INT_BYTES
             elif key not in sizes:
-                sizes[key] = _weigh(value)
+                sizes[key] = _measure(value)
                 total += sizes[key]
         self.bytes += total
         if not pending:
@@ -330,7 +330,7 @@ def evict(
             size = len(value)
             freed += size + 48 & -16 if size > 1 else 0
         else:
-            freed += ledger.leaves(key, value)
+            freed += ledger.release(key, value)
             if free is not None:
                 free(value)
         freed += weight(key) + KEY_BYTES
@@ -339,29 +339,29 @@ def evict(
     return count, freed + expired * EXPIRY_BYTES
 
 
-class Account:
+class MemoryAccounting:
     """The memory accounting of all databases of a server, with one ``Ledger`` for each."""
 
-    __slots__ = ("_active", "_clock", "_ks", "kept")
+    __slots__ = ("_active", "_clock", "_ks", "is_enabled")
 
     def __init__(self, ks: Keyspace, clock: Clock) -> None:
         """Create the account with accounting disabled."""
         self._ks = ks
         self._active: list[Database] = []  # the non-empty databases
         self._clock = clock
-        self.kept = False
+        self.is_enabled = False
 
-    def keep(self) -> None:
-        """Enable accounting. The caller must then call ``census`` until it returns True."""
-        if not self.kept:
-            self.kept = True
+    def enable(self) -> None:
+        """Enable accounting. Then call ``run_initial_scan`` until it returns True."""
+        if not self.is_enabled:
+            self.is_enabled = True
             for db in self._ks.dbs:
                 db.ledger = Ledger(self._ks)
                 db.ledger.begin(db.data)
 
-    def drop(self) -> None:
+    def disable(self) -> None:
         """Disable accounting and discard the ledgers."""
-        self.kept = False
+        self.is_enabled = False
         self._active = []
         for db in self._ks.dbs:
             db.ledger = None
@@ -369,34 +369,35 @@ class Account:
     @property
     def complete(self) -> bool:
         """Whether accounting is enabled and the initial measurement of all keys has finished."""
-        return self.kept and all(db.ledger.pending is None for db in self._ks.dbs)
+        return self.is_enabled and all(db.ledger.pending is None for db in self._ks.dbs)
 
-    def census(self, budget_ns: int) -> bool:
+    def run_initial_scan(self, budget_ns: int) -> bool:
         """Continue the initial measurement for about ``budget_ns``. Return True once complete."""
         end_ns = self._clock.monotonic_ns() + budget_ns
         for db in self._ks.dbs:
             while db.ledger.pending is not None:
-                db.ledger.walk(db.data, _CENSUS_KEYS)
+                db.ledger.walk(db.data, _SCAN_KEYS)
                 if self._clock.monotonic_ns() > end_ns:
                     return self.complete
         return True
 
-    def settled_bytes(self) -> int:
+    def current_bytes(self) -> int:
         """Return the size of all keys and values, without TTLs. O(databases + changed keys)."""
         total = 0
         for db in self._ks.dbs:
             ledger = db.ledger
             if ledger.dirty:
-                ledger.weigh_changed(db.data)
+                ledger.measure_changed(db.data)
             total += ledger.bytes
         return total
 
-    def allow(self, soft_bytes: int, hard_bytes: int) -> None:
+    def set_headroom(self, soft_bytes: int, hard_bytes: int) -> None:
         """Set how much the data may grow before ``maxmemory`` is checked again.
 
-        Growth beyond ``soft_bytes`` triggers a check at the end of the batch (``grown``); beyond
-        ``hard_bytes``, immediately. The first key in an empty database always triggers a check,
-        because ``grown`` only watches non-empty databases.
+        Growth beyond ``soft_bytes`` triggers a check at the end of the batch
+        (``exceeds_soft_limit``); beyond ``hard_bytes``, immediately. The first key in an empty
+        database always triggers a check, because ``exceeds_soft_limit`` only watches non-empty
+        databases.
         """
         dbs = self._ks.dbs
         self._active = [db for db in dbs if db.data]
@@ -408,13 +409,13 @@ class Account:
                 ledger.soft += share_bytes
                 ledger.hard += hard_bytes
 
-    def grown(self) -> bool:
+    def exceeds_soft_limit(self) -> bool:
         """Return whether any database exceeds its soft limit. O(databases + changed keys)."""
         found = False
         for db in self._active:
             ledger = db.ledger
             if ledger.dirty:
-                ledger.weigh_changed(db.data)
+                ledger.measure_changed(db.data)
             if ledger.bytes > ledger.soft:
                 found = True
         return found
@@ -431,22 +432,22 @@ class Account:
             ledger.dirty.update(
                 key for key, value in db.data.items() if getattr(value, "index", None) is not None
             )
-            ledger.weigh_changed(db.data)
+            ledger.measure_changed(db.data)
             assert ledger.bytes == recount(db, lambda value: value.elements_bytes())
             assert ledger.sizes.keys() == {
                 key for key, value in db.data.items() if type(value) not in _PLAIN
             }
 
 
-def counted_bytes(dbs: Sequence[Database], looks_max: int) -> int | None:
+def counted_bytes(dbs: Sequence[Database], visits_max: int) -> int | None:
     """Measure all keys and values, without TTLs, on a server that has accounting disabled.
 
-    Return None if that would require visiting more than ``looks_max`` keys and elements.
+    Return None if that would require visiting more than ``visits_max`` keys and elements.
     """
-    looks = sum([len(db.data) for db in dbs])
-    if looks > looks_max:
+    visits = sum([len(db.data) for db in dbs])
+    if visits > visits_max:
         return None
-    total = looks * KEY_BYTES
+    total = visits * KEY_BYTES
     for db in dbs:
         plain = [value for value in db.data.values() if type(value) is bytes]
         total += weights(db.data) + weights(plain)
@@ -457,8 +458,8 @@ def counted_bytes(dbs: Sequence[Database], looks_max: int) -> int | None:
                 total += string_bytes(value) if type(value) is not bytes else 0
                 continue
             if value.payload is None:
-                looks += len(value)
-                if looks > looks_max:
+                visits += len(value)
+                if visits > visits_max:
                     return None
             total += value_bytes(value)
     return total

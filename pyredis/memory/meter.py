@@ -15,11 +15,11 @@ evicted key adds a DEL to those buffers.
 
 With ``maxmemory``, the size of keys and values is tracked incrementally. Without it, tracking is
 off, because it would slow down every write. A small dataset is then measured on demand, so that a
-limit set relative to the reported usage leaves exactly the expected headroom. Above _LOOKS_MAX keys
-and elements that would take too long, and the growth of the process' private memory (resident pages
-that are not file-backed) since startup is reported instead. The two methods agree within a few
-percent while the data grows. CPython does not report how many bytes of its arenas are in use, so
-after deletions the process figure falls later than the tracked one.
+limit set relative to the reported usage leaves exactly the expected headroom. Above _MEASURED_MAX
+keys and elements that would take too long, and the growth of the process' private memory (resident
+pages that are not file-backed) since startup is reported instead. The two methods agree within a
+few percent while the data grows. CPython does not report how many bytes of its arenas are in use,
+so after deletions the process figure falls later than the tracked one.
 """
 
 from __future__ import annotations
@@ -28,7 +28,13 @@ from collections.abc import Callable
 from functools import cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.memory.ledger import EXPIRY_BYTES, KEY_BYTES, Account, counted_bytes, object_bytes
+from pyredis.memory.ledger import (
+    EXPIRY_BYTES,
+    KEY_BYTES,
+    MemoryAccounting,
+    counted_bytes,
+    object_bytes,
+)
 from pyredis.specs.registry import Catalog, Table
 
 if TYPE_CHECKING:
@@ -36,7 +42,7 @@ if TYPE_CHECKING:
     from pyredis.keyspace.keyspace import Keyspace
 
 _REFRESH_MS: Final = 100
-_LOOKS_MAX: Final = 10_000  # keys and elements that can be measured in about a millisecond
+_MEASURED_MAX: Final = 10_000  # keys and elements that can be measured in about a millisecond
 _TRACKED_BYTES: Final = 200  # approximate size of a key in the tracking table
 
 
@@ -76,7 +82,7 @@ class MemoryMeter:
         "startup_bytes",
     )
 
-    def __init__(self, engine: Engine, account: Account) -> None:
+    def __init__(self, engine: Engine, account: MemoryAccounting) -> None:
         """Create the meter, taking the process' current memory as the baseline."""
         self._engine = engine
         self._account = account
@@ -109,7 +115,7 @@ class MemoryMeter:
     def read(self) -> Reading:
         """Measure the memory usage and update the peak.
 
-        This takes O(clients + databases + changed keys), and may visit up to _LOOKS_MAX keys.
+        This takes O(clients + databases + changed keys), and may visit up to _MEASURED_MAX keys.
         """
         engine = self._engine
         use = engine.host.memory()
@@ -144,9 +150,9 @@ class MemoryMeter:
         """Return the size of all keys, values and TTLs, or None if too many to measure now."""
         engine = self._engine
         if self._account.complete:
-            data: int | None = self._account.settled_bytes()
+            data: int | None = self._account.current_bytes()
         else:
-            data = counted_bytes(engine.ks.dbs, _LOOKS_MAX)
+            data = counted_bytes(engine.ks.dbs, _MEASURED_MAX)
         if data is None:
             return None
         return data + sum([len(db.expires) for db in engine.ks.dbs]) * EXPIRY_BYTES

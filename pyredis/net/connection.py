@@ -156,8 +156,8 @@ class TLSConnection(Connection):
             if not data:
                 return b""
         except ssl.SSLError as error:
-            doing = "Reading from client" if self._ready else "Error accepting a client connection"
-            self.error = f"{doing}: {error.reason or error}"
+            action = "Reading from client" if self._ready else "Error accepting a client connection"
+            self.error = f"{action}: {error.reason or error}"
             self._push()
             return b""
         self._push()
@@ -212,7 +212,7 @@ def close_notify(tls: ssl.SSLObject, outgoing: ssl.MemoryBIO) -> bytes:
     return outgoing.read()
 
 
-def joined(host: str, port: int) -> str:
+def format_address(host: str, port: int) -> str:
     """Return ``host:port`` as CLIENT LIST shows it, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 

@@ -36,7 +36,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.net.connection import close_notify, end_input, joined, keep_alive
+from pyredis.net.connection import close_notify, end_input, format_address, keep_alive
 from pyredis.net.listeners import Listener
 from pyredis.net.poller import SMALL_BATCH, WRITABLE, Ready, best_poller
 from pyredis.net.resolver import Resolver
@@ -128,7 +128,7 @@ class Driver:
                 continue
             link = Link(self, action) if context is None else TLSLink(self, action, context, True)
             self._links[link.number] = link
-            link.take(sock)
+            link.adopt(sock)
 
     def _not_accepted(self, reason: str) -> None:
         now_s = self.loop.time()
@@ -178,10 +178,10 @@ class Driver:
         self._unserved = len(self._watched)
         return True
 
-    def give_up(self, number: int, reason: str) -> None:
+    def abort_link(self, number: int, reason: str) -> None:
         """Close a link locally, and report it to the state machine as ``Lost``."""
         if (link := self._links.get(number)) is not None:
-            link.lose(reason)
+            link.report_lost(reason)
 
     def close(self) -> None:
         """Close all listeners and links, without delivering events."""
@@ -218,7 +218,7 @@ class Driver:
             if link is not None and self._watched.get(link.fd) is link:
                 try:
                     link.on_ready(events)
-                    self._poller.again(link.fd)
+                    self._poller.rearm(link.fd)
                 except Exception as error:
                     self._failed(link.number, error)
         return False
@@ -260,11 +260,11 @@ class Link:
         self._addresses: deque[AddressInfo] = deque()
         self._sock: socket.socket | None = None
         self._unsent: deque[bytes] = deque()
-        self._waits_for_room = False
+        self._waits_for_writable = False
         self._is_connected = False
         self._is_open = False  # connected, and with TLS the handshake is over
         self._is_lost = False
-        self._is_deaf = False  # nothing can be sent any more
+        self._is_write_closed = False  # nothing can be sent any more
         self._is_held = False  # nothing is read
 
     # Opening
@@ -310,7 +310,7 @@ class Link:
             except OSError as error:
                 self._forget_socket()
                 reason, is_refused = _reason(error), isinstance(error, ConnectionRefusedError)
-        self.lose(reason, is_refused)
+        self.report_lost(reason, is_refused)
 
     def _begin(self, sock: socket.socket, address: Any) -> None:
         """Start a non-blocking connect on ``sock``. Raises OSError."""
@@ -326,7 +326,7 @@ class Link:
         self._driver.watch(self)
         self._driver.want_write(self, True)
 
-    def take(self, sock: socket.socket) -> None:
+    def adopt(self, sock: socket.socket) -> None:
         """Adopt the accepted socket of an inbound link."""
         self._sock, self.fd = sock, sock.fileno()
         sock.setblocking(False)
@@ -334,7 +334,7 @@ class Link:
         try:
             self._connected()
         except OSError as error:  # the peer has already disconnected
-            self.lose(_reason(error))
+            self.report_lost(_reason(error))
 
     @property
     def unsent_bytes(self) -> int:
@@ -363,9 +363,9 @@ class Link:
         self._driver.want_write(self, False)
         self._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         keep_alive(self._sock, self._driver.config.tcp_keepalive)
-        self._begin_talk()
+        self._start_protocol()
 
-    def _begin_talk(self) -> None:
+    def _start_protocol(self) -> None:
         """Continue once TCP is connected. ``TLSLink`` overrides this to start its handshake."""
         self._opened()
 
@@ -375,9 +375,9 @@ class Link:
         try:
             peer, local = self._sock.getpeername(), self._sock.getsockname()
         except OSError as error:  # the peer has already disconnected
-            self.lose(_reason(error))
+            self.report_lost(_reason(error))
             return
-        ends = Address(joined(*peer[:2]), joined(*local[:2]), self.fd)
+        ends = Address(format_address(*peer[:2]), format_address(*local[:2]), self.fd)
         opened = Accepted if self.number < 0 else Connected
         self._driver.report(opened(self.number, ends))
 
@@ -390,7 +390,7 @@ class Link:
         except (BlockingIOError, InterruptedError):
             return
         except OSError as error:
-            self.lose(_reason(error))
+            self.report_lost(_reason(error))
             return
         if data:
             self._received(data)
@@ -401,7 +401,7 @@ class Link:
         self._driver.report(Received(self.number, data))
 
     def _ended(self) -> None:
-        self.lose(_CLOSED)
+        self.report_lost(_CLOSED)
 
     def send(self, data: bytes) -> None:
         """Send bytes if the link is open, buffering what the kernel does not accept at once."""
@@ -409,10 +409,10 @@ class Link:
             self._write(data)
 
     def _write(self, data: bytes) -> None:
-        if self._is_lost or self._is_deaf or self._sock is None:
+        if self._is_lost or self._is_write_closed or self._sock is None:
             return
         self._unsent.append(data)
-        if not self._waits_for_room:
+        if not self._waits_for_writable:
             self._flush()
 
     def _flush(self) -> None:
@@ -430,11 +430,11 @@ class Link:
         except OSError:
             # The link is dead. Pending input is read first; the read side then reports the loss.
             unsent.clear()
-            self._is_deaf = True
-        if bool(unsent) != self._waits_for_room:
-            self._waits_for_room = bool(unsent)
+            self._is_write_closed = True
+        if bool(unsent) != self._waits_for_writable:
+            self._waits_for_writable = bool(unsent)
             if not self._is_held:
-                self._driver.want_write(self, self._waits_for_room)
+                self._driver.want_write(self, self._waits_for_writable)
 
     def hold(self) -> None:
         """Stop reading from the socket, so that TCP flow control holds back the peer."""
@@ -447,11 +447,11 @@ class Link:
         if self._is_held and not self._is_lost:
             self._is_held = False
             self._driver.watch(self)
-            self._driver.want_write(self, self._waits_for_room)
+            self._driver.want_write(self, self._waits_for_writable)
 
     # Ending
 
-    def lose(self, reason: str, is_refused: bool = False) -> None:
+    def report_lost(self, reason: str, is_refused: bool = False) -> None:
         """Report the link as ``Lost``, once, from a separate event loop callback."""
         if not self._is_lost:
             self._is_lost = True
@@ -472,7 +472,7 @@ class Link:
 
     def _stop_watching(self) -> None:
         self._driver.unwatch(self)
-        self._waits_for_room = False
+        self._waits_for_writable = False
 
 
 class TLSLink(Link):
@@ -486,10 +486,10 @@ class TLSLink(Link):
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server)
 
-    def _begin_talk(self) -> None:
-        self._shake_hands()
+    def _start_protocol(self) -> None:
+        self._handshake()
 
-    def _shake_hands(self) -> None:
+    def _handshake(self) -> None:
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
@@ -497,7 +497,7 @@ class TLSLink(Link):
             return
         except ssl.SSLError as error:
             self._push()  # the alert that gives the other side the reason
-            self.lose(_tls_reason(error))
+            self.report_lost(_tls_reason(error))
             return
         self._push()
         self._opened()
@@ -505,7 +505,7 @@ class TLSLink(Link):
     def _received(self, data: bytes) -> None:
         self._incoming.write(data)
         if not self._is_open:
-            self._shake_hands()
+            self._handshake()
             if not self._is_open:
                 return
         pieces: list[bytes] = []
@@ -517,7 +517,7 @@ class TLSLink(Link):
         except ssl.SSLWantReadError:
             pass
         except ssl.SSLError as error:
-            self.lose(_tls_reason(error))
+            self.report_lost(_tls_reason(error))
         self._push()
         if pieces:
             super()._received(b"".join(pieces))
@@ -529,7 +529,7 @@ class TLSLink(Link):
         try:
             self._tls.write(data)
         except ssl.SSLError as error:
-            self.lose(_tls_reason(error))
+            self.report_lost(_tls_reason(error))
             return
         self._push()
 

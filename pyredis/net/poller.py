@@ -8,7 +8,7 @@ loop's per-socket overhead, which is a fifth of the cost of a small pipelined re
 Three measures keep tail latency low under load:
 
 - Input is edge-triggered, so clients are served in the order of their requests. A caller that may
-  have left input unread must call ``again``.
+  have left input unread must call ``rearm``.
 - Batches are small, unless the server reports that its clients share a per-batch cost. A request
   that just misses a batch waits for that whole batch, and then for its own.
 - After a batch of several clients, more input is likely to arrive at once. The poller therefore
@@ -37,8 +37,8 @@ OnReady = Callable[[Ready], bool]
 
 SMALL_BATCH: Final = 24
 _LARGE_BATCH: Final = 1024
-_LOOK_NS: Final = 30_000
-_STAY_NS: Final = 1_000_000
+_BUSY_POLL_NS: Final = 30_000
+_BUSY_LOOP_MAX_NS: Final = 1_000_000
 
 
 class Poller(Protocol):
@@ -47,7 +47,7 @@ class Poller(Protocol):
     def add(self, fd: int) -> None:
         """Start watching a descriptor for input."""
 
-    def again(self, fd: int) -> None:
+    def rearm(self, fd: int) -> None:
         """Report the descriptor again if it still has unread input."""
 
     def want_write(self, fd: int, wanted: bool) -> None:
@@ -80,7 +80,7 @@ class EpollPoller:
     def _wake(self) -> None:
         poll = self._epoll.poll
         ready = poll(0, self._size)
-        end_ns = monotonic_ns() + _STAY_NS if len(ready) > 1 else 0
+        end_ns = monotonic_ns() + _BUSY_LOOP_MAX_NS if len(ready) > 1 else 0
         while ready:
             self._batch = ready
             try:
@@ -91,7 +91,7 @@ class EpollPoller:
             now_ns = monotonic_ns()
             if now_ns >= end_ns or self._epoll.closed:
                 return
-            while not (ready := poll(0, self._size)) and monotonic_ns() < now_ns + _LOOK_NS:
+            while not (ready := poll(0, self._size)) and monotonic_ns() < now_ns + _BUSY_POLL_NS:
                 pass
 
     def add(self, fd: int) -> None:
@@ -99,7 +99,7 @@ class EpollPoller:
         self._epoll.register(fd, self._input)
         self._masks[fd] = self._input
 
-    def again(self, fd: int) -> None:
+    def rearm(self, fd: int) -> None:
         """Re-arm a descriptor, so that it is reported again if it still has unread input."""
         if fd in self._masks:
             self._epoll.modify(fd, self._masks[fd])
@@ -107,7 +107,7 @@ class EpollPoller:
     def want_write(self, fd: int, wanted: bool) -> None:
         """Start or stop watching for writability as well (level-triggered while it is on)."""
         self._masks[fd] = select.EPOLLIN | select.EPOLLOUT if wanted else self._input
-        self.again(fd)
+        self.rearm(fd)
 
     def remove(self, fd: int) -> None:
         """Stop watching a descriptor. Call this before closing it."""
@@ -126,7 +126,7 @@ class EpollPoller:
 
     def _repeat(self, ready: Ready) -> None:
         for fd, _ in ready:
-            self.again(fd)
+            self.rearm(fd)
 
     def close(self) -> None:
         """Remove the epoll object from the event loop and close it."""
@@ -159,7 +159,7 @@ class LoopPoller:
         self._readers.add(fd)
         self._loop.add_reader(fd, self._mark, fd, READABLE)
 
-    def again(self, fd: int) -> None:
+    def rearm(self, fd: int) -> None:
         """Do nothing: the event loop reports a descriptor as long as it has unread input."""
 
     def want_write(self, fd: int, wanted: bool) -> None:

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 from pyredis.clients.session import Session
 from pyredis.engine.batch import serve
 from pyredis.engine.limits import check_output
-from pyredis.net.connection import Connection, TLSConnection, joined, keep_alive
+from pyredis.net.connection import Connection, TLSConnection, format_address, keep_alive
 from pyredis.net.driver import Driver
 from pyredis.net.listeners import Listener, ListenError, listen_tcp, listen_unix
 from pyredis.net.poller import READABLE, WRITABLE, Ready, best_poller
@@ -77,7 +77,7 @@ class Server:
         self._cron: asyncio.TimerHandle | None = None
         self._sweep: list[Connection] = []
         self._closed = False
-        self._goes_on = False  # a batch is due in the loop's next turn
+        self._batch_scheduled = False  # a batch is due in the loop's next turn
 
     # Startup and shutdown
 
@@ -115,7 +115,7 @@ class Server:
         )
         self._cron = self.loop.call_later(1 / config.hz, self._on_cron)
         self.engine.poll_clients = self._serve_while_busy
-        self.engine.bundle_output = bundle_output
+        self.engine.enable_nagle = enable_nagle
 
     def close(self) -> None:
         """Close all sockets and timers, after one last non-blocking write of pending replies."""
@@ -142,7 +142,7 @@ class Server:
             *(fd for _, driver in self._drivers for fd in driver.sockets()),
         ]
 
-    def listens_by(self) -> list[str]:
+    def listener_kinds(self) -> list[str]:
         """Return the kinds of listeners that are open: "tcp", "tls" and "unix"."""
         kinds = ("unix" if each.path else "tls" if each.tls else "tcp" for each in self._listeners)
         return list(dict.fromkeys(kinds))
@@ -251,9 +251,9 @@ class Server:
                 self.log("warning", f"Accepting client connection: {error.strerror}")
                 return
             sock.setblocking(False)
-            self._welcome(sock, peer, listener)
+            self._add_client(sock, peer, listener)
 
-    def _welcome(self, sock: socket.socket, peer: object, listener: Listener) -> None:
+    def _add_client(self, sock: socket.socket, peer: object, listener: Listener) -> None:
         engine, config = self.engine, self.config
         if len(self.connections) >= config.maxclients:
             self._refuse(sock, b"" if listener.tls else _TOO_MANY)
@@ -318,7 +318,7 @@ class Server:
         if spent_ns > stats.cycle_max_ns:
             stats.cycle_max_ns = spent_ns
         is_due = self._timer_ms is not None and self._timer_ms <= engine.ks.monotonic_ms
-        has_slices = is_due or self._goes_on or engine.expire.pressed
+        has_slices = is_due or self._batch_scheduled or engine.expire.needs_fast_cycle
         return has_slices or engine.ks.has_feeds or stats.writes - writes > len(ready)
 
     def _inputs(self, ready: Ready, writable: list[Connection]) -> Iterator[tuple[Session, bytes]]:
@@ -334,11 +334,11 @@ class Server:
                 continue
             session = connection.session
             try:
-                if events != READABLE or session.waits_turn:  # EOF may follow the input
-                    self._poller.again(fd)
+                if events != READABLE or session.is_preempted:  # EOF may follow the input
+                    self._poller.rearm(fd)
                     if events & WRITABLE:
                         writable.append(connection)
-                    if events == WRITABLE or session.waits_turn:
+                    if events == WRITABLE or session.is_preempted:
                         continue
                 data = connection.read()
                 if data:
@@ -346,19 +346,19 @@ class Server:
                     reads += 1
                     received += size
                     if size >= connection.full_bytes:
-                        self._poller.again(fd)
+                        self._poller.rearm(fd)
                     yield session, data
                 elif data is None:
-                    self._poller.again(fd)  # TLS may have read a part of a record
+                    self._poller.rearm(fd)  # TLS may have read a part of a record
                 else:
-                    self._hung_up(connection)
+                    self._on_eof(connection)
             except Exception:
                 self._failed(session)
         self.engine.stats.reads += reads
         self.engine.stats.input_bytes += received
 
     def _failed(self, session: Session) -> None:
-        self.engine.work.failed(session, "serving a client")
+        self.engine.jobs.on_failure(session, "serving a client")
 
     def _on_event(self, user: LinkUser, event: Event) -> None:
         """Deliver a link event to the component that owns the link, in a batch of its own."""
@@ -387,7 +387,7 @@ class Server:
         engine.run(self.node.flush)  # the interrupted batch's replies are about to be sent
         self._send_all(writable, running)
 
-    def _hung_up(self, connection: Connection) -> None:
+    def _on_eof(self, connection: Connection) -> None:
         """Handle EOF from a client: close the connection, after sending any queued replies."""
         error = getattr(connection, "error", "")
         if connection.session.queued and not error:
@@ -406,16 +406,18 @@ class Server:
         engine = self.engine
         engine.end_batch()
         self._send_all(writable)
-        if engine.has_output and not self._goes_on:
-            self._goes_on = True  # a file is being sent: continue after other clients have run
-            self.loop.call_soon(self._go_on)
+        if engine.has_output and not self._batch_scheduled:
+            self._batch_scheduled = (
+                True  # a file is being sent: continue after other clients have run
+            )
+            self.loop.call_soon(self._continue_batch)
         for user, driver in self._drivers:
             if actions := user.take_actions():
                 driver.perform(actions)
         try:
             deadline_ms = engine.deadline_ms()
         except Exception:
-            engine.work.defects.report("finding the next deadline")
+            engine.jobs.defects.report("finding the next deadline")
             deadline_ms = None  # the cron will do what is due
         if deadline_ms != self._timer_ms:
             self._set_timer(deadline_ms)
@@ -427,11 +429,11 @@ class Server:
             self._stop_listening()  # before any client sees its connection close
         for connection in writable:
             if connection.session.wire is connection:
-                engine.attend(connection.session, self._send_rest, connection)
+                engine.run_for_client(connection.session, self._send_rest, connection)
         # As in Redis, a killed connection is closed by the time CLIENT KILL replies.
-        for session in engine.doomed.copy():
+        for session in engine.to_close.copy():
             if session.closing == "now" and session.wire is not None and session is not running:
-                engine.attend(session, self._drop, session.wire)
+                engine.run_for_client(session, self._drop, session.wire)
         writes = sent = 0
         for session in engine.take_output():
             if session.wire is None or session.closing == "now":
@@ -443,21 +445,21 @@ class Server:
                 if connection.unsent or connection.broken or session.closing or session.refill:
                     self._after_sending(connection)
             except Exception:
-                engine.work.failed(session, "sending to a client")
+                engine.jobs.on_failure(session, "sending to a client")
         engine.stats.writes += writes
         engine.stats.output_bytes += sent
-        if engine.doomed:
-            for session in engine.take_doomed():
+        if engine.to_close:
+            for session in engine.take_closing():
                 wire = session.wire
                 if session is running:
-                    engine.doomed.append(session)
+                    engine.to_close.append(session)
                 elif wire is not None and (session.closing == "now" or wire.drained):
-                    engine.attend(session, self._drop, wire)
+                    engine.run_for_client(session, self._drop, wire)
         if engine.exit_status is not None:
             self.on_exit(engine.exit_status)
 
-    def _go_on(self) -> None:
-        self._goes_on = False
+    def _continue_batch(self) -> None:
+        self._batch_scheduled = False
         self.engine.begin_batch()
         self._finish()
 
@@ -520,9 +522,9 @@ class Server:
         for _ in range(min(share, len(self._sweep))):
             session = self._sweep.pop().session
             if session.closing != "now":
-                self.engine.attend(session, self._look_after, session)
+                self.engine.run_for_client(session, self._check_client, session)
 
-    def _look_after(self, session: Session) -> None:
+    def _check_client(self, session: Session) -> None:
         """Close a client that exceeds its output buffer limit or the idle ``timeout``."""
         engine, timeout_ms = self.engine, self.config.timeout * 1000
         if session.unsent_bytes:
@@ -549,7 +551,7 @@ def config_names(config: Config) -> list[str]:
     return [row.name for row in TABLE]
 
 
-def bundle_output(session: Session) -> None:
+def enable_nagle(session: Session) -> None:
     """Enable Nagle's algorithm on a session's TCP socket: fewer packets, but more latency."""
     if session.wire is not None and not session.address.unix:
         session.wire.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 0)
@@ -565,8 +567,8 @@ def _address(sock: socket.socket, peer: object, listener: Listener) -> Address:
     except OSError:
         local_host, local_port = "?", 0
     return Address(
-        joined(host, port),
-        joined(local_host, local_port),
+        format_address(host, port),
+        format_address(local_host, local_port),
         sock.fileno(),
         tls=listener.tls,
         loopback=host == "::1" or host.startswith(("127.", "::ffff:127.")),

@@ -10,7 +10,7 @@ import gc
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from pyredis.defects import story
+from pyredis.defects import traceback_lines
 from pyredis.persistence.aof.loading import AofError
 from pyredis.persistence.loading import LoadError
 
@@ -43,9 +43,9 @@ def load_data(
         if not found:
             on_ready()
             return
-        loop.call_soon(go_on)
+        loop.call_soon(load_next_slice)
 
-    def go_on() -> None:
+    def load_next_slice() -> None:
         if saver.loading is None or engine.exit_status is not None:
             return
         engine.begin_batch()
@@ -60,16 +60,16 @@ def load_data(
             gc.freeze()  # exclude the loaded data from garbage collection
             on_ready()
         elif pause_s:
-            loop.call_later(pause_s, go_on)
+            loop.call_later(pause_s, load_next_slice)
         else:
-            loop.call_soon(go_on)
+            loop.call_soon(load_next_slice)
 
     def fail(error: Exception) -> None:
         """Log the error and exit: a server that cannot load its data must not start empty."""
         lines = str(error).split("\n")
         if not isinstance(error, LoadError):
             hidden = engine.config.hide_user_data_from_log
-            lines = ["=== BUG REPORT: loading failed", *story(hidden, error)]
+            lines = ["=== BUG REPORT: loading failed", *traceback_lines(hidden, error)]
         for line in lines:
             log("warning", line)
         if not isinstance(error, AofError):

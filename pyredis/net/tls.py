@@ -43,15 +43,15 @@ def server_context(config: Config, for_nodes: bool = False) -> ssl.SSLContext:
     """
     if not config.tls_cert_file:
         raise TLSError("No tls-cert-file configured!")
-    asks_clients = for_nodes or config.tls_auth_clients != "no"
-    if asks_clients and not (config.tls_ca_cert_file or config.tls_ca_cert_dir):
+    verifies_clients = for_nodes or config.tls_auth_clients != "no"
+    if verifies_clients and not (config.tls_ca_cert_file or config.tls_ca_cert_dir):
         raise TLSError(_CA_MISSING)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    with _blaming(config):
+    with _as_tls_error(config):
         context.load_cert_chain(
             config.tls_cert_file, config.tls_key_file or None, config.tls_key_file_pass or None
         )
-        if asks_clients:
+        if verifies_clients:
             context.load_verify_locations(
                 config.tls_ca_cert_file or None, config.tls_ca_cert_dir or None
             )
@@ -82,7 +82,7 @@ def client_context(config: Config) -> ssl.SSLContext:
     )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
-    with _blaming(config):
+    with _as_tls_error(config):
         context.load_verify_locations(
             config.tls_ca_cert_file or None, config.tls_ca_cert_dir or None
         )
@@ -121,7 +121,7 @@ def _restrict(context: ssl.SSLContext, config: Config) -> None:
 
 
 @contextlib.contextmanager
-def _blaming(config: Config) -> Iterator[None]:
+def _as_tls_error(config: Config) -> Iterator[None]:
     """Convert OpenSSL and file errors to a TLSError, naming the missing file if there is one."""
     try:
         yield

@@ -48,7 +48,7 @@ _LRU_CLOCK_MAX: Final = (1 << 24) - 1
 _UNSAFE: Final = str.maketrans("#:\n\r", "____")
 
 
-def human(size: int) -> str:
+def human_bytes(size: int) -> str:
     """Format a number of bytes with a unit, as in ``used_memory_human``."""
     if size < 1024:
         return f"{size}B"
@@ -112,7 +112,7 @@ def _clients(node: Node) -> Pairs:
     sessions = engine.sessions.values()
     waiters = engine.waiters
     blocked = [state for each in waiters.blocked if (state := each.blocked) is not None]
-    patient = [state for state in blocked if state.block.deadline_ms]
+    with_timeout = [state for state in blocked if state.block.deadline_ms]
     on_removal = {
         (state.db.index, key)
         for state in blocked
@@ -134,7 +134,7 @@ def _clients(node: Node) -> Pairs:
     yield "tracking_clients", len(engine.tracking.clients)
     yield "pubsub_clients", sum(each.kind == "pubsub" for each in sessions)
     yield "watching_clients", len(engine.watches.sessions)
-    yield "clients_in_timeout_table", len(patient)
+    yield "clients_in_timeout_table", len(with_timeout)
     yield "total_watched_keys", sum(len(db.watched) for db in engine.ks.dbs)
     yield "total_blocking_keys", waiters.key_count
     yield "total_blocking_keys_on_nokey", len(on_removal)
@@ -145,7 +145,7 @@ def _memory(node: DataNode) -> Pairs:
     yield from _memory_used(view, node.engine.host.memory_total_bytes)
     yield from _memory_of_scripts(node.scripting)
     yield "maxmemory", config.maxmemory
-    yield "maxmemory_human", human(config.maxmemory)
+    yield "maxmemory_human", human_bytes(config.maxmemory)
     yield "maxmemory_policy", config.maxmemory_policy
     yield from _fragmentation(view)
     yield from _memory_of_buffers(node, view)
@@ -158,11 +158,11 @@ def _memory(node: DataNode) -> Pairs:
 
 def _memory_used(view: Overview, total: int) -> Pairs:
     yield "used_memory", view.used
-    yield "used_memory_human", human(view.used)
+    yield "used_memory_human", human_bytes(view.used)
     yield "used_memory_rss", view.resident
-    yield "used_memory_rss_human", human(view.resident)
+    yield "used_memory_rss_human", human_bytes(view.resident)
     yield "used_memory_peak", view.peak
-    yield "used_memory_peak_human", human(view.peak)
+    yield "used_memory_peak_human", human_bytes(view.peak)
     yield "used_memory_peak_perc", f"{percent(view.used, view.peak):.2f}%"
     yield "used_memory_overhead", view.overhead
     yield "used_memory_startup", view.startup
@@ -173,7 +173,7 @@ def _memory_used(view: Overview, total: int) -> Pairs:
     yield "allocator_resident", view.held
     yield "allocator_muzzy", 0
     yield "total_system_memory", total
-    yield "total_system_memory_human", human(total)
+    yield "total_system_memory_human", human_bytes(total)
 
 
 def _memory_of_scripts(scripting: Scripting) -> Pairs:
@@ -181,17 +181,17 @@ def _memory_of_scripts(scripting: Scripting) -> Pairs:
     scripts = scripting.scripts_bytes + scripting.functions_bytes
     yield "used_memory_lua", scripting.eval_vm_bytes
     yield "used_memory_vm_eval", scripting.eval_vm_bytes
-    yield "used_memory_lua_human", human(scripting.eval_vm_bytes)
+    yield "used_memory_lua_human", human_bytes(scripting.eval_vm_bytes)
     yield "used_memory_scripts_eval", scripting.scripts_bytes
     yield "number_of_cached_scripts", scripting.number_of_cached_scripts
     yield "number_of_functions", scripting.number_of_functions
     yield "number_of_libraries", scripting.number_of_libraries
     yield "used_memory_vm_functions", scripting.function_vm_bytes
     yield "used_memory_vm_total", vm_total
-    yield "used_memory_vm_total_human", human(vm_total)
+    yield "used_memory_vm_total_human", human_bytes(vm_total)
     yield "used_memory_functions", scripting.functions_bytes
     yield "used_memory_scripts", scripts
-    yield "used_memory_scripts_human", human(scripts)
+    yield "used_memory_scripts_human", human_bytes(scripts)
 
 
 def _fragmentation(view: Overview) -> Pairs:
@@ -220,7 +220,7 @@ def _memory_of_buffers(node: DataNode, view: Overview) -> Pairs:
 
 def _persistence(node: DataNode) -> Pairs:
     saver = node.saver
-    aside, report = node.replication.loads_aside, node.child.report
+    aside, report = node.replication.async_loading, node.child.report
     loading = saver.loading or aside
     keys_total = node.child.keys if node.child.purpose else 0
     yield "loading", int(saver.loading is not None)
@@ -254,7 +254,7 @@ def _persistence(node: DataNode) -> Pairs:
     yield "aof_last_bgrewrite_status", "ok" if rewriter.last_ok else "err"
     yield "aof_rewrites", rewriter.count
     yield "aof_rewrites_consecutive_failures", rewriter.failures
-    yield "aof_last_write_status", "err" if aof.write_problem else "ok"
+    yield "aof_last_write_status", "err" if aof.write_error else "ok"
     yield "aof_last_cow_size", rewriter.last_cow_bytes
     yield "module_fork_in_progress", 0
     yield "module_fork_last_cow_size", 0
@@ -277,21 +277,21 @@ def _persistence(node: DataNode) -> Pairs:
 def _stats(node: Node) -> Pairs:
     engine = node.engine
     stats, pubsub = engine.stats, engine.pubsub
-    of_parts = defaultdict(int, node.info_counters())  # 0 if the node lacks the component
-    yield from _traffic(node, of_parts)
-    yield "sync_full", of_parts["sync_full"]
-    yield "sync_partial_ok", of_parts["sync_partial_ok"]
-    yield "sync_partial_err", of_parts["sync_partial_err"]
-    yield from _removals(engine, of_parts)
+    component_counters = defaultdict(int, node.info_counters())  # 0 if the node lacks the component
+    yield from _traffic(node, component_counters)
+    yield "sync_full", component_counters["sync_full"]
+    yield "sync_partial_ok", component_counters["sync_partial_ok"]
+    yield "sync_partial_err", component_counters["sync_partial_err"]
+    yield from _removals(engine, component_counters)
     yield "keyspace_hits", engine.ks.hits
     yield "keyspace_misses", engine.ks.misses
     yield "pubsub_channels", len(pubsub.channels)
     yield "pubsub_patterns", len(pubsub.patterns)
     yield "pubsubshard_channels", len(pubsub.shard_channels)
-    yield "latest_fork_usec", of_parts["latest_fork_usec"]
-    yield "total_forks", of_parts["total_forks"]
+    yield "latest_fork_usec", component_counters["latest_fork_usec"]
+    yield "total_forks", component_counters["total_forks"]
     yield "migrate_cached_sockets", 0
-    yield "slave_expires_tracked_keys", of_parts["slave_expires_tracked_keys"]
+    yield "slave_expires_tracked_keys", component_counters["slave_expires_tracked_keys"]
     yield "active_defrag_hits", 0
     yield "active_defrag_misses", 0
     yield "active_defrag_key_hits", 0
@@ -319,15 +319,18 @@ def _stats(node: Node) -> Pairs:
     yield "acl_access_denied_channel", stats.denied["channel"]
 
 
-def _traffic(node: Node, of_parts: Mapping[str, int]) -> Pairs:
+def _traffic(node: Node, component_counters: Mapping[str, int]) -> Pairs:
     stats, metrics = node.engine.stats, node.metrics
     yield "total_connections_received", stats.connections
     yield "total_commands_processed", commands_processed(node.engine)
     yield "instantaneous_ops_per_sec", int(metrics.commands.per_second)
-    yield "total_net_input_bytes", stats.input_bytes + of_parts["total_net_repl_input_bytes"]
+    yield (
+        "total_net_input_bytes",
+        stats.input_bytes + component_counters["total_net_repl_input_bytes"],
+    )
     yield "total_net_output_bytes", stats.output_bytes
-    yield "total_net_repl_input_bytes", of_parts["total_net_repl_input_bytes"]
-    yield "total_net_repl_output_bytes", of_parts["total_net_repl_output_bytes"]
+    yield "total_net_repl_input_bytes", component_counters["total_net_repl_input_bytes"]
+    yield "total_net_repl_output_bytes", component_counters["total_net_repl_output_bytes"]
     yield "instantaneous_input_kbps", f"{metrics.input_bytes.per_second / 1024:.2f}"
     yield "instantaneous_output_kbps", f"{metrics.output_bytes.per_second / 1024:.2f}"
     yield "instantaneous_input_repl_kbps", f"{metrics.input_stream.per_second / 1024:.2f}"
@@ -335,7 +338,7 @@ def _traffic(node: Node, of_parts: Mapping[str, int]) -> Pairs:
     yield "rejected_connections", stats.rejected_connections
 
 
-def _removals(engine: Engine, of_parts: Mapping[str, int]) -> Pairs:
+def _removals(engine: Engine, component_counters: Mapping[str, int]) -> Pairs:
     """Yield the INFO stats fields about expiry and eviction."""
     stats = engine.stats
     yield "expired_subkeys", engine.ks.expired_fields
@@ -343,11 +346,11 @@ def _removals(engine: Engine, of_parts: Mapping[str, int]) -> Pairs:
     yield "expired_stale_perc", f"{engine.expire.stale_percent:.2f}"
     yield "expired_time_cap_reached_count", engine.expire.time_cap_reached
     yield "expire_cycle_cpu_milliseconds", engine.expire.spent_ns // 1_000_000
-    yield "evicted_keys", of_parts["evicted_keys"]
+    yield "evicted_keys", component_counters["evicted_keys"]
     yield "evicted_clients", stats.evicted_clients
-    yield "evicted_scripts", of_parts["evicted_scripts"]
-    yield "total_eviction_exceeded_time", of_parts["total_eviction_exceeded_time"]
-    yield "current_eviction_exceeded_time", of_parts["current_eviction_exceeded_time"]
+    yield "evicted_scripts", component_counters["evicted_scripts"]
+    yield "total_eviction_exceeded_time", component_counters["total_eviction_exceeded_time"]
+    yield "current_eviction_exceeded_time", component_counters["current_eviction_exceeded_time"]
 
 
 def _event_loop(node: Node) -> Pairs:
@@ -397,16 +400,16 @@ def _replication(node: DataNode) -> Pairs:
         yield "slave_priority", engine.config.replica_priority
         yield "slave_read_only", int(engine.config.replica_read_only)
         yield "replica_announced", int(engine.config.replica_announced)
-    elif role.guard.is_holding:
+    elif role.guard.is_active:
         yield "startup_guard", "holding"  # Differs from Redis: see replication/guard.py
     yield "connected_slaves", len(primary.replicas)
     if engine.config.min_replicas_to_write and engine.config.min_replicas_max_lag:
-        yield "min_slaves_good_slaves", primary.good
+        yield "min_slaves_good_slaves", primary.good_replicas
     for number, each in enumerate(primary.replicas.values()):
         if each.host:
             yield (
                 f"slave{number}",
-                f"ip={each.host},port={each.port},state={each.phase.shown},"
+                f"ip={each.host},port={each.port},state={each.phase.info_name},"
                 f"offset={each.acked_offset},lag={each.lag_s(monotonic_ms) if each.online else 0}",
             )
     backlog = primary.backlog
@@ -523,7 +526,7 @@ _ORDER: Final = (
     "server clients memory persistence stats replication cpu modules commandstats errorstats "
     "latencystats cluster keyspace debug"
 ).split()
-_UNUSUAL: Final = frozenset(("commandstats", "latencystats"))  # are printed only if asked for
+_NON_DEFAULT: Final = frozenset(("commandstats", "latencystats"))  # are printed only if asked for
 
 
 def common_sections(node: Node) -> dict[str, Section]:
@@ -559,7 +562,7 @@ def info(node: Node, sections: Sequence[str] = ()) -> str:
     """
     every = frozenset(node.sections) - {"debug"}
     groups = {
-        "default": every - _UNUSUAL,
+        "default": every - _NON_DEFAULT,
         "all": every,
         "everything": every,
         "module_list": frozenset(("modules",)),

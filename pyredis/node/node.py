@@ -14,10 +14,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.acl.guard import Guard
+from pyredis.acl.enforcer import AclEnforcer
 from pyredis.acl.users import Acl
 from pyredis.memory.eviction import Evictor
-from pyredis.memory.ledger import Account
+from pyredis.memory.ledger import MemoryAccounting
 from pyredis.memory.meter import MemoryMeter
 from pyredis.node.context import DataContext, NodeContext
 from pyredis.node.info import common_sections, data_sections
@@ -42,7 +42,7 @@ class Node:
         """Build the common components around ``engine``, which no other node may share."""
         self.engine = engine
         self.acl = Acl(engine.table, engine.config)
-        self.guard = Guard(engine, self.acl)
+        self.guard = AclEnforcer(engine, self.acl)
         self.shutdown = Shutdown(self)
         self.metrics = Metrics(self)
         self.sections = common_sections(self)  # of INFO
@@ -112,7 +112,7 @@ class DataNode(Node):
     def __init__(self, engine: Engine) -> None:
         """Build the components. Their cron jobs run in the order of construction."""
         super().__init__(engine)
-        self.account = Account(engine.ks, engine.clock)
+        self.account = MemoryAccounting(engine.ks, engine.clock)
         self.memory = MemoryMeter(engine, self.account)
         self.evictor = Evictor(engine, self.account, self.memory)
         self.child = ChildManager(engine)
@@ -139,7 +139,7 @@ class DataNode(Node):
 
     def start(self) -> None:
         """Start replication: a replica connects to its primary."""
-        self.replication.begin()
+        self.replication.start()
 
     def info_counters(self) -> dict[str, int]:
         """Return the counters of replication, eviction, scripting and forks for INFO stats."""
@@ -187,7 +187,7 @@ class DataNode(Node):
     def begin_shutdown(self) -> None:
         """Request the replicas' offsets at once, and begin the failover on shutdown if enabled."""
         self.shutdown_failover.begin()
-        self.replication.want_acks(urgent=True)
+        self.replication.request_acks(urgent=True)
 
     def continue_shutdown(self) -> None:
         """Advance the failover on shutdown."""
@@ -203,4 +203,4 @@ class DataNode(Node):
         self.shutdown_failover.log_failure()
         self.saver.prepare_exit(wanted.save, wanted.nosave, wanted.force)
         # An AOF write failure that broke the fsync guarantee has already stopped the server.
-        return int(self.aof.lacks_changes)
+        return int(self.aof.has_unsynced_writes)

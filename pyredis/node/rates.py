@@ -30,7 +30,7 @@ class Rate:
 
     def sample(self, counter: int, elapsed_ms: float) -> None:
         """Record the counter's current value, ``elapsed_ms`` after the previous sample. O(1)."""
-        self._rates.append(_grown(self._last, counter) * 1000 / elapsed_ms)
+        self._rates.append(_increase(self._last, counter) * 1000 / elapsed_ms)
         self._last = counter
 
     @property
@@ -73,21 +73,21 @@ class Metrics:
         stats = engine.stats
         commands = commands_processed(engine)
         self.commands.sample(commands, elapsed_ms)
-        streamed, passed_on = self._node.streamed_bytes()
+        streamed, sent = self._node.streamed_bytes()
         self.input_bytes.sample(stats.input_bytes + streamed, elapsed_ms)
         self.output_bytes.sample(stats.output_bytes, elapsed_ms)
         self.input_stream.sample(streamed, elapsed_ms)
-        self.output_stream.sample(passed_on, elapsed_ms)
+        self.output_stream.sample(sent, elapsed_ms)
         self.cycles.sample(stats.cycles, elapsed_ms)
         self.cycle_ns.sample(stats.cycles_ns, elapsed_ms)
-        cycles = _grown(self._cycles, stats.cycles)
+        cycles = _increase(self._cycles, stats.cycles)
         if cycles:
-            mean = -(-_grown(self._commands, commands) // cycles)
+            mean = -(-_increase(self._commands, commands) // cycles)
             self.commands_per_cycle_max = max(self.commands_per_cycle_max, mean)
         self._commands, self._cycles = commands, stats.cycles
 
 
-def _grown(before: int, now: int) -> int:
+def _increase(before: int, now: int) -> int:
     """Return the increase of a counter. A decrease means that it was reset and restarted at 0."""
     return now - before if now >= before else now
 

@@ -33,7 +33,7 @@ def reload_snapshot(
             loading = Loading(saver, source)
             while loading.step() is not None:
                 pass
-            dataset = saver.put_in_place(loading, flush, merge)
+            dataset = saver.install_dataset(loading, flush, merge)
     except (LoadError, OSError) as error:
         for line in str(error).split("\n"):
             engine.log("warning", line)
@@ -42,11 +42,11 @@ def reload_snapshot(
         replication.break_history("DEBUG RELOAD has loaded another file")
         engine.data_replaced()
     elif flush:
-        replication.tell_expired(dataset.expired_keys)
+        replication.propagate_expired(dataset.expired_keys)
     engine.log("warning", "DB reloaded by DEBUG RELOAD")
 
 
-def reload_log(node: DataNode) -> None:
+def reload_aof(node: DataNode) -> None:
     """Flush the AOF buffer to disk, then reload the whole dataset from the AOF.
 
     On failure, restores the previous dataset and raises Error.
@@ -57,7 +57,7 @@ def reload_log(node: DataNode) -> None:
         raise Error(_NO_DISK)
     if engine.ks.unit.depth:
         raise Error("ERR DEBUG LOADAOF cannot be part of a transaction")
-    bring_back_functions = saver.functions.undo()
+    restore_functions = saver.functions.undo()
     engine.own_writes.begin_stream()  # replaying the AOF is not a local write
     contents = [db.clear() for db in dbs]
     try:
@@ -66,13 +66,13 @@ def reload_log(node: DataNode) -> None:
         saver.functions.put_all([], Policy.FLUSH)
         if not aof.files.manifest.empty:
             loading = AofLoading(saver, folder, aof.files.manifest)
-            saver.loading_is(loading)  # clients may be served during a slow script in the AOF
+            saver.set_loading(loading)  # clients may be served during a slow script in the AOF
             while loading.step() is not None:
                 pass
     except BaseException as error:
         for db, (data, expires) in zip(dbs, contents, strict=True):
             db.adopt(data, expires)
-        bring_back_functions()
+        restore_functions()
         if not isinstance(error, (LoadError, OSError)):
             raise
         for line in str(error).split("\n"):
@@ -80,11 +80,11 @@ def reload_log(node: DataNode) -> None:
         raise Error("ERR Error trying to load the AOF files, check server logs.") from error
     finally:
         engine.own_writes.end_stream()
-        saver.loading_is(None)
+        saver.set_loading(None)
     if not aof.on:
         node.replication.break_history(
             "DEBUG LOADAOF has loaded a log that is not that of the data"
         )
         engine.data_replaced()
-    saver.forget_changes()
+    saver.reset_changes()
     engine.log("warning", "Append Only File loaded by DEBUG LOADAOF")

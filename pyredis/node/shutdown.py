@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.engine.hooks import Due
+from pyredis.engine.hooks import TimerOrder
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -39,9 +39,9 @@ class Shutdown:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._engine = node.engine
-        self.wanted = ShutdownOptions()
+        self.options = ShutdownOptions()
         self.end_ms: int | None = None  # until when replicas are waited for
-        self._asked: ShutdownOptions | None = None  # deferred to the next cron run
+        self._deferred: ShutdownOptions | None = None  # deferred to the next cron run
         self._engine.cron_jobs.append(self._cron)
 
     @property
@@ -49,21 +49,21 @@ class Shutdown:
         """Whether a shutdown is waiting for replicas to catch up."""
         return self.end_ms is not None
 
-    def ask_by_signal(self, wanted: ShutdownOptions) -> None:
-        """Start a shutdown like ``ask``, but only log a failure. A paused cron defers it."""
+    def request_by_signal(self, wanted: ShutdownOptions) -> None:
+        """Start a shutdown like ``request``, but only log a failure. A paused cron defers it."""
         if self._engine.switches.cron_paused:
-            self._asked = wanted
+            self._deferred = wanted
             return
         with contextlib.suppress(Error):
-            self.ask(wanted)
+            self.request(wanted)
 
     def _cron(self) -> None:
         """Start a shutdown that was deferred."""
-        if self._asked is not None:
-            wanted, self._asked = self._asked, None
-            self.ask_by_signal(wanted)
+        if self._deferred is not None:
+            wanted, self._deferred = self._deferred, None
+            self.request_by_signal(wanted)
 
-    def ask(self, wanted: ShutdownOptions) -> bool:
+    def request(self, wanted: ShutdownOptions) -> bool:
         """Shut the server down and return True, or return False if it must wait for replicas.
 
         Raises Error if the shutdown fails. A further request during the wait has no effect.
@@ -73,13 +73,13 @@ class Shutdown:
             return False
         engine.log("notice", "User requested shutdown...")
         engine.host.notify_supervisor("STOPPING=1\n")
-        self.wanted = wanted
+        self.options = wanted
         limit_s = engine.config.shutdown_timeout
         if wanted.now or not limit_s or engine.loading or not self._node.delays_shutdown():
             self._finish()
             return True
         self._wait_until(engine.monotonic_ms + limit_s * 1000)
-        engine.serving.set_pause(PAUSE, _FOREVER_MS, all_commands=False)
+        engine.unblocker.set_pause(PAUSE, _FOREVER_MS, all_commands=False)
         self._node.begin_shutdown()
         engine.log("notice", "Waiting for replicas before shutting down.")
         return False
@@ -87,7 +87,7 @@ class Shutdown:
     def _wait_until(self, end_ms: int | None) -> None:
         """Check the replicas after every batch until ``end_ms``; None stops the checks."""
         self.end_ms = end_ms
-        self._engine.due.set(Due.SHUTDOWN, self._check, end_ms is not None)
+        self._engine.on_timers.set(TimerOrder.SHUTDOWN, self._check, end_ms is not None)
         self._engine.deadlines.set(0, self._deadline, end_ms is not None)
 
     def _deadline(self) -> int | None:
@@ -95,11 +95,11 @@ class Shutdown:
 
     def abort(self) -> None:
         """Cancel a pending shutdown (SHUTDOWN ABORT). Raises Error if there is none."""
-        if not self.waiting and self._asked is None:
+        if not self.waiting and self._deferred is None:
             raise Error("ERR No shutdown in progress.")
-        self._asked = None
+        self._deferred = None
         self._engine.log("warning", "Shutdown manually aborted.")
-        self._stay()
+        self._cancel()
 
     def _check(self) -> None:
         """Finish the shutdown if the replicas have caught up or the timeout has expired."""
@@ -112,22 +112,22 @@ class Shutdown:
         try:
             self._finish()
         except Error:
-            self._stay()
+            self._cancel()
 
-    def _stay(self) -> None:
+    def _cancel(self) -> None:
         engine = self._engine
         self._wait_until(None)
         self._node.cancel_shutdown()
-        engine.serving.lift_pause(PAUSE)
+        engine.unblocker.lift_pause(PAUSE)
         for session in list(engine.waiters.blocked):
             state = session.blocked
             if state is not None and state.entry.spec.name == "SHUTDOWN":
-                engine.serving.unblock(session, FAILED)
+                engine.unblocker.unblock(session, FAILED)
 
     def _finish(self) -> None:
         engine = self._engine
         try:
-            status = self._node.prepare_exit(self.wanted)
+            status = self._node.prepare_exit(self.options)
         except Error:
             engine.log(
                 "warning",

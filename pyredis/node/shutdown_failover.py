@@ -45,11 +45,11 @@ class ShutdownFailover:
     def needs_disk(self) -> bool:
         """Return whether this node persists its data, in which case its successor must too."""
         config = self._engine.config
-        return bool(config.appendonly or config.save or self._node.shutdown.wanted.save)
+        return bool(config.appendonly or config.save or self._node.shutdown.options.save)
 
     def is_pending(self) -> bool:
         """Return whether a failover is in progress or may still be started."""
-        if self._is_asking():
+        if self._is_in_progress():
             return True
         is_late = self._end_ms is not None and self._engine.monotonic_ms >= self._end_ms
         return any(not is_late or self._is_ready(each) for each in self._candidates())
@@ -61,13 +61,13 @@ class ShutdownFailover:
 
     def advance(self) -> None:
         """Start a failover to the next caught-up replica, unless one is in progress."""
-        if self._is_asking():
+        if self._is_in_progress():
             return
         replica = next(filter(self._is_ready, self._candidates()), None)
         if replica is not None:
             self._tried.append(replica)
             self._engine.log("notice", f"Replica {replica.name} is asked to take over.")
-            self._ask(replica)
+            self._request_failover(replica)
 
     def stop(self) -> None:
         """Reset after an aborted shutdown. A failover that has started may still complete."""
@@ -76,12 +76,12 @@ class ShutdownFailover:
 
     def log_failure(self) -> None:
         """Log a warning if failover on shutdown is enabled but no replica has taken over."""
-        if self.is_enabled() and self._node.replication.primary.replicas and self._may_ask():
+        if self.is_enabled() and self._node.replication.primary.replicas and self._may_request():
             needed = "has fsynced all data to an AOF" if self.needs_disk() else "has all data"
             self._engine.log("warning", f"No replica has taken over: it takes one that {needed}.")
 
     def _candidates(self) -> list[AttachedReplica]:
-        if not self.is_enabled() or not self._may_ask():
+        if not self.is_enabled() or not self._may_request():
             return []
         return [
             each
@@ -89,23 +89,23 @@ class ShutdownFailover:
             if each.phase is Phase.ONLINE
             and each not in self._tried
             and (each.has_aof or not self.needs_disk())
-            and self._may_lead(each)
+            and self._may_be_promoted(each)
         ]
 
     def _is_ready(self, replica: AttachedReplica) -> bool:
         offset = replica.fsynced_offset if self.needs_disk() else replica.acked_offset
-        return replica.heard and offset >= self._final_offset
+        return replica.has_acked and offset >= self._final_offset
 
     # Methods that a cluster node overrides
 
-    def _may_ask(self) -> bool:
+    def _may_request(self) -> bool:
         return self._node.replication.address is None
 
-    def _may_lead(self, replica: AttachedReplica) -> bool:
+    def _may_be_promoted(self, replica: AttachedReplica) -> bool:
         return bool(replica.port) and not replica.rdb_only
 
-    def _is_asking(self) -> bool:
+    def _is_in_progress(self) -> bool:
         return self._node.replication.failover.active
 
-    def _ask(self, replica: AttachedReplica) -> None:
+    def _request_failover(self, replica: AttachedReplica) -> None:
         self._node.replication.failover.start((replica.host, replica.port), False, FAILOVER_MS)

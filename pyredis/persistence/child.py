@@ -89,7 +89,7 @@ class ChildManager:
             self.children.close_stream()
 
     def kill(self) -> None:
-        """Kill the child, if any. ``on_end`` is called later, with ``ChildEnd.excused`` set."""
+        """Kill the child, if any. ``on_end`` is called later, with ``ChildEnd.was_killed`` set."""
         if self.purpose and self.children is not None:
             self.children.kill()
             self.killed = True

@@ -33,22 +33,22 @@ _SKIPPED_SHOWN: Final = 10
 class LoadError(Exception):
     """An error that prevents loading a file. The message is one or two lines for the log."""
 
-    def __init__(self, text: str, content: str = "", lasting: bool = False) -> None:
+    def __init__(self, text: str, content: str = "", is_permanent: bool = False) -> None:
         """Create the error with the log message ``text``.
 
-        ``content`` describes what is invalid in the data; it is empty for truncation and checksum
-        errors. ``lasting`` means that the file is intact but contains something this server does
-        not support, so retrying cannot help.
+        ``content_error`` describes what is invalid in the data; it is empty for truncation and
+        checksum errors. ``is_permanent`` means that the file is intact but contains something this
+        server does not support, so retrying cannot help.
         """
         super().__init__(text)
-        self.content = content
-        self.lasting = lasting
+        self.content_error = content
+        self.is_permanent = is_permanent
 
 
 class Loading:
     """An RDB load in progress.
 
-    ``step`` reads from ``file``. Without a file, the caller supplies the bytes through ``take``. A
+    ``step`` reads from ``file``. Without a file, the caller supplies the bytes through ``feed``. A
     replica keeps expired keys, because deleting them is its primary's responsibility.
     """
 
@@ -77,7 +77,7 @@ class Loading:
         self.start_s = engine.clock.now_ms() // 1000
         self.start_ns = engine.clock_ns()
         self._report_ns = self.start_ns + REPORT_INTERVAL_NS
-        self._introduced = False
+        self._metadata_logged = False
 
     # Progress
 
@@ -156,14 +156,14 @@ class Loading:
                 raise LoadError(f"Error reading the RDB file: {error.strerror}") from error
             if not chunk:
                 return None
-            self.take(chunk)
+            self.feed(chunk)
             if clock_ns() >= until_ns or self.loaded_bytes >= until_bytes:
-                self._tell_progress()
+                self._log_progress()
                 delay_us = delay if delay >= 0 else -1 / delay
                 return (self.keys - keys) * delay_us / 1e6 if delay else 0.0
         return None
 
-    def take(self, chunk: bytes) -> None:
+    def feed(self, chunk: bytes) -> None:
         """Parse the next chunk of the file. Raises LoadError."""
         self.loaded_bytes += len(chunk)
         try:
@@ -171,7 +171,7 @@ class Loading:
         except RdbError as error:
             raise _load_error(error) from error
         finally:
-            self._introduce()
+            self._log_metadata()
 
     def finish(self, flush: bool = True, merge: bool = False) -> Dataset:
         """Complete the load, install the file's function libraries and return the staged dataset.
@@ -185,8 +185,8 @@ class Loading:
         except RdbError as error:
             raise _load_error(error) from error
         finally:
-            self._introduce(at_end=True)
-        twice = None if flush or merge else dataset.clash(engine.ks)
+            self._log_metadata(at_end=True)
+        twice = None if flush or merge else dataset.find_conflict(engine.ks)
         if twice is not None:
             raise LoadError(f"RDB has duplicated key {_shown(twice)}")
         functions = self._saver.functions
@@ -205,12 +205,12 @@ class Loading:
         if self._file is not None:
             self._file.close()
 
-    def _introduce(self, at_end: bool = False) -> None:
+    def _log_metadata(self, at_end: bool = False) -> None:
         """Log the file's metadata (version, age, memory usage) once it has been read."""
         aux = self._loader.dataset.aux
-        if self._introduced or not (at_end or _LAST_AUX in aux):
+        if self._metadata_logged or not (at_end or _LAST_AUX in aux):
             return
-        self._introduced = True
+        self._metadata_logged = True
         log = self._engine.log
         writer = aux.get(b"redis-ver") or aux.get(b"valkey-ver")
         if writer is not None:
@@ -223,7 +223,7 @@ class Loading:
         if aux.get(b"aof-base") == b"1":
             log("notice", "RDB is base AOF")
 
-    def _tell_progress(self) -> None:
+    def _log_progress(self) -> None:
         now_ns = self._engine.clock_ns()
         if now_ns < self._report_ns:
             return
@@ -234,9 +234,9 @@ class Loading:
         )
 
 
-def tell_done(engine: Engine, dataset: Dataset) -> None:
+def log_summary(engine: Engine, dataset: Dataset) -> None:
     """Log the summary of a completed RDB load, including skipped and corrected keys."""
-    skipped, remarks = dataset.skipped_keys, dataset.remarks
+    skipped, remarks = dataset.skipped_keys, dataset.warnings
     if not engine.config.hide_user_data_from_log:
         for name in skipped[:_SKIPPED_SHOWN]:
             engine.log("notice", f"rdbLoadObject skipping empty key: {_shown(name)}")

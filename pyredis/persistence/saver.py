@@ -22,12 +22,12 @@ from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.engine.gates import Place, unsaved
+from pyredis.engine.gates import GateOrder, rdb_save_failed
 from pyredis.persistence.aof.loading import AofLoading
 from pyredis.persistence.aof.manager import AofManager
-from pyredis.persistence.loading import LoadError, Loading, tell_done
+from pyredis.persistence.loading import LoadError, Loading, log_summary
 from pyredis.persistence.rdb.dataset import Dataset
-from pyredis.persistence.rdb.writer import Marks, Options, write
+from pyredis.persistence.rdb.writer import AccessData, Options, write
 from pyredis.persistence.store import StoreError, store
 from pyredis.ports.system import ChildEnd, Disk, Input, Report
 from pyredis.protocol.resp import Error
@@ -61,7 +61,7 @@ class RdbFile(NamedTuple):
         return self.disk.open(self.name)
 
 
-class Running(NamedTuple):
+class BackgroundSave(NamedTuple):
     """A background save in progress."""
 
     process_id: int
@@ -90,7 +90,7 @@ class Saver:
         self._functions = functions
         self._used_bytes = used_bytes
         self.disk: Disk | None = None
-        self.running: Running | None = None
+        self.running: BackgroundSave | None = None
         self.scheduled = False
         self.last_save_s = engine.now_ms // 1000  # the data counts as saved at startup
         self._saved_ms = self._tried_ms = engine.monotonic_ms
@@ -99,9 +99,11 @@ class Saver:
         self.last_cow_bytes = 0
         self._covered = 0  # the value of ks.dirty that the last successful save covers
         # Hooks called after each background save with its file, or None if it produced none.
-        self.ended: list[Callable[[RdbFile | None], None]] = []
-        self.notes: list[Callable[[], dict[str, object]]] = []  # hooks that add RDB AUX fields
-        self.restored: list[Callable[[Dataset], None]] = []  # hooks run after the startup load
+        self.on_save_end: list[Callable[[RdbFile | None], None]] = []
+        self.aux_providers: list[
+            Callable[[], dict[str, object]]
+        ] = []  # hooks that add RDB AUX fields
+        self.on_loaded: list[Callable[[Dataset], None]] = []  # hooks run after the startup load
         self.loading: Loading | AofLoading | None = None
         self.keys_loaded = 0
         self.keys_expired = 0
@@ -128,7 +130,7 @@ class Saver:
         """The number of changes since the last successful save."""
         return self.engine.ks.dirty - self._covered
 
-    def forget_changes(self) -> None:
+    def reset_changes(self) -> None:
         """Reset the count of unsaved changes, after the data has been reloaded from the AOF."""
         self._covered = self.engine.ks.dirty
 
@@ -142,7 +144,7 @@ class Saver:
         """Whether a child is creating a snapshot, for the RDB file or for diskless replication."""
         return self.child.purpose in ("rdb", "sync")
 
-    def child_over(self) -> None:
+    def on_child_exit(self) -> None:
         """Record the duration and copy-on-write size of a snapshot child that has just exited."""
         child = self.child
         self.last_duration_s = child.duration_s
@@ -208,7 +210,7 @@ class Saver:
             self._set_status(False)
             return False
         engine.log("notice", f"Background saving started by pid {process_id}")
-        self.running = Running(process_id, engine.ks.dirty, file)
+        self.running = BackgroundSave(process_id, engine.ks.dirty, file)
         return True
 
     def kill_child(self) -> None:
@@ -334,16 +336,16 @@ class Saver:
                 f"{config.rdb_version} (rdb-version) will refuse it.",
             )
 
-        marks = Marks.NONE
+        marks = AccessData.NONE
         if "lru" in config.maxmemory_policy:
-            marks = Marks.IDLE
+            marks = AccessData.IDLE
         elif "lfu" in config.maxmemory_policy:
-            marks = Marks.FREQUENCY
+            marks = AccessData.FREQUENCY
         options = Options(
             version=config.rdb_version,
             compresses=config.rdbcompression,
             checksum=config.rdbchecksum,
-            marks=marks,
+            access_data=marks,
         )
         functions = self.functions.texts() if "functions" in parts else []
         dbs = engine.ks.dbs if "data" in parts else []
@@ -367,7 +369,7 @@ class Saver:
             "used-mem": self._used_bytes(),
             "aof-base": int(aof_base),
         }
-        for note in self.notes:
+        for note in self.aux_providers:
             facts |= note()
         return [(name.encode(), str(value).encode()) for name, value in facts.items()]
 
@@ -400,7 +402,7 @@ class Saver:
         engine, running = self.engine, self.running
         assert running is not None
         self.running = None
-        self.child_over()
+        self.on_child_exit()
         if end.succeeded:
             engine.log("notice", "Background saving terminated with success")
             self._saved(running.dirty)
@@ -411,9 +413,9 @@ class Saver:
             engine.log("warning", f"Background saving terminated by signal {end.signal}")
             with contextlib.suppress(OSError):
                 running.file.disk.remove(_temporary(running.process_id))
-            if not end.excused:
+            if not end.was_killed:
                 self._set_status(False)
-        for job in self.ended:
+        for job in self.on_save_end:
             engine.run(job, running.file if end.succeeded and not running.superseded else None)
 
     def _saved(self, dirty: int) -> None:
@@ -435,7 +437,7 @@ class Saver:
         self._apply_gate()
 
     def _apply_gate(self) -> None:
-        self.engine.set_gate(Place.SNAPSHOT, unsaved, self.denies_writes)
+        self.engine.set_gate(GateOrder.SNAPSHOT, rdb_save_failed, self.denies_writes)
 
     # Loading
 
@@ -453,7 +455,7 @@ class Saver:
             if loading is None:
                 aof.open()
                 return False
-            self.loading_is(loading)
+            self.set_loading(loading)
             return True
         name = self.engine.config.dbfilename
         try:
@@ -464,10 +466,10 @@ class Saver:
             raise LoadError(
                 f"Fatal error: can't open the RDB file {name} for reading: {error.strerror}"
             ) from error
-        self.loading_is(Loading(self, file))
+        self.set_loading(Loading(self, file))
         return True
 
-    def loading_is(self, loading: Loading | AofLoading | None) -> None:
+    def set_loading(self, loading: Loading | AofLoading | None) -> None:
         """Enter the loading state for the given load, or leave it if ``loading`` is None."""
         if self.loading is not None and self.loading is not loading:
             self.loading.close()
@@ -485,14 +487,14 @@ class Saver:
         try:
             pause_s = loading.step()
             if pause_s is None and isinstance(loading, Loading):
-                dataset = self.put_in_place(loading)
-                for job in self.restored:
+                dataset = self.install_dataset(loading)
+                for job in self.on_loaded:
                     job(dataset)
         except LoadError:
-            self.loading_is(None)
+            self.set_loading(None)
             raise
         if pause_s is None:
-            self.loading_is(None)
+            self.set_loading(None)
             elapsed_s = (self.engine.clock_ns() - loading.start_ns) / 1e9
             source = "disk" if isinstance(loading, Loading) else "append only file"
             self.engine.log("notice", f"DB loaded from {source}: {elapsed_s:.3f} seconds")
@@ -503,7 +505,7 @@ class Saver:
                 self.aof.open()
         return pause_s
 
-    def put_in_place(
+    def install_dataset(
         self,
         loading: Loading,
         flush: bool = True,
@@ -517,12 +519,12 @@ class Saver:
         existing keys. With ``lazily``, free the old data incrementally. ``commit`` is called after
         validation and before the data changes; if it raises, nothing is changed. Raises LoadError.
         """
-        bring_back_functions = self.functions.undo()
+        restore_functions = self.functions.undo()
         dataset = loading.finish(flush, merge)  # this installs the function libraries
         try:
             commit()
         except BaseException:
-            bring_back_functions()
+            restore_functions()
             raise
         if flush:
             for data in dataset.install(self.engine.ks):
@@ -532,7 +534,7 @@ class Saver:
             dataset.merge(self.engine.ks)
         self.keys_loaded = dataset.keys
         self.keys_expired = dataset.expired
-        tell_done(self.engine, dataset)
+        log_summary(self.engine, dataset)
         return dataset
 
 

@@ -43,7 +43,7 @@ def store(
             f"(in server root dir {_folder(disk)}): {error.strerror}"
         ) from error
     try:
-        disk.sync_folder()
+        disk.sync_directory()
     except OSError as error:
         raise StoreError(f"Failed to fsync directory while saving DB: {error.strerror}") from error
 

@@ -92,7 +92,7 @@ class Output(Protocol):
 
     @property
     def syncing(self) -> bool:
-        """Whether a background fsync started by ``sync_later`` is in progress."""
+        """Whether a background fsync started by ``sync_in_background`` is in progress."""
         ...
 
     @property
@@ -108,7 +108,7 @@ class Output(Protocol):
         """Block until all written data is durable (fsync)."""
         ...
 
-    def sync_later(self) -> None:
+    def sync_in_background(self) -> None:
         """Start a background fsync of the data written so far.
 
         Must not be called while one is in progress. Never raises: see ``sync_error``.
@@ -193,7 +193,7 @@ class Disk(Protocol):
         """Delete a file."""
         ...
 
-    def sync_folder(self) -> None:
+    def sync_directory(self) -> None:
         """Fsync the directory, making earlier creations, renames and deletions durable."""
         ...
 
@@ -209,12 +209,13 @@ class ChildReport(NamedTuple):
 class ChildEnd(NamedTuple):
     """How a child process terminated: by a signal, or else with an exit status.
 
-    ``excused`` means that it was killed on purpose (by SIGUSR1), which does not count as a failure.
+    ``was_killed`` means that it was killed on purpose (by SIGUSR1), which does not count as a
+    failure.
     """
 
     status: int
     signal: int = 0
-    excused: bool = False
+    was_killed: bool = False
 
     @property
     def succeeded(self) -> bool:
@@ -276,5 +277,5 @@ class Children(Protocol):
         ...
 
     def kill(self) -> None:
-        """Kill the child. ``poll`` later reports its termination as ``excused``."""
+        """Kill the child. ``poll`` later reports its termination as ``was_killed``."""
         ...

@@ -27,7 +27,7 @@ import time
 from collections.abc import Callable
 from typing import Final, NoReturn
 
-from pyredis.defects import story
+from pyredis.defects import traceback_lines
 from pyredis.ports.system import ChildEnd, ChildReport, Job, Report, StreamJob, Write
 
 _RECORD: Final = struct.Struct("<QQQ")
@@ -46,7 +46,7 @@ class ServerGone(Exception):
     """Raised in a child process when its parent, the server, has exited."""
 
 
-class NobodyReads(Exception):
+class PipeClosed(Exception):
     """Raised in a child process when the server has closed its end of the snapshot pipe."""
 
 
@@ -149,7 +149,7 @@ class ForkedChildren:
         finally:
             os.close(writing)
         os.set_blocking(reading, False)
-        _widen(reading)
+        _enlarge_pipe(reading)
         self._stream = reading
         return process_id
 
@@ -186,7 +186,7 @@ class ForkedChildren:
             self._unread = self._unread[whole:]
 
 
-def _widen(pipe: int) -> None:
+def _enlarge_pipe(pipe: int) -> None:
     """Enlarge a pipe's buffer where possible, to reduce context switches."""
     if hasattr(fcntl, "F_SETPIPE_SZ"):
         with contextlib.suppress(OSError):  # the per-user pipe limit may be reached
@@ -202,7 +202,7 @@ def _writer(pipe: int) -> Write:
             while left:
                 left = left[os.write(pipe, left) :]
         except BrokenPipeError:
-            raise NobodyReads from None
+            raise PipeClosed from None
 
     return write
 
@@ -270,7 +270,7 @@ def private_bytes() -> int:
     return 0
 
 
-def _give_way() -> None:
+def _lower_priority() -> None:
     """Switch the child to SCHED_BATCH, so that it does not preempt the server when it wakes."""
     if hasattr(os, "SCHED_BATCH"):
         with contextlib.suppress(OSError):
@@ -292,17 +292,17 @@ def _run(
         signal.signal(signal.SIGINT, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         signal.signal(signal.SIGUSR1, signal.SIG_DFL)
-        _give_way()
+        _lower_priority()
         on_child(title)
         if job(os.getpid(), reporter):
             reporter.finish("RDB" if "rdb" in title else "AOF rewrite")
             status = 0
     except ServerGone:
         log("warning", "The server that this child works for is gone, exiting.")
-    except NobodyReads:
+    except PipeClosed:
         log("warning", "Nobody reads what this child writes any more, exiting.")
     except BaseException:
-        for line in ("=== BUG REPORT: a child failed", *story(hides)):
+        for line in ("=== BUG REPORT: a child failed", *traceback_lines(hides)):
             log("warning", line)
     finally:
         os._exit(status)

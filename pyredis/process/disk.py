@@ -43,7 +43,7 @@ class FileOutput:
         """Flush the file to disk with a blocking fsync. Raises OSError."""
         os.fsync(self._fd)
 
-    def sync_later(self) -> None:
+    def sync_in_background(self) -> None:
         """Start an fsync in a background thread. Raises OSError if the thread cannot start.
 
         ``syncing`` is true until it ends, and ``sync_error`` then holds its error or None.
@@ -179,7 +179,7 @@ class Directory:
         except RuntimeError:  # no more threads
             os.close(fd)
 
-    def sync_folder(self) -> None:
+    def sync_directory(self) -> None:
         """Fsync the directory, so that file creations, renames and deletions are durable."""
         fd = os.open(self._root or ".", os.O_RDONLY | os.O_CLOEXEC)
         try:

@@ -73,7 +73,7 @@ class PidFile:
                 os.unlink(self._path)
 
 
-def room_for_clients(wanted: int) -> int:
+def max_clients_allowed(wanted: int) -> int:
     """Raise the open files limit for ``wanted`` clients if possible; return how many fit."""
     files = wanted + _RESERVED_FDS
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -90,7 +90,7 @@ def room_for_clients(wanted: int) -> int:
 def raise_open_files_limit(config: Config, log: Log) -> None:
     """Raise the open files limit for ``maxclients``, or else lower ``maxclients`` to fit it."""
     wanted = config.maxclients
-    room = room_for_clients(wanted)
+    room = max_clients_allowed(wanted)
     if room < wanted:
         log(
             "warning",
@@ -103,7 +103,7 @@ def raise_open_files_limit(config: Config, log: Log) -> None:
 
 def check_maxclients(config: Config) -> None:
     """Raise the open files limit for CONFIG SET maxclients. Raises ConfigError if it cannot."""
-    room = room_for_clients(config.maxclients)
+    room = max_clients_allowed(config.maxclients)
     if room < config.maxclients:
         raise ConfigError(
             "The operating system is not able to handle the specified number of clients, "

@@ -10,7 +10,7 @@ import subprocess
 from collections.abc import Callable, Sequence
 from typing import Final
 
-_LOOK_S: Final = 0.1
+_POLL_INTERVAL_S: Final = 0.1
 
 OnEnd = Callable[[int, int, int], None]
 """Called with (job, exit status, signal). Of the last two, the one that does not apply is 0."""
@@ -31,7 +31,7 @@ class Programs:
         """
         process = subprocess.Popen(argv, stdin=subprocess.DEVNULL)
         if not self._running:
-            self._loop.call_later(_LOOK_S, self._look)
+            self._loop.call_later(_POLL_INTERVAL_S, self._poll)
         self._running[job] = process
         return process.pid
 
@@ -40,12 +40,12 @@ class Programs:
         if job in self._running:
             self._running[job].kill()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         codes = {job: process.poll() for job, process in self._running.items()}
         ended = {job: code for job, code in codes.items() if code is not None}
         for job in ended:
             del self._running[job]
         if self._running:
-            self._loop.call_later(_LOOK_S, self._look)
+            self._loop.call_later(_POLL_INTERVAL_S, self._poll)
         for job, code in ended.items():
             self._on_end(job, max(0, code), max(0, -code))

@@ -29,7 +29,7 @@ class DataServer(Program):
         """Follow the node's role in the log and the OOM score, and tune the garbage collector."""
         node = self.node
         self.log("notice", "Server initialized")
-        node.replication.on_role = self._on_role
+        node.replication.on_role_change = self._on_role
         if self.engine.role != "master":
             self._on_role()
         _tame_garbage_collector()
@@ -41,7 +41,7 @@ class DataServer(Program):
 
     def ready(self) -> None:
         """Announce readiness and start the node, once the dataset is loaded."""
-        for kind in self.server.listens_by():
+        for kind in self.server.listener_kinds():
             self.log("notice", f"Ready to accept connections {kind}")
         super().ready()
         self.server.batch(self.node.start)

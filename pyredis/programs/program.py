@@ -193,7 +193,7 @@ class Program:
             wanted = ShutdownOptions(
                 "save" in flags, "nosave" in flags, "now" in flags, "force" in flags
             )
-            engine.run(shutdown.ask_by_signal, wanted)
+            engine.run(shutdown.request_by_signal, wanted)
             asked = engine.exit_status is not None
             self.server.wake()
 
@@ -222,7 +222,7 @@ class Program:
         """Log an unhandled exception from an event loop callback as a bug report."""
         message, error = context.get("message", ""), context.get("exception")
         if isinstance(error, Exception):
-            self.engine.work.defects.report("a callback of the loop", f": {message}", error)
+            self.engine.jobs.defects.report("a callback of the loop", f": {message}", error)
         else:
             self.log("warning", f"=== BUG REPORT: {message}")
 

@@ -35,7 +35,7 @@ _UNDERSCORE: Final = 95  # a byte is found ten times faster as a number than as 
 
 _PLAIN = re.compile(rb"[-0-9.,]*")  # what float() either reads as Redis does, or refuses
 _PLAIN_BYTES_MAX: Final = 64  # too few to overflow, or to underflow
-_AT_ONCE: Final = 1024  # texts that stay in the processor's cache from one pass to the next
+_BATCH: Final = 1024  # texts that stay in the processor's cache from one pass to the next
 # Runs of digits are possessive, so matching is O(length). Groups are not: before Python 3.11.5, a
 # possessive group that failed halfway kept what it had consumed, and "1e" was a number.
 _NUMBER = re.compile(
@@ -113,8 +113,8 @@ def parse_double(text: bytes) -> float:
 def parse_doubles(texts: Sequence[bytes]) -> list[float]:
     """Parse each text like ``parse_double``, with a fast path for plain decimal numbers."""
     found: list[float] = []
-    for start in range(0, len(texts), _AT_ONCE):
-        found += _parse_some(texts[start : start + _AT_ONCE])
+    for start in range(0, len(texts), _BATCH):
+        found += _parse_some(texts[start : start + _BATCH])
     return found
 
 

@@ -186,7 +186,7 @@ SMALL: Final = 1024
 INTEGERS: Final = tuple(b":%d\r\n" % n for n in range(SMALL))
 BULK_HEADS: Final = tuple(b"$%d\r\n" % n for n in range(SMALL))
 _NEXT_HEADS: Final = tuple(b"\r\n$%d\r\n" % n for n in range(SMALL))
-_PORTION: Final = 1024  # items of an aggregate that are encoded at once
+_CHUNK_ITEMS: Final = 1024  # items of an aggregate that are encoded at once
 
 
 def encode(value: Reply, resp3: bool = False) -> bytes:
@@ -272,8 +272,8 @@ def _encode_items(
     join fails. Strings of equal length need a single join; otherwise headers and items are
     interleaved. Large aggregates are encoded in chunks that fit the CPU cache.
     """
-    if len(items) > _PORTION:
-        _encode_portions(out, head, items, resp3)
+    if len(items) > _CHUNK_ITEMS:
+        _encode_chunks(out, head, items, resp3)
         return
     if len(items) > 3 and type(items[0]) is bytes and type(items[-1]) is bytes:
         try:
@@ -302,13 +302,13 @@ def _encode_items(
             encode_into(out, item, resp3)
 
 
-def _encode_portions(
+def _encode_chunks(
     out: list[bytes], head: bytes, items: list[Any] | tuple[Any, ...], resp3: bool
 ) -> None:
     out.append(head + CRLF)
-    for start in range(0, len(items), _PORTION):
+    for start in range(0, len(items), _CHUNK_ITEMS):
         first = len(out)
-        _encode_items(out, b"", items[start : start + _PORTION], resp3)
+        _encode_items(out, b"", items[start : start + _CHUNK_ITEMS], resp3)
         out[first] = out[first][2:]  # a chunk has no header, so drop the header's CRLF
 
 
@@ -367,11 +367,11 @@ class RequestReader:
         "_left",
         "_pos",
         "_start",
-        "takes_inline",
+        "accepts_inline",
     )
 
     def __init__(self) -> None:
-        self.takes_inline = True  # whether inline commands are accepted
+        self.accepts_inline = True  # whether inline commands are accepted
         self._buffer = bytearray()
         self._pos = 0
         self._start = 0  # where the request being read begins, -1 once that was dropped
@@ -428,7 +428,7 @@ class RequestReader:
             self._pos = 0
         self._buffer += data
 
-    def take_back(self, limit_bytes: int) -> bytes | None:
+    def take_unparsed(self, limit_bytes: int) -> bytes | None:
         """Remove and return all bytes received after the last request, leaving the parser empty.
 
         Returns None and changes nothing if they exceed ``limit_bytes`` or were partly discarded.
@@ -508,7 +508,7 @@ class RequestReader:
         if line.endswith(b"\r"):
             line = line[:-1]
         self._forget()
-        if line and not self.takes_inline:
+        if line and not self.accepts_inline:
             raise ProtocolError("Master using the inline protocol. Desync?")
         try:
             return split_args(line)

@@ -7,7 +7,7 @@ After PSYNC or SYNC, a replica goes through these phases, driven by ``primary.py
     SEND         the RDB file is being sent (a diskless snapshot is sent during WAIT_END)
     ONLINE       it receives the replication stream
 
-Writes between the snapshot and ONLINE are buffered in ``held``. That list shares its ``bytes``
+Writes between the snapshot and ONLINE are buffered in ``buffered``. That list shares its ``bytes``
 objects with the backlog, so it costs only references.
 """
 
@@ -32,7 +32,7 @@ class Phase(enum.Enum):
     ONLINE = "online"
 
     @property
-    def shown(self) -> str:
+    def info_name(self) -> str:
         """Redis' name for the phase, as shown in the ``state`` field of INFO replication."""
         return self.value.partition(" ")[0]
 
@@ -44,21 +44,21 @@ class AttachedReplica:
         "acked_ms",
         "acked_offset",
         "announced_host",
-        "by_stream",
+        "buffered",
+        "buffered_bytes",
         "capabilities",
         "fsynced_offset",
+        "has_acked",
         "has_aof",
-        "heard",
-        "held",
-        "held_bytes",
-        "old",
+        "is_diskless",
         "phase",
         "port",
         "rdb_only",
         "session",
         "since_ms",
+        "snapshot_parts",
         "starts_on_ack",
-        "wants",
+        "uses_sync",
     )
 
     def __init__(self, session: Session, monotonic_ms: int) -> None:
@@ -67,19 +67,19 @@ class AttachedReplica:
         self.port = 0  # its listening port
         self.announced_host = ""
         self.capabilities: set[str] = set()
-        self.old = False  # it sent SYNC, so it has no offsets and never acknowledges
+        self.uses_sync = False  # it sent SYNC, so it has no offsets and never acknowledges
         self.rdb_only = False  # a tool that wants the snapshot and no more
-        self.wants = ALL  # the parts of the snapshot that it requested
-        self.by_stream = False  # its snapshot is diskless
+        self.snapshot_parts = ALL  # the parts of the snapshot that it requested
+        self.is_diskless = False  # its snapshot is diskless
         self.acked_offset = 0
         self.fsynced_offset = 0
         self.has_aof = False  # its last ACK had an FACK
         self.acked_ms = monotonic_ms
         self.since_ms = monotonic_ms
         self.starts_on_ack = False
-        self.heard = False  # it has acknowledged, so it has the snapshot
-        self.held: list[bytes] = []
-        self.held_bytes = 0
+        self.has_acked = False  # it has acknowledged, so it has the snapshot
+        self.buffered: list[bytes] = []
+        self.buffered_bytes = 0
 
     @property
     def online(self) -> bool:

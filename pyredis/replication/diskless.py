@@ -35,7 +35,7 @@ class Diskless:
         self._succeeded: bool | None = None  # the child's result; None while it runs
         self._began_ms: int | None = None  # when the last such snapshot began
 
-    def was_lately(self) -> bool:
+    def started_recently(self) -> bool:
         """Return whether a diskless snapshot began within ``repl-diskless-sync-period``."""
         period_ms = self._engine.config.repl_diskless_sync_period * 1000
         return self._began_ms is not None and self._engine.monotonic_ms - self._began_ms < period_ms
@@ -47,7 +47,7 @@ class Diskless:
         """
         engine = self._engine
         mark = f"{engine.rng.getrandbits(8 * _MARK_BYTES):0{2 * _MARK_BYTES}x}".encode()
-        saver, parts = self._saver, waiting[0].wants
+        saver, parts = self._saver, waiting[0].snapshot_parts
 
         def job(process_id: int, report: Report, write: Write) -> bool:
             write(b"$EOF:%b\r\n" % mark)
@@ -67,21 +67,21 @@ class Diskless:
         self._child.watch_stream(self.pump)
         return True
 
-    def _takers(self) -> list[AttachedReplica]:
+    def _recipients(self) -> list[AttachedReplica]:
         return [
             each
             for each in self._primary.replicas.values()
-            if each.by_stream and each.phase is Phase.WAIT_END
+            if each.is_diskless and each.phase is Phase.WAIT_END
         ]
 
     def pump(self) -> None:
         """Forward data from the pipe to the replicas while all their output buffers are empty."""
         child = self._child
         while self.running and not self._pipe_ended:
-            takers = self._takers()
-            if not takers:
+            recipients = self._recipients()
+            if not recipients:
                 return
-            if any(each.session.out or each.session.unsent_bytes for each in takers):
+            if any(each.session.out or each.session.unsent_bytes for each in recipients):
                 child.watch_stream(None)  # each session calls pump once it is drained
                 return
             data = child.read_stream(CHUNK_BYTES)
@@ -94,11 +94,11 @@ class Diskless:
                 self._engine.log(
                     "notice",
                     "Diskless rdb transfer, done reading from pipe, "
-                    f"{len(takers)} replicas still up.",
+                    f"{len(recipients)} replicas still up.",
                 )
                 break
-            self._primary.sent_bytes += len(data) * len(takers)
-            for each in takers:
+            self._primary.sent_bytes += len(data) * len(recipients)
+            for each in recipients:
                 each.acked_ms = self._engine.monotonic_ms  # progress restarts its timeout
                 each.session.out.append(data)
                 self._engine.queue_output(each.session)
@@ -107,7 +107,7 @@ class Diskless:
     def _child_ended(self, end: ChildEnd) -> None:
         """Handle the exit of the child process. The pipe may still hold unread data."""
         self._succeeded = end.succeeded
-        self._saver.child_over()
+        self._saver.on_child_exit()
         if end.succeeded:
             self._engine.log("notice", "Background RDB transfer terminated with success")
         elif end.signal:
@@ -123,10 +123,10 @@ class Diskless:
         """Complete the transfer if the child process has exited and the pipe is drained."""
         if not self.running or self._succeeded is None:
             return
-        if not self._pipe_ended and self._takers():
+        if not self._pipe_ended and self._recipients():
             return
         self.running = False
-        for each in self._takers():
+        for each in self._recipients():
             each.session.refill = None
             if not self._succeeded:
                 self._engine.log(
@@ -141,13 +141,13 @@ class Diskless:
             )
             self._primary.await_ack(each)
         self._child.close_stream()
-        self._primary.serve_waiting()
+        self._primary.start_waiting_snapshot()
 
-    def lost_one(self) -> None:
+    def on_replica_lost(self) -> None:
         """Handle the loss of a replica in the transfer. Kill the child if it was the last one."""
         if not self.running:
             return
-        if self._takers():
+        if self._recipients():
             self.pump()  # it may have been the one that all others waited for
             return
         self._engine.log(

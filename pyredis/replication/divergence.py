@@ -23,19 +23,21 @@ class Divergence:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self.is_found = False
+        self.is_detected = False
         self.is_repairing = False  # PSYNC asks for a full sync
         self._repair_ms: int | None = 0  # the earliest time for that; None if it cannot succeed
         self._backoff_ms = BACKOFF_MIN_MS
 
-    def note_errors(self, session: Session) -> None:
+    def record_errors(self, session: Session) -> None:
         """Log and record the error replies in the output of the primary's session."""
         for reply in session.out:
             if reply.startswith(b"-"):
                 error = reply[1:].rstrip().decode("utf-8", "backslashreplace")
-                self._note(error, session.last_command.name if session.last_command else "?")
+                self._record_error(
+                    error, session.last_command.name if session.last_command else "?"
+                )
 
-    def _note(self, error: str, command: str) -> None:
+    def _record_error(self, error: str, command: str) -> None:
         engine, config = self._engine, self._engine.config
         engine.stats.unexpected_errors += 1
         engine.log(
@@ -49,18 +51,18 @@ class Divergence:
                 "This replica panicked sending an error to its master after processing "
                 f"the command '{command}'",
             )
-            engine.end(1, truthful=False)
+            engine.end(1, send_replies=False)
         # A replica that accepts writes or evicts keys differs by configuration: WRONGTYPE or
         # "no such key" are expected there, and would recur after a full sync.
         evicts = config.maxmemory > 0 and not config.replica_ignore_maxmemory
         if (config.replica_read_only and not evicts) or error.startswith(_NOT_UNDERSTOOD):
-            self.is_found = True
+            self.is_detected = True
 
     def begin_repair(self, now_ms: int) -> bool:
         """Return whether a full sync is due. If it is, mark it as requested and advance the
         backoff.
         """
-        if not self.is_found or self._repair_ms is None or now_ms < self._repair_ms:
+        if not self.is_detected or self._repair_ms is None or now_ms < self._repair_ms:
             return False
         if now_ms >= self._repair_ms + BACKOFF_MAX_MS:
             self._backoff_ms = BACKOFF_MIN_MS
@@ -75,5 +77,5 @@ class Divergence:
 
     def clear(self) -> None:
         """Reset the divergence, after a snapshot was loaded or this server was promoted."""
-        self.is_found = self.is_repairing = False
+        self.is_detected = self.is_repairing = False
         self._repair_ms = self._repair_ms or 0

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 PAUSE: Final = "failover"
 _FOREVER_MS: Final = 1 << 62
-_PATIENCE_S: Final = 60  # the pause announced to clients if FAILOVER has no timeout
+_ANNOUNCED_PAUSE_S: Final = 60  # the pause announced to clients if FAILOVER has no timeout
 
 
 class State(enum.Enum):
@@ -35,7 +35,7 @@ class State(enum.Enum):
 
     NONE = "no-failover"
     WAITING = "waiting-for-sync"
-    HANDING_OVER = "failover-in-progress"
+    IN_PROGRESS = "failover-in-progress"
 
 
 _NONE: Final = State.NONE  # read in every batch; the enum lookup would cost 0.25 microseconds
@@ -79,7 +79,7 @@ class Failover:
                 "ERR FAILOVER with force option requires both a timeout and target HOST and IP."
             )
         if target is not None:
-            found = self._find(target)
+            found = self._find_replica(target)
             if found is None:
                 raise Error("ERR FAILOVER target HOST and PORT is not a replica.")
             if found.phase is not Phase.ONLINE:
@@ -90,15 +90,17 @@ class Failover:
         node.schedule()
         wanted = f" to {target[0]}:{target[1]}" if target is not None else ""
         engine.log("notice", f"FAILOVER requested{wanted}.")
-        engine.serving.set_pause(PAUSE, _FOREVER_MS, all_commands=False)
-        node.moving.expect(_PATIENCE_S if timeout_ms is None else timeout_ms // 1000 + 1)
-        node.want_acks(urgent=True)
+        engine.unblocker.set_pause(PAUSE, _FOREVER_MS, all_commands=False)
+        node.notifications.notify_failing_over(
+            _ANNOUNCED_PAUSE_S if timeout_ms is None else timeout_ms // 1000 + 1
+        )
+        node.request_acks(urgent=True)
 
     def abort(self) -> None:
         """Handle FAILOVER ABORT. Raises Error if no failover is in progress."""
         if not self.active:
             raise Error("ERR No failover in progress.")
-        self._give_up("Failover manually aborted")
+        self._abort("Failover manually aborted")
 
     def check(self) -> None:
         """Hand over if a replica has caught up. On timeout, hand over with FORCE or else abort."""
@@ -106,7 +108,7 @@ class Failover:
             return
         node = self._node
         engine = node.engine
-        ready = self._ready()
+        ready = self._synced_replica()
         if ready is not None:
             engine.log(
                 "notice", f"Failover target {ready.host}:{ready.port} is synced, failing over."
@@ -121,20 +123,20 @@ class Failover:
                 )
                 self._hand_over(self._target)
             else:
-                self._give_up("Replica never caught up before timeout")
+                self._abort("Replica never caught up before timeout")
 
-    def refused(self, reason: str) -> None:
+    def on_refused(self, reason: str) -> None:
         """Abort the failover because the target has rejected the PSYNC."""
-        if self.state is State.HANDING_OVER:
-            self._give_up(f"Failover target rejected psync request: {reason}")
+        if self.state is State.IN_PROGRESS:
+            self._abort(f"Failover target rejected psync request: {reason}")
 
-    def done(self) -> None:
+    def on_accepted(self) -> None:
         """Complete a failover in progress, once the new primary has accepted the PSYNC."""
-        if self.state is State.HANDING_OVER and self._target is not None:
+        if self.state is State.IN_PROGRESS and self._target is not None:
             target = self._target
             self._clear()
             self._inherited = dict(self._node.engine.pause.reasons)
-            self._node.moving.go(*target)
+            self._node.notifications.redirect_clients(*target)
 
     def is_stream_paused(self) -> bool:
         """Return whether a pause keeps this server from applying its primary's stream.
@@ -145,7 +147,7 @@ class Failover:
         pauses = self._node.engine.pause.reasons
         return any(each is not self._inherited.get(reason) for reason, each in pauses.items())
 
-    def _find(self, target: tuple[str, int]) -> AttachedReplica | None:
+    def _find_replica(self, target: tuple[str, int]) -> AttachedReplica | None:
         host, port = target
         return next(
             (
@@ -156,11 +158,11 @@ class Failover:
             None,
         )
 
-    def _ready(self) -> AttachedReplica | None:
+    def _synced_replica(self) -> AttachedReplica | None:
         """Return the target (any replica, if none was given) once it has caught up, else None."""
         node = self._node
         if self._target is not None:
-            found = self._find(self._target)
+            found = self._find_replica(self._target)
             chosen = [found] if found is not None else []
         else:
             chosen = list(node.primary.replicas.values())
@@ -174,20 +176,20 @@ class Failover:
         )
 
     def _hand_over(self, target: tuple[str, int]) -> None:
-        self.state = State.HANDING_OVER
+        self.state = State.IN_PROGRESS
         self._target = target
         self._node.follow(*target, failover=True)
 
-    def _give_up(self, reason: str) -> None:
+    def _abort(self, reason: str) -> None:
         node = self._node
-        handing_over = self.state is State.HANDING_OVER
+        handing_over = self.state is State.IN_PROGRESS
         node.engine.log("notice", f"FAILOVER aborted: {reason}")
         self._clear()
-        node.moving.stay()
+        node.notifications.notify_failed_over()
         if handing_over:
             node.unfollow()
 
     def _clear(self) -> None:
         self.state = State.NONE
         self._target, self._force, self._end_ms = None, False, None
-        self._node.engine.serving.lift_pause(PAUSE)
+        self._node.engine.unblocker.lift_pause(PAUSE)

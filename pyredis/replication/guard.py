@@ -90,12 +90,12 @@ class StartupGuard:
             )
 
     @property
-    def is_holding(self) -> bool:
+    def is_active(self) -> bool:
         """Whether the node is still empty, and known replicas are kept from copying it."""
         has_replicas = self._replicas_before or self._has_refused
         return self._config.startup_guard and has_replicas and self._is_empty()
 
-    def note_replica(self) -> None:
+    def on_replica_attached(self) -> None:
         """Record that a replica has attached. Warn once if persistence is off."""
         if self._replicas_now:
             return
@@ -164,7 +164,7 @@ class StartupGuard:
                 file.sync()
             finally:
                 file.close()
-            self._disk.sync_folder()
+            self._disk.sync_directory()
         except OSError as error:
             self._log(
                 "warning",

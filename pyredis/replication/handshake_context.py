@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from pyredis.replication.role import Replication
 
 
-class Facts:
+class ServerHandshakeContext:
     """A read-only view of the server's settings and offsets, for the replica state machine."""
 
     def __init__(self, node: Replication) -> None:
@@ -65,7 +65,7 @@ class Facts:
         ("?", -1) requests a full synchronization.
         """
         node, history = self._node, self._node.history
-        if node.own_writes.look() and self._config.replica_read_only:
+        if node.own_writes.check() and self._config.replica_read_only:
             return "?", NO_OFFSET  # a full sync discards the local writes
         if node.divergence.is_repairing and node.has_history:
             # No backlog holds byte 0. Unlike "?", the ID tells the primary's startup guard

@@ -9,7 +9,7 @@ therefore follow the promoted replica without a full synchronization.
 
 ``PSYNC replid offset`` asks to continue that stream with the byte at ``offset``. The request is
 accepted if the ID is one of the two and the backlog (the end of the stream, kept in memory) still
-holds every byte from there on; see ``History.refusal``.
+holds every byte from there on; see ``History.why_no_partial_resync``.
 
 Source: redis.io, "Replication", section "Replication ID explained"; Redis'
 ``masterTryPartialResynchronization`` and ``shiftReplicationId``.
@@ -44,20 +44,20 @@ class History:
         self.replid2 = NO_REPLID  # the stream this one has forked from
         self.second_offset = NO_OFFSET  # the first byte in which the two streams differ
 
-    def begin(self) -> None:
+    def start_new(self) -> None:
         """Start a new history: take a new replication ID and clear the secondary one."""
         self.replid = new_replid(self.rng)
-        self.forget_second()
+        self.clear_replid2()
 
-    def forget_second(self) -> None:
+    def clear_replid2(self) -> None:
         """Clear the secondary replication ID and its offset."""
         self.replid2, self.second_offset = NO_REPLID, NO_OFFSET
 
     def fork(self) -> None:
         """Take a new replication ID and keep the old one as the secondary ID, as on a promotion."""
-        self.rename(new_replid(self.rng))
+        self.shift_replid(new_replid(self.rng))
 
-    def rename(self, replid: str) -> None:
+    def shift_replid(self, replid: str) -> None:
         """Switch to ``replid``. The old ID stays valid as the secondary ID up to this offset."""
         self.replid2, self.second_offset = self.replid, self.offset + 1
         self.replid = replid
@@ -65,9 +65,9 @@ class History:
     def adopt(self, replid: str, offset: int) -> None:
         """Take over the replication ID and offset of a loaded snapshot; clear the secondary ID."""
         self.replid, self.offset = replid, offset
-        self.forget_second()
+        self.clear_replid2()
 
-    def refusal(self, backlog: Backlog | None, replid: str, offset: int) -> str:
+    def why_no_partial_resync(self, backlog: Backlog | None, replid: str, offset: int) -> str:
         """Return why ``PSYNC replid offset`` cannot be a partial resync, or "" if it can.
 
         Both conditions must hold:

@@ -33,13 +33,13 @@ _SYNC_INTERVAL_BYTES: Final = 8 << 20
 class IncomingSnapshotError(Exception):
     """A snapshot could not be received or loaded. The message is meant for the log.
 
-    ``content`` and ``lasting`` are copied from the ``LoadError`` that caused it, if any.
+    ``content_error`` and ``is_permanent`` are copied from the ``LoadError`` that caused it, if any.
     """
 
     def __init__(self, text: str, cause: LoadError | None = None) -> None:
         super().__init__(text)
-        self.content = "" if cause is None else cause.content
-        self.lasting = cause is not None and cause.lasting
+        self.content_error = "" if cause is None else cause.content_error
+        self.is_permanent = cause is not None and cause.is_permanent
 
 
 def loads_directly(saver: Saver) -> bool:
@@ -52,7 +52,7 @@ def loads_directly(saver: Saver) -> bool:
 class IncomingSnapshot:
     """A snapshot that is being received from the primary.
 
-    Pass its bytes to ``take``, call ``end``, then call ``step`` until it returns the dataset.
+    Pass its bytes to ``receive``, call ``end``, then call ``step`` until it returns the dataset.
     """
 
     def __init__(self, saver: Saver, size: int, same_history: bool) -> None:
@@ -64,16 +64,16 @@ class IncomingSnapshot:
         self._saver = saver
         self.size = size  # -1 if the primary does not know
         self.received_bytes = 0
-        self.aside = engine.config.repl_diskless_load == "swapdb"
-        self.serves_old = self.aside and same_history  # async_loading in INFO
+        self.is_swapdb = engine.config.repl_diskless_load == "swapdb"
+        self.is_async_loading = self.is_swapdb and same_history  # async_loading in INFO
         self.direct = loads_directly(saver)
         self.loading: Loading | None = None
         self._output: Output | None = None
         self._disk: Disk | None = None  # the directory of the temporary file
-        self._kept: RdbFile | None = None  # the file, once it has been renamed
+        self._rdb_file: RdbFile | None = None  # the file, once it has been renamed
         self._name = ""
         self._unsynced_bytes = 0
-        self._whole = False
+        self._is_complete = False
         self._next_ms = 0  # when the next loading step is due
         if self.direct:
             self._begin_direct()
@@ -85,8 +85,8 @@ class IncomingSnapshot:
         engine.log("notice", "MASTER <-> REPLICA sync: Loading DB in memory")
         self.loading = Loading(self._saver)
         self.loading.total_bytes = max(0, self.size)
-        if not self.serves_old:
-            self._saver.loading_is(self.loading)
+        if not self.is_async_loading:
+            self._saver.set_loading(self.loading)
 
     def _begin_file(self) -> None:
         engine, disk = self._engine, self._saver.disk
@@ -101,7 +101,7 @@ class IncomingSnapshot:
                 f"{error.strerror}"
             ) from error
 
-    def take(self, data: bytes) -> None:
+    def receive(self, data: bytes) -> None:
         """Parse the next bytes, or append them to the temporary file.
 
         Raises IncomingSnapshotError.
@@ -116,7 +116,7 @@ class IncomingSnapshot:
             self._unsynced_bytes += len(data)
             if self._unsynced_bytes >= _SYNC_INTERVAL_BYTES and not self._output.syncing:
                 self._unsynced_bytes = 0
-                self._output.sync_later()
+                self._output.sync_in_background()
         except OSError as error:
             raise IncomingSnapshotError(
                 "Write error or short write writing to the DB dump file needed for MASTER <-> "
@@ -127,7 +127,7 @@ class IncomingSnapshot:
         """Parse bytes as they arrive. ``key-load-delay`` blocks the whole server here."""
         keys = loading.keys
         try:
-            loading.take(data)
+            loading.feed(data)
         except LoadError as error:
             raise IncomingSnapshotError(str(error), error) from error
         delay_us = self._engine.config.key_load_delay
@@ -140,7 +140,7 @@ class IncomingSnapshot:
 
         Raises IncomingSnapshotError.
         """
-        self._whole = True
+        self._is_complete = True
         if self.loading is not None:
             return
         saver = self._saver
@@ -161,7 +161,7 @@ class IncomingSnapshot:
             ) from error
         self._engine.log("notice", "MASTER <-> REPLICA sync: Loading DB in memory")
         self.loading = Loading(saver, file)
-        saver.loading_is(self.loading)
+        saver.set_loading(self.loading)
 
     def step(self) -> Dataset | None:
         """Load for a few milliseconds. Return the dataset once it is installed, otherwise None.
@@ -169,7 +169,7 @@ class IncomingSnapshot:
         Raises IncomingSnapshotError.
         """
         loading = self.loading
-        if loading is None or not self._whole:
+        if loading is None or not self._is_complete:
             return None
         saver = self._saver
         try:
@@ -177,7 +177,7 @@ class IncomingSnapshot:
             if pause_s is not None:
                 self._next_ms = self._engine.monotonic_ms + round(pause_s * 1000)
                 return None
-            return saver.put_in_place(
+            return saver.install_dataset(
                 loading,
                 lazily=self._engine.config.replica_lazy_flush,
                 commit=lambda: None if self.direct else self._keep_file(),
@@ -195,8 +195,8 @@ class IncomingSnapshot:
         try:
             disk.rename(self._name, name)
             self._name = ""
-            self._kept = RdbFile(disk, name)
-            disk.sync_folder()
+            self._rdb_file = RdbFile(disk, name)
+            disk.sync_directory()
         except OSError as error:
             raise IncomingSnapshotError(
                 f"Failed trying to rename the temp DB into {name} in MASTER <-> REPLICA "
@@ -206,17 +206,17 @@ class IncomingSnapshot:
     @property
     def next_ms(self) -> int | None:
         """The monotonic time at which ``step`` is due; None until the transfer has ended."""
-        return self._next_ms if self._whole else None
+        return self._next_ms if self._is_complete else None
 
     def close(self) -> None:
         """Release the loader and remove temporary files, after success or failure."""
         saver = self._saver
         if self.loading is not None and saver.loading is self.loading:
-            saver.loading_is(None)
+            saver.set_loading(None)
         elif self.loading is not None:
             self.loading.close()
-        if self._kept is not None:
-            saver.remove_sync_file("obtained from the master", self._kept)
+        if self._rdb_file is not None:
+            saver.remove_sync_file("obtained from the master", self._rdb_file)
         self.loading = None
         if self._output is not None:
             with contextlib.suppress(OSError):

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.keyspace.database import Database
 
-_TURN_MAX: Final = 200  # keys deleted per database in one cron run
+_KEYS_PER_CYCLE: Final = 200  # keys deleted per database in one cron run
 
 
 class LocalExpiry:
@@ -30,8 +30,8 @@ class LocalExpiry:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._queues: dict[int, Deadlines[bytes]] = {}
-        engine.replaced.append(self.forget)
-        engine.cron_jobs.append(self._turn)
+        engine.on_data_replaced.append(self.clear)
+        engine.cron_jobs.append(self._expire_cycle)
 
     def __len__(self) -> int:
         """Return the number of tracked keys (``slave_expires_tracked_keys`` in INFO)."""
@@ -41,23 +41,23 @@ class LocalExpiry:
         """Start or stop tracking TTLs, after a change of role or of ``replica-read-only``."""
         engine = self._engine
         writable = engine.role == "replica" and not engine.config.replica_read_only
-        engine.ks.on_expiry = self._remember if writable else None
+        engine.ks.on_expiry = self._track if writable else None
         if engine.role == "master":
-            self.forget()  # a primary expires all keys itself
+            self.clear()  # a primary expires all keys itself
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Clear the tracked keys, after the dataset was replaced or the server became a primary."""
         self._queues.clear()
 
-    def _turn(self) -> None:
-        """Delete tracked keys that have expired, up to ``_TURN_MAX`` per database."""
+    def _expire_cycle(self) -> None:
+        """Delete tracked keys that have expired, up to ``_KEYS_PER_CYCLE`` per database."""
         engine = self._engine
         if not self._queues or not engine.expire.enabled or engine.pause.active:
             return
         now_ms = engine.now_ms
         for index, queue in list(self._queues.items()):
             db = engine.ks.dbs[index]
-            for key in queue.due(now_ms - 1, _TURN_MAX):
+            for key in queue.due(now_ms - 1, _KEYS_PER_CYCLE):
                 when_ms = db.expires.get(key)
                 if when_ms is None:
                     continue
@@ -70,7 +70,7 @@ class LocalExpiry:
             if not queue:
                 del self._queues[index]
 
-    def _remember(self, db: Database, key: bytes, when_ms: int) -> None:
+    def _track(self, db: Database, key: bytes, when_ms: int) -> None:
         queue = self._queues.get(db.index)
         if queue is None:
             queue = self._queues[db.index] = Deadlines()

@@ -34,64 +34,64 @@ MOVE_S: Final = 2
 _LOOPBACK: Final = ("127.", "::1", "localhost")
 
 
-class Moving:
+class MaintenanceNotifier:
     """The sender of a node's maintenance notifications (CLIENT MAINT_NOTIFICATIONS)."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._count = 0  # the sequence number of the last notification
+        self._sequence = 0  # the sequence number of the last notification
         self._target: tuple[str, int] | None = None  # the new primary, after a FAILOVER
 
-    def listen(self, session: Session, wanted: bool) -> None:
+    def set_enabled(self, session: Session, wanted: bool) -> None:
         """Turn maintenance notifications on or off for a client."""
-        session.wants_notices = wanted
-        session.moved = self._tell_and_end if wanted and self._address_for(session) else None
+        session.wants_notifications = wanted
+        session.moved = self._redirect_on_write if wanted and self._address_for(session) else None
         self._engine.refresh(session)
 
-    def expect(self, duration_s: int) -> None:
+    def notify_failing_over(self, duration_s: int) -> None:
         """Push FAILING_OVER to subscribed clients: writes are paused for at most ``duration_s``."""
         self._push_all(b"FAILING_OVER", duration_s)
 
-    def stay(self) -> None:
+    def notify_failed_over(self) -> None:
         """Push FAILED_OVER to subscribed clients, after an aborted failover."""
         self._push_all(b"FAILED_OVER")
 
-    def keeps(self, session: Session) -> bool:
+    def postpone_blocked_write(self, session: Session) -> bool:
         """Postpone a subscribed client's blocking write, such as BLPOP, until the failover ends.
 
         Return whether it is postponed. The client is then redirected like any other writer, and
         blocks again on the new primary.
         """
         state = session.blocked
-        if state is None or not _listens(session) or "write" not in state.entry.spec.flags:
+        if state is None or not _is_subscribed(session) or "write" not in state.entry.spec.flags:
             return False
         if not session.postponed:
-            self._engine.serving.retry(session)  # the failover's write pause postpones it
+            self._engine.unblocker.retry(session)  # the failover's write pause postpones it
         return session.postponed
 
-    def go(self, host: str, port: int) -> None:
+    def redirect_clients(self, host: str, port: int) -> None:
         """Redirect subscribed clients to the new primary with MOVING, and resume postponed
         commands.
 
         Clients that cannot use the new address get FAILED_OVER instead.
         """
         engine, self._target = self._engine, (host, port)
-        self._count += 1
+        self._sequence += 1
         for session in list(engine.sessions.values()):
-            if not _listens(session):
+            if not _is_subscribed(session):
                 continue
             address = self._address_for(session)
             if address is None:
-                self._push(session, b"FAILED_OVER", self._count)
+                self._push(session, b"FAILED_OVER", self._sequence)
                 continue
-            self._push(session, b"MOVING", self._count, MOVE_S, address)
-            session.moved = self._end
+            self._push(session, b"MOVING", self._sequence, MOVE_S, address)
+            session.moved = self._close_on_write
             engine.refresh(session)
             if session.postponed:
                 state = engine.waiters.release(session)
                 session.postponed = False
                 if state is not None:
-                    engine.attend(session, engine.execute, session, state.argv)
+                    engine.run_for_client(session, engine.execute, session, state.argv)
 
     def primary_changed(self, address: tuple[str, int] | None) -> None:
         """Update the address that clients are redirected to. None ends the redirection."""
@@ -99,28 +99,30 @@ class Moving:
             return
         self._target = address
         for session in self._engine.sessions.values():
-            if session.wants_notices:
-                self.listen(session, True)
+            if session.wants_notifications:
+                self.set_enabled(session, True)
 
     # Checks that run before a client's commands
 
-    def _end(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+    def _close_on_write(
+        self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+    ) -> Any:
         """Close the connection on a write from a client that has already received MOVING."""
         if not session.resp3 or "write" not in flags_of(engine, session, entry, argv):
             return None
         engine.close(session)
         return NO_REPLY
 
-    def _tell_and_end(
+    def _redirect_on_write(
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
     ) -> Any:
         """Send MOVING and close the connection on a write from a client that subscribed later."""
         address = self._address_for(session)
         is_write = "write" in flags_of(engine, session, entry, argv)
         if address is not None and session.resp3 and is_write:
-            self._count += 1
-            session.out.append(_wire(b"MOVING", self._count, MOVE_S, address))
-        return self._end(engine, session, entry, argv)
+            self._sequence += 1
+            session.out.append(_encode_push(b"MOVING", self._sequence, MOVE_S, address))
+        return self._close_on_write(engine, session, entry, argv)
 
     # Sending notifications
 
@@ -136,19 +138,19 @@ class Moving:
 
     def _push_all(self, *words: bytes | int) -> None:
         name, *rest = words
-        self._count += 1
+        self._sequence += 1
         for session in list(self._engine.sessions.values()):
-            if _listens(session):
-                self._push(session, name, self._count, *rest)
+            if _is_subscribed(session):
+                self._push(session, name, self._sequence, *rest)
 
     def _push(self, session: Session, *words: bytes | int) -> None:
-        self._engine.push(session, _wire(*words))
+        self._engine.push(session, _encode_push(*words))
 
 
-def _listens(session: Session) -> bool:
+def _is_subscribed(session: Session) -> bool:
     """Return whether a client has enabled notifications and uses RESP3, which pushes require."""
-    return session.wants_notices and session.resp3
+    return session.wants_notifications and session.resp3
 
 
-def _wire(*words: bytes | int) -> bytes:
+def _encode_push(*words: bytes | int) -> bytes:
     return encode(PushReply(words), True)

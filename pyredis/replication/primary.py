@@ -9,7 +9,7 @@ snapshot if their requirements match, and a diskless snapshot is delayed by
 
 The stream consists of the propagated commands in RESP, a SELECT wherever the database changes, and
 a periodic PING. Every byte counts in the replication offset. A replica forwards the stream to its
-own replicas unchanged; see ``Primary.pass_on``.
+own replicas unchanged; see ``Primary.append_to_stream``.
 
 Model: Redis' ``replication.c``, ``syncCommand`` to ``replicationCron``; log lines are Redis' own.
 """
@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.engine.gates import Place, few_replicas
+from pyredis.engine.gates import GateOrder, too_few_replicas
 from pyredis.engine.limits import check_output
 from pyredis.persistence.saver import ALL
 from pyredis.protocol.resp import NO_REPLY, Error, encode_command
@@ -55,22 +55,24 @@ class Primary:
         self.replicas: dict[Session, AttachedReplica] = {}
         self.reset_stats()
         self.may_full_sync: Callable[[bool], str | None] = lambda has_history: None
-        self.hands_over: Callable[[], bool] = lambda: False  # in FAILOVER: no PING is sent
-        self.on_replica: Callable[[], None] = lambda: None
+        self.is_failing_over: Callable[[], bool] = lambda: False  # in FAILOVER: no PING is sent
+        self.on_replica_attached: Callable[[], None] = lambda: None
         self._selected = -1
         self._online: list[Session] = []
-        self._holding: list[AttachedReplica] = []
-        self._saves = False  # the running BGSAVE was started only for replicas
-        self._alone_since_ms = engine.monotonic_ms
+        self._buffering: list[AttachedReplica] = []
+        self._bgsave_is_for_replicas = False  # the running BGSAVE was started only for replicas
+        self._no_replicas_since_ms = engine.monotonic_ms
         self._pinged_ms = engine.monotonic_ms
         self._period_ms = -PERIOD_MS
         self._diskless = Diskless(self, saver)
-        self._made_file: RdbFile | None = None  # for rdb-del-sync-files
-        saver.ended.append(self._snapshot_ended)
+        self._sync_file: RdbFile | None = None  # for rdb-del-sync-files
+        saver.on_save_end.append(self._snapshot_ended)
         engine.cron_jobs.append(self.cron)
         engine.config.subscribe(("repl-backlog-size",), self._resize)
         engine.config.subscribe(("appendonly",), self.subscribe)
-        engine.config.subscribe(("min-replicas-to-write", "min-replicas-max-lag"), self.count_good)
+        engine.config.subscribe(
+            ("min-replicas-to-write", "min-replicas-max-lag"), self.check_min_replicas
+        )
 
     def reset_stats(self) -> None:
         """Reset the counters, for CONFIG RESETSTAT."""
@@ -91,12 +93,12 @@ class Primary:
             if db_index != self._selected:
                 self._selected = db_index
                 head += encode_command((b"SELECT", b"%d" % db_index))
-            self.pass_on(head + wire if head else wire)
+            self.append_to_stream(head + wire if head else wire)
         writer = self.engine.running
         if writer is not None:
             writer.write_offset = self.history.offset
 
-    def pass_on(self, wire: bytes) -> None:
+    def append_to_stream(self, wire: bytes) -> None:
         """Append bytes to the stream: advance the offset, and feed the backlog and the replicas."""
         self.history.offset += len(wire)
         if self.backlog is not None:
@@ -107,11 +109,11 @@ class Primary:
             session.out.append(wire)
             if not session.queued:
                 queue(session)
-        for downstream in self._holding:
-            downstream.held.append(wire)
-            downstream.held_bytes += len(wire)
+        for replica in self._buffering:
+            replica.buffered.append(wire)
+            replica.buffered_bytes += len(wire)
 
-    def select_anew(self) -> None:
+    def force_select(self) -> None:
         """Force a SELECT before the next command, because a new replica has not seen the last."""
         self._selected = -1
 
@@ -125,7 +127,7 @@ class Primary:
         if self.backlog is None:
             size = self.engine.config.repl_backlog_size
             self.backlog = Backlog(size, self.history.offset)
-            self._alone_since_ms = self.engine.monotonic_ms
+            self._no_replicas_since_ms = self.engine.monotonic_ms
         self.subscribe()
 
     def drop_backlog(self) -> None:
@@ -142,37 +144,38 @@ class Primary:
                 engine.feeds.append(self)
             else:
                 engine.feeds.remove(self)
-            engine.observe()
+            engine.update_observers()
 
     # Synchronization requests
 
-    def downstream(self, session: Session) -> AttachedReplica:
+    def replica_state(self, session: Session) -> AttachedReplica:
         """Return the replica state of a session, creating it on first use."""
         known = session.replica
         if not isinstance(known, AttachedReplica):
             known = session.replica = AttachedReplica(session, self.engine.monotonic_ms)
         return known
 
-    def psync(self, session: Session, replid: str, offset: int, old: bool = False) -> Any:
+    def psync(self, session: Session, replid: str, offset: int, uses_sync: bool = False) -> Any:
         """Handle PSYNC: start a partial resync from the backlog, or else a full synchronization.
 
-        Replies are written directly to the session, so this returns ``NO_REPLY``. ``old`` is true
-        for SYNC, which always gets a full synchronization. Raises Error if the request is refused.
+        Replies are written directly to the session, so this returns ``NO_REPLY``. ``uses_sync`` is
+        true for SYNC, which always gets a full synchronization. Raises Error if the request is
+        refused.
         """
-        downstream = self.downstream(session)
+        replica = self.replica_state(session)
         if session in self.replicas:
             return NO_REPLY
         if session.out or session.unsent_bytes:
             raise Error("ERR SYNC and PSYNC are invalid with pending output")
-        if downstream.wants != ALL and "eof" not in downstream.capabilities:
+        if replica.snapshot_parts != ALL and "eof" not in replica.capabilities:
             raise Error("ERR Filtered replica requires EOF capability")
         engine, log = self.engine, self.engine.log
-        name = downstream.name
+        name = replica.name
         log("notice", f"Replica {name} asks for synchronization")
-        if not old:
-            refusal = self.history.refusal(self.backlog, replid, offset)
+        if not uses_sync:
+            refusal = self.history.why_no_partial_resync(self.backlog, replid, offset)
             if not refusal:
-                self._go_on(downstream, offset)
+                self._accept_partial_resync(replica, offset)
                 return NO_REPLY
             if replid == "?":
                 log("notice", f"Full resync requested by replica {name}")
@@ -191,60 +194,60 @@ class Primary:
         reason = self.may_full_sync(replid != "?")
         if reason is not None:
             raise Error(reason)
-        downstream.old = old
+        replica.uses_sync = uses_sync
         self.full_syncs += 1
-        self._attach(downstream, Phase.WAIT_START)
+        self._attach(replica, Phase.WAIT_START)
         if self.backlog is None:
-            self.history.begin()
+            self.history.start_new()
             self.ensure_backlog()
             log(
                 "notice",
                 f"Replication backlog created, my new replication IDs are '{self.history.replid}' "
                 f"and '{self.history.replid2}'",
             )
-        self._find_snapshot(downstream)
+        self._find_snapshot(replica)
         engine.refresh(session)
         return NO_REPLY
 
-    def _go_on(self, downstream: AttachedReplica, offset: int) -> None:
+    def _accept_partial_resync(self, replica: AttachedReplica, offset: int) -> None:
         assert self.backlog is not None
         data = self.backlog.since(offset)
         self.partial_syncs += 1
-        name = b" " + self.history.replid.encode() if "psync2" in downstream.capabilities else b""
-        downstream.session.out += (b"+CONTINUE%b\r\n" % name, data)
-        self._attach(downstream, Phase.ONLINE)
+        name = b" " + self.history.replid.encode() if "psync2" in replica.capabilities else b""
+        replica.session.out += (b"+CONTINUE%b\r\n" % name, data)
+        self._attach(replica, Phase.ONLINE)
         self.engine.log(
             "notice",
-            f"Partial resynchronization request from {downstream.name} accepted. Sending "
+            f"Partial resynchronization request from {replica.name} accepted. Sending "
             f"{len(data)} bytes of backlog starting from offset {offset}.",
         )
 
-    def _attach(self, downstream: AttachedReplica, phase: Phase) -> None:
-        downstream.acked_ms = downstream.since_ms = self.engine.monotonic_ms
+    def _attach(self, replica: AttachedReplica, phase: Phase) -> None:
+        replica.acked_ms = replica.since_ms = self.engine.monotonic_ms
         for each in self.replicas.values():
-            if each.port and (each.host, each.port) == (downstream.host, downstream.port):
+            if each.port and (each.host, each.port) == (replica.host, replica.port):
                 # Probably the same replica, back after a host failure that left its connection
                 # open. Ignore the old connection until its next ACK, or WAIT would count both.
-                each.heard = False
-        self.replicas[downstream.session] = downstream
-        self._enter(downstream, phase)
-        self.engine.refresh(downstream.session)
+                each.has_acked = False
+        self.replicas[replica.session] = replica
+        self._set_phase(replica, phase)
+        self.engine.refresh(replica.session)
         if self.engine.config.repl_disable_tcp_nodelay:
-            self.engine.bundle_output(downstream.session)
-        self.count_good()
-        self.on_replica()
+            self.engine.enable_nagle(replica.session)
+        self.check_min_replicas()
+        self.on_replica_attached()
 
-    def _enter(self, downstream: AttachedReplica, phase: Phase) -> None:
-        downstream.phase = phase
-        everyone = self.replicas.values()
-        self._holding = [
+    def _set_phase(self, replica: AttachedReplica, phase: Phase) -> None:
+        replica.phase = phase
+        replicas = self.replicas.values()
+        self._buffering = [
             each
-            for each in everyone
+            for each in replicas
             if each.phase in (Phase.WAIT_END, Phase.SEND) or each.starts_on_ack
         ]
         self._online = [
             each.session
-            for each in everyone
+            for each in replicas
             if each.phase is Phase.ONLINE and not each.starts_on_ack
         ]
         self._pin()
@@ -252,39 +255,42 @@ class Primary:
     def _pin(self) -> None:
         """Pin the bytes buffered for synchronizing replicas in the backlog, which shares them."""
         if self.backlog is not None:
-            most = max((each.held_bytes for each in self._holding), default=None)
+            most = max((each.buffered_bytes for each in self._buffering), default=None)
             self.backlog.pin(None if most is None else self.history.offset + 1 - most)
 
-    def _find_snapshot(self, downstream: AttachedReplica) -> None:
+    def _find_snapshot(self, replica: AttachedReplica) -> None:
         """Attach a replica to a running snapshot, start one, or leave it waiting for ``cron``."""
         config, log = self.engine.config, self.engine.log
         purpose = self._child.purpose
         if purpose == "rdb":
-            mate = next(
+            attached = next(
                 (
                     each
                     for each in self.replicas.values()
                     if each.phase is Phase.WAIT_END
-                    and not each.by_stream
-                    and each.capabilities <= downstream.capabilities
-                    and each.wants == downstream.wants
+                    and not each.is_diskless
+                    and each.capabilities <= replica.capabilities
+                    and each.snapshot_parts == replica.snapshot_parts
                 ),
                 None,
             )
-            if mate is None:
+            if attached is None:
                 log(
                     "notice",
                     "Can't attach the replica to the current BGSAVE. Waiting for next BGSAVE "
                     "for SYNC",
                 )
                 return
-            downstream.held, downstream.held_bytes = mate.held.copy(), mate.held_bytes
-            self._promise(downstream, self.history.offset - mate.held_bytes)
+            replica.buffered, replica.buffered_bytes = (
+                attached.buffered.copy(),
+                attached.buffered_bytes,
+            )
+            self._send_fullresync(replica, self.history.offset - attached.buffered_bytes)
             log("notice", "Waiting for end of BGSAVE for SYNC")
         elif purpose == "sync":
             log("notice", "Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC")
-        elif self._may_stream([downstream]) and (
-            config.repl_diskless_sync_delay or self._diskless.was_lately()
+        elif self._is_diskless([replica]) and (
+            config.repl_diskless_sync_delay or self._diskless.started_recently()
         ):
             log("notice", "Delay next BGSAVE for diskless SYNC")
         elif purpose:
@@ -294,58 +300,58 @@ class Primary:
                 "replication delayed",
             )
         else:
-            self._start_snapshot([downstream])
+            self._start_snapshot([replica])
 
-    def _promise(self, downstream: AttachedReplica, offset: int) -> None:
+    def _send_fullresync(self, replica: AttachedReplica, offset: int) -> None:
         """Send +FULLRESYNC with the snapshot's ID and offset, and move the replica to WAIT_END."""
-        if not downstream.old:
+        if not replica.uses_sync:
             line = f"+FULLRESYNC {self.history.replid} {offset}\r\n"
-            downstream.session.out.append(line.encode())
-            self.engine.queue_output(downstream.session)
-        self._enter(downstream, Phase.WAIT_END)
+            replica.session.out.append(line.encode())
+            self.engine.queue_output(replica.session)
+        self._set_phase(replica, Phase.WAIT_END)
 
     # Snapshots
 
     def _start_snapshot(self, waiting: list[AttachedReplica]) -> None:
         """Start one snapshot for the ``waiting`` replicas, which all request the same content."""
         engine, log = self.engine, self.engine.log
-        streams = self._may_stream(waiting)
+        streams = self._is_diskless(waiting)
         target = "replicas sockets" if streams else "disk"
         log("notice", f"Starting BGSAVE for SYNC with target: {target}")
-        self.select_anew()
+        self.force_select()
         if not (self._diskless.start(waiting) if streams else self._saver.start()):
             log("warning", "BGSAVE for replication failed")
             for each in waiting:
                 each.session.out.append(b"-ERR BGSAVE failed, replication can't continue\r\n")
                 engine.queue_output(each.session)
                 engine.close(each.session)
-                self.forget(each.session)
+                self.remove_replica(each.session)
             return
-        self._saves = not streams
+        self._bgsave_is_for_replicas = not streams
         if self._saver.running is not None:
-            self._made_file = self._saver.running.file
+            self._sync_file = self._saver.running.file
         for each in waiting:
-            each.by_stream = streams
-            self._promise(each, self.history.offset)
+            each.is_diskless = streams
+            self._send_fullresync(each, self.history.offset)
             if streams:
                 each.session.refill = self._diskless.pump
         if streams:
             self._diskless.pump()
 
-    def _may_stream(self, waiting: list[AttachedReplica]) -> bool:
+    def _is_diskless(self, waiting: list[AttachedReplica]) -> bool:
         """Return whether these replicas get a diskless snapshot.
 
         A filtered snapshot is always diskless, because it must not replace the RDB file.
         """
-        wanted = self.engine.config.repl_diskless_sync or waiting[0].wants != ALL
+        wanted = self.engine.config.repl_diskless_sync or waiting[0].snapshot_parts != ALL
         return wanted and all("eof" in each.capabilities for each in waiting)
 
     def _snapshot_ended(self, made: RdbFile | None) -> None:
         """Send the finished RDB file to the waiting replicas. ``made`` is None on failure."""
         engine = self.engine
-        self._saves = False
+        self._bgsave_is_for_replicas = False
         for each in list(self.replicas.values()):
-            if each.phase is not Phase.WAIT_END or each.by_stream:
+            if each.phase is not Phase.WAIT_END or each.is_diskless:
                 continue
             if made is None:
                 engine.log("warning", "SYNC failed. BGSAVE child returned an error")
@@ -360,13 +366,13 @@ class Primary:
                 )
                 engine.kill(each.session)
                 continue
-            self._enter(each, Phase.SEND)
+            self._set_phase(each, Phase.SEND)
             self._send_file(each, file)
-        self.serve_waiting()
+        self.start_waiting_snapshot()
 
-    def _send_file(self, downstream: AttachedReplica, file: Input) -> None:
-        engine, session = self.engine, downstream.session
-        pieces = self._pieces_of(downstream, file)
+    def _send_file(self, replica: AttachedReplica, file: Input) -> None:
+        engine, session = self.engine, replica.session
+        pieces = self._file_chunks(replica, file)
 
         def source() -> None:
             try:
@@ -377,7 +383,7 @@ class Primary:
                 return
             if piece is None:
                 session.refill = None
-                self._go_online(downstream)
+                self._go_online(replica)
             else:
                 self.sent_bytes += len(piece)
                 session.out.append(piece)
@@ -386,11 +392,11 @@ class Primary:
         session.refill = source
         source()
 
-    def _pieces_of(self, downstream: AttachedReplica, file: Input) -> Iterator[bytes]:
+    def _file_chunks(self, replica: AttachedReplica, file: Input) -> Iterator[bytes]:
         try:
             left = file.size
             yield b"$%d\r\n" % left
-            while left and downstream.session in self.replicas:
+            while left and replica.session in self.replicas:
                 piece = file.read(min(left, CHUNK_BYTES))
                 if not piece:
                     raise OSError(0, "premature EOF")
@@ -399,73 +405,73 @@ class Primary:
         finally:
             file.close()
 
-    def await_ack(self, downstream: AttachedReplica) -> None:
+    def await_ack(self, replica: AttachedReplica) -> None:
         """Mark a replica's diskless transfer as complete. Its first ACK then starts the stream."""
-        downstream.starts_on_ack = True
-        downstream.acked_ms = self.engine.monotonic_ms
-        self._enter(downstream, Phase.ONLINE)
-        if downstream.heard or downstream.rdb_only:  # the ACK may precede the child's exit
-            self._go_online(downstream)
+        replica.starts_on_ack = True
+        replica.acked_ms = self.engine.monotonic_ms
+        self._set_phase(replica, Phase.ONLINE)
+        if replica.has_acked or replica.rdb_only:  # the ACK may precede the child's exit
+            self._go_online(replica)
 
-    def _go_online(self, downstream: AttachedReplica) -> None:
+    def _go_online(self, replica: AttachedReplica) -> None:
         """Start the stream to a replica after its snapshot, beginning with the buffered writes."""
-        session = downstream.session
-        downstream.starts_on_ack = False
-        if downstream.rdb_only:
-            self.engine.log(
-                "notice", f"RDB transfer completed, {downstream.name} wanted nothing else"
-            )
+        session = replica.session
+        replica.starts_on_ack = False
+        if replica.rdb_only:
+            self.engine.log("notice", f"RDB transfer completed, {replica.name} wanted nothing else")
             self.engine.close(session)
             return
-        downstream.acked_ms = self.engine.monotonic_ms
-        self._enter(downstream, Phase.ONLINE)
-        session.out += downstream.held
-        downstream.held, downstream.held_bytes = [], 0
+        replica.acked_ms = self.engine.monotonic_ms
+        self._set_phase(replica, Phase.ONLINE)
+        session.out += replica.buffered
+        replica.buffered, replica.buffered_bytes = [], 0
         self.engine.queue_output(session)
-        self.count_good()
-        self.engine.log("notice", f"Synchronization with replica {downstream.name} succeeded")
+        self.check_min_replicas()
+        self.engine.log("notice", f"Synchronization with replica {replica.name} succeeded")
 
     # Acknowledgements and disconnection
 
-    def acknowledge(self, session: Session, offset: int, fsynced: int | None) -> None:
+    def on_ack(self, session: Session, offset: int, fsynced: int | None) -> None:
         """Handle REPLCONF ACK: record the offsets that a replica has applied and fsynced."""
-        downstream = self.replicas.get(session)
-        if downstream is None:
+        replica = self.replicas.get(session)
+        if replica is None:
             return
         # Differs from Redis: an offset beyond our own would confirm writes that are yet to come.
         sent = self.history.offset
-        downstream.acked_offset = max(downstream.acked_offset, min(offset, sent))
-        downstream.has_aof = fsynced is not None
+        replica.acked_offset = max(replica.acked_offset, min(offset, sent))
+        replica.has_aof = fsynced is not None
         if fsynced is not None:
-            downstream.fsynced_offset = max(downstream.fsynced_offset, min(fsynced, sent))
-        downstream.acked_ms = self.engine.monotonic_ms
-        downstream.heard = True
-        if downstream.starts_on_ack and downstream.phase is Phase.ONLINE:
-            self._go_online(downstream)
-        self.count_good()
-        self.engine.serving.confirmed = True
+            replica.fsynced_offset = max(replica.fsynced_offset, min(fsynced, sent))
+        replica.acked_ms = self.engine.monotonic_ms
+        replica.has_acked = True
+        if replica.starts_on_ack and replica.phase is Phase.ONLINE:
+            self._go_online(replica)
+        self.check_min_replicas()
+        self.engine.unblocker.ack_received = True
 
-    def forget(self, session: Session) -> None:
+    def remove_replica(self, session: Session) -> None:
         """Remove a disconnected replica, and stop a snapshot that is no longer needed."""
-        downstream = self.replicas.pop(session, None)
-        if downstream is None:
+        replica = self.replicas.pop(session, None)
+        if replica is None:
             return
         session.refill = None
-        downstream.starts_on_ack = False
-        downstream.held, downstream.held_bytes = [], 0
-        self._enter(downstream, Phase.NONE)
-        self.engine.log("notice", f"Connection with replica {downstream.name} lost.")
+        replica.starts_on_ack = False
+        replica.buffered, replica.buffered_bytes = [], 0
+        self._set_phase(replica, Phase.NONE)
+        self.engine.log("notice", f"Connection with replica {replica.name} lost.")
         if not self.replicas:
-            self._alone_since_ms = self.engine.monotonic_ms
-        if self._saves and not any(each.phase is Phase.WAIT_END for each in self.replicas.values()):
-            self._saves = False
+            self._no_replicas_since_ms = self.engine.monotonic_ms
+        if self._bgsave_is_for_replicas and not any(
+            each.phase is Phase.WAIT_END for each in self.replicas.values()
+        ):
+            self._bgsave_is_for_replicas = False
             if not self.engine.config.save:
                 self.engine.log("notice", "No replica waits for the snapshot any more: killing it.")
                 self._saver.kill_child()
-        if downstream.by_stream:
-            self._diskless.lost_one()
-        self.count_good()
-        self.engine.serving.confirmed = True
+        if replica.is_diskless:
+            self._diskless.on_replica_lost()
+        self.check_min_replicas()
+        self.engine.unblocker.ack_received = True
 
     def log_lagging_replicas(self) -> None:
         """Log, at shutdown, which replicas have not acknowledged the whole stream."""
@@ -478,7 +484,8 @@ class Primary:
             log(
                 "notice",
                 f"Lagging replica {each.name} reported offset {offset - each.acked_offset} behind "
-                f"master, lag={each.lag_s(self.engine.monotonic_ms)}, state={each.phase.shown}.",
+                f"master, lag={each.lag_s(self.engine.monotonic_ms)}, "
+                f"state={each.phase.info_name}.",
             )
         if self.replicas:
             log(
@@ -500,7 +507,7 @@ class Primary:
         0, because it may still be loading its snapshot.
         """
         return sum(
-            each.phase is Phase.ONLINE and each.heard and each.acked_offset >= offset
+            each.phase is Phase.ONLINE and each.has_acked and each.acked_offset >= offset
             for each in self.replicas.values()
         )
 
@@ -512,7 +519,7 @@ class Primary:
         )
 
     @property
-    def good(self) -> int:
+    def good_replicas(self) -> int:
         """The number of online replicas that have sent an ACK within ``min-replicas-max-lag``."""
         monotonic_ms, limit_s = self.engine.monotonic_ms, self.engine.config.min_replicas_max_lag
         return sum(
@@ -520,12 +527,12 @@ class Primary:
             for each in self.replicas.values()
         )
 
-    def count_good(self) -> None:
+    def check_min_replicas(self) -> None:
         """Refuse writes while there are too few good replicas (min-replicas-to-write)."""
         engine, config = self.engine, self.engine.config
         wanted = config.min_replicas_to_write if config.min_replicas_max_lag else 0
-        lacking = bool(wanted) and engine.role == "master" and self.good < wanted
-        engine.set_gate(Place.REPLICAS, few_replicas, lacking)
+        lacking = bool(wanted) and engine.role == "master" and self.good_replicas < wanted
+        engine.set_gate(GateOrder.REPLICAS, too_few_replicas, lacking)
 
     # Periodic tasks
 
@@ -543,69 +550,69 @@ class Primary:
         self._period_ms = monotonic_ms
         self._ping(monotonic_ms)
         if self.replicas:
-            self._drop_silent(monotonic_ms)
-            self.count_good()
+            self._disconnect_timed_out(monotonic_ms)
+            self.check_min_replicas()
         elif self.backlog is not None and engine.role == "master":
             ttl_s = engine.config.repl_backlog_ttl
-            if ttl_s and monotonic_ms - self._alone_since_ms > ttl_s * 1000:
+            if ttl_s and monotonic_ms - self._no_replicas_since_ms > ttl_s * 1000:
                 # Without a backlog the offset no longer counts bytes, so the ID must change.
-                self.history.begin()
+                self.history.start_new()
                 self.drop_backlog()
                 engine.log(
                     "notice",
                     f"Replication backlog freed after {ttl_s} seconds without connected replicas.",
                 )
-        self.serve_waiting()
-        if self._made_file is not None and not any(
+        self.start_waiting_snapshot()
+        if self._sync_file is not None and not any(
             each.phase in (Phase.WAIT_START, Phase.WAIT_END, Phase.SEND)
             for each in self.replicas.values()
         ):
-            self._saver.remove_sync_file("used to feed replicas", self._made_file)
-            self._made_file = None
+            self._saver.remove_sync_file("used to feed replicas", self._sync_file)
+            self._sync_file = None
 
     def _ping(self, monotonic_ms: int) -> None:
         engine = self.engine
         period_ms = engine.config.repl_ping_replica_period * 1000
         if engine.role == "master" and monotonic_ms - self._pinged_ms >= period_ms:
             self._pinged_ms = monotonic_ms  # the timer also runs without replicas, as in Redis
-            if self.replicas and not self.hands_over():
-                self.pass_on(PING)
+            if self.replicas and not self.is_failing_over():
+                self.append_to_stream(PING)
         for each in self.replicas.values():
             if each.phase is Phase.WAIT_START or (
-                each.phase is Phase.WAIT_END and not each.by_stream
+                each.phase is Phase.WAIT_END and not each.is_diskless
             ):
                 each.session.out.append(_NEWLINE)  # a keep-alive; not counted in the offset
                 engine.queue_output(each.session)
 
-    def _drop_silent(self, monotonic_ms: int) -> None:
+    def _disconnect_timed_out(self, monotonic_ms: int) -> None:
         limit_ms = self.engine.config.repl_timeout * 1000
         for each in list(self.replicas.values()):
-            if each.old or monotonic_ms - each.acked_ms <= limit_ms:
+            if each.uses_sync or monotonic_ms - each.acked_ms <= limit_ms:
                 continue
             if each.phase is Phase.ONLINE:
                 kind = "streaming sync"
-            elif each.phase is Phase.WAIT_END and each.by_stream and each.session.unsent_bytes:
+            elif each.phase is Phase.WAIT_END and each.is_diskless and each.session.unsent_bytes:
                 kind = "full sync"  # the replica is not reading the snapshot
             else:
                 continue
             self.engine.log("warning", f"Disconnecting timedout replica ({kind}): {each.name}")
             self.engine.kill(each.session)
 
-    def serve_waiting(self) -> None:
+    def start_waiting_snapshot(self) -> None:
         """Start a snapshot for waiting replicas, unless a child process runs or a delay applies."""
         engine, config = self.engine, self.engine.config
         waiting = [each for each in self.replicas.values() if each.phase is Phase.WAIT_START]
         if not waiting or self._child.purpose or self._diskless.running:
             return
-        waiting = [each for each in waiting if each.wants == waiting[0].wants]
-        if self._may_stream(waiting):
+        waiting = [each for each in waiting if each.snapshot_parts == waiting[0].snapshot_parts]
+        if self._is_diskless(waiting):
             most = config.repl_diskless_sync_max_replicas
             oldest_ms = min(each.since_ms for each in waiting)
             waited_ms = engine.monotonic_ms - oldest_ms
             enough = bool(most) and len(waiting) >= most
             if not enough and waited_ms < config.repl_diskless_sync_delay * 1000:
                 return
-            if self._diskless.was_lately():
+            if self._diskless.started_recently():
                 return
         self._start_snapshot(waiting)
 

@@ -20,7 +20,7 @@ replica falls back to SYNC, which has no offsets or acknowledgements.
 Both sides must detect a dead link. The replica sends REPLCONF ACK with its offset once a second, or
 a newline while it loads a snapshot (neither counts in the offset), and closes the link after
 ``repl-timeout`` seconds without data. It reconnects automatically, at most once a second. The
-exception is a primary whose snapshot cannot be loaded here (see ``Replica.rest``), because every
+exception is a primary whose snapshot cannot be loaded here (see ``Replica.suspend``), because every
 attempt would cost that primary another snapshot.
 
 Source: redis.io, "Replication", and the behaviour of redis-server 7. Differs from Redis: a
@@ -70,8 +70,8 @@ _SECOND_MS: Final = 1000  # between attempts, acknowledgements and newlines
 _FULL_RESYNC: Final = re.compile(rb"\+FULLRESYNC ([0-9A-Za-z]{40}) (\d{1,18})\Z")
 _CONTINUE: Final = re.compile(rb"\+CONTINUE ([0-9A-Za-z]{40})\Z")
 _VALKEY_VERSION: Final = b"10.0.0"  # Valkey selects the RDB format by the replica's version
-_LATER: Final = (b"-NOMASTERLINK", b"-LOADING")
-_ALIVE: Final = (b"+", b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted")
+_TRANSIENT_ERRORS: Final = (b"-NOMASTERLINK", b"-LOADING")
+_VALID_PING_REPLIES: Final = (b"+", b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted")
 
 
 class State(Enum):
@@ -92,7 +92,7 @@ class State(Enum):
     CONNECTED = "connected"
 
     @property
-    def role_word(self) -> str:
+    def role_name(self) -> str:
         """The name of this state in the reply to ROLE."""
         if self in HANDSHAKE:
             return "handshake"
@@ -127,7 +127,7 @@ TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
 """The normal successors of each state. In addition, CONNECT and NONE may follow any state."""
 
 
-class Facts(Protocol):
+class HandshakeContext(Protocol):
     """The settings and offsets of the server that the state machine reads on demand."""
 
     @property
@@ -175,12 +175,12 @@ class Facts(Protocol):
 class Replica:
     """The state machine of a replica's link. Its methods return outputs to apply in order."""
 
-    def __init__(self, facts: Facts) -> None:
-        self.facts = facts
+    def __init__(self, context: HandshakeContext) -> None:
+        self.context = context
         self.may_full_sync: Callable[[], str | None] = lambda: None  # None, or why it may not
         self.state = State.NONE
         self.link_up = False  # the state is CONNECTED
-        self.resting = False  # in CONNECT, but nothing is tried before the next ``follow``
+        self.is_suspended = False  # in CONNECT, but nothing is tried before the next ``follow``
         self.host = ""
         self.port = 0
         self.transfer = Transfer()  # the full sync in progress, or the last one
@@ -192,11 +192,11 @@ class Replica:
         self._attempt_ms: int | None = None
         self._sent_ms = 0  # the last acknowledgement or newline
         self._failover = False
-        self._numbered = True  # False after SYNC, which has no offsets
+        self._has_offsets = True  # False after SYNC, which has no offsets
         self._announced_ip = b""  # what this attempt has sent to the primary
         self._line = b""  # an incomplete reply line
-        self._held: list[bytes] = []  # stream that came in one read with the snapshot's end
-        self._again = "Connecting to MASTER {}:{}"  # the log message of the next attempt
+        self._early_stream: list[bytes] = []  # stream that came in one read with the snapshot's end
+        self._connect_message = "Connecting to MASTER {}:{}"  # the log message of the next attempt
         self._out: list[Outcome] = []
 
     # Queries
@@ -208,20 +208,20 @@ class Replica:
 
     def deadline(self) -> int | None:
         """Return the monotonic time at which the next ``Tick`` is due, or None if no timer runs."""
-        if self.link_up and self._numbered:
+        if self.link_up and self._has_offsets:
             ack_ms = self._sent_ms + _SECOND_MS
-            silence_ends_ms = self.last_io_ms + self.facts.repl_timeout * 1000
+            silence_ends_ms = self.last_io_ms + self.context.repl_timeout * 1000
             return ack_ms if ack_ms < silence_ends_ms else silence_ends_ms
         state = self.state
         if state is State.NONE:
             return None
         if state is State.CONNECT:
-            if self.resting:
+            if self.is_suspended:
                 return None
             return 0 if self._attempt_ms is None else self._attempt_ms + _SECOND_MS
         if state is State.LOADING:
             return self._sent_ms + _SECOND_MS if self._link is not None else None
-        return self.last_io_ms + self.facts.repl_timeout * 1000
+        return self.last_io_ms + self.context.repl_timeout * 1000
 
     def due(self, now_ms: int) -> bool:
         """Return whether the deadline for the next ``Tick`` has been reached."""
@@ -238,21 +238,21 @@ class Replica:
         """
         if self.state is State.CONNECTED:
             self.down_since_ms = now_ms
-        self._give_up("another primary was chosen")
+        self._close_link("another primary was chosen")
         self.host, self.port, self._failover = host, port, failover
-        self.resting = False
-        self._become(State.CONNECT)
-        self._again = "Connecting to MASTER {}:{}"
+        self.is_suspended = False
+        self._set_state(State.CONNECT)
+        self._connect_message = "Connecting to MASTER {}:{}"
         self._connect(now_ms)
-        return self._take()
+        return self._take_outputs()
 
     def unfollow(self) -> list[Outcome]:
         """Stop replicating and close the link."""
-        self._give_up("the link is not wanted any more")
-        self._become(State.NONE)
-        self._failover = self.resting = False
+        self._close_link("the link is not wanted any more")
+        self._set_state(State.NONE)
+        self._failover = self.is_suspended = False
         self._attempt_ms = self.down_since_ms = None
-        return self._take()
+        return self._take_outputs()
 
     def loaded(self, now_ms: int, ok: bool) -> list[Outcome]:
         """Report whether the snapshot was loaded. A failure may be reported during the transfer.
@@ -265,35 +265,37 @@ class Replica:
             return self.drop(now_ms, "the snapshot could not be used")
         if self._link is not None:
             self._out.append(Resume(self._link))
-        self._say("notice", "MASTER <-> REPLICA sync: Finished with success")
-        self._become(State.CONNECTED)
+        self._log("notice", "MASTER <-> REPLICA sync: Finished with success")
+        self._set_state(State.CONNECTED)
         self.last_io_ms = now_ms
         if self._link is not None:
-            self._acknowledge(now_ms)
-        if self._held:
-            self._out.append(Stream(b"".join(self._held)))
-            self._held.clear()
+            self._send_ack(now_ms)
+        if self._early_stream:
+            self._out.append(Stream(b"".join(self._early_stream)))
+            self._early_stream.clear()
         if self._link is None:
-            self._lost_established(now_ms, "the link was lost while the snapshot was loaded")
-        return self._take()
+            self._on_established_link_lost(
+                now_ms, "the link was lost while the snapshot was loaded"
+            )
+        return self._take_outputs()
 
     def ack(self, now_ms: int) -> list[Outcome]:
         """Send REPLCONF ACK now, in response to REPLCONF GETACK."""
         if self.state is State.CONNECTED:
-            self._acknowledge(now_ms)
-        return self._take()
+            self._send_ack(now_ms)
+        return self._take_outputs()
 
     def drop(self, now_ms: int, reason: str) -> list[Outcome]:
         """Close the link because its data cannot be used, and reconnect later."""
         if self.state is State.CONNECTED:
-            self._lost_established(now_ms, reason)
+            self._on_established_link_lost(now_ms, reason)
         elif self.state not in (State.NONE, State.CONNECT):
             self._fail(reason)
-        return self._take()
+        return self._take_outputs()
 
-    def rest(self, now_ms: int, reason: str) -> list[Outcome]:
+    def suspend(self, now_ms: int, reason: str) -> list[Outcome]:
         """Close the link, and do not reconnect until the next call of ``follow``."""
-        self.resting = True
+        self.is_suspended = True
         return self.drop(now_ms, reason)
 
     def step(self, now_ms: int, event: Event) -> list[Outcome]:
@@ -303,26 +305,26 @@ class Replica:
                 self.last_io_ms = now_ms
                 if self.link_up:
                     return [Stream(event.data)]
-                self._received(now_ms, event.data)
+                self._on_data(now_ms, event.data)
         elif type(event) is Tick:
             self._tick(now_ms)
         elif type(event) is Connected:
             if event.link == self._link:
                 self.last_io_ms = now_ms
                 self.address = event.address
-                self._say("notice", "Non blocking connect for SYNC fired the event.")
+                self._log("notice", "Non blocking connect for SYNC fired the event.")
                 self._send(b"PING")
-                self._become(State.RECEIVE_PING_REPLY)
+                self._set_state(State.RECEIVE_PING_REPLY)
         elif type(event) is Lost and event.link == self._link:
             self._link = None
-            self._lost(now_ms, event.reason)
-        return self._take()
+            self._on_lost(now_ms, event.reason)
+        return self._take_outputs()
 
     # Time
 
     def _tick(self, now_ms: int) -> None:
         state = self.state
-        if state is State.NONE or self.resting:
+        if state is State.NONE or self.is_suspended:
             return
         if state is State.CONNECT:
             if self._attempt_ms is None or now_ms - self._attempt_ms >= _SECOND_MS:
@@ -331,104 +333,106 @@ class Replica:
             if self._link is not None and now_ms - self._sent_ms >= _SECOND_MS:
                 self._sent_ms = now_ms
                 self._out.append(Send(self._link, b"\n"))
-        elif now_ms - self.last_io_ms >= self.facts.repl_timeout * 1000:
+        elif now_ms - self.last_io_ms >= self.context.repl_timeout * 1000:
             self._time_out(now_ms)
-        elif state is State.CONNECTED and self._numbered and now_ms - self._sent_ms >= _SECOND_MS:
-            self._acknowledge(now_ms)
+        elif (
+            state is State.CONNECTED and self._has_offsets and now_ms - self._sent_ms >= _SECOND_MS
+        ):
+            self._send_ack(now_ms)
 
     def _time_out(self, now_ms: int) -> None:
         if self.state is State.CONNECTED:
-            self._say("warning", "MASTER timeout: no data nor PING received...")
-            self._lost_established(now_ms, "timeout")
+            self._log("warning", "MASTER timeout: no data nor PING received...")
+            self._on_established_link_lost(now_ms, "timeout")
         elif self.state is State.TRANSFER:
-            self._say(
+            self._log(
                 "warning",
                 "Timeout receiving bulk data from MASTER... If the primary is that slow, "
                 "a larger 'repl-timeout' helps.",
             )
             self._fail("timeout")
         else:
-            self._say("warning", "Timeout connecting to the MASTER...")
+            self._log("warning", "Timeout connecting to the MASTER...")
             self._fail("timeout")
 
     # The link
 
     def _connect(self, now_ms: int) -> None:
-        self._say("notice", self._again.format(self.host, self.port))
+        self._log("notice", self._connect_message.format(self.host, self.port))
         self._link = self._next_link
         self._next_link += 1
         self._attempt_ms = self.last_io_ms = now_ms
         self._line = b""
         self.address = None
-        self._out.append(Connect(self._link, self.host, self.port, self.facts.tls_replication))
-        self._again = "Connecting to MASTER {}:{}"
-        self._say("notice", "MASTER <-> REPLICA sync started")
-        self._become(State.CONNECTING)
+        self._out.append(Connect(self._link, self.host, self.port, self.context.tls_replication))
+        self._connect_message = "Connecting to MASTER {}:{}"
+        self._log("notice", "MASTER <-> REPLICA sync started")
+        self._set_state(State.CONNECTING)
 
-    def _lost(self, now_ms: int, reason: str) -> None:
+    def _on_lost(self, now_ms: int, reason: str) -> None:
         """Handle a link that was closed by the peer or by a network error."""
         state = self.state
         if state is State.CONNECTED:
-            self._lost_established(now_ms, reason)
+            self._on_established_link_lost(now_ms, reason)
             return
         if state is State.LOADING:
             return  # the snapshot is complete: ``loaded`` handles the lost link
         if state is State.CONNECTING:
-            self._say("warning", f"Error condition on socket for SYNC: {reason}")
+            self._log("warning", f"Error condition on socket for SYNC: {reason}")
         elif state is State.TRANSFER:
-            self._say("warning", "I/O error trying to sync with MASTER: connection lost")
+            self._log("warning", "I/O error trying to sync with MASTER: connection lost")
         elif state is State.RECEIVE_PSYNC_REPLY:
-            self._say("warning", "Master did not reply to PSYNC, will try later")
+            self._log("warning", "Master did not reply to PSYNC, will try later")
         else:
-            self._say("warning", "Master did not respond to command during SYNC handshake")
+            self._log("warning", "Master did not respond to command during SYNC handshake")
         self._fail(reason or "the link was lost")
 
-    def _lost_established(self, now_ms: int, reason: str) -> None:
-        self._say("notice", "Connection with master lost.")
+    def _on_established_link_lost(self, now_ms: int, reason: str) -> None:
+        self._log("notice", "Connection with master lost.")
         self.down_since_ms = now_ms
         self._fail(reason or "the link was lost")
-        self._again = "Reconnecting to MASTER {}:{}"
+        self._connect_message = "Reconnecting to MASTER {}:{}"
 
     def _fail(self, reason: str) -> None:
-        self._again = (
+        self._connect_message = (
             "Reconnecting to MASTER {}:{} after failure"
             if reason == "timeout" or self.syncing
             else "Connecting to MASTER {}:{}"
         )
-        self._give_up(reason)
-        self._become(State.CONNECT)
+        self._close_link(reason)
+        self._set_state(State.CONNECT)
 
-    def _give_up(self, reason: str) -> None:
+    def _close_link(self, reason: str) -> None:
         if self._link is not None:
             self._out.append(Close(self._link))
             self._link = None
         if self.state not in (State.NONE, State.CONNECT):
             self._out.append(Failed(reason))
-        self._held.clear()
+        self._early_stream.clear()
 
     def _send(self, *argv: bytes) -> None:
         assert self._link is not None
         self._out.append(Send(self._link, encode_command(argv)))
 
-    def _acknowledge(self, now_ms: int) -> None:
+    def _send_ack(self, now_ms: int) -> None:
         self._sent_ms = now_ms
-        if not self._numbered:
+        if not self._has_offsets:
             return
-        argv = [b"REPLCONF", b"ACK", b"%d" % self.facts.ack_offset()]
-        if (fsynced := self.facts.fsynced_offset()) is not None:
+        argv = [b"REPLCONF", b"ACK", b"%d" % self.context.ack_offset()]
+        if (fsynced := self.context.fsynced_offset()) is not None:
             argv += [b"FACK", b"%d" % fsynced]
         self._send(*argv)
 
     # Handshake and transfer
 
-    def _received(self, now_ms: int, data: bytes) -> None:
+    def _on_data(self, now_ms: int, data: bytes) -> None:
         """Process input until the link is up: handshake replies line by line, then a snapshot."""
         while data and self._link is not None:
             if self.state is State.CONNECTED:
                 self._out.append(Stream(data))
                 return
             if self.state is State.LOADING:
-                self._held.append(data)
+                self._early_stream.append(data)
                 return
             if self.state is State.TRANSFER:
                 data = self._receive_snapshot(now_ms, data)
@@ -437,130 +441,130 @@ class Replica:
             if not newline:
                 self._line = line
                 if len(line) > LINE_MAX_BYTES:
-                    self._refuse("warning", "The primary sends a line without end")
+                    self._abort_attempt("warning", "The primary sends a line without end")
                 return
             self._line = b""
             if line := line.rstrip(b"\r"):
-                self._answer(now_ms, line)
+                self._on_handshake_reply(now_ms, line)
 
     def _receive_snapshot(self, now_ms: int, data: bytes) -> bytes:
         """Process bytes of the transfer, and return those that follow the snapshot."""
         try:
             pieces, rest = self.transfer.feed(data)
         except TransferError as error:
-            self._refuse("warning", str(error))
+            self._abort_attempt("warning", str(error))
             return b""
         for piece in pieces:
             if type(piece) is SnapshotStart:
-                self._tell_of_transfer(piece.size)
+                self._log_transfer(piece.size)
             self._out.append(piece)
         if pieces and type(pieces[-1]) is SnapshotEnd:
             assert self._link is not None
             self._out.insert(-1, Hold(self._link))
-            self._become(State.LOADING)
+            self._set_state(State.LOADING)
             self._sent_ms = now_ms
         return rest
 
-    def _tell_of_transfer(self, size: int) -> None:
-        target = "parser" if self.facts.loads_directly else "disk"
+    def _log_transfer(self, size: int) -> None:
+        target = "parser" if self.context.loads_directly else "disk"
         what = f"{size} bytes from master" if size >= 0 else "streamed RDB from master with EOF"
-        self._say("notice", f"MASTER <-> REPLICA sync: receiving {what} to {target}")
+        self._log("notice", f"MASTER <-> REPLICA sync: receiving {what} to {target}")
 
-    def _answer(self, now_ms: int, line: bytes) -> None:
+    def _on_handshake_reply(self, now_ms: int, line: bytes) -> None:
         """Process one reply line of the handshake."""
         state = self.state
         if state is State.RECEIVE_PING_REPLY:
-            self._answer_to_ping(line)
+            self._on_ping_reply(line)
         elif state is State.RECEIVE_AUTH_REPLY:
             if line.startswith(b"-"):
-                self._refuse("warning", f"Unable to AUTH to MASTER: {_text(line)}")
+                self._abort_attempt("warning", f"Unable to AUTH to MASTER: {_text(line)}")
             else:
-                self._become(State.RECEIVE_PORT_REPLY)
+                self._set_state(State.RECEIVE_PORT_REPLY)
         elif state is State.RECEIVE_PORT_REPLY:
-            self._tolerate(line, "listening-port")
+            self._log_replconf_error(line, "listening-port")
             announces = bool(self._announced_ip)
-            self._become(State.RECEIVE_IP_REPLY if announces else State.RECEIVE_CAPA_REPLY)
+            self._set_state(State.RECEIVE_IP_REPLY if announces else State.RECEIVE_CAPA_REPLY)
         elif state is State.RECEIVE_IP_REPLY:
-            self._tolerate(line, "ip-address")
-            self._become(State.RECEIVE_CAPA_REPLY)
+            self._log_replconf_error(line, "ip-address")
+            self._set_state(State.RECEIVE_CAPA_REPLY)
         elif state is State.RECEIVE_CAPA_REPLY:
-            self._tolerate(line, "capa")
-            self._become(State.RECEIVE_VERSION_REPLY)
+            self._log_replconf_error(line, "capa")
+            self._set_state(State.RECEIVE_VERSION_REPLY)
         elif state is State.RECEIVE_VERSION_REPLY:
-            self._ask()  # the reply is ignored: only Valkey supports REPLCONF version
+            self._send_psync()  # the reply is ignored: only Valkey supports REPLCONF version
         else:
             assert state is State.RECEIVE_PSYNC_REPLY, state
-            self._answer_to_psync(now_ms, line)
+            self._on_psync_reply(now_ms, line)
 
-    def _answer_to_ping(self, line: bytes) -> None:
-        if not line.startswith(_ALIVE):
-            self._refuse("warning", f"Error reply to PING from master: '{_text(line)}'")
+    def _on_ping_reply(self, line: bytes) -> None:
+        if not line.startswith(_VALID_PING_REPLIES):
+            self._abort_attempt("warning", f"Error reply to PING from master: '{_text(line)}'")
             return
-        self._say("notice", "Master replied to PING, replication can continue...")
-        facts = self.facts
-        password, user = encode(facts.masterauth), encode(facts.masteruser)
+        self._log("notice", "Master replied to PING, replication can continue...")
+        context = self.context
+        password, user = encode(context.masterauth), encode(context.masteruser)
         if password:
             self._send(b"AUTH", *([user] if user else []), password)
         self._send(
-            b"REPLCONF", b"listening-port", b"%d" % (facts.replica_announce_port or facts.port)
+            b"REPLCONF", b"listening-port", b"%d" % (context.replica_announce_port or context.port)
         )
-        self._announced_ip = encode(facts.replica_announce_ip)
+        self._announced_ip = encode(context.replica_announce_ip)
         if self._announced_ip:
             self._send(b"REPLCONF", b"ip-address", self._announced_ip)
         self._send(b"REPLCONF", b"capa", b"eof", b"capa", b"psync2")
         self._send(b"REPLCONF", b"version", _VALKEY_VERSION)
-        self._become(State.RECEIVE_AUTH_REPLY if password else State.RECEIVE_PORT_REPLY)
+        self._set_state(State.RECEIVE_AUTH_REPLY if password else State.RECEIVE_PORT_REPLY)
 
-    def _tolerate(self, line: bytes, fact: str) -> None:
+    def _log_replconf_error(self, line: bytes, option: str) -> None:
         if line.startswith(b"-"):
-            self._say(
+            self._log(
                 "notice",
-                f"(Non critical) Master does not understand REPLCONF {fact}: {_text(line)}",
+                f"(Non critical) Master does not understand REPLCONF {option}: {_text(line)}",
             )
 
-    def _ask(self) -> None:
-        replid, offset = self.facts.psync_request()
+    def _send_psync(self) -> None:
+        replid, offset = self.context.psync_request()
         if offset < 0:
-            self._say("notice", "Partial resynchronization not possible (no cached master)")
+            self._log("notice", "Partial resynchronization not possible (no cached master)")
         else:
-            self._say("notice", f"Trying a partial resynchronization (request {replid}:{offset}).")
+            self._log("notice", f"Trying a partial resynchronization (request {replid}:{offset}).")
         words = [b"PSYNC", replid.encode(), b"%d" % offset]
         if self._failover:
             words.append(b"FAILOVER")
         self._send(*words)
-        self._become(State.RECEIVE_PSYNC_REPLY)
+        self._set_state(State.RECEIVE_PSYNC_REPLY)
 
-    def _answer_to_psync(self, now_ms: int, line: bytes) -> None:
+    def _on_psync_reply(self, now_ms: int, line: bytes) -> None:
         if line.startswith(b"+FULLRESYNC"):
             self._begin_transfer(line)
         elif line.startswith(b"+CONTINUE"):
             self._failover = False
-            self._say("notice", "Successful partial resynchronization with master.")
+            self._log("notice", "Successful partial resynchronization with master.")
             found = _CONTINUE.match(line)
             self._out.append(Continue(found[1].decode() if found else ""))
-            self._become(State.CONNECTED)
-            self._numbered = True
+            self._set_state(State.CONNECTED)
+            self._has_offsets = True
             self._sent_ms = now_ms
-            self._say(
+            self._log(
                 "notice",
                 "MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.",
             )
-        elif line.startswith(_LATER) or self._failover:
+        elif line.startswith(_TRANSIENT_ERRORS) or self._failover:
             if self._failover:
                 self._out.append(FailoverRefused(_text(line)))
-            self._refuse(
+            self._abort_attempt(
                 "notice",
                 "Master is currently unable to PSYNC but should be in the future: " + _text(line),
             )
         else:
             if line.startswith(b"-ERR"):
-                self._say(
+                self._log(
                     "notice",
                     f"Master does not support PSYNC or is in error state (reply: {_text(line)})",
                 )
             else:
-                self._say("warning", f"Unexpected reply to PSYNC from master: {_text(line)}")
-            self._say("notice", "Retrying with SYNC...")
+                self._log("warning", f"Unexpected reply to PSYNC from master: {_text(line)}")
+            self._log("notice", "Retrying with SYNC...")
             assert self._link is not None
             self._out.append(Send(self._link, b"SYNC\r\n"))
             self._expect_snapshot(FullSync("", -1))
@@ -570,28 +574,28 @@ class Replica:
         if found:
             self._failover = False
             replid, offset = found[1].decode(), int(found[2])
-            self._say("notice", f"Full resync from master: {replid}:{offset}")
+            self._log("notice", f"Full resync from master: {replid}:{offset}")
             self._expect_snapshot(FullSync(replid, offset))
         else:
-            self._refuse("warning", "Master replied with wrong +FULLRESYNC syntax.")
+            self._abort_attempt("warning", "Master replied with wrong +FULLRESYNC syntax.")
 
     def _expect_snapshot(self, sync: FullSync) -> None:
         if (reason := self.may_full_sync()) is not None:
-            self._refuse("warning", f"Full resync postponed: {reason}")
+            self._abort_attempt("warning", f"Full resync postponed: {reason}")
             return
         self._out.append(sync)
-        self._numbered = sync.offset >= 0
+        self._has_offsets = sync.offset >= 0
         self.transfer = Transfer()
-        self._become(State.TRANSFER)
+        self._set_state(State.TRANSFER)
 
-    def _refuse(self, level: str, text: str) -> None:
+    def _abort_attempt(self, level: str, text: str) -> None:
         """Log ``text`` and end the attempt, after an unacceptable reply from the primary."""
-        self._say(level, text)
+        self._log(level, text)
         self._fail(text)
 
     # Helpers
 
-    def _become(self, state: State) -> None:
+    def _set_state(self, state: State) -> None:
         """Change the state, asserting that ``TRANSITIONS`` allows it."""
         assert state in TRANSITIONS[self.state] or state in (State.CONNECT, State.NONE), (
             self.state,
@@ -600,10 +604,10 @@ class Replica:
         self.state = state
         self.link_up = state is State.CONNECTED
 
-    def _say(self, level: str, text: str) -> None:
+    def _log(self, level: str, text: str) -> None:
         self._out.append(Log(level, text))
 
-    def _take(self) -> list[Outcome]:
+    def _take_outputs(self) -> list[Outcome]:
         out, self._out = self._out, []
         return out
 

@@ -27,9 +27,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.config.kinds import PrimaryAddress
-from pyredis.engine.gates import Place, flags_of, link_down, loading_aside, read_only
-from pyredis.engine.hooks import Last
-from pyredis.engine.reads import Reads
+from pyredis.engine.gates import GateOrder, async_loading, flags_of, link_down, read_only
+from pyredis.engine.hooks import BeforeReplyOrder
+from pyredis.engine.read_only_filter import ReadOnlyFilter
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.ports.machine import Address, Tick
 from pyredis.protocol.resp import Error, RequestReader
@@ -37,11 +37,11 @@ from pyredis.replication.attached_replica import Phase
 from pyredis.replication.divergence import Divergence
 from pyredis.replication.failover import Failover
 from pyredis.replication.guard import WRITE_DELAY_MS, WRITE_REFUSAL, StartupGuard
-from pyredis.replication.handshake_context import Facts
+from pyredis.replication.handshake_context import ServerHandshakeContext
 from pyredis.replication.history import NO_OFFSET, History
 from pyredis.replication.incoming_snapshot import IncomingSnapshot, IncomingSnapshotError
 from pyredis.replication.local_expiry import LocalExpiry
-from pyredis.replication.maintenance_notifications import Moving
+from pyredis.replication.maintenance_notifications import MaintenanceNotifier
 from pyredis.replication.outcomes import (
     Continue,
     Failed,
@@ -54,7 +54,7 @@ from pyredis.replication.outcomes import (
 )
 from pyredis.replication.primary import GETACK, Primary
 from pyredis.replication.replica import Replica, State
-from pyredis.replication.saved_history import SavedHistory, read
+from pyredis.replication.saved_history import SavedHistory, read_saved_history
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -67,7 +67,7 @@ if TYPE_CHECKING:
     from pyredis.ports.machine import Event
     from pyredis.specs.registry import Entry
 
-_PIECE_BYTES: Final = 16384  # the best size for the fast path; the driver reads more at once
+_CHUNK_BYTES: Final = 16384  # the best size for the fast path; the driver reads more at once
 UNBLOCKED: Final = (
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
 )
@@ -82,14 +82,14 @@ class Replication(StateMachineComponent):
     def __init__(self, engine: Engine, saver: Saver) -> None:
         super().__init__(engine)
         self.handlers |= self._action_handlers()
-        reads = Reads(engine.table)
+        reads = ReadOnlyFilter(engine.table)
         engine.filter_for = lambda session: reads
         self.saver = saver
         self.history = History(engine.rng)
         self.primary = Primary(engine, saver, self.history)
-        self.replica = Replica(Facts(self))
+        self.replica = Replica(ServerHandshakeContext(self))
         self.failover = Failover(self)
-        self.moving = Moving(engine)
+        self.notifications = MaintenanceNotifier(engine)
         self.local_expiry = LocalExpiry(engine)
         self.own_writes = engine.own_writes
         self.divergence = Divergence(engine)
@@ -98,18 +98,18 @@ class Replication(StateMachineComponent):
         self.has_history = False  # the ID and offset are valid for a partial resync
         self.was_in_sync = False  # this process has received the stream of a primary
         self.received_bytes = 0
-        self.on_role: Callable[[], None] = lambda: None
+        self.on_role_change: Callable[[], None] = lambda: None
         self.unapplied_bytes = 0  # received but not yet applied: the sum of the next two
         self._pending: list[bytes] = []  # an incomplete command or transaction
-        self._held: list[bytes] = []  # received during a client pause
+        self._buffered: list[bytes] = []  # received during a client pause
         self._open_multi: object = None  # the open transaction at the start of _pending
         self._db_index = 0  # what the stream had selected when the link was lost
-        self._promised: tuple[str, int] | None = None  # ID and offset from +FULLRESYNC
-        self._intake: IncomingSnapshot | None = None
-        self._refused = ""  # the content error of the last snapshot
-        self._urgent = False  # send GETACK even during a client pause
-        self._owes_ack = False  # the primary has sent GETACK
-        self.primary.hands_over = lambda: self.failover.active
+        self._snapshot_position: tuple[str, int] | None = None  # ID and offset from +FULLRESYNC
+        self._snapshot: IncomingSnapshot | None = None
+        self._last_content_error = ""  # the content error of the last snapshot
+        self._getack_is_urgent = False  # send GETACK even during a client pause
+        self._ack_requested = False  # the primary has sent GETACK
+        self.primary.is_failing_over = lambda: self.failover.active
         self.guard = StartupGuard(
             engine.config,
             engine.log,
@@ -117,16 +117,16 @@ class Replication(StateMachineComponent):
             lambda: engine.ks.dirty,
         )
         self.primary.may_full_sync = self.guard.may_full_sync
-        self.primary.on_replica = self.guard.note_replica
+        self.primary.on_replica_attached = self.guard.on_replica_attached
         engine.config.subscribe(("replica-read-only", "replica-serve-stale-data"), self.apply_gates)
-        engine.endings.append(self._leave)
-        engine.on_disconnect.append(self._session_gone)
-        engine.on_pause_end.append(self._pause_over)
-        engine.stalls.append(self._forgive_silence)
+        engine.on_exit.append(self._close_link_at_exit)
+        engine.on_disconnect.append(self._on_disconnect)
+        engine.on_pause_end.append(self._on_pause_end)
+        engine.on_stall.append(self._extend_timeouts)
         saver.aof.feed.offset_source = lambda: self.history.offset
-        saver.aof.switched.append(self.primary.subscribe)
-        saver.notes.append(self.aux)
-        saver.restored.append(self._restore)
+        saver.aof.on_state_change.append(self.primary.subscribe)
+        saver.aux_providers.append(self.aux_fields)
+        saver.on_loaded.append(self._restore)
 
     def reset_stats(self) -> None:
         """Reset the counters, for CONFIG RESETSTAT."""
@@ -163,13 +163,13 @@ class Replication(StateMachineComponent):
         self.perform(self.replica.follow(engine.monotonic_ms, host, port, failover))
         self.apply_gates()
 
-    def rest(self, reason: str) -> None:
+    def suspend(self, reason: str) -> None:
         """Close the link to the primary, and keep the data until the next ``follow``."""
-        self.perform(self.replica.rest(self.engine.monotonic_ms, reason))
+        self.perform(self.replica.suspend(self.engine.monotonic_ms, reason))
         self.apply_gates()
 
-    def begin_as_replica(self, host: str, port: int) -> None:
-        """Take the replica role at startup, without connecting yet; ``begin`` connects.
+    def start_as_replica(self, host: str, port: int) -> None:
+        """Take the replica role at startup, without connecting yet; ``start`` connects.
 
         Call this before loading the data, so that expired keys are kept for the primary to delete.
         """
@@ -178,14 +178,14 @@ class Replication(StateMachineComponent):
         self._set_role("replica")
         self.apply_gates()
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Finish startup after loading: arm the startup guard and, on a replica, connect."""
         self.guard.started(self.saver.disk)
-        if self.guard.is_holding and self.address is None:
+        if self.guard.is_active and self.address is None:
             gate = partial(self._delay_write, self.engine.monotonic_ms + WRITE_DELAY_MS)
-            self.engine.set_gate(Place.GUARD, gate, True)
-        self.own_writes.forget()
-        self.primary.count_good()  # min-replicas-to-write applies before any replica connects
+            self.engine.set_gate(GateOrder.GUARD, gate, True)
+        self.own_writes.reset()
+        self.primary.check_min_replicas()  # the limit applies before any replica connects
         if self.address is not None and self.replica.state is State.NONE:
             self.perform(self.replica.follow(self.engine.monotonic_ms, *self.address))
 
@@ -193,8 +193,8 @@ class Replication(StateMachineComponent):
         self, end_ms: int, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
     ) -> Error | None:
         """Reject writes until ``end_ms`` while the startup guard holds; then remove this gate."""
-        if engine.monotonic_ms >= end_ms or self.address is not None or not self.guard.is_holding:
-            engine.set_gate(Place.GUARD, read_only, False)
+        if engine.monotonic_ms >= end_ms or self.address is not None or not self.guard.is_active:
+            engine.set_gate(GateOrder.GUARD, read_only, False)
         elif "write" in flags_of(engine, session, entry, argv):
             return Error(WRITE_REFUSAL)
         return None
@@ -210,9 +210,9 @@ class Replication(StateMachineComponent):
         self.perform(self.replica.unfollow())
         self._drop_session()
         self.address = None
-        if self.own_writes.look():
+        if self.own_writes.check():
             self.break_history("This replica holds writes that its primary never had")
-        elif self.divergence.is_found:
+        elif self.divergence.is_detected:
             self.break_history("This replica has skipped a command of its primary")
         else:
             history.fork()
@@ -224,7 +224,7 @@ class Replication(StateMachineComponent):
         self.has_history = False
         self.divergence.clear()
         self.primary.disconnect_all()
-        self.primary.select_anew()
+        self.primary.force_select()
         self._set_role("master")
         self.apply_gates()
 
@@ -237,12 +237,12 @@ class Replication(StateMachineComponent):
         if self.address is not None:
             self.own_writes.found = True
             return
-        self.history.begin()
+        self.history.start_new()
         self.primary.disconnect_all()
         self.primary.drop_backlog()
         self.engine.log("notice", f"{reason}: all replicas need a full copy.")
 
-    def _leave(self) -> None:
+    def _close_link_at_exit(self) -> None:
         """Close the link at shutdown, so that no further acknowledgement reaches the primary."""
         self._drop_session()
         self.perform(self.replica.unfollow())
@@ -251,16 +251,16 @@ class Replication(StateMachineComponent):
         engine = self.engine
         unit = engine.ks.unit
         if unit.commands:  # a transaction changes the role: propagate its earlier writes first
-            unit.hand_out(engine.feeds)
+            unit.propagate_to(engine.feeds)
         if role != engine.role:
-            self.own_writes.forget()
+            self.own_writes.reset()
         engine.config.replicaof = PrimaryAddress(*self.address) if self.address else None
-        self.moving.primary_changed(self.address)
+        self.notifications.primary_changed(self.address)
         engine.role = role
         self.primary.subscribe()
         engine.refresh_all()
-        self.primary.count_good()
-        self.on_role()
+        self.primary.check_min_replicas()
+        self.on_role_change()
 
     def _unblock_all(self) -> None:
         """Unblock and disconnect blocked clients on REPLICAOF, so that they find the primary."""
@@ -269,20 +269,22 @@ class Replication(StateMachineComponent):
         for session in list(engine.waiters.blocked):
             state = session.blocked
             if state is not None and state.block.freed:
-                engine.serving.unblock(session)  # its operation has already completed
+                engine.unblocker.unblock(session)  # its operation has already completed
             elif hands_over and state is not None and state.entry.spec.name == "SHUTDOWN":
                 continue  # this SHUTDOWN caused the role change; it stays blocked until exit
-            elif not self.moving.keeps(session) and engine.serving.unblock(session, UNBLOCKED):
+            elif not self.notifications.postpone_blocked_write(
+                session
+            ) and engine.unblocker.unblock(session, UNBLOCKED):
                 engine.close(session)
 
     def apply_gates(self) -> None:
         """Enable or disable the READONLY, MASTERDOWN and LOADING checks for the current state."""
         engine, config = self.engine, self.engine.config
         is_replica = self.address is not None
-        engine.set_gate(Place.ROLE, read_only, is_replica and config.replica_read_only)
+        engine.set_gate(GateOrder.ROLE, read_only, is_replica and config.replica_read_only)
         stale = is_replica and not self.link_up and not config.replica_serve_stale_data
-        engine.set_gate(Place.LINK, link_down, stale)
-        engine.set_gate(Place.LOADING, loading_aside, self.loads_aside is not None)
+        engine.set_gate(GateOrder.LINK, link_down, stale)
+        engine.set_gate(GateOrder.LOADING, async_loading, self.async_loading is not None)
         self.local_expiry.apply_settings()
 
     # The link to our primary
@@ -298,7 +300,7 @@ class Replication(StateMachineComponent):
     def deadline(self) -> int | None:
         """Return the monotonic time of the next link, loading or FAILOVER timer, or None."""
         own = self.replica.deadline()
-        next_ms = self._intake.next_ms if self._intake is not None else None
+        next_ms = self._snapshot.next_ms if self._snapshot is not None else None
         if next_ms is not None:
             return next_ms if own is None else min(own, next_ms)
         if not self.failover.active:
@@ -309,43 +311,43 @@ class Replication(StateMachineComponent):
     def catch_up(self) -> None:
         """Run the work that is due: snapshot loading, link timers, FAILOVER and a requested ACK."""
         engine = self.engine
-        next_ms = self._intake.next_ms if self._intake is not None else None
+        next_ms = self._snapshot.next_ms if self._snapshot is not None else None
         if next_ms is not None and next_ms <= engine.monotonic_ms:
-            self._load()
+            self._load_snapshot()
         if self.replica.due(engine.monotonic_ms):
             self.deliver(Tick())
         if self.failover.active:
             self.failover.check()
-        if self._owes_ack:
-            self._owes_ack = False
+        if self._ack_requested:
+            self._ack_requested = False
             self.perform(self.replica.ack(engine.monotonic_ms))
         if self.address is None and not self.failover.active:
             self.schedule(False)
 
-    def _ask_replicas(self) -> None:
+    def _send_getack(self) -> None:
         """Send REPLCONF GETACK to the replicas.
 
         During a client pause only an urgent request is sent, because the offset must stop growing.
         """
-        if self._urgent or not self.engine.pause.active:
-            self._urgent = False
-            self.engine.last.set(Last.ACKS, self._ask_replicas, False)
+        if self._getack_is_urgent or not self.engine.pause.active:
+            self._getack_is_urgent = False
+            self.engine.before_reply.set(BeforeReplyOrder.ACKS, self._send_getack, False)
             if self.primary.replicas and self.address is None:
-                self.primary.pass_on(GETACK)
+                self.primary.append_to_stream(GETACK)
 
     def _action_handlers(self) -> dict[type, Callable[[Any], None]]:
         return {
-            Stream: lambda action: self._apply(action.data),
-            SnapshotData: lambda action: self._take_in(action.data),
-            FullSync: self._expect,
-            SnapshotStart: lambda action: self._begin_intake(action.size),
-            SnapshotEnd: lambda action: self._end_intake(),
-            Continue: lambda action: self._go_on(action.replid),
-            Failed: lambda action: self._lost(),
-            FailoverRefused: lambda action: self.failover.refused(action.reason),
+            Stream: lambda action: self._on_stream(action.data),
+            SnapshotData: lambda action: self._on_snapshot_data(action.data),
+            FullSync: self._on_full_sync,
+            SnapshotStart: lambda action: self._on_snapshot_start(action.size),
+            SnapshotEnd: lambda action: self._on_snapshot_end(),
+            Continue: lambda action: self._on_continue(action.replid),
+            Failed: lambda action: self._on_link_lost(),
+            FailoverRefused: lambda action: self.failover.on_refused(action.reason),
         }
 
-    def _forgive_silence(self, duration_ms: int) -> None:
+    def _extend_timeouts(self, duration_ms: int) -> None:
         """Postpone the replication timeouts by the time for which a script blocked the server."""
         self.replica.last_io_ms += max(0, duration_ms)
         for each in self.primary.replicas.values():
@@ -353,26 +355,26 @@ class Replication(StateMachineComponent):
 
     # The stream
 
-    def _apply(self, data: bytes) -> None:
+    def _on_stream(self, data: bytes) -> None:
         """Execute bytes from the primary, or buffer them during a client pause."""
         if self.session is None:
             return  # closed by an earlier output of the same batch
         self.received_bytes += len(data)
-        if self._held or (self.engine.pause.active and self.failover.is_stream_paused()):
-            self._held.append(data)
+        if self._buffered or (self.engine.pause.active and self.failover.is_stream_paused()):
+            self._buffered.append(data)
             self.unapplied_bytes += len(data)
         else:
-            self._run(self.session, data)
+            self._execute_stream(self.session, data)
 
-    def _pause_over(self) -> None:
+    def _on_pause_end(self) -> None:
         """Execute the part of the stream that was buffered during a client pause."""
-        data = b"".join(self._held)
+        data = b"".join(self._buffered)
         if self.session is not None and data and not self.engine.pause.active:
-            self._held.clear()
+            self._buffered.clear()
             self.unapplied_bytes -= len(data)
-            self._run(self.session, data)
+            self._execute_stream(self.session, data)
 
-    def _run(self, session: Session, data: bytes) -> None:
+    def _execute_stream(self, session: Session, data: bytes) -> None:
         """Execute a chunk of the stream, and forward what was fully applied to sub-replicas."""
         engine = self.engine
         errors = engine.stats.total_errors
@@ -380,13 +382,13 @@ class Replication(StateMachineComponent):
         self.own_writes.begin_stream()
         ks.ignore_expiry = True
         try:
-            for at in range(0, len(data), _PIECE_BYTES):
-                engine.feed(session, data[at : at + _PIECE_BYTES])
+            for at in range(0, len(data), _CHUNK_BYTES):
+                engine.feed(session, data[at : at + _CHUNK_BYTES])
         finally:
             ks.ignore_expiry = False
             self.own_writes.end_stream()
         if engine.stats.total_errors != errors:
-            self.divergence.note_errors(session)
+            self.divergence.record_errors(session)
         session.out.clear()
         if session.closing:
             if session is self.session:
@@ -404,7 +406,7 @@ class Replication(StateMachineComponent):
         self._pending = [whole[end:]] if end < len(whole) else []
         self.unapplied_bytes = len(whole) - end
         if end:
-            self.primary.pass_on(whole[:end])
+            self.primary.append_to_stream(whole[:end])
         if self.divergence.begin_repair(engine.monotonic_ms):
             # Differs from Redis, which only logs the error and keeps its different data.
             engine.log("warning", "A command of the primary has failed here. A full sync follows.")
@@ -424,101 +426,101 @@ class Replication(StateMachineComponent):
         session.user = None
         session.authenticated = True
         session.restricted = None
-        session.reader.takes_inline = False  # an inline command means that framing was lost
+        session.reader.accepts_inline = False  # an inline command means that framing was lost
         session.db = engine.ks.dbs[min(self._db_index, len(engine.ks.dbs) - 1)]
         self.session = session
         self.was_in_sync = True
         self._pending.clear()
-        self._held.clear()
+        self._buffered.clear()
         self.unapplied_bytes = 0
         engine.refresh(session)
 
     def _drop_session(self) -> None:
         session, self.session = self.session, None
         self._pending.clear()
-        self._held.clear()
+        self._buffered.clear()
         self.unapplied_bytes = 0
         if session is not None:
             self._db_index = session.db.index
             self.engine.disconnect(session)
 
-    def _session_gone(self, session: Session) -> None:
+    def _on_disconnect(self, session: Session) -> None:
         """Handle a closed session: remove the replica, or drop the link if it was the primary's."""
         if session.replica is not None:
-            self.primary.forget(session)
+            self.primary.remove_replica(session)
         if session is self.session:
             self._drop_session()
             self.perform(self.replica.drop(self.engine.monotonic_ms, "killed by a client"))
             self.apply_gates()
 
-    def _go_on(self, replid: str) -> None:
+    def _on_continue(self, replid: str) -> None:
         """Handle +CONTINUE: resume the stream, under a new replication ID if one was sent."""
         history, engine = self.history, self.engine
         if replid and replid != history.replid:
             engine.log("notice", f"Master replication ID changed to {replid}")
-            history.rename(replid)
+            history.shift_replid(replid)
             self.primary.disconnect_all()  # they must learn the new ID
         self.has_history = True
         self.primary.ensure_backlog()
         self._open_session()
-        self.failover.done()
+        self.failover.on_accepted()
 
-    def _lost(self) -> None:
+    def _on_link_lost(self) -> None:
         """Clean up after the link is lost. The ID and offset are kept for a partial resync."""
         self._drop_session()
-        self._close_intake()
-        self._promised = None
+        self._close_snapshot()
+        self._snapshot_position = None
 
     # Snapshots
 
-    def _expect(self, sync: FullSync) -> None:
+    def _on_full_sync(self, sync: FullSync) -> None:
         """Handle +FULLRESYNC: record the replication ID and offset of the coming snapshot."""
-        self._promised = (sync.replid, sync.offset)
+        self._snapshot_position = (sync.replid, sync.offset)
         self._drop_session()
-        self.failover.done()
+        self.failover.on_accepted()
 
-    def _begin_intake(self, size: int) -> None:
-        self._close_intake()
+    def _on_snapshot_start(self, size: int) -> None:
+        self._close_snapshot()
         try:
-            assert self._promised is not None
-            same_history = self._promised[0] == self.history.replid
-            self._intake = IncomingSnapshot(self.saver, size, same_history)
+            assert self._snapshot_position is not None
+            same_history = self._snapshot_position[0] == self.history.replid
+            self._snapshot = IncomingSnapshot(self.saver, size, same_history)
         except IncomingSnapshotError as error:
-            self._spoiled(error)
+            self._on_snapshot_error(error)
             return
         self.apply_gates()
 
-    def _take_in(self, data: bytes) -> None:
+    def _on_snapshot_data(self, data: bytes) -> None:
         self.received_bytes += len(data)
-        if self._intake is None:
+        if self._snapshot is None:
             return  # the error has been logged
         try:
-            self._intake.take(data)
+            self._snapshot.receive(data)
         except IncomingSnapshotError as error:
-            self._spoiled(error)
+            self._on_snapshot_error(error)
 
-    def _end_intake(self) -> None:
-        if self._intake is None:
+    def _on_snapshot_end(self) -> None:
+        if self._snapshot is None:
             return
-        if not self._intake.aside:
+        if not self._snapshot.is_swapdb:
             # From here on there is no way back to the old history.
             self.primary.disconnect_all()
             self.primary.drop_backlog()
         try:
-            self._intake.end()
+            self._snapshot.end()
         except IncomingSnapshotError as error:
-            self._spoiled(error)
+            self._on_snapshot_error(error)
             return
-        self._load()
+        self._load_snapshot()
 
-    def _load(self) -> None:
-        assert self._intake is not None
+    def _load_snapshot(self) -> None:
+        assert self._snapshot is not None
         engine = self.engine
         watched = [db for db in engine.ks.dbs if db.watched]
         try:
-            dataset = self._intake.step()
+            dataset = self._snapshot.step()
         except IncomingSnapshotError as error:
-            self._spoiled(error)
+            self._on_snapshot_error(error)
             return
         if dataset is None:
             return
@@ -526,92 +528,94 @@ class Replication(StateMachineComponent):
             engine.watches.touch_all(db)
         engine.tracking.flush()
         self._install_history(dataset)
-        self._close_intake()
+        self._close_snapshot()
         self.perform(self.replica.loaded(engine.monotonic_ms, True))
         self.apply_gates()
 
     def _install_history(self, dataset: Dataset) -> None:
         """Adopt the loaded snapshot's replication ID and offset, and prepare for the stream."""
         engine = self.engine
-        assert self._promised is not None
-        replid, offset = self._promised
-        self._promised = None
-        self._refused = ""
+        assert self._snapshot_position is not None
+        replid, offset = self._snapshot_position
+        self._snapshot_position = None
+        self._last_content_error = ""
         self.primary.disconnect_all()
         self.primary.drop_backlog()
         if replid:
             self.history.adopt(replid, offset)
         else:  # after SYNC there is no replication ID, so no partial resync is possible
-            self.history.begin()
+            self.history.start_new()
             self.history.offset = 0
         self.has_history = bool(replid)
-        saved = read(dataset.aux)
+        saved = read_saved_history(dataset.aux)
         self._db_index = saved.stream_db
         self.divergence.clear()
-        self.own_writes.forget()
-        self.own_writes.found = saved.is_told and not saved.known
+        self.own_writes.reset()
+        self.own_writes.found = saved.is_present and not saved.is_valid
         self.primary.ensure_backlog()
-        self.primary.select_anew()
+        self.primary.force_select()
         self._open_session()
         engine.data_replaced()
 
-    def _spoiled(self, error: IncomingSnapshotError) -> None:
+    def _on_snapshot_error(self, error: IncomingSnapshotError) -> None:
         """Handle a snapshot that could not be received or loaded.
 
         The sync is retried unless the error is permanent. The same content error twice in a row
         counts as permanent.
         """
-        self._close_intake()
-        self._promised = None
-        lasting = error.lasting or (error.content != "" and error.content == self._refused)
-        self._refused = error.content
+        self._close_snapshot()
+        self._snapshot_position = None
+        lasting = error.is_permanent or (
+            error.content_error != "" and error.content_error == self._last_content_error
+        )
+        self._last_content_error = error.content_error
         if lasting and self.divergence.is_repairing:
             self.divergence.give_up()  # continue the old history, if the primary still can
         elif lasting:
             self.engine.log(
                 "warning",
-                f"The primary's data cannot be loaded here: {error.content}. Nothing more is tried "
-                "until REPLICAOF is given again.",
+                f"The primary's data cannot be loaded here: {error.content_error}. "
+                "Nothing more is tried until REPLICAOF is given again.",
             )
-            self.perform(self.replica.rest(self.engine.monotonic_ms, error.content))
+            self.perform(self.replica.suspend(self.engine.monotonic_ms, error.content_error))
             return
         for line in str(error).split("\n"):
             self.engine.log("warning", line)
         self.perform(self.replica.loaded(self.engine.monotonic_ms, False))
 
-    def _close_intake(self) -> None:
-        intake, self._intake = self._intake, None
+    def _close_snapshot(self) -> None:
+        intake, self._snapshot = self._snapshot, None
         if intake is not None:
             intake.close()
             self.apply_gates()
 
     @property
-    def loads_aside(self) -> Loading | None:
+    def async_loading(self) -> Loading | None:
         """The load in progress while the old dataset is still served (``swapdb``), or None."""
-        intake = self._intake
-        return intake.loading if intake is not None and intake.serves_old else None
+        intake = self._snapshot
+        return intake.loading if intake is not None and intake.is_async_loading else None
 
     @property
-    def intake(self) -> IncomingSnapshot | None:
+    def incoming_snapshot(self) -> IncomingSnapshot | None:
         """The snapshot that is being received or loaded, or None."""
-        return self._intake
+        return self._snapshot
 
     # Waiting for replicas
 
-    def want_acks(self, urgent: bool = False) -> None:
+    def request_acks(self, urgent: bool = False) -> None:
         """Send REPLCONF GETACK to all replicas at the end of this batch of commands.
 
         With ``urgent`` it is sent even during a client pause.
         """
-        self.engine.last.set(Last.ACKS, self._ask_replicas, True)
-        self._urgent = self._urgent or urgent
+        self.engine.before_reply.set(BeforeReplyOrder.ACKS, self._send_getack, True)
+        self._getack_is_urgent = self._getack_is_urgent or urgent
 
-    def acknowledge(self) -> None:
+    def on_getack(self) -> None:
         """Handle REPLCONF GETACK from the primary.
 
         The ACK is sent at the end of the batch, so that it covers the commands from the same read.
         """
-        self._owes_ack = True
+        self._ack_requested = True
 
     def fsynced_offset(self) -> int | None:
         """Return the replication offset that is fsynced to the AOF; None without an AOF."""
@@ -619,7 +623,7 @@ class Replication(StateMachineComponent):
 
     # State kept across restarts
 
-    def aux(self) -> dict[str, object]:
+    def aux_fields(self) -> dict[str, object]:
         """Return the RDB auxiliary fields that allow a partial resync after a restart."""
         history = self.history
         if self.address is None:
@@ -643,7 +647,7 @@ class Replication(StateMachineComponent):
         command or transaction that is not yet propagated.
         """
         if self.address is not None:
-            return self.own_writes.look() or self.divergence.is_found
+            return self.own_writes.check() or self.divergence.is_detected
         ks, unit = self.engine.ks, self.engine.ks.unit
         running = self.engine.running is not None
         return running and bool(unit.depth or unit.commands or ks.dirty != unit.mark)
@@ -655,8 +659,8 @@ class Replication(StateMachineComponent):
         ID, so that up-to-date replicas get a partial resync. Expired keys were skipped during
         loading, so the primary's stream starts with their deletion.
         """
-        saved = read(dataset.aux)
-        if not saved.known:
+        saved = read_saved_history(dataset.aux)
+        if not saved.is_valid:
             return
         history, replid, offset = self.history, saved.replid, saved.offset
         if self.address is not None:
@@ -668,9 +672,9 @@ class Replication(StateMachineComponent):
         history.offset = offset
         history.replid2, history.second_offset = replid, offset + 1
         self.primary.ensure_backlog()
-        self.tell_expired(dataset.expired_keys)
+        self.propagate_expired(dataset.expired_keys)
 
-    def tell_expired(self, keys: Iterable[tuple[int, bytes]]) -> None:
+    def propagate_expired(self, keys: Iterable[tuple[int, bytes]]) -> None:
         """Propagate the deletion of expired keys skipped during loading, as (db index, key)."""
         engine = self.engine
         for db_index, key in keys:
@@ -678,11 +682,11 @@ class Replication(StateMachineComponent):
             if not engine.ks.unit.depth:
                 engine.close_unit()
 
-    def describe(self) -> list[object]:
+    def role_reply(self) -> list[object]:
         """Return the reply to ROLE."""
         if self.address is not None:
             host, port = self.address
-            state = self.replica.state.role_word
+            state = self.replica.state.role_name
             offset = self.history.offset if self.link_up else NO_OFFSET
             return [b"slave", host.encode(), port, state.encode(), offset]
         replicas = [

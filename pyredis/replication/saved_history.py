@@ -25,22 +25,22 @@ class SavedHistory(NamedTuple):
     stream_db: int = 0
     replid: str = ""  # empty if the file has no replication ID
     offset: int = NO_OFFSET
-    is_told: bool = True  # False if the file has no replication fields at all
+    is_present: bool = True  # False if the file has no replication fields at all
 
     @property
-    def known(self) -> bool:
+    def is_valid(self) -> bool:
         """Whether the file has a valid replication ID and offset."""
         return len(self.replid) == _REPLID_CHARS and self.offset >= 0
 
     def aux(self) -> dict[str, object]:
         """Return the values as RDB auxiliary fields, by field name."""
         fields: dict[str, object] = {"repl-stream-db": self.stream_db}
-        if self.known:
+        if self.is_valid:
             fields |= {"repl-id": self.replid, "repl-offset": self.offset}
         return fields
 
 
-def read(aux: Mapping[bytes, bytes]) -> SavedHistory:
+def read_saved_history(aux: Mapping[bytes, bytes]) -> SavedHistory:
     """Return the replication state stored in the auxiliary fields of an RDB file."""
     return SavedHistory(
         max(0, _number(aux.get(b"repl-stream-db", b"0"))),

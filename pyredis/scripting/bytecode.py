@@ -51,13 +51,13 @@ _OPCODE_AT: Final = 0 if _LITTLE else 3  # the byte of a word whose low 6 bits a
 _OPCODES: Final = bytes(byte & 0x3F for byte in range(256))
 _ORDINARY: Final = bytes(byte - (byte & 0x3F == _TAILCALL) for byte in range(256))
 
-_HAS_DOTS, _MAKES_ARG = 2, 4  # bits of a function's is_vararg byte
+_IS_VARARG, _MAKES_ARG = 2, 4  # bits of a function's is_vararg byte
 _NAMED_SAFE: Final = 3
 _PROLOGUE_WORDS: Final = 2
-_FUNCTIONS_AT_A_STRETCH: Final = 5000  # some 20 milliseconds
+_FUNCTIONS_PER_SLICE: Final = 5000  # some 20 milliseconds
 
 
-class TooManyNamed(Exception):
+class TooManyParameters(Exception):
     """Raised for a vararg function, defined at ``line``, with too many named parameters."""
 
     def __init__(self, line: int) -> None:
@@ -69,17 +69,17 @@ class Interrupted(Exception):
     """Raised when the script that is loading the chunk must terminate."""
 
 
-def adapted(dump: bytes, may_go_on: Callable[[], bool] = lambda: True) -> bytes:
+def adapted(dump: bytes, may_continue: Callable[[], bool] = lambda: True) -> bytes:
     """Return a dumped chunk rewritten as the module docstring describes. O(n).
 
-    A chunk can contain a million functions, so ``may_go_on`` is polled periodically. Raises
+    A chunk can contain a million functions, so ``may_continue`` is polled periodically. Raises
     Interrupted if it returns False, TooManyNamed for an unsafe vararg function, and ValueError if
     ``dump`` is not a valid chunk.
     """
     if not dump.startswith(HEADER):
         raise ValueError("not a chunk of this Lua")
     try:
-        return _Rewriter(dump, may_go_on).chunk()
+        return _Rewriter(dump, may_continue).chunk()
     except (StructError, LookupError, OverflowError, ValueError):
         raise ValueError("not a chunk of this Lua") from None
 
@@ -111,9 +111,9 @@ def _with_ordinary_calls(code: bytes) -> bytes:
 class _Rewriter:
     """A single pass over a dumped chunk that collects the pieces of the rewritten chunk."""
 
-    def __init__(self, dump: bytes, may_go_on: Callable[[], bool]) -> None:
+    def __init__(self, dump: bytes, may_continue: Callable[[], bool]) -> None:
         self.dump = dump
-        self.may_go_on = may_go_on
+        self.may_continue = may_continue
         self.functions = 0
         self.at = len(HEADER)
         self.taken = 0  # the offset up to which the dump has been copied to `pieces`
@@ -139,16 +139,16 @@ class _Rewriter:
     def _function(self) -> None:
         """Rewrite the function at the current offset, including its nested functions."""
         self.functions += 1
-        if not self.functions % _FUNCTIONS_AT_A_STRETCH and not self.may_go_on():
+        if not self.functions % _FUNCTIONS_PER_SLICE and not self.may_continue():
             raise Interrupted
         self._skip_string()  # the source
         line = self._int()
         self.at += 4  # its last line
         upvalues, named, dots, registers = self.dump[self.at : self.at + 4]
-        grows = dots & (_HAS_DOTS | _MAKES_ARG) == _HAS_DOTS and named > _NAMED_SAFE
+        grows = dots & (_IS_VARARG | _MAKES_ARG) == _IS_VARARG and named > _NAMED_SAFE
         if grows:
             if named > NAMED_MAX:
-                raise TooManyNamed(line)
+                raise TooManyParameters(line)
             registers = max(registers, named + 2)
             self._replace(self.at, self.at + 4, bytes((upvalues, named, dots, registers)))
         self.at += 4
@@ -185,9 +185,9 @@ class _Rewriter:
         for _ in range(self._int()):
             self._skip_string()
             if words_before:
-                born = self._int() + words_before
+                start_pc = self._int() + words_before
                 dead = self._int() + words_before
-                self._replace(self.at - 8, self.at, _INT.pack(born) + _INT.pack(dead))
+                self._replace(self.at - 8, self.at, _INT.pack(start_pc) + _INT.pack(dead))
             else:
                 self.at += 8
         for _ in range(self._int()):

@@ -82,7 +82,7 @@ def make_call(
         try:
             plan = plans.get(name) or plan_for(name)
             if plan is None or not (scripting.fast_calls or scripting.passes(name, rest)):
-                return converted(careful(name, rest))
+                return converted(checked_call(name, rest))
             entry, handler, args_min, args_max, write = plan
             for arg in rest:
                 if type(arg) is not bytes:
@@ -92,11 +92,11 @@ def make_call(
                     rest = texts
                     break
             if not args_min <= len(rest) <= args_max:
-                return converted(careful(name, rest))
+                return converted(checked_call(name, rest))
             if write:
                 run = scripting.run
                 if run.read_only:  # type: ignore[union-attr]
-                    return converted(careful(name, rest))
+                    return converted(checked_call(name, rest))
                 run.wrote = run.wrote or entry.write  # type: ignore[union-attr]
             start_ns = clock_ns()
             try:
@@ -117,8 +117,8 @@ def make_call(
                     ks.work_pending = True
             if unit.changes:
                 changes, unit.changes = unit.changes, []
-                engine.announce(changes)
-            if end_ns > scripting.deadline_ns and scripting.overdue(end_ns):
+                engine.notify_changes(changes)
+            if end_ns > scripting.deadline_ns and scripting.on_deadline(end_ns):
                 return END, 0
             kind = type(reply)
             if kind is int or (kind is bytes and len(reply) < _LIGHT):
@@ -127,9 +127,9 @@ def make_call(
                 return STATUS, reply.text
             return converted(reply)
         except Exception:
-            return ERROR, scripting.defect("redis.call").text
+            return ERROR, scripting.on_internal_error("redis.call").text
 
-    def careful(name: Any, rest: tuple[Any, ...]) -> Any:
+    def checked_call(name: Any, rest: tuple[Any, ...]) -> Any:
         """Run a command after all checks; a refusal is returned as an error."""
         run = scripting.run
         assert run is not None
@@ -153,7 +153,7 @@ def make_call(
             scripting.limit_propagation(before, run.replicate)
         now_ns = clock_ns()
         if now_ns > scripting.deadline_ns:
-            scripting.overdue(now_ns)
+            scripting.on_deadline(now_ns)
         return reply
 
     def admit(argv: list[bytes]) -> tuple[Entry | None, Any]:
@@ -183,10 +183,10 @@ def make_call(
 
     def converted(reply: Any) -> Any:
         """Convert a command's reply to the value, or the tagged values, that Lua receives."""
-        if scripting.verdict:
+        if scripting.kill_error:
             return END, 0
         if type(reply) is Block:
-            reply = reply.given_up()  # a script cannot block, so the command times out
+            reply = reply.timeout_reply()  # a script cannot block, so the command times out
         kind = type(reply)
         if kind is int:
             return reply

@@ -15,9 +15,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.persistence.functions import Policy
-from pyredis.persistence.rdb.encoding import Encoder, Short, Source, crc64
+from pyredis.persistence.rdb.encoding import Encoder, Source, Truncated, crc64
 from pyredis.persistence.rdb.format import CHECKSUM_BYTES, FUNCTION, FUNCTION_PRE_RELEASE
-from pyredis.persistence.rdb.payload import is_genuine
+from pyredis.persistence.rdb.payload import is_valid_payload
 from pyredis.persistence.rdb.values import VERSION_DEFAULT
 from pyredis.protocol.resp import Error
 from pyredis.scripting.shebang import BAD_NAME, is_name, parse_flags, read_library
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pyredis.scripting.manager import Scripting
 
 _VERSION_BYTES: Final = 2
-_NOT_GENUINE: Final = "ERR DUMP payload version or checksum are wrong"
+_INVALID_PAYLOAD: Final = "ERR DUMP payload version or checksum are wrong"
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,10 +83,10 @@ class Libraries:
         """Return a callback that restores the current libraries after a flush."""
         libraries, functions = self.libraries, self.functions
 
-        def bring_back() -> None:
+        def restore_libraries() -> None:
             self.libraries, self.functions = libraries, functions
 
-        return bring_back
+        return restore_libraries
 
     def load(self, text: bytes, replace: bool) -> bytes:
         """Load a library (FUNCTION LOAD) and return its name. Raises Error."""
@@ -122,8 +122,8 @@ class Libraries:
 
     def restore(self, payload: bytes, policy: Policy) -> None:
         """Load the libraries in a payload (FUNCTION RESTORE). On Error, nothing is changed."""
-        if not is_genuine(payload):
-            raise Error(_NOT_GENUINE)
+        if not is_valid_payload(payload):
+            raise Error(_INVALID_PAYLOAD)
         self.put_all(_texts(payload[: -_VERSION_BYTES - CHECKSUM_BYTES]), policy)
 
     def put_all(self, texts: list[bytes], policy: Policy) -> None:
@@ -180,6 +180,6 @@ def _texts(records: bytes) -> list[bytes]:
             if opcode != FUNCTION:
                 raise Error("ERR given type is not a function")
             texts.append(source.string())
-    except (Short, ValueError):
+    except (Truncated, ValueError):
         raise Error("ERR Failed loading library data") from None
     return texts

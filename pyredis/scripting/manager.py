@@ -18,8 +18,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.clients.session import Gate, Session
-from pyredis.defects import story
-from pyredis.engine.gates import MASTERDOWN, MISCONF, NOREPLICAS, READONLY, Place
+from pyredis.defects import traceback_lines
+from pyredis.engine.gates import MASTERDOWN, MISCONF, NOREPLICAS, READONLY, GateOrder
 from pyredis.memory.eviction import OOM
 from pyredis.ports.machine import Address
 from pyredis.protocol.resp import Error, Reply, Wire
@@ -30,13 +30,13 @@ from pyredis.scripting.run import (
     REPLICATE_AOF,
     REPLIED,
     WIRE,
-    Run,
+    ScriptRun,
     allows_oom,
 )
 from pyredis.scripting.shebang import read_script
 
 if TYPE_CHECKING:
-    from pyredis.acl.guard import Guard
+    from pyredis.acl.enforcer import AclEnforcer
     from pyredis.engine.context import Context
     from pyredis.engine.engine import Engine
     from pyredis.memory.eviction import Evictor
@@ -63,10 +63,10 @@ _STOPPED: Final = b"ERR The server is shutting down."
 _LOAD_LIMIT_NS: Final = 500_000_000
 _LOAD_TIMEOUT: Final = b"ERR FUNCTION LOAD timeout"
 _POLL_INTERVAL_NS: Final = 1_000_000
-_TIME_STANDS_MS: Final = 5000  # how long TIME stays frozen if busy-reply-threshold is off
+_TIME_FROZEN_MS: Final = 5000  # how long TIME stays frozen if busy-reply-threshold is off
 _NEVER: Final = 1 << 62
 _SLOW_NS, _FAST_NS = 50_000_000, 10_000  # bounds on the time between two calls of `tick`
-_SOON: Final = 100  # the hook interval when instructions are slow
+_SHORT_HOOK_INTERVAL: Final = 100  # the hook interval when instructions are slow
 _CACHED_MAX: Final = 500  # scripts cached by EVAL
 _LEVELS: Final = ("debug", "verbose", "notice", "warning")
 
@@ -91,20 +91,20 @@ class ScriptSession(Session):
 class Scripting:
     """The scripting state of one engine: script cache, function libraries and running script."""
 
-    def __init__(self, engine: Engine, guard: Guard, saver: Saver, evictor: Evictor) -> None:
+    def __init__(self, engine: Engine, guard: AclEnforcer, saver: Saver, evictor: Evictor) -> None:
         self.engine = engine
         self.guard = guard
         self._saver = saver
         self._evictor = evictor
         self.scripts: dict[bytes, Script] = {}
         self.evicted_scripts = 0
-        self.run: Run | None = None
+        self.run: ScriptRun | None = None
         self.failures = 0  # errors in the last run's reply, excluding a raised one
         self.fast_calls = True  # redis.call may use the fast path
         self.filtered_calls = False  # it may if the caller's fast-path filter passes the call
         self.deadline_ns = _NEVER  # when to serve other clients next
-        self.verdict = b""  # if set, the error that terminates the running script
-        self._looked_ns = 0  # when `tick` was last called
+        self.kill_error = b""  # if set, the error that terminates the running script
+        self._last_tick_ns = 0  # when `tick` was last called
         self.session = ScriptSession(
             0, engine.ks.dbs[0], Address("?:0", "?:0"), engine.monotonic_ms
         )
@@ -174,7 +174,7 @@ class Scripting:
             flags, code = read_script(text)
             chunk, problem = self._eval_sandbox().compile(code, b"@user_script")
             if problem == NO_MEMORY and self._evictable:
-                self._make_room(for_scripts=_CACHED_MAX)
+                self._evict_scripts(for_scripts=_CACHED_MAX)
                 chunk, problem = self._eval_sandbox().compile(code, b"@user_script")
             if chunk is None:
                 raise Error(b"ERR Error compiling script (new function): " + problem)
@@ -183,13 +183,13 @@ class Scripting:
             script = Script(sha1(text).hexdigest().encode(), text, flags, chunk)
             self.scripts[script.sha] = self._by_text[text] = script
             if not keep:
-                self._make_room()
+                self._evict_scripts()
                 self._evictable[script.sha] = None
         elif keep:
             self._evictable.pop(script.sha, None)
         return script
 
-    def _make_room(self, for_scripts: int = 1) -> None:
+    def _evict_scripts(self, for_scripts: int = 1) -> None:
         while len(self._evictable) > _CACHED_MAX - for_scripts:
             oldest = next(iter(self._evictable))
             del self._evictable[oldest]
@@ -220,9 +220,9 @@ class Scripting:
         if flags is not None:
             self._check_flags(ctx.session, flags, read_only)
             read_only = read_only or "no-writes" in flags
-        elif Place.LINK in self.engine.gates and not ctx.session.trusted:
+        elif GateOrder.LINK in self.engine.gates and not ctx.session.trusted:
             raise Error(MASTERDOWN)
-        run = Run(script.sha, ctx.session, False, read_only, flags, self.engine.clock_ns())
+        run = ScriptRun(script.sha, ctx.session, False, read_only, flags, self.engine.clock_ns())
         return self._perform(ctx, run, self._eval_sandbox(), script.chunk, keys, args)
 
     def call_function(
@@ -237,7 +237,7 @@ class Scripting:
         """Run a library function and return its reply. Errors are handled as in ``evaluate``."""
         flags = function.flags
         self._check_flags(ctx.session, flags, read_only)
-        run = Run(
+        run = ScriptRun(
             function.name,
             ctx.session,
             True,
@@ -292,21 +292,21 @@ class Scripting:
         if "no-writes" not in flags:
             if read_only:
                 raise Error("ERR Can not execute a script with write flag using *_ro command.")
-            if Place.REPLICAS in engine.gates:
+            if GateOrder.REPLICAS in engine.gates:
                 raise Error(NOREPLICAS)
-            if Place.ROLE in engine.gates:
+            if GateOrder.ROLE in engine.gates:
                 raise Error(READONLY)
             if self._saver.denies_writes:
                 raise Error(MISCONF)
             if self._evictor.full and not allows_oom(flags):
                 raise Error(OOM)
-        if "allow-stale" not in flags and Place.LINK in engine.gates:
+        if "allow-stale" not in flags and GateOrder.LINK in engine.gates:
             raise Error(MASTERDOWN)
 
     def _perform(
         self,
         ctx: Context,
-        run: Run,
+        run: ScriptRun,
         sandbox: Sandbox,
         chunk: Any,
         keys: int,
@@ -327,10 +327,10 @@ class Scripting:
         ctx.session = session
         limit_ms = engine.config.busy_reply_threshold
         self.deadline_ns = (
-            run.started_ns + (limit_ms if limit_ms > 0 else _TIME_STANDS_MS) * 1_000_000
+            run.started_ns + (limit_ms if limit_ms > 0 else _TIME_FROZEN_MS) * 1_000_000
         )
-        self.verdict = b""
-        self._looked_ns = run.started_ns
+        self.kill_error = b""
+        self._last_tick_ns = run.started_ns
         self.run = run
         self.failures = 0
         if not unit.depth:
@@ -346,10 +346,10 @@ class Scripting:
             # The script itself is not propagated, its effects are.
             unit.begin_command(engine.ks.dirty)
             if engine.busy:
-                self._calm_down()
+                self._end_busy_state()
         return outcome[1] if outcome[0] == PLAIN else self._reply(run, outcome)
 
-    def _reply(self, run: Run, outcome: Any) -> Reply:
+    def _reply(self, run: ScriptRun, outcome: Any) -> Reply:
         """Return the reply of a script whose result is not a plain value, or raise its Error."""
         mark = outcome[0]
         if mark == WIRE:
@@ -361,7 +361,7 @@ class Scripting:
             counted = outcome[2]
         else:
             text, counted, source, line = outcome[1:]
-            text = self.verdict or text
+            text = self.kill_error or text
             where = b", on %b:%d." % (source, line) if source else b""
             error = Error(b"%b script: %b%b" % (text, run.name, where))
         if counted:
@@ -396,7 +396,7 @@ class Scripting:
 
     # The running script
 
-    def overdue(self, now_ns: int) -> bool:
+    def on_deadline(self, now_ns: int) -> bool:
         """Handle a passed deadline by serving other clients; return whether the script must end.
 
         The first call logs a warning and makes the server busy. While a library is loading, the
@@ -404,7 +404,7 @@ class Scripting:
         """
         run, engine = self.run, self.engine
         if self._loading is not None:
-            self.verdict = _LOAD_TIMEOUT
+            self.kill_error = _LOAD_TIMEOUT
             return True
         if run is None:
             return False
@@ -421,10 +421,10 @@ class Scripting:
                 engine.refresh_all()
             self._serve_others()
             if engine.exit_status is not None:
-                self.verdict = _STOPPED
+                self.kill_error = _STOPPED
         engine.ks.unit.time_us = 0  # let TIME advance: the script may be polling it
         self.deadline_ns = engine.clock_ns() + _POLL_INTERVAL_NS
-        return bool(self.verdict)
+        return bool(self.kill_error)
 
     def _serve_others(self) -> None:
         """Serve other clients, preserving the script's execution context."""
@@ -435,7 +435,7 @@ class Scripting:
         finally:
             ctx.session, ctx.db, ctx.argv, engine.running = saved
 
-    def _calm_down(self) -> None:
+    def _end_busy_state(self) -> None:
         self.engine.busy, self.engine.was_busy = "", True
         self.engine.refresh_all()
         self.engine.log("warning", "The slow script has ended.")
@@ -452,7 +452,7 @@ class Scripting:
             raise Error(UNKILLABLE)
         if run.is_function != function:
             raise Error(_busy_text(run))
-        self.verdict = _KILLED
+        self.kill_error = _KILLED
 
     # Callbacks from Lua
 
@@ -465,17 +465,17 @@ class Scripting:
         """
         try:
             now_ns = self.engine.clock_ns()
-            spent_ns = now_ns - self._looked_ns
+            spent_ns = now_ns - self._last_tick_ns
             if now_ns > self.deadline_ns:
-                if self.overdue(now_ns):
+                if self.on_deadline(now_ns):
                     return 0
                 now_ns = self.engine.clock_ns()
-            self._looked_ns = now_ns
+            self._last_tick_ns = now_ns
             if _FAST_NS <= spent_ns <= _SLOW_NS:
                 return None
-            return _SOON if spent_ns > _SLOW_NS else HOOK_INTERVAL
+            return _SHORT_HOOK_INTERVAL if spent_ns > _SLOW_NS else HOOK_INTERVAL
         except Exception:
-            self.verdict = self.defect("a look at the clock").text
+            self.kill_error = self.on_internal_error("a look at the clock").text
             return 0
 
     def limit_propagation(self, since: int, targets: int) -> None:
@@ -487,10 +487,10 @@ class Scripting:
         """Write a script's message to the server log (redis.log)."""
         self.engine.log(_LEVELS[level], text.decode("utf-8", "surrogateescape"))
 
-    def defect(self, where: str) -> Error:
+    def on_internal_error(self, where: str) -> Error:
         """Log the internal exception being handled, and return an error for the script."""
         hidden = self.engine.config.hide_user_data_from_log
-        for line in (f"=== BUG REPORT: {where} failed in a script", *story(hidden)):
+        for line in (f"=== BUG REPORT: {where} failed in a script", *traceback_lines(hidden)):
             self.engine.log("warning", line)
         self.engine.stats.unexpected_errors += 1
         return Error("ERR internal error, see the server's log")
@@ -504,12 +504,12 @@ class Scripting:
         if chunk is None:
             raise Error(b"ERR Error compiling function: " + problem)
         self._loading = library
-        self.verdict = b""
-        self._looked_ns = self.engine.clock_ns()
-        self.deadline_ns = self._looked_ns + _LOAD_LIMIT_NS
+        self.kill_error = b""
+        self._last_tick_ns = self.engine.clock_ns()
+        self.deadline_ns = self._last_tick_ns + _LOAD_LIMIT_NS
         try:
             failure = sandbox.load(chunk)
-            failure = self.verdict or failure
+            failure = self.kill_error or failure
         finally:
             self._loading = None
             self.deadline_ns = _NEVER
@@ -579,6 +579,6 @@ class Scripting:
         )
 
 
-def _busy_text(run: Run) -> str:
+def _busy_text(run: ScriptRun) -> str:
     """Return the BUSY error that other clients receive while this script runs."""
     return BUSY_FUNCTION if run.is_function else BUSY_SCRIPT

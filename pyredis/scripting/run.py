@@ -30,7 +30,7 @@ def allows_oom(flags: frozenset[str] | None) -> bool:
     return flags is not None and not flags.isdisjoint(("allow-oom", "no-writes"))
 
 
-class Run:
+class ScriptRun:
     """The state of one execution of a script or function.
 
     ``name`` is the script's SHA1 or the function's name. ``argv`` (the calling command) and

@@ -19,7 +19,7 @@ from importlib.resources import files
 from itertools import islice
 from typing import Any, Final, NoReturn
 
-from pyredis.scripting.bytecode import Interrupted, TooManyNamed, adapted
+from pyredis.scripting.bytecode import Interrupted, TooManyParameters, adapted
 from pyredis.scripting.run import FAILED, HOOK_INTERVAL, NO_MEMORY, WAITING
 
 MEMORY_MAX_BYTES: Final = 1 << 30
@@ -107,7 +107,7 @@ class Sandbox:
         """Return the rewritten chunk, (None, line) if it is rejected, or (None, 0) if killed."""
         try:
             return adapted(dump, lambda: self._tick() != 0)
-        except TooManyNamed as error:
+        except TooManyParameters as error:
             return None, error.line
         except Interrupted:
             return None, 0

@@ -27,7 +27,7 @@ from pyredis.compiling import docstring
 from pyredis.specs.secrets import Secrets
 
 Handler = Callable[..., Any]
-AtOnce = Callable[[Any, list[list[bytes]]], list[Any] | None]
+BulkHandler = Callable[[Any, list[list[bytes]]], list[Any] | None]
 """A bulk handler for a pipeline of one command. It takes a context and the arguments by position.
 
 It returns all replies, provided that every request succeeds, none sets ``work_pending``, and every
@@ -97,7 +97,7 @@ class Spec:
     replaced_by: str = ""
     deprecated_since: str = ""
     secrets: Secrets | None = None
-    at_once: AtOnce | None = None
+    at_once: BulkHandler | None = None
 
     @property
     def summary(self) -> str:
@@ -155,7 +155,7 @@ class CommandGroup:
         internal: bool = False,
         group: str | None = None,
         secrets: Secrets | None = None,
-        at_once: AtOnce | None = None,
+        at_once: BulkHandler | None = None,
     ) -> Callable[[Handler], Handler]:
         """Return a decorator that records a ``Spec`` for a handler.
 
@@ -232,12 +232,12 @@ class Entry:
 
 
 LATENCY_BUCKETS: Final = 65
-_SLOW_AT_TIMES: Final = ("LOLWUT", "PUBLISH", "SPUBLISH")  # PUBLISH tries every pattern
+_SOMETIMES_SLOW: Final = ("LOLWUT", "PUBLISH", "SPUBLISH")  # PUBLISH tries every pattern
 
 
 def _is_constant_time(spec: Spec) -> bool:
     fast = "fast" in spec.flags and "blocking" not in spec.flags
-    return (fast and spec.name not in _SLOW_AT_TIMES) or spec.name in ("SET", "MSET")
+    return (fast and spec.name not in _SOMETIMES_SLOW) or spec.name in ("SET", "MSET")
 
 
 def _entry(spec: Spec) -> Entry:
@@ -390,12 +390,12 @@ class Table:
                 return None
             entry = self.entries[original]
             if name not in self.by_token:
-                self._introduce(name, entry)
+                self._register_first_use(name, entry)
         if entry.children and len(argv) > 1:
             return entry.children.get(argv[1].upper(), entry)
         return entry
 
-    def _introduce(self, name: bytes, entry: Entry) -> None:
+    def _register_first_use(self, name: bytes, entry: Entry) -> None:
         """Add a command to ``in_use`` and to the hot path's lookup tables on its first use."""
         self.in_use += (entry, *entry.children.values())
         parts = {2: self.of_two, 3: self.of_three, 4: self.of_four}

@@ -32,7 +32,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, BinaryIO, Final, NamedTuple
 
 from pyredis.client.blocking import Client, ResponseError, Target
-from pyredis.persistence.aof.manifest import SUFFIX, Manifest, ManifestError, Part, decode
+from pyredis.persistence.aof.manifest import SUFFIX, AofFile, Manifest, ManifestError, decode
 from pyredis.tools.check_aof import AOF_FOLDER, Failed, Options, check, good_size
 from pyredis.tools.check_rdb import RdbCheck
 from pyredis.tools.console import CHUNK_BYTES, ToolError, cause, chunks, free_path, reason
@@ -304,7 +304,7 @@ def _new_path(folder: str) -> str:
 
 def _open_parts(
     source: str, filename: str, opened: contextlib.ExitStack
-) -> tuple[Manifest, list[tuple[Part, BinaryIO, int]]]:
+) -> tuple[Manifest, list[tuple[AofFile, BinaryIO, int]]]:
     """Open all files of a multi-part AOF, retrying if the manifest changes meanwhile.
 
     Return the manifest and a list of (part, open file, size). Raises OSError or ToolError.
@@ -316,7 +316,7 @@ def _open_parts(
             manifest = decode(text)
         except ManifestError as error:
             raise ToolError(f"{source}: {error}") from error
-        files: list[tuple[Part, BinaryIO, int]] = []
+        files: list[tuple[AofFile, BinaryIO, int]] = []
         failure: OSError | None = None
         try:
             for part in manifest.parts:
@@ -339,7 +339,7 @@ def _content(path: str) -> bytes:
 
 
 def _copy_parts(
-    folder: str, manifest: Manifest, files: list[tuple[Part, BinaryIO, int]]
+    folder: str, manifest: Manifest, files: list[tuple[AofFile, BinaryIO, int]]
 ) -> Iterator[File]:
     os.mkdir(os.path.join(folder, AOF_FOLDER))
     for part, file, size in files:

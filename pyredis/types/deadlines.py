@@ -38,7 +38,7 @@ class Deadlines(Generic[Name]):
         """Return an independent collection with the same deadlines. O(n)."""
         twin: Deadlines[Name] = Deadlines()
         twin.when = self.when.copy()
-        twin._tidy()
+        twin._compact()
         return twin
 
     def set(self, name: Name, when_ms: int) -> None:
@@ -82,9 +82,9 @@ class Deadlines(Generic[Name]):
 
     def _bound(self) -> None:
         if len(self._heap) > 2 * len(self.when) + _STALE_MIN:
-            self._tidy()
+            self._compact()
 
-    def _tidy(self) -> None:
+    def _compact(self) -> None:
         self._heap = [(when_ms, name) for name, when_ms in self.when.items()]
         heapify(self._heap)
 

@@ -140,7 +140,7 @@ def forget_count(value: bytearray) -> None:
 # Adding
 
 
-def place_of(element: Bytes) -> tuple[int, int]:
+def register_and_rank(element: Bytes) -> tuple[int, int]:
     """Hash an element and return (register index, rank). O(length)."""
     size = len(element)
     h = _SEED ^ size * _M  # masked to 64 bits only where the excess would matter
@@ -162,7 +162,7 @@ def add(value: bytearray, element: Bytes, sparse_max_bytes: int) -> bool:
 
     The caller must invalidate the cached cardinality. Raises Corrupt.
     """
-    index, rank = place_of(element)
+    index, rank = register_and_rank(element)
     if value[4] == _DENSE:
         return _set_dense(value, index, rank)
     return _set_sparse(value, index, rank, sparse_max_bytes, _BEGIN)[0]
@@ -187,15 +187,15 @@ def _set_dense(value: bytearray, index: int, rank: int) -> bool:
     return True
 
 
-_Spot = tuple[int, int]
+_SparsePosition = tuple[int, int]
 """The position of an opcode: its byte offset and the first register it covers."""
 
-_BEGIN: Final[_Spot] = (HEADER_BYTES, 0)
+_BEGIN: Final[_SparsePosition] = (HEADER_BYTES, 0)
 
 
 def _set_sparse(
-    value: bytearray, index: int, rank: int, max_bytes: int, start: _Spot
-) -> tuple[bool, _Spot]:
+    value: bytearray, index: int, rank: int, max_bytes: int, start: _SparsePosition
+) -> tuple[bool, _SparsePosition]:
     """Increase a sparse register to `rank` if it is lower, converting to dense if necessary.
 
     The search begins at `start`. Return whether the register changed, and the position at which a
@@ -221,7 +221,9 @@ def _set_sparse(
     return True, start
 
 
-def _locate(value: bytearray, index: int, start: _Spot) -> tuple[_Spot, int, int, int, int, int]:
+def _locate(
+    value: bytearray, index: int, start: _SparsePosition
+) -> tuple[_SparsePosition, int, int, int, int, int]:
     """Find the sparse opcode that covers register `index`. Raises Corrupt.
 
     Return (start position for later searches, offset of the previous opcode, offset of this opcode,

@@ -5,7 +5,7 @@ survives writes. `KeyIndex` adds both. It is built on first use.
 
 Terms
     live    the keys currently in the collection
-    order   a list of keys without duplicates; a position (`place`) is an index into it
+    order   a list of keys without duplicates; a position (`sweep_position`) is an index into it
     stale   keys that were deleted but are still in `order`
 
     set(order) == live | stale        live & stale == {}
@@ -42,7 +42,7 @@ Bound on stale entries
 Cached hashes
     Eviction samples many keys and looks up data by their hashes. Reading the hash from the key
     object causes a CPU cache miss that costs more than the rest of the work, so the hashes can
-    be cached in `numbers`, an array parallel to `order`. 0 means not yet computed.
+    be cached in `hashes`, an array parallel to `order`. 0 means not yet computed.
 
 A collection keeps its index for life, because rebuilding it would change positions and invalidate
 the cursors of scans in progress.
@@ -67,14 +67,14 @@ class KeyIndex:
     removes.
     """
 
-    __slots__ = ("numbers", "order", "place", "stale")
+    __slots__ = ("hashes", "order", "stale", "sweep_position")
 
     def __init__(self, keys: Iterable[bytes] = ()) -> None:
         """Index the given keys, which must be distinct. O(n)."""
         self.order: list[bytes] = list(keys)
         self.stale: set[bytes] = set()
-        self.place = 0  # the position where the next sweep resumes
-        self.numbers: array[int] | None = None  # the hashes of the listed keys
+        self.sweep_position = 0  # the position where the next sweep resumes
+        self.hashes: array[int] | None = None  # the hashes of the listed keys
 
     def __len__(self) -> int:
         """Return the number of live keys. O(1)."""
@@ -86,15 +86,15 @@ class KeyIndex:
             self.stale.remove(key)
         else:
             self.order.append(key)
-            if self.numbers is not None:
-                self.numbers.append(hash(key))
+            if self.hashes is not None:
+                self.hashes.append(hash(key))
 
     def discard(self, key: bytes) -> None:
         """Mark a live key as deleted. O(1). Discarding an unknown key corrupts the index."""
         stale = self.stale
         stale.add(key)
         if len(stale) * 2 > len(self.order) + 2 * SLACK:
-            self.tidy(SWEEP)
+            self.compact(SWEEP)
 
     def spread(self, rng: Random, count: int) -> list[int]:
         """Return evenly spaced positions, of which about `count` or more hold live keys.
@@ -121,11 +121,11 @@ class KeyIndex:
             places = [place for place, key in enumerate(order) if key not in stale][-count:]
         return places
 
-    def numbers_at(self, places: Sequence[int]) -> list[int]:
+    def hashes_at(self, places: Sequence[int]) -> list[int]:
         """Return the hashes of the keys at these k positions, and cache them. O(k)."""
-        numbers = self.numbers
+        numbers = self.hashes
         if numbers is None:
-            numbers = self.numbers = array("q", bytes(8 * len(self.order)))
+            numbers = self.hashes = array("q", bytes(8 * len(self.order)))
         found = [numbers[place] for place in places]
         if 0 in found:
             order = self.order
@@ -136,7 +136,7 @@ class KeyIndex:
 
     def cut(self, place: int) -> None:
         """Remove the entry at a position, live or stale, by moving the last entry there. O(1)."""
-        order, numbers = self.order, self.numbers
+        order, numbers = self.order, self.hashes
         order[place] = order[-1]
         order.pop()
         if numbers is not None:
@@ -147,8 +147,8 @@ class KeyIndex:
         """Remove all keys from the index."""
         self.order.clear()
         self.stale.clear()
-        self.place = 0
-        self.numbers = None
+        self.sweep_position = 0
+        self.hashes = None
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
         """Visit `count` >= 1 positions; return the next cursor (0 at the end) and the live keys.
@@ -191,7 +191,7 @@ class KeyIndex:
         while True:
             place = int(rng.random() * len(order))
             key = order[place]
-            if self.numbers is not None:
+            if self.hashes is not None:
                 self.cut(place)
             else:
                 order[place] = order[-1]
@@ -200,7 +200,7 @@ class KeyIndex:
                 return key
             if key not in stale:
                 if len(stale) * 2 > len(order) + 2 * SLACK:
-                    self.tidy(SWEEP)
+                    self.compact(SWEEP)
                 return key
             stale.remove(key)
 
@@ -215,12 +215,12 @@ class KeyIndex:
         picked = (self.sample(rng) for _ in range(count))
         return [key for key in picked if key is not None]
 
-    def tidy(self, budget: int) -> None:
+    def compact(self, budget: int) -> None:
         """Remove stale entries for at most `budget` steps, resuming where the last call stopped.
 
         A step either drops a stale entry at the right end or inspects one position. O(budget).
         """
-        order, stale, place = self.order, self.stale, self.place
+        order, stale, place = self.order, self.stale, self.sweep_position
         for _ in range(budget):
             if not stale:
                 # An emptied set keeps its large table until it is cleared, which is O(1) now.
@@ -238,7 +238,7 @@ class KeyIndex:
                 self.cut(place)
                 stale.remove(key)
             place += 1
-        self.place = place
+        self.sweep_position = place
 
     def _check(self, live: AbstractSet[bytes]) -> None:
         """Assert every invariant against the keys the owner really holds."""
@@ -247,8 +247,8 @@ class KeyIndex:
         assert listed == live | self.stale, "listed keys are not live and stale ones together"
         assert not live & self.stale, "a live key is marked stale"
         assert len(self) == len(live)
-        if self.numbers is not None:
-            assert len(self.numbers) == len(self.order)
-            pairs = zip(self.numbers, self.order, strict=True)
+        if self.hashes is not None:
+            assert len(self.hashes) == len(self.order)
+            pairs = zip(self.hashes, self.order, strict=True)
             assert all(number in (0, hash(key)) for number, key in pairs)
         assert len(self.stale) * 4 <= len(self.order) * 3 + 4 * SLACK, "too many stale entries"

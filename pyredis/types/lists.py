@@ -326,12 +326,12 @@ class List:
         self.size = _EMPTY_BYTES + sum(map(entry_bytes, self.items))
         self._shrink((), fill)
 
-    def make_room(self, value: bytes, fill: int) -> None:
+    def convert_for(self, value: bytes, fill: int) -> None:
         """Convert to a deque if adding ``value`` would require it, without adding the value."""
         if self.size is not None and isinstance(self.items, list):
-            self._go_over(self.size + len(value), len(self.items) + 1, fill)
+            self._convert(self.size + len(value), len(self.items) + 1, fill)
 
-    def _go_over(self, size: int, count: int, fill: int) -> None:
+    def _convert(self, size: int, count: int, fill: int) -> None:
         bytes_max, count_max = limits(fill)
         if size > bytes_max or count > count_max:
             self.items = deque(self.items)
@@ -352,7 +352,7 @@ class List:
         items = self.items
         count = len(items) + len(values)
         if isinstance(items, list) and (fill >= 0 or size + raw > _NODE_BYTES[0]):
-            self._go_over(size + raw, count, fill)
+            self._convert(size + raw, count, fill)
         if count > LONG and type(self.items) is deque:
             self.size = None
         else:

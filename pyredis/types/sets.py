@@ -111,7 +111,7 @@ class Set(Keyed):
         for member in members:
             if member not in held:
                 if self.form < HASHTABLE:
-                    self._make_room(member, limits)
+                    self._convert_for(member, limits)
                     held = self.members
                 held[member] = None
                 if index is not None:
@@ -132,7 +132,7 @@ class Set(Keyed):
         if self.form == LISTPACK and count > limits.set_max_listpack_entries:
             self.form = HASHTABLE
 
-    def _make_room(self, member: bytes, limits: Limits) -> None:
+    def _convert_for(self, member: bytes, limits: Limits) -> None:
         """Convert to a larger encoding if the current one cannot hold this new member.
 
         Converting an intset is O(n), and happens at most once per set.
@@ -225,10 +225,10 @@ def intersection(sets: Sequence[Set]) -> Iterable[bytes]:
     common: Iterable[bytes] = smallest.members  # not copied: the caller may stop early
     if not others or smallest.form == INTSET:
         common = smallest.listing()
-    return sifted(common, [other.members for other in others])
+    return filter_members(common, [other.members for other in others])
 
 
-def sifted(
+def filter_members(
     members: Iterable[bytes], others: Iterable[Container[bytes]], wanted: bool = True
 ) -> Iterable[bytes]:
     """Return the members that are in all of ``others``, or in none if ``wanted`` is false.
@@ -263,5 +263,5 @@ def difference(first: Set, others: Sequence[Set]) -> Iterable[bytes]:
     kept = first.listing()
     members = [other.members for other in dict.fromkeys(others)]
     if len(first) * len(members) <= len(first) + sum(map(len, members)):
-        return sifted(kept, members, wanted=False)
-    return sifted(kept, [frozenset().union(*members)], wanted=False)
+        return filter_members(kept, members, wanted=False)
+    return filter_members(kept, [frozenset().union(*members)], wanted=False)

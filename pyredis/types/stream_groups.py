@@ -43,7 +43,7 @@ _BLOCK: Final = 500  # entries per block; up to twice as many after inserts in t
 _first = itemgetter(0)
 
 
-def one_more(count: int) -> int:
+def saturating_increment(count: int) -> int:
     """Return ``count`` + 1, saturating at COUNT_MAX."""
     return min(count + 1, COUNT_MAX)
 
@@ -184,12 +184,12 @@ class Group:
             other = twin.consumers[name] = Consumer(name, consumer.seen_ms)
             other.active_ms = consumer.active_ms
         for entry_id, nack in self.pending.items():
-            its_twin = Nack(nack.consumer, nack.time_ms, nack.delivered)
-            twin.pending.add(entry_id, its_twin)
-            twin.consumers[nack.consumer].pending.add(entry_id, its_twin)
+            copied = Nack(nack.consumer, nack.time_ms, nack.delivered)
+            twin.pending.add(entry_id, copied)
+            twin.consumers[nack.consumer].pending.add(entry_id, copied)
         return twin
 
-    def give(self, entry_id: int, consumer: Consumer, now_ms: int) -> Nack:
+    def assign(self, entry_id: int, consumer: Consumer, now_ms: int) -> Nack:
         """Make an entry pending for a consumer, with delivery count 1, replacing any owner."""
         nack = self.pending.get(entry_id)
         if nack is None:
@@ -197,12 +197,12 @@ class Group:
             self.pending.add(entry_id, nack)
             consumer.pending.add(entry_id, nack)
         else:
-            self.hand_over(entry_id, nack, consumer)
+            self.transfer(entry_id, nack, consumer)
             nack.time_ms = now_ms
             nack.delivered = 1
         return nack
 
-    def hand_over(self, entry_id: int, nack: Nack, consumer: Consumer) -> None:
+    def transfer(self, entry_id: int, nack: Nack, consumer: Consumer) -> None:
         """Transfer ownership of a pending entry to a consumer."""
         if nack.consumer != consumer.name:
             self.consumers[nack.consumer].pending.remove(entry_id)
@@ -218,7 +218,7 @@ class Group:
         self.consumers[nack.consumer].pending.remove(entry_id)
         return True
 
-    def dismiss(self, consumer: Consumer) -> int:
+    def remove_consumer(self, consumer: Consumer) -> int:
         """Remove a consumer and its pending entries; return the number of those entries."""
         for entry_id, _ in consumer.pending.items():
             self.pending.remove(entry_id)
@@ -227,9 +227,9 @@ class Group:
 
     def advance(self, stream: Stream, entry_id: int) -> None:
         """Advance ``last_id`` to an entry that is being delivered, and update ``entries_read``."""
-        unread_gone = self.last_id < stream.first_id or stream.has_deleted_from(self.last_id)
-        if self.entries_read != UNKNOWN and not unread_gone:
-            self.entries_read = one_more(self.entries_read)
+        unread_deleted = self.last_id < stream.first_id or stream.has_deleted_from(self.last_id)
+        if self.entries_read != UNKNOWN and not unread_deleted:
+            self.entries_read = saturating_increment(self.entries_read)
         elif stream.entries_added:
             before = stream.entries_before(entry_id)
             self.entries_read = UNKNOWN if before is None else before

@@ -40,7 +40,7 @@ from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Final
 
 from pyredis.types.lists import entry_bytes, measure
-from pyredis.types.stream_groups import Group, one_more
+from pyredis.types.stream_groups import Group, saturating_increment
 from pyredis.types.stream_ids import ID_MAX, SEQ_MAX, format_id
 from pyredis.types.weight import UNIT_BYTES, weights
 
@@ -152,7 +152,7 @@ class Node:
         del self.ids[start:stop]
         del self.entries[start:stop]
 
-    def drop_these(self, doomed: Sequence[int]) -> None:
+    def drop_ids(self, doomed: Sequence[int]) -> None:
         """Delete the entries with these IDs, which are in ascending order. O(entries)."""
         self.drop_at({bisect_left(self.ids, entry_id) for entry_id in doomed})  # IDs could collide
 
@@ -260,7 +260,7 @@ class Stream:
             if count == 1 and not node.deleted:
                 self.payload += node.frame_bytes()
         self.length += 1
-        self.entries_added = one_more(self.entries_added)
+        self.entries_added = saturating_increment(self.entries_added)
         self.last_id = entry_id
 
     def delete(self, entry_id: int) -> bool:
@@ -274,10 +274,10 @@ class Stream:
         at, index = place
         node = self.nodes[at]
         if len(node.ids) == 1:
-            self._weigh([node], -1)
+            self._account([node], -1)
             del self.nodes[at]
         else:
-            self._weigh_part(node, index, index + 1)
+            self._account_removed(node, index, index + 1)
             node.drop(index, index + 1)
         self.length -= 1
         self.max_deleted_id = max(self.max_deleted_id, entry_id)
@@ -331,25 +331,25 @@ class Stream:
                 break
             else:
                 count = part_of(node)
-                self._weigh_part(node, 0, count)
+                self._account_removed(node, 0, count)
                 node.drop(0, count)
             self.length -= count
             removed += count
             if not whole:
                 break
-        self._weigh(self.nodes[:freed], -1)
+        self._account(self.nodes[:freed], -1)
         del self.nodes[:freed]
         return removed
 
     def trim_some(
         self,
-        may_go: Callable[[int], bool],
+        may_trim: Callable[[int], bool],
         length: int,
         min_id: int,
         whole_nodes: bool = False,
         limit: int = 0,
     ) -> list[int]:
-        """Trim the oldest entries whose IDs satisfy `may_go`, skipping others; return the IDs.
+        """Trim the oldest entries whose IDs satisfy `may_trim`, skipping others; return the IDs.
 
         Trimming stops when `length` entries remain or `min_id` is reached. With `whole_nodes`, it
         only touches nodes that ordinary trimming would free entirely. With a `limit`, it only
@@ -367,14 +367,14 @@ class Stream:
                 break
             seen += count
             below = node.ids[: bisect_left(node.ids, min_id)]
-            doomed = list(islice(filter(may_go, below), surplus))
+            doomed = list(islice(filter(may_trim, below), surplus))
             if len(doomed) < count:
                 nodes.append(node)
-                self._weigh([node], -1)
-                node.drop_these(doomed)
-                self._weigh([node], 1)
+                self._account([node], -1)
+                node.drop_ids(doomed)
+                self._account([node], 1)
             else:
-                self._weigh([node], -1)
+                self._account([node], -1)
             self.length -= len(doomed)
             gone += doomed
             if len(below) < count:
@@ -395,13 +395,13 @@ class Stream:
         """Return the approximate memory used by the consumer groups, in bytes. O(groups)."""
         return sum(group.memory_bytes() for group in self.groups.values())
 
-    def _weigh(self, nodes: Sequence[Node], sign: int) -> None:
+    def _account(self, nodes: Sequence[Node], sign: int) -> None:
         """Add (``sign`` 1) or subtract (-1) the memory of these nodes in ``payload``."""
         if self.payload is not None:
             for node in nodes:
                 self.payload += sign * (node.frame_bytes() + node.payload_of(0, len(node.ids)))
 
-    def _weigh_part(self, node: Node, start: int, stop: int) -> None:
+    def _account_removed(self, node: Node, start: int, stop: int) -> None:
         """Subtract from ``payload`` the entries in [start, stop) of a node, before removal."""
         if self.payload is not None:
             self.payload -= node.payload_of(start, stop)

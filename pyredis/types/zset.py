@@ -156,7 +156,7 @@ class ZSet:
         """Return the encoding name reported by OBJECT ENCODING. `limits` is unused."""
         return b"skiplist" if self.skiplist else b"listpack"
 
-    def outgrow(self, member: bytes, max_entries: int, max_value: int) -> None:
+    def convert_for(self, member: bytes, max_entries: int, max_value: int) -> None:
         """Switch to the skiplist encoding if adding this new member would exceed a limit. O(1).
 
         Call this before `add`, because Redis converts first. It is unnecessary once `skiplist` is
@@ -273,7 +273,7 @@ class ZSet:
     def rank(self, member: bytes) -> int | None:
         """Return the zero-based rank of a member, or None if it is not in the set. O(log n)."""
         score = self.scores.get(member)
-        return None if score is None else self._place(score, member)
+        return None if score is None else self._count_before(score, member)
 
     def range_by_rank(self, start: int, stop: int) -> list[Entry]:
         """Return the k entries of a rank interval. O(log n + k)."""
@@ -297,11 +297,13 @@ class ZSet:
         if lowex and low == inf:
             start = len(self.scores)
         else:
-            start = self._place(nextafter(low, inf) if lowex else low, b"")
+            start = self._count_before(nextafter(low, inf) if lowex else low, b"")
         if highex:
-            stop = self._place(high, b"")
+            stop = self._count_before(high, b"")
         else:
-            stop = len(self.scores) if high == inf else self._place(nextafter(high, inf), b"")
+            stop = (
+                len(self.scores) if high == inf else self._count_before(nextafter(high, inf), b"")
+            )
         return start, max(start, stop)
 
     def lex_bounds(self, low: LexBound, high: LexBound) -> tuple[int, int]:
@@ -311,10 +313,10 @@ class ZSet:
         lexicographic order, and unspecified if not, as in Redis. To exclude a member, the search
         uses its immediate successor: the member followed by a zero byte.
         """
-        start = self._lex_place(low, low.exclusive)
-        return start, max(start, self._lex_place(high, not high.exclusive))
+        start = self._count_before_bound(low, low.exclusive)
+        return start, max(start, self._count_before_bound(high, not high.exclusive))
 
-    def _lex_place(self, bound: LexBound, after: bool) -> int:
+    def _count_before_bound(self, bound: LexBound, after: bool) -> int:
         """Return the number of entries before the bound, including its member if `after`."""
         order = self.order
         if bound.edge or not self.scores:
@@ -322,10 +324,10 @@ class ZSet:
         member = bound.member + b"\0" if after else bound.member
         lowest = order[0][0]
         if lowest == order[-1][0]:
-            return self._place(lowest, member)
+            return self._count_before(lowest, member)
         return bisect_left(order, member, key=itemgetter(1))
 
-    def _place(self, score: float, member: bytes) -> int:
+    def _count_before(self, score: float, member: bytes) -> int:
         """Return the number of entries less than this one."""
         order = self.order
         if isinstance(order, list):

@@ -323,7 +323,7 @@ def monitor(ctx: SentinelContext, name: bytes, host: bytes, port: bytes, quorum:
     service, machine, now_ms = _unpack(ctx)
     if not admin.monitor(machine, now_ms, *map(decode, (name, host, port, quorum))):
         # Only this client waits for the lookup; the command runs again until it has ended.
-        return Block((), 0, NULL_ARRAY, again_ms=now_ms + _LOOKUP_POLL_MS)
+        return Block((), 0, NULL_ARRAY, retry_ms=now_ms + _LOOKUP_POLL_MS)
     return _saved(service)
 
 

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from pyredis.config.config import encode
 from pyredis.config.file import Files, rewrite_file
-from pyredis.engine.hooks import Last
+from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.node.context import NodeContext
 from pyredis.node.info import Section
@@ -73,8 +73,8 @@ class Service(StateMachineComponent):
             Exit: lambda action: shell.exit(action.status),
         }
         self.schedule()
-        engine.last.set(Last.LOG, self.flush, True)
-        engine.work.endings.append(self._end)
+        engine.before_reply.set(BeforeReplyOrder.AOF, self.flush, True)
+        engine.jobs.on_exit.append(self._end)
 
     @property
     def now_ms(self) -> int:

@@ -235,7 +235,7 @@ def test_a_deleted_user_loses_the_connection(client: EngineClient) -> None:
     blocked.send("BLPOP", "list", 0)
     assert client("ACL", "DELUSER", "joe", "nobody") == 1
     assert (other.session.closing, blocked.session.closing) == ("now", "now")
-    assert client.engine.take_doomed() == [other.session, blocked.session]
+    assert client.engine.take_closing() == [other.session, blocked.session]
     assert not client.engine.waiters.blocked
 
 

@@ -446,7 +446,7 @@ def test_served_commands_are_propagated_and_emit_events(client: EngineClient) ->
     engine.feeds.append(
         Listener(lambda commands: units.append([b" ".join(argv).decode() for _, argv in commands]))
     )
-    engine.observe()
+    engine.update_observers()
     waiters = [client.another() for _ in range(4)]
     waiters[0].send("BLMOVE", "k1", "k2", "left", "RIGHT", 0)
     waiters[1].send("BLMPOP", 0, 1, "k2", "RIGHT", "COUNT", 5)
@@ -472,7 +472,7 @@ def test_expiry_is_propagated_before_the_client_blocks(client: EngineClient) -> 
     client("RPUSH", "l", "a")
     client("PEXPIRE", "l", 10)
     client.engine.feeds.append(Listener(units.append))
-    client.engine.observe()
+    client.engine.update_observers()
     client.clock.advance(11)
     client.send("BLPOP", "l", 0)
     assert units == [[(0, (b"DEL", b"l"))]]

@@ -162,7 +162,7 @@ def test_disconnected_subscriber_receives_nothing(client: EngineClient) -> None:
 def test_publish_is_propagated_to_replicas(client: EngineClient) -> None:
     units: list[object] = []
     client.engine.feeds.append(Listener(units.append))
-    client.engine.observe()
+    client.engine.update_observers()
     client("PUBLISH", "a", "m")
     client("SPUBLISH", "s", "m")
     client("SET", "a", "1")

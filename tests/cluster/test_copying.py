@@ -66,7 +66,7 @@ def test_both_sides_are_equal(seed: int, monkeypatch: pytest.MonkeyPatch) -> Non
     moving = span(0, 16383) & ~(1 << slot_of(b"c"))
     copy = Copy(engine, moving, sent.append)
     engine.feeds.append(copy)
-    engine.observe()
+    engine.update_observers()
     for _ in range(300):
         kind = rng.random()
         if kind < 0.3:
@@ -102,7 +102,7 @@ def copy_under_load(client: EngineClient, write: Callable[[int], object]) -> lis
     sent: list[bytes] = []
     copy, other = Copy(client.engine, ALL, sent.append), new_client().engine
     client.engine.feeds.append(copy)
-    client.engine.observe()
+    client.engine.update_observers()
     for turn in range(200):
         copy.send_some(SECOND_NS)
         write(turn)
@@ -197,7 +197,7 @@ def test_values_that_are_sent_in_pieces_keep_groups_and_deadlines(
     sent: list[bytes] = []
     copy = Copy(client.engine, ALL, sent.append)
     client.engine.feeds.append(copy)
-    client.engine.observe()
+    client.engine.update_observers()
     for _ in range(60):
         copy.send_some(SECOND_NS)
         change()

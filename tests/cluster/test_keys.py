@@ -25,7 +25,7 @@ def test_the_index_keeps_step() -> None:
         elif name not in db.data:
             db.put(name, b"x")
         db.indexed().sample(rng)
-        db.indexed().tidy(2)
+        db.indexed().compact(2)
         slot = slot_of(name)
         assert keys.count(db, slot) == sum(slot_of(key) == slot for key in db.data)
     assert keys.slots_of(db) == sum({1 << slot_of(key) for key in db.data})

@@ -252,7 +252,7 @@ def test_each_trimmed_key_reaches_replicas_between_the_mark_and_its_removal() ->
     client("SET", "b", "1")
     feed: Any = SimpleNamespace(kind="replicas", take=lambda _, data, head=b"": stream.append(data))
     client.engine.feeds.append(feed)
-    client.engine.observe()
+    client.engine.update_observers()
     trimmer = Trimmer(client.engine)
     trimmer.drop(1 << slot_of(b"b"))
     trimmer.step()

@@ -214,7 +214,7 @@ def test_an_unsynced_nodes_conf_is_synced_at_the_exit() -> None:
     client("CLUSTER", "SAVECONFIG")
     client("CLUSTER", "SETSLOT", 0, "IMPORTING", know(node, "a").id)
     assert not shell.is_synced
-    for ending in node.engine.endings:
+    for ending in node.engine.on_exit:
         ending()
     assert shell.is_synced
 
@@ -281,6 +281,6 @@ def test_replicate_restarts_a_replica_that_has_stopped() -> None:
     node.service.start()
     client, primary, replica = EngineClient(node, clock), know(node, "a"), node.replication.replica
     assert client("CLUSTER", "REPLICATE", primary.id) == b"OK"
-    replica.rest(node.engine.monotonic_ms, "a command is not understood")
+    replica.suspend(node.engine.monotonic_ms, "a command is not understood")
     assert client("CLUSTER", "REPLICATE", primary.id) == b"OK"
-    assert not replica.resting
+    assert not replica.is_suspended

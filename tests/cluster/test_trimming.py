@@ -71,12 +71,12 @@ def test_a_pause_of_writes_holds_it_up() -> None:
     node, _ = serving()
     fill(node, 3000)
     lose(node, ALL >> 1)
-    node.engine.serving.set_pause("test", node.engine.monotonic_ms + 1000, all_commands=False)
+    node.engine.unblocker.set_pause("test", node.engine.monotonic_ms + 1000, all_commands=False)
     before = len(node.engine.ks.dbs[0].data)
     turn(node)
     assert len(node.engine.ks.dbs[0].data) == before
     assert node.service.trimmer._deadline() is None
-    node.engine.serving.lift_pause("test")
+    node.engine.unblocker.lift_pause("test")
     run(node)
     assert len(node.engine.ks.dbs[0].data) < 5
 

@@ -289,7 +289,7 @@ def test_kill_by_address_in_the_old_form(client: EngineClient) -> None:
     client.engine.connect(Address("10.0.0.1:1", "127.0.0.1:6379"))
     assert client("CLIENT", "KILL", "10.0.0.1:1") == b"OK"
     assert client("CLIENT", "KILL", "10.0.0.1:1") == b"ERR No such client"
-    assert [session.id for session in client.engine.take_doomed()] == [2]
+    assert [session.id for session in client.engine.take_closing()] == [2]
 
 
 @pytest.mark.parametrize(
@@ -315,7 +315,7 @@ def test_kill_by_filters(client: EngineClient, filters: str, killed: set[int]) -
     client.another()("SUBSCRIBE", "a")
     client.engine.connect(Address("10.0.0.1:1", "10.0.0.2:6379"))
     assert client("CLIENT", "KILL", *filters.split()) == len(killed)
-    assert {session.id for session in client.engine.take_doomed()} == killed
+    assert {session.id for session in client.engine.take_closing()} == killed
 
 
 def test_who_kills_itself_still_gets_the_reply(client: EngineClient) -> None:

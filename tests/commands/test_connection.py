@@ -132,7 +132,7 @@ def test_binary_password() -> None:
 def test_quit_answers_and_ignores_what_follows(client: EngineClient) -> None:
     wire = client.raw(encode_command([b"PING"]) + encode_command([b"QUIT"]) + b"PING\r\n")
     assert wire == b"+PONG\r\n+OK\r\n"
-    assert client.engine.take_doomed() == [client.session]
+    assert client.engine.take_closing() == [client.session]
     assert client.session.closing == "reply"
     assert client.raw(b"PING\r\n") == b""
 

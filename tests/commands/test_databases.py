@@ -62,7 +62,7 @@ def large(client: EngineClient, monkeypatch: pytest.MonkeyPatch) -> LazyFree:
     client("MSET", *(word for n in range(5000) for word in (n, n)))
     lazyfree = client.engine.lazyfree
     monkeypatch.setattr(lazyfree, "_clock", SlowClock())
-    monkeypatch.setattr("pyredis.keyspace.lazyfree._AT_ONCE", 100)
+    monkeypatch.setattr("pyredis.keyspace.lazyfree._BULK_MAX", 100)
     return lazyfree
 
 

@@ -137,7 +137,7 @@ def feed(client: EngineClient) -> list[tuple[bytes, ...]]:
     """A list that will hold what is propagated from now on."""
     argvs: list[tuple[bytes, ...]] = []
     client.engine.feeds.append(Listener(lambda unit: argvs.extend(argv for _, argv in unit)))
-    client.engine.observe()
+    client.engine.update_observers()
     return argvs
 
 

@@ -64,7 +64,7 @@ def test_registers_are_the_highest_ranks(count: int) -> None:
     sparse, dense = hll.empty(), hll.empty()
     assert hll.make_dense(dense)
     for element in elements(count, count):
-        index, rank = hll.place_of(element)
+        index, rank = hll.register_and_rank(element)
         grew = rank > plain[index]
         plain[index] = max(rank, plain[index])
         assert hll.add(sparse, element, SPARSE_MAX_BYTES) == grew
@@ -171,7 +171,7 @@ def test_the_limit_of_sparse_values(twin: Twin, limit: int) -> None:
 
 def test_a_high_rank_makes_a_value_dense(twin: Twin) -> None:
     for element in (b"%d" % number for number in range(10**9)):
-        if hll.place_of(element)[1] > 16:
+        if hll.register_and_rank(element)[1] > 16:
             break
     twin("PFADD", "h", element)
     same_value(twin, "h")

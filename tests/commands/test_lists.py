@@ -380,14 +380,14 @@ def observed(client: EngineClient) -> tuple[list[Any], list[Any]]:
     commands: list[Any] = []
     engine = client.engine
     engine.feeds.append(Listener(commands.extend))
-    announce = engine.announce
+    announce = engine.notify_changes
 
     def note(changes: Any) -> None:
         events.extend((key, event) for _, key, event in changes if event not in ("new", "keymiss"))
         announce(changes)
 
-    engine.announce = note  # type: ignore[method-assign]
-    engine.observe()
+    engine.notify_changes = note  # type: ignore[method-assign]
+    engine.update_observers()
     engine.ks.observed = True
     return events, commands
 

@@ -19,9 +19,9 @@ from pyredis.types.sets import (
     LISTPACK,
     Set,
     difference,
+    filter_members,
     intersection,
     is_integer,
-    sifted,
     union,
 )
 from tests.support import EngineClient, Listener, Twin, new_client
@@ -220,7 +220,7 @@ def feed(client: EngineClient) -> list[tuple[bytes, ...]]:
     """A list that will hold what is propagated from now on."""
     argvs: list[tuple[bytes, ...]] = []
     client.engine.feeds.append(Listener(lambda unit: argvs.extend(argv for _, argv in unit)))
-    client.engine.observe()
+    client.engine.update_observers()
     return argvs
 
 
@@ -497,8 +497,8 @@ def test_what_counts_as_a_change(client: EngineClient) -> None:
 def test_a_million_sets_are_no_danger() -> None:
     """Iterators within iterators would end the process."""
     members = [b"a", b"b"]
-    assert list(sifted(members, [{b"a", b"c"}] * 1_000_000)) == [b"a"]
-    assert list(sifted(members, [{b"a", b"c"}] * 1_000_000, wanted=False)) == [b"b"]
+    assert list(filter_members(members, [{b"a", b"c"}] * 1_000_000)) == [b"a"]
+    assert list(filter_members(members, [{b"a", b"c"}] * 1_000_000, wanted=False)) == [b"b"]
 
 
 @pytest.mark.parametrize("name", ["SUNIONSTORE", "SDIFFSTORE"])

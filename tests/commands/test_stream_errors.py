@@ -91,7 +91,7 @@ def test_strings_grow_beyond_the_limit_of_the_replica(command: str) -> None:
 def inject(primary: Any, commands: str) -> None:
     """Put commands into the stream that the primary has not run."""
     stream = b"".join(encode_command(each.encode().split()) for each in commands.split("|"))
-    primary.replication.primary.pass_on(stream)
+    primary.replication.primary.append_to_stream(stream)
     primary("PING")
 
 

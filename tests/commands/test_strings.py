@@ -27,7 +27,7 @@ def propagated(client: EngineClient) -> list[tuple[bytes, ...]]:
     """A list that gets every command the engine propagates from now on."""
     log: list[tuple[bytes, ...]] = []
     client.engine.feeds.append(Listener(lambda commands: log.extend(argv for _, argv in commands)))
-    client.engine.observe()
+    client.engine.update_observers()
     return log
 
 

@@ -139,7 +139,7 @@ def test_flushing_spoils_only_those_who_lose_a_key(client: EngineClient) -> None
 def test_exec_is_one_unit(client: EngineClient) -> None:
     units: list[list[tuple[int, tuple[bytes, ...]]]] = []
     client.engine.feeds.append(Listener(units.append))
-    client.engine.observe()
+    client.engine.update_observers()
     for line in ("MULTI", "SET a 1", "GET a", "SELECT 2", "SET b 2", "EXEC"):
         client(*line.split())
     # It comes in two pieces, as what takes it has to select a database between them.
@@ -152,7 +152,7 @@ def test_exec_is_one_unit(client: EngineClient) -> None:
 def test_one_write_needs_no_wrapping(client: EngineClient) -> None:
     units: list[list[tuple[int, tuple[bytes, ...]]]] = []
     client.engine.feeds.append(Listener(units.append))
-    client.engine.observe()
+    client.engine.update_observers()
     for line in ("MULTI", "GET a", "SET a 1", "EXEC", "MULTI", "GET a", "EXEC"):
         client(*line.split())
     assert units == [[(0, (b"SET", b"a", b"1"))]]

@@ -24,7 +24,7 @@ def follow(client: EngineClient) -> list[tuple[bytes, ...]]:
     """The list to which all commands go that replicas would get."""
     seen: list[tuple[bytes, ...]] = []
     client.engine.feeds.append(Listener(lambda commands: seen.extend(argv for _, argv in commands)))
-    client.engine.observe()
+    client.engine.update_observers()
     return seen
 
 

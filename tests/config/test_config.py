@@ -6,10 +6,10 @@ from pyredis.config.config import (
     BY_NAME,
     TABLE,
     BufferLimit,
-    Change,
     Config,
     ConfigError,
     ConfigLoadingError,
+    Mutability,
     SavePoint,
     Settings,
     config_docs,
@@ -217,7 +217,7 @@ def test_names_defaults_and_ranges_match_redis(real_redis: RealRedis) -> None:
         if name not in given:
             assert config.show(name) == decode(value), name
         differs = name in ("maxmemory-samples", "loglevel")  # since 7.4: 64 at most, and "nothing"
-        if BY_NAME[name].change is not Change.PROTECTED and not differs:
+        if BY_NAME[name].change is not Mutability.PROTECTED and not differs:
             same_refusal(redis, config, name)
     ours = {"rdb-version", "startup-guard", "auto-failover-on-shutdown"}
     newer = {"locale-collate", "cluster-announce-human-nodename", "hide-user-data-from-log"} | {

@@ -46,7 +46,7 @@ def test_largest_client_is_evicted() -> None:
     client.tick()
     assert large.session.closing == "now"
     assert small.session.closing == client.session.closing == ""
-    assert large.session in client.engine.take_doomed()
+    assert large.session in client.engine.take_closing()
     assert lines[0].startswith(f"notice Evicting client: id={large.session.id} addr=")
     assert b"evicted_clients:1" in client("INFO", "stats")
     assert client.engine.client_memory.total < 800_000

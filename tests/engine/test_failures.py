@@ -54,7 +54,7 @@ BEYOND: Final = (
     "/engine/engine.py:Engine.begin_batch",  # called by the I/O layer: see the second test
     "/engine/batch.py:serve",
     "/engine/engine.py:Engine.take_output",
-    "/engine/engine.py:Engine.take_doomed",
+    "/engine/engine.py:Engine.take_closing",
 )
 
 
@@ -89,12 +89,12 @@ class World:
             if cron_ms:
                 engine.cron()
             inputs = [(client.session, data) for client, data in requests]
-            serve(engine, inputs, partial(engine.work.failed, what="feed"))
+            serve(engine, inputs, partial(engine.jobs.on_failure, what="feed"))
             engine.end_batch()
         except Planted:
             pass
         engine.take_output()
-        for session in engine.take_doomed():
+        for session in engine.take_closing():
             engine.disconnect(session)
 
     def story(self, during: Callable[[Callable[[], None]], None]) -> list[str]:
@@ -148,7 +148,12 @@ class World:
         reports = [line for line in self.server.log if "BUG REPORT" in line]
         if len(reports) > 1:
             found.append(f"{len(reports)} reports")
-        if engine.running or engine.serving.busy or engine.ks.unit.depth or engine.serving.resumed:
+        if (
+            engine.running
+            or engine.unblocker.busy
+            or engine.ks.unit.depth
+            or engine.unblocker.resumed
+        ):
             found.append("a state was left behind")
         for client in each.values():
             engine.disconnect(client.session)

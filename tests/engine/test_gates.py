@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyredis.engine import gates
-from pyredis.engine.gates import Pause, Place, flags_of
+from pyredis.engine.gates import GateOrder, Pause, flags_of
 from pyredis.protocol.resp import Error
 from tests.support import EngineClient, new_client
 
@@ -34,18 +34,18 @@ def test_gates_run_in_a_fixed_order() -> None:
     def server_gate(*args: Any) -> None:
         return None
 
-    client.engine.set_gate(Place.MEMORY, server_gate, True)
+    client.engine.set_gate(GateOrder.MEMORY, server_gate, True)
     client.session.multi = []
     client.session.monitor = True
     client.session.channels[b"a"] = None
-    client.engine.serving.set_pause("test", client.engine.monotonic_ms + 10, True)
+    client.engine.unblocker.set_pause("test", client.engine.monotonic_ms + 10, True)
     assert names(client) == [
         "require_auth",
         "forbid_in_multi",
         "paused",
         "server_gate",
         "subscribed_resp2",
-        "streamed_to",
+        "replica_or_monitor",
         "queue_in_multi",
     ]
 
@@ -72,9 +72,9 @@ def full(engine: Any, session: Any, entry: Any, argv: list[bytes]) -> Any:
 def test_rejection_is_counted_and_aborts_the_transaction(client: EngineClient) -> None:
     engine = client.engine
     client("MULTI")
-    engine.set_gate(Place.MEMORY, full, True)
+    engine.set_gate(GateOrder.MEMORY, full, True)
     assert client("SET", "a", "1") == b"OOM no"
-    engine.set_gate(Place.MEMORY, full, False)
+    engine.set_gate(GateOrder.MEMORY, full, False)
     assert client("EXEC") == b"EXECABORT Transaction discarded because of previous errors."
     assert engine.table.entries["SET"].rejected == 1
     assert engine.table.entries["SET"].calls == 0
@@ -84,7 +84,7 @@ def test_rejection_is_counted_and_aborts_the_transaction(client: EngineClient) -
 def test_exec_is_checked_against_its_queued_commands(client: EngineClient) -> None:
     client("MULTI")
     client("SET", "a", "1")
-    client.engine.set_gate(Place.MEMORY, full, True)
+    client.engine.set_gate(GateOrder.MEMORY, full, True)
     assert client("EXEC") == b"EXECABORT Transaction discarded because of: OOM no"
     assert client("GET", "a") is None
     assert client("EXEC") == b"ERR EXEC without MULTI"

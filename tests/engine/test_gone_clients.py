@@ -68,7 +68,7 @@ def test_disconnected_client_is_freed(deed: str) -> None:
     engine.disconnect(other.session)
     engine.end_batch()
     engine.take_output()
-    engine.take_doomed()
+    engine.take_closing()
     del other
     client.send("SET", "x", "1")  # another client runs a command and becomes the current client
     client.tick(1000)
@@ -87,12 +87,12 @@ def test_replica_lost_during_a_full_sync_is_freed(streams: str) -> None:
     (downstream,) = primary.replication.primary.replicas.values()
     for _ in range(10):
         primary("SET", "a", "x" * 1000)
-    assert downstream.held_bytes > 10_000
+    assert downstream.buffered_bytes > 10_000
     number = downstream.session.id
     group.refusing.add("primary")
     group.cut(replica, primary)
     group.settle()
-    assert (downstream.held, downstream.held_bytes) == ([], 0)
+    assert (downstream.buffered, downstream.buffered_bytes) == ([], 0)
     del downstream
     primary("SET", "a", "2")
     assert not is_kept(number, primary.engine)

@@ -101,7 +101,7 @@ def test_hot_path_matches_the_general_path(
         first = new_client()
         engine, clients, feed = first.engine, [first, first.another(), first.another()], Recorder()
         engine.feeds.append(feed)
-        engine.observe()
+        engine.update_observers()
         for name, _ in engine.table.names():
             engine.table.find([name])  # otherwise its first use takes the general path
         for batch in batches:
@@ -110,7 +110,7 @@ def test_hot_path_matches_the_general_path(
             sent = [(clients[number].session, data) for number, data in batch]
             if is_careful:
                 for session, data in sent:
-                    engine.feed_carefully(session, data)
+                    engine.feed_general(session, data)
             else:
                 serve(engine, sent, raise_again)
             engine.end_batch()
@@ -136,7 +136,7 @@ def test_corrupt_byte_has_the_same_effect_on_all_paths(request_text: str, count:
         data = good * (count - 1) + good[:at] + b"2" + good[at + 1 :]
         one, other = fast.another(), careful.another()
         one.tick()
-        other.engine.feed_carefully(other.session, data)
+        other.engine.feed_general(other.session, data)
         assert one.raw(data) == other.take()
         assert one.session.held == other.session.held
 

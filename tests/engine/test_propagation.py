@@ -38,7 +38,7 @@ def test_example_sequence_produces_the_expected_stream(client: EngineClient) -> 
     """An explicit example, without redis-server, of what the corpus checks."""
     tap = FeedTap()
     client.engine.feeds.append(tap)
-    client.engine.observe()
+    client.engine.update_observers()
     now_ms = client.clock.now_ms()
     for line in ("SET a 1 EX 9", "GETEX a", "EXPIRE a -1", "MULTI", "INCR b", "GET b", "EXEC",
                  "MULTI", "INCR b", "SELECT 3", "INCR b", "EXEC", "PUBLISH c m"):  # fmt: skip
@@ -77,7 +77,7 @@ def test_commands_missing_from_the_reference_propagate_as_expected(
     client("SET", "s", "1")
     client("XADD", "x", "1-1", "a", "1")
     client.engine.feeds.append(tap)
-    client.engine.observe()
+    client.engine.update_observers()
     client(*line.split())
     now_ms = client.clock.now_ms()
     for word, moment_ms in (("10s", now_ms + 10_000), ("0.5s", now_ms + 500), ("now", now_ms)):

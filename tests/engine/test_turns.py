@@ -42,13 +42,13 @@ def test_other_clients_are_served_during_a_long_pipeline() -> None:
     pushes = [f"RPUSH list {number}" for number in range(100)]
     looks = ["LRANGE list 0 -1"] * 100  # not a constant-time command
     client.engine.feed(client.session, pipeline(*pushes, *looks, "SET done yes"))
-    assert client.session.waits_turn
+    assert client.session.is_preempted
     assert other("GET", "done") is None
     assert client.engine.deadline_ms() == client.engine.ks.monotonic_ms, (
         "the next batch is due immediately"
     )
     batches = 0
-    while client.session.waits_turn:
+    while client.session.is_preempted:
         client.tick()
         batches += 1
     assert batches > 3
@@ -68,18 +68,18 @@ def test_hashing_long_values_counts_toward_the_time_slice(line: str) -> None:
     client("SET", "text", "x" * 4000)
     other = client.another()
     client.engine.feed(client.session, pipeline(*[line] * 100, "SET done yes"))
-    assert client.session.waits_turn
+    assert client.session.is_preempted
     assert other("GET", "done") is None
 
 
 def test_later_input_keeps_its_order() -> None:
     client = busy_client()
     client.engine.feed(client.session, pipeline(*["LRANGE list 0 -1"] * 50, "APPEND order 1"))
-    assert client.session.waits_turn
+    assert client.session.is_preempted
     cut = pipeline("APPEND order 2", "APPEND order 3")
     client.engine.feed(client.session, cut[:30])
     client.engine.feed(client.session, cut[30:])
-    while client.session.waits_turn:
+    while client.session.is_preempted:
         client.tick()
     assert client.replies()[50:] == [1, 2, 3]
     assert client("GET", "order") == b"123"
@@ -92,9 +92,9 @@ def test_blocked_or_closing_client_is_not_rescheduled() -> None:
         each.engine.feed(
             each.session, pipeline(*["LRANGE list 0 -1"] * 40, "BLPOP queue 0", "PING")
         )
-        assert each.session.waits_turn
+        assert each.session.is_preempted
     client.engine.disconnect(gone.session)
-    while other.session.waits_turn:
+    while other.session.is_preempted:
         client.tick()
     assert other.session.blocked is not None
     client("RPUSH", "queue", "job", "other")

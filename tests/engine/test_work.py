@@ -37,7 +37,7 @@ def by_restart(server: SimServer) -> None:
 
 
 def by_signal(server: SimServer) -> None:
-    server.engine.run(server.node.shutdown.ask_by_signal, ShutdownOptions())
+    server.engine.run(server.node.shutdown.request_by_signal, ShutdownOptions())
 
 
 def by_the_cron(server: SimServer) -> None:
@@ -92,7 +92,7 @@ def test_no_client_is_served_after_exit(way: Callable[[SimServer], None]) -> Non
     late = server.connect()
     for client in (late, server.client, *waits):
         assert client.raw(b"SET k late\r\nRPUSH list x\r\nPING\r\n") == b""
-    engine.serving.pause_lifted = True
+    engine.unblocker.pause_lifted = True
     for _ in range(3):
         server.tick(1000)
     engine.run(server.node.replication.deliver, Received(1, b"SET k late\r\n"))
@@ -118,7 +118,7 @@ def test_pending_replies_are_sent_on_a_graceful_exit() -> None:
 
 def test_first_exit_status_wins() -> None:
     server = SimServer(SimDisk())
-    server.engine.end(1, truthful=False)
+    server.engine.end(1, send_replies=False)
     server.engine.end(0)
     assert server.engine.exit_status == 1
 
@@ -181,7 +181,7 @@ def test_clients_never_see_an_empty_dataset_when_loading_fails() -> None:
     shell._poller.add(connection.fd)
 
     def fail() -> None:
-        server.node.saver.loading_is(None)
+        server.node.saver.set_loading(None)
         raise LoadError("damaged")
 
     server.node.saver.begin_loading = fail  # type: ignore[assignment, method-assign]

@@ -9,7 +9,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from pyredis.keyspace.database import TOUCH_LFU, TOUCH_NOT, Database, type_name
+from pyredis.keyspace.database import TOUCH_LFU, TOUCH_NONE, Database, type_name
 from pyredis.keyspace.keyspace import Keyspace
 from pyredis.protocol.resp import Error
 from pyredis.types.lists import List
@@ -89,7 +89,7 @@ class KeyspaceTwin(RuleBasedStateMachine):
     def read(self, number: int, key: bytes) -> None:
         db, expected = self.ks.dbs[number], self.alive(number).get(key)
         hits, misses = self.ks.hits, self.ks.misses
-        assert db.read(key) == db.look(key) == db.write(key) == db.peek(key) == expected
+        assert db.read(key) == db.read_no_touch(key) == db.write(key) == db.peek(key) == expected
         found = 2 * (expected is not None)
         assert (self.ks.hits, self.ks.misses) == (hits + found, misses + 2 - found)
         if expected is not None:
@@ -171,9 +171,9 @@ def test_typed_lookup_rejects_other_types(db: Database) -> None:
         with pytest.raises(Error):
             db.read_as(b"a", List)
         with pytest.raises(Error):
-            db.obtain(b"a", List)
+            db.write_or_create(b"a", List)
     assert db.read_string(b"a") == b"7"
-    assert db.obtain(b"l", List) is db.read_as(b"l", List)
+    assert db.write_or_create(b"l", List) is db.read_as(b"l", List)
     with pytest.raises(Error):
         db.read_string(b"l")
 
@@ -192,14 +192,14 @@ def test_idle_time_survives_growth(db: Database) -> None:
     assert db.idle_seconds(b"7") == 0
     db.set_idle_seconds(b"7", 33)
     assert db.idle_seconds(b"7") == 33
-    db.look(b"7")
+    db.read_no_touch(b"7")
     assert db.idle_seconds(b"7") == 33
 
 
 def test_lfu_counter_grows_and_saturates(db: Database) -> None:
     ks = db.ks
     ks.lfu, ks.touch_mode = True, TOUCH_LFU
-    db.forget_use()
+    db.reset_access_data()
     db.put(b"a", b"")
     assert db.frequency(b"a") == 5
     db.put(b"a", b"")
@@ -222,7 +222,7 @@ def test_lfu_counter_grows_and_saturates(db: Database) -> None:
 def test_lookup_can_leave_access_data_unchanged(db: Database) -> None:
     db.put(b"a", b"")
     _pass(db, 10_000)
-    db.ks.touch_mode = TOUCH_NOT
+    db.ks.touch_mode = TOUCH_NONE
     for look_up in (db.read, db.write, db.peek):
         look_up(b"a")
     db.put(b"a", b"")
@@ -235,7 +235,7 @@ def test_lookup_can_leave_access_data_unchanged(db: Database) -> None:
 def test_silent_lookups_update_no_statistics(db: Database) -> None:
     db.put(b"a", b"")
     _pass(db, 10_000)
-    with db.ks.without_marks():
+    with db.ks.untracked_access():
         db.read(b"a")
         db.read(b"x")
     assert (db.ks.hits, db.ks.misses, db.idle_seconds(b"a")) == (0, 0, 10)
@@ -310,11 +310,11 @@ def test_access_data_survive_growth_and_only_lfu_takes_four_words_per_key() -> N
     assert {db.idle_seconds(name) for name in names[:200]} == {0}
     assert (len(db._words), len(db._more_words)) == (2**17, 1)
     ks.lfu = True
-    db.forget_use()
+    db.reset_access_data()
     assert len(db._words) == len(db._more_words) == 2**19
     assert db.frequency(b"7") == 5
     ks.lfu = False
-    db.forget_use()
+    db.reset_access_data()
     assert (len(db._words), len(db._more_words)) == (2**17, 1)
 
 
@@ -325,12 +325,12 @@ def test_access_data_of_a_small_database_survives_the_change_to_arrays(lfu: bool
     ks.lfu = lfu
     db = ks.dbs[0]
     db.store_all([b"key"], [b"value"], "set")
-    mark = db.use_mark(b"key") + 100
-    db.set_use_mark(b"key", mark)
+    mark = db.access_data(b"key") + 100
+    db.set_access_data(b"key", mark)
     assert isinstance(db._words, dict)
     db._grow_words(1000)
     assert len(db._words) == 2**16
-    assert db.use_mark(b"key") == mark
+    assert db.access_data(b"key") == mark
 
 
 def test_deleted_keys_do_not_accumulate_in_the_access_data() -> None:

@@ -70,7 +70,7 @@ def test_every_database_is_visited_when_time_is_short(client: EngineClient) -> N
     cycle = ActiveExpire(ks, TickingClock(30_000), client.engine.close_unit)
     assert cycle.run("slow", 10, 1) == 20  # the clock is read after each page
     assert cycle.time_cap_reached == 1
-    assert cycle.pressed
+    assert cycle.needs_fast_cycle
     assert [len(db.data) for db in ks.dbs][:3] == [980, 1000, 1000]
     cycle.run("slow", 10, 1)
     assert [len(db.data) for db in ks.dbs][:3] == [980, 980, 1000]

@@ -219,12 +219,12 @@ def test_cycle_time_is_bounded(client: EngineClient) -> None:
     expire.run("slow", 10, 1)
     assert 0 < client.engine.ks.expired_fields < length
     assert client.engine.ks.expired_fields % PAGE_FIELDS == 0
-    assert expire.pressed
+    assert expire.needs_fast_cycle
     client.engine.ks._check()
     for _ in range(40):
         expire.run("slow", 10, 1)
     assert client("EXISTS", "h") == 0
-    assert not expire.pressed
+    assert not expire.needs_fast_cycle
 
 
 def test_flush_clears_field_deadlines(client: EngineClient) -> None:
@@ -265,7 +265,7 @@ class FieldsBesideDict(RuleBasedStateMachine):
         ks = self.replica.engine.ks
         ks.may_expire, ks.ignore_expiry = False, True
         self.client.engine.feeds.append(Listener(self.tell))
-        self.client.engine.observe()
+        self.client.engine.update_observers()
         self.values: dict[str, int] = {}
         self.ends_ms: dict[str, int] = {}
 

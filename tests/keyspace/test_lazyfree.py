@@ -86,10 +86,10 @@ def test_remainder_of_a_database_of_strings_is_freed_at_once() -> None:
     lazyfree = LazyFree(SlowClock())
     lazyfree.add_database({b"%d" % n: b"value" for n in range(50_400)})
     assert lazyfree.run()
-    assert (lazyfree.taken, lazyfree.done, lazyfree.freed) == (1, 0, 256)
+    assert (lazyfree.queued_databases, lazyfree.freed_databases, lazyfree.freed) == (1, 0, 256)
     while lazyfree.run():
         assert lazyfree.freed <= 1024
-    assert (lazyfree.taken, lazyfree.done, lazyfree.freed) == (1, 1, 50_400)
+    assert (lazyfree.queued_databases, lazyfree.freed_databases, lazyfree.freed) == (1, 1, 50_400)
 
 
 def test_only_internal_containers_are_dismantled() -> None:

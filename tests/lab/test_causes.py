@@ -136,7 +136,7 @@ def test_a_planned_switch_must_lose_nothing(monkeypatch: pytest.MonkeyPatch) -> 
     text += "at 4000001us cut a b\nat 4001ms heal\nend 8s"
     assert not causes(run(text))
     monkeypatch.setattr(
-        Failover, "_ready", lambda self: next(iter(self._node.primary.replicas.values()))
+        Failover, "_synced_replica", lambda self: next(iter(self._node.primary.replicas.values()))
     )
     assert "though a had them" in violation(run(text))
 

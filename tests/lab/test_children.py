@@ -32,7 +32,7 @@ class Parent:
         file.sync()
         file.close()
         self.disk.rename("temp", "done")
-        self.disk.sync_folder()
+        self.disk.sync_directory()
         report(7)
         return True
 
@@ -124,7 +124,7 @@ def test_a_pipe_ends_when_the_child_does_and_can_be_closed(parent: Parent) -> No
     assert got is not None
     assert len(got) < 150_000
     assert children.read_stream(1 << 20) == b""
-    assert children.poll() == ChildEnd(0, 10, excused=True)
+    assert children.poll() == ChildEnd(0, 10, was_killed=True)
     children.start_stream("title", parent.stream)
     children.close_stream()
     assert children.poll() == ChildEnd(1)
@@ -135,6 +135,6 @@ def test_a_pipe_ends_when_the_child_does_and_can_be_closed(parent: Parent) -> No
 def test_a_disk_reports_each_action_to_its_owner(parent: Parent) -> None:
     parent.disk.append("log").write(b"x")
     parent.disk.remove("log")
-    parent.disk.sync_folder()
-    assert parent.actions == ["append", "write", "remove", "sync_folder"]
+    parent.disk.sync_directory()
+    assert parent.actions == ["append", "write", "remove", "sync_directory"]
     assert not parent.disk.defer(lambda: None)

@@ -40,7 +40,7 @@ def test_without_a_sync_of_the_folder_the_old_file_may_be_back(
 ) -> None:
     files = SimFiles()
     files.install(PATH, b"old")
-    monkeypatch.setattr(type(files.disk), "sync_folder", lambda disk, name="": None)
+    monkeypatch.setattr(type(files.disk), "sync_directory", lambda disk, name="": None)
     files.replace(PATH, b"new")
     found = set()
     for seed in range(20):

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.engine.work import Work
+from pyredis.engine.jobs import JobRunner
 from pyredis.lab.cli import SHIPPED
 from pyredis.lab.run.campaign import random_scenario
 from pyredis.lab.run.simulation import Simulation
@@ -55,7 +55,7 @@ def whoever_is_online_counts(primary: Primary, offset: int) -> int:
 
 
 def nothing_is_synced(feed: AofFeed, file: Output) -> None:
-    feed._is_safe(feed.good_size, feed.offset_source())
+    feed._record_synced(feed.good_size, feed.offset_source())
 
 
 def deletions_are_not_passed_on(
@@ -79,9 +79,9 @@ def a_promotion_forgets_ledgers(replication: Replication) -> None:
         del data[key]
 
 
-def work_goes_on_after_the_end(work: Work, status: int, truthful: bool = True) -> None:
+def work_goes_on_after_the_end(work: JobRunner, status: int, send_replies: bool = True) -> None:
     work.exit_status = status
-    work._engine.run = Work(work._engine).run
+    work._engine.run = JobRunner(work._engine).run
 
 
 def a_steady_clock_that_is_set_with_the_calendar(clock: SimClock) -> int:
@@ -135,7 +135,7 @@ def failover() -> Iterator[tuple[int, Scenario]]:
         ((Primary, "take"), deletions_are_not_passed_on, campaign, {"equal-data"}),
         ((Primary, "take"), ttls_are_passed_on_a_little_wrong, campaign, {"equal-data"}),
         ((Replication, "unfollow"), a_promotion_forgets_ledgers, failover, {"lost-write"}),
-        ((Work, "end"), work_goes_on_after_the_end, orderly_stops, {"restart", "wait"}),
+        ((JobRunner, "end"), work_goes_on_after_the_end, orderly_stops, {"restart", "wait"}),
         ((Primary, "cron"), failing, campaign, {"defect"}),
         (
             (SimClock, "monotonic_ns"),
@@ -169,6 +169,6 @@ def test_a_check_that_has_lost_its_subject_shows_it(monkeypatch: pytest.MonkeyPa
         return sum(Simulation(scenario, seed).run().checks_made["wait"] for seed, scenario in runs)
 
     assert waits() > 50
-    monkeypatch.setattr(Replication, "acknowledge", lambda replication: None)
+    monkeypatch.setattr(Replication, "on_getack", lambda replication: None)
     monkeypatch.setattr(Primary, "count_acked", lambda primary, offset: 0)
     assert waits() == 0

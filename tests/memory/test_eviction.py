@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.engine.gates import Place
+from pyredis.engine.gates import GateOrder
 from pyredis.memory.eviction import SLACK_BYTES, Evictor, time_limit_ns
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode_command
@@ -116,9 +116,9 @@ def test_keys_are_found_among_many_hidden_ones(policy: str) -> None:
     for left in (2, 1, 0):
         limit(client, used(client) - 10)
         assert client("DBSIZE") == left
-        assert Place.MEMORY not in client.engine.gates
+        assert GateOrder.MEMORY not in client.engine.gates
     limit(client, used(client) - 10)
-    assert Place.MEMORY in client.engine.gates
+    assert GateOrder.MEMORY in client.engine.gates
     assert client.engine.ks.dbs[0].data.keys() == hidden
 
 
@@ -185,7 +185,7 @@ def test_index_samples_uniformly() -> None:
         places = index.draw(rng, 5)
         assert len(places) >= 4
         keys = [index.order[place] for place in places]
-        assert index.numbers_at(places) == [hash(key) for key in keys]
+        assert index.hashes_at(places) == [hash(key) for key in keys]
         for key in keys:
             counts[key] = counts.get(key, 0) + 1
     assert counts.keys() == set(index.order) - index.stale
@@ -194,7 +194,7 @@ def test_index_samples_uniformly() -> None:
     assert few.draw(rng, 5) == [0, 1]
     few.discard(b"a")
     assert few.draw(rng, 1) == [1]
-    index.tidy(10_000)
+    index.compact(10_000)
     index._check(counts.keys())
 
 
@@ -433,7 +433,7 @@ def test_oom_gate_is_removed_when_memory_is_available(client: EngineClient) -> N
     assert client("SET", "k3", "x") == b"OK"
     client.tick(10)
     client.engine.cron()
-    assert Place.MEMORY not in client.engine.gates
+    assert GateOrder.MEMORY not in client.engine.gates
     assert client.session.gates == ()
 
 
@@ -492,7 +492,7 @@ def test_no_eviction_inside_a_transaction() -> None:
 
 
 def test_no_accounting_without_a_limit(client: EngineClient) -> None:
-    assert not client.node.account.kept
+    assert not client.node.account.is_enabled
     assert isinstance(client.node.evictor, Evictor)
     assert not client.node.evictor.on
 

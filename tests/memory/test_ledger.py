@@ -11,7 +11,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from pyredis.memory.ledger import EXPIRY_BYTES, Account, frame_bytes, value_bytes
+from pyredis.memory.ledger import EXPIRY_BYTES, MemoryAccounting, frame_bytes, value_bytes
 from pyredis.types.weight import weight, weights
 from tests.support import ROOT, EngineClient, new_client
 
@@ -128,15 +128,15 @@ def test_ledger_equals_a_full_recount(before: Any, during: Any, after: Any) -> N
     )
     for command in before:
         client(*command)
-    account = Account(client.engine.ks, client.clock)
+    account = MemoryAccounting(client.engine.ks, client.clock)
     client.node.account = account
-    account.keep()
+    account.enable()
     for command in during:  # between two slices of the census
         client(*command)
         for db in client.engine.ks.dbs:
             if db.ledger.pending:
                 db.ledger.walk(db.data, 1)
-    while not account.census(1):
+    while not account.run_initial_scan(1):
         pass
     account._check()
     for command in after:
@@ -158,7 +158,7 @@ def check_usage(client: EngineClient) -> None:
             total += client("MEMORY", "USAGE", name, "SAMPLES", 0)
     expires = sum(len(db.expires) for db in client.engine.ks.dbs)
     client.node.account._check()
-    assert total == client.node.account.settled_bytes() + expires * EXPIRY_BYTES
+    assert total == client.node.account.current_bytes() + expires * EXPIRY_BYTES
 
 
 def test_lists_of_any_length_keep_their_payload() -> None:
@@ -224,7 +224,7 @@ def test_census_runs_in_slices() -> None:
     for at in range(3000):
         client("SET", f"key {at}", "x" * at)
     account = client.node.account
-    account.keep()
+    account.enable()
     db = client.engine.ks.dbs[0]
     db.ledger.walk(db.data, 1000)
     assert not account.complete
@@ -232,7 +232,7 @@ def test_census_runs_in_slices() -> None:
     client("DEL", "key 2999", "key 7")
     client("APPEND", "key 9", "more")
     client("SET", "new", "x")
-    assert account.census(1 << 40)
+    assert account.run_initial_scan(1 << 40)
     account._check()
 
 

@@ -352,7 +352,7 @@ def test_protected_mode_rejects_remote_clients(monkeypatch: pytest.MonkeyPatch) 
         engine.config.set([("requirepass", password)])
         ours, theirs = socket.socketpair()
         ours.setblocking(False)
-        server._welcome(ours, None, Listener(theirs, path="x"))
+        server._add_client(ours, None, Listener(theirs, path="x"))
         theirs.settimeout(0.1)
         try:
             out = theirs.recv(4096)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyredis.defects import story
+from pyredis.defects import traceback_lines
 
 
 def failing(hidden: bool) -> str:
@@ -17,7 +17,7 @@ def lines_of_failure(hidden: bool) -> list[str]:
         except KeyError as error:
             raise ValueError(f"no {error}") from error
     except ValueError:
-        return story(hidden)
+        return traceback_lines(hidden)
 
 
 def test_full_traceback_includes_client_data() -> None:
@@ -37,5 +37,5 @@ def test_exception_message_is_reduced_to_one_line() -> None:
     try:
         raise ValueError("said\n1:M 01 Jan 2026 00:00:00.000 * Ready")
     except ValueError:
-        lines = story(hidden=False)
+        lines = traceback_lines(hidden=False)
     assert not any(line.startswith("1:M") for line in lines)

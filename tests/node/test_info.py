@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.node.info import human, percentile_us
+from pyredis.node.info import human_bytes, percentile_us
 from pyredis.node.rates import Rate
 from pyredis.version import REDIS_VERSION
 from tests.support import EngineClient, Node, Twin, new_client
@@ -160,7 +160,7 @@ def test_a_rate_survives_a_reset() -> None:
     [(0, "0B"), (1023, "1023B"), (1024, "1.00K"), (1536, "1.50K"), (5 << 30, "5.00G")],
 )
 def test_sizes_are_formatted_for_humans(size: int, text: str) -> None:
-    assert human(size) == text
+    assert human_bytes(size) == text
 
 
 def test_listeners_are_reported() -> None:

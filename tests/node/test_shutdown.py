@@ -29,14 +29,14 @@ def test_shutdown_by_signal_waits_for_a_paused_cron_and_can_be_aborted() -> None
     engine.config.enable_debug_command = "yes"
     client("DEBUG", "PAUSE-CRON", 1)
     assert client("SHUTDOWN", "ABORT") == b"ERR No shutdown in progress."
-    client.node.shutdown.ask_by_signal(ShutdownOptions(nosave=True))
+    client.node.shutdown.request_by_signal(ShutdownOptions(nosave=True))
     assert engine.exit_status is None
     assert client("SHUTDOWN", "ABORT") == b"OK"
     client("DEBUG", "PAUSE-CRON", 0)
     engine.cron()
     assert engine.exit_status is None
     client("DEBUG", "PAUSE-CRON", 1)
-    client.node.shutdown.ask_by_signal(ShutdownOptions(nosave=True))
+    client.node.shutdown.request_by_signal(ShutdownOptions(nosave=True))
     client("DEBUG", "PAUSE-CRON", 0)
     engine.cron()
     assert engine.exit_status == 0
@@ -241,7 +241,7 @@ def test_a_second_request_changes_nothing() -> None:
     primary, _ = lagging(group, shutdown_timeout=3)
     primary.client.send("SHUTDOWN")
     group.wait(2000)
-    assert not primary.node.shutdown.ask(ShutdownOptions(now=True))
+    assert not primary.node.shutdown.request(ShutdownOptions(now=True))
     assert primary.engine.exit_status is None
     group.wait(1100)
     assert primary.engine.exit_status == 0

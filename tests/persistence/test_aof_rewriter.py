@@ -132,7 +132,7 @@ def test_repeated_failures_cause_a_backoff() -> None:
     assert manifest(made.disk).count("type i") == 1
 
 
-@pytest.mark.parametrize("action", ["create", "rename", "sync_folder", "make"])
+@pytest.mark.parametrize("action", ["create", "rename", "sync_directory", "make"])
 def test_failure_at_the_start_of_a_rewrite_keeps_the_aof_intact(action: str) -> None:
     made = SimServer(SimDisk())
     made("RPUSH", "a", 1)
@@ -146,7 +146,7 @@ def test_failure_at_the_start_of_a_rewrite_keeps_the_aof_intact(action: str) -> 
     assert again(made)("LRANGE", "a", 0, -1) == [b"1", b"2", b"3"]
 
 
-@pytest.mark.parametrize("action", ["rename", "sync_folder", "write"])
+@pytest.mark.parametrize("action", ["rename", "sync_directory", "write"])
 def test_failure_at_the_end_of_a_rewrite_keeps_the_aof_intact(action: str) -> None:
     made = SimServer(SimDisk())
     made("RPUSH", "a", 1)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyredis.persistence.aof.syntax import Annotation, AofReader, Cut, Malformed, take
+from pyredis.persistence.aof.syntax import Annotation, AofReader, Malformed, Truncated, parse_item
 from pyredis.protocol.resp import encode_command
 
 SET = encode_command((b"SET", b"a", b"1"))
@@ -106,5 +106,5 @@ def test_items_do_not_depend_on_fragmentation(
 def test_a_tail_of_zeros_is_never_taken_for_data(argv: list[bytes], kept: int, zeros: int) -> None:
     wire = encode_command(argv)
     kept = min(kept, len(wire) - 1)
-    with pytest.raises((Cut, Malformed)):
-        take(wire[:kept] + bytes(zeros), 0)
+    with pytest.raises((Truncated, Malformed)):
+        parse_item(wire[:kept] + bytes(zeros), 0)

@@ -70,7 +70,7 @@ def test_directory_can_change_during_a_background_save(
     monkeypatch.chdir(old)
     server = Server(Directory())  # type: ignore[arg-type]
     told: list[RdbFile | None] = []
-    server.node.saver.ended.append(told.append)
+    server.node.saver.on_save_end.append(told.append)
     server("SET", "a", "1")
     server("BGSAVE")
     monkeypatch.chdir(new)

@@ -124,7 +124,7 @@ def test_child_blocked_on_the_pipe_can_be_killed(children: ForkedChildren) -> No
     children.start_stream("redis-rdb-to-slaves", job_of(*[b"x" * PIPE_BYTES] * 3))
     children.kill()
     end = end_of(children)
-    assert (end.signal, end.excused) == (signal.SIGUSR1, True)
+    assert (end.signal, end.was_killed) == (signal.SIGUSR1, True)
 
 
 def test_watching_starts_and_stops_only_once(children: ForkedChildren) -> None:

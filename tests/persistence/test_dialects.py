@@ -79,7 +79,7 @@ def test_keydb_member_expiry_follows_the_key() -> None:
     )
     data: dict[bytes, Any] = dataset.dbs[0].data
     assert data[b"h"].deadlines.when == data[b"i"].deadlines.when == {b"f": LATE_MS}
-    assert dataset.remarks == {b"s": "expiry of a member, which is not kept"}
+    assert dataset.warnings == {b"s": "expiry of a member, which is not kept"}
 
 
 def test_keydb_payload_is_restored(client: EngineClient) -> None:
@@ -129,7 +129,7 @@ def test_redis_8_stream_is_restored(kind: int) -> None:
     assert client("XPENDING", "k", "g")[0] == 2
     assert client("RESTORE", "k", 0, client("DUMP", "k"), "REPLACE") == b"OK"
     dataset = read(body[:1] + b"\1s" + body[1:], head=REDIS_8)
-    assert dataset.remarks == {b"s": "IDs of producers, which are not kept"}
+    assert dataset.warnings == {b"s": "IDs of producers, which are not kept"}
 
 
 def test_released_entries_are_pending_without_a_consumer() -> None:

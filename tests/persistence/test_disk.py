@@ -68,7 +68,7 @@ def test_files_can_be_listed_renamed_and_removed(disk: Disk) -> None:
     assert disk.names() == ["c"]
     assert disk.exists("c")
     assert not disk.exists("a")
-    disk.sync_folder()
+    disk.sync_directory()
 
 
 def test_folders_hold_their_own_files(disk: Disk) -> None:
@@ -88,7 +88,7 @@ def test_folders_hold_their_own_files(disk: Disk) -> None:
     assert disk.names() == ["inside"]
     assert read(inside, "c") == read(disk, "inside/c") == b"y"
     assert inside.folder == f"{disk.folder}/inside"
-    inside.sync_folder()
+    inside.sync_directory()
     inside.remove("a")
     assert inside.size("c") == 1
 
@@ -114,7 +114,7 @@ def test_folder_cannot_be_created_over_a_file(disk: Disk) -> None:
 def test_background_sync_completes(disk: Disk) -> None:
     output = disk.create("a")
     output.write(b"x")
-    output.sync_later()
+    output.sync_in_background()
     if isinstance(disk, SimDisk):
         assert output.syncing
         disk.finish_syncs()
@@ -156,7 +156,7 @@ def test_synced_data_survive_a_power_loss() -> None:
     output = disk.create("a")
     output.write(b"safe")
     output.sync()
-    disk.sync_folder()
+    disk.sync_directory()
     assert after(disk, "a") == {b"safe"}
     output.write(b"xy")
     assert after(disk, "a") >= {b"safe", b"safex", b"safexy", b"safe\0", b"safex\0", b"safe\0\0"}
@@ -166,18 +166,18 @@ def test_synced_data_survive_a_power_loss() -> None:
 def test_names_need_a_sync_of_their_folder() -> None:
     disk = SimDisk()
     write(disk, "a", b"old")
-    disk.sync_folder()
+    disk.sync_directory()
     write(disk, "temp", b"new")
     disk.rename("temp", "a")
     assert after(disk, "a") == {b"old", b"new"}
-    disk.sync_folder()
+    disk.sync_directory()
     assert after(disk, "a") == {b"new"}
 
 
 def test_unsynced_truncation_may_be_undone() -> None:
     disk = SimDisk()
     write(disk, "a", b"old")
-    disk.sync_folder()
+    disk.sync_directory()
     output = disk.create("a")
     assert after(disk, "a") == {b"old", b""}
     output.sync()
@@ -187,13 +187,13 @@ def test_unsynced_truncation_may_be_undone() -> None:
 def test_background_sync_covers_the_data_written_before_it() -> None:
     disk = SimDisk()
     output = disk.create("a")
-    disk.sync_folder()
+    disk.sync_directory()
     output.write(b"1")
-    output.sync_later()
+    output.sync_in_background()
     output.write(b"2")
     disk.finish_syncs()
     assert safe_bytes(disk, "a") == b"1"
-    output.sync_later()
+    output.sync_in_background()
     output.write(b"3")
     output.sync()
     disk.finish_syncs()  # the older of the two syncs finishes last

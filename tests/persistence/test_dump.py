@@ -206,7 +206,7 @@ def test_restore_propagates_an_absolute_ttl(client: EngineClient) -> None:
     payload = seal(b"\0\1v")
     sent: list[tuple[bytes, ...]] = []
     client.engine.feeds.append(Listener(lambda unit: sent.extend(argv for _, argv in unit)))
-    client.engine.observe()
+    client.engine.update_observers()
     client("RESTORE", "a", 1000, payload)
     client("RESTORE", "b", 0, payload)
     client("RESTORE", "a", 1, payload, "REPLACE", "ABSTTL")

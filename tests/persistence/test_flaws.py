@@ -158,7 +158,7 @@ def test_inconsistent_file_is_loaded_with_a_warning() -> None:
 
 def test_files_can_be_sanitized_like_payloads() -> None:
     data = file(b"\x10\1h" + LOOSE[1][1][1:])
-    assert load([data], Config(), 16).remarks == {b"h": "hash with a field twice"}
+    assert load([data], Config(), 16).warnings == {b"h": "hash with a field twice"}
     disk = SimDisk()
     disk.create("dump.rdb").write(data)
     with pytest.raises(Exception, match="integrity check failed: hash with a field twice"):

@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 
 from pyredis.inmemory.disk import SimDisk
 from pyredis.persistence.aof.manifest import (
+    AofFile,
     Manifest,
     ManifestError,
-    ManifestInDoubt,
-    Part,
+    ManifestSyncError,
     decode,
     load,
 )
@@ -56,7 +56,7 @@ def test_invalid_manifest_is_rejected_with_a_reason(text: bytes) -> None:
 
 def test_comments_and_unknown_keys_are_ignored() -> None:
     found = decode(b"# made by hand\nfile a.aof newkey v SEQ 3 type i\n")
-    assert found == Manifest(increments=(Part("a.aof", 3, "i"),), increment_seq=3)
+    assert found == Manifest(increments=(AofFile("a.aof", 3, "i"),), increment_seq=3)
     assert decode(b"# nothing else\n").empty
 
 
@@ -76,7 +76,7 @@ def test_any_file_name_round_trips(name: str) -> None:
         else name.encode("utf-8", "replace")
     )
     name = raw.decode("utf-8", "surrogateescape")
-    made = Manifest().with_old_file(name)
+    made = Manifest().with_legacy_file(name)
     assert decode(made.encode()) == made
 
 
@@ -120,7 +120,7 @@ def test_failed_store_keeps_the_old_manifest(action: str) -> None:
     decode(FULL).store(disk, NAME)
     disk.faults[action] = errno.ENOSPC
     with pytest.raises(ManifestError) as caught:
-        Manifest().with_old_file("x").store(disk, NAME)
+        Manifest().with_legacy_file("x").store(disk, NAME)
     assert "No space left on device" in str(caught.value)
     assert disk.files() == {"appendonly.aof.manifest": FULL}
 
@@ -128,16 +128,16 @@ def test_failed_store_keeps_the_old_manifest(action: str) -> None:
 def test_failure_after_the_rename_is_reported_as_in_doubt() -> None:
     disk = SimDisk()
     decode(FULL).store(disk, NAME)
-    new = Manifest().with_old_file("x")
+    new = Manifest().with_legacy_file("x")
     calls = iter((0, errno.EIO))
 
     class Failing(SimDisk):
-        def sync_folder(self, name: str = "") -> None:
+        def sync_directory(self, name: str = "") -> None:
             code = next(calls)
             if code:
                 raise OSError(code, "Input/output error")
 
     failing = Failing()
-    with pytest.raises(ManifestInDoubt, match="Fail to fsync AOF directory /data"):
+    with pytest.raises(ManifestSyncError, match="Fail to fsync AOF directory /data"):
         new.store(failing, NAME)
     assert load(failing, NAME) == new

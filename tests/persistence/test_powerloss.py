@@ -28,11 +28,11 @@ def test_missing_fsync_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.slow
 def test_reader_that_trusts_lengths_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """Zeros in place of an argument's CRLF must not be accepted as its end."""
-    honest = aof_load.take
+    honest = aof_load.parse_item
 
     def trusting(data: bytes, at: int) -> tuple[list[bytes], int]:
         return honest(data[:at] + data[at:].replace(b"\0\0", b"\r\n"), at)
 
-    monkeypatch.setattr("pyredis.persistence.aof.loading.take", trusting)
+    monkeypatch.setattr("pyredis.persistence.aof.loading.parse_item", trusting)
     with pytest.raises(BaseException):  # noqa: B017  whatever it comes to
         powerloss.run(range(4 * CHUNK))

@@ -18,22 +18,22 @@ from pyredis.inmemory.disk import SimDisk
 from pyredis.keyspace.digest import data_digest
 from pyredis.keyspace.keyspace import Keyspace
 from pyredis.persistence.rdb.dataset import Dataset, Loader, load
-from pyredis.persistence.rdb.encoding import Encoder, Short, Source, crc64, encode_length
+from pyredis.persistence.rdb.encoding import Encoder, Source, Truncated, crc64, encode_length
 from pyredis.persistence.rdb.format import (
     Aux,
     End,
     FunctionCode,
     Header,
     Key,
+    KeyBatch,
     ModuleAux,
     RdbError,
     ResizeDb,
-    Run,
     SelectDb,
     SlotInfo,
 )
 from pyredis.persistence.rdb.reader import Reader
-from pyredis.persistence.rdb.writer import Marks, Options, write
+from pyredis.persistence.rdb.writer import AccessData, Options, write
 from tests.persistence.test_listpack import ziplist
 from tests.support import EngineClient, RealRedis, new_client
 from tests.support.samples import VALUES
@@ -228,22 +228,22 @@ def test_strings_written_in_bulk_round_trip(client: EngineClient) -> None:
     assert len(data) < sum(4 + len(f"key:{at}value:{at}") for at in range(3000)) + 3200
 
 
-@pytest.mark.parametrize("marks", list(Marks))
-def test_lru_and_lfu_metadata_round_trip(marks: Marks) -> None:
-    policy = "allkeys-lfu" if marks is Marks.FREQUENCY else "allkeys-lru"
+@pytest.mark.parametrize("marks", list(AccessData))
+def test_lru_and_lfu_metadata_round_trip(marks: AccessData) -> None:
+    policy = "allkeys-lfu" if marks is AccessData.FREQUENCY else "allkeys-lru"
     client, other = new_client(maxmemory_policy=policy), new_client(maxmemory_policy=policy)
     for engine in (client.engine, other.engine):
-        engine.ks.lfu = marks is Marks.FREQUENCY
+        engine.ks.lfu = marks is AccessData.FREQUENCY
     client("SET", "old", "v")
     client("RPUSH", "list", "a")
     ks = client.engine.ks
     ks.dbs[0].set_idle_seconds(b"old", 500)
     if ks.lfu:
         ks.dbs[0].set_frequency(b"old", 77)
-    data = whole(client, Options(marks=marks))
+    data = whole(client, Options(access_data=marks))
     load([data], LIMITS, 16).install(other.engine.ks)
     db = other.engine.ks.dbs[0]
-    assert db.idle_seconds(b"old") == (500 if marks is Marks.IDLE else db.idle_seconds(b"old"))
+    assert db.idle_seconds(b"old") == (500 if marks is AccessData.IDLE else db.idle_seconds(b"old"))
     assert not ks.lfu or db.frequency(b"old") == 77
 
 
@@ -370,9 +370,9 @@ def test_consecutive_keys_without_metadata_form_one_event() -> None:
     )
     first, marked, last = read(data)
     assert list(first.values.pop(b"l")) == [b"a"]
-    assert first == Run({b"a": b"v", b"5": 256, long: b"w"}, {}, offset=9)
+    assert first == KeyBatch({b"a": b"v", b"5": 256, long: b"w"}, {}, offset=9)
     assert marked == Key(b"m", b"v", idle_s=5, offset=len(data) - 30)
-    assert last == Run({b"b": b"v"}, {b"b": 1000}, offset=len(data) - 23)
+    assert last == KeyBatch({b"b": b"v"}, {b"b": 1000}, offset=len(data) - 23)
 
 
 def test_bytes_after_the_end_are_not_consumed() -> None:
@@ -510,7 +510,7 @@ def test_damage_is_reported_with_reason_and_offset(
 def test_events_before_the_damage_come_first() -> None:
     reader = Reader(LIMITS)
     events = reader.feed(file(b"\0\1a\1v", b"\1\1l\1\1x", b"\x63\1k\1v"))
-    assert [type(event) for event in events] == [Header, Run]
+    assert [type(event) for event in events] == [Header, KeyBatch]
     for call in (lambda: reader.feed(b""), reader.finish):
         with pytest.raises(RdbError, match=r"unknown value type 99 at offset 20 in key b'k'"):
             call()
@@ -583,7 +583,7 @@ def test_many_strings_are_decoded_at_once(strings: list[bytes]) -> None:
     data = b"".join(Encoder(compresses=True).strings(strings))
     assert Source(data).strings(len(strings)) == strings
     if data:
-        with pytest.raises(Short):
+        with pytest.raises(Truncated):
             Source(data[:-1]).strings(len(strings))
 
 

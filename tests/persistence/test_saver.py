@@ -102,7 +102,7 @@ def test_a_failure_leaves_the_old_file(step: str, code: int, text: str) -> None:
 
 def test_failed_directory_sync_fails_the_save() -> None:
     disk = MemoryDisk()
-    disk.failures["sync_folder"] = errno.EIO
+    disk.failures["sync_directory"] = errno.EIO
     with pytest.raises(StoreError, match="Failed to fsync directory"):
         store(disk, "dump.rdb", "temp-1.rdb", [b"new"])
 
@@ -624,7 +624,7 @@ def test_killed_child_reports_its_signal(children: ForkedChildren) -> None:
     children.kill()
     end = end_of(children)
     assert end.signal
-    assert end.excused
+    assert end.was_killed
     children.kill()
 
 

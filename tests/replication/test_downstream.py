@@ -44,7 +44,7 @@ def test_replconf_alone_does_not_make_a_session_a_replica() -> None:
 
 
 def test_each_phase_has_a_state_name() -> None:
-    shown = [phase.shown for phase in Phase]
+    shown = [phase.info_name for phase in Phase]
     assert shown == ["", "wait_bgsave", "wait_bgsave", "send_bulk", "online"]
 
 

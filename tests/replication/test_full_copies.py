@@ -322,9 +322,9 @@ def test_snapshot_with_an_invalid_stream_database_is_accepted(
     stream_db: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The stream selects a database before its next command, so the snapshot is usable."""
-    told = Replication.aux
+    told = Replication.aux_fields
     monkeypatch.setattr(
-        Replication, "aux", lambda role: {**told(role), "repl-stream-db": stream_db}
+        Replication, "aux_fields", lambda role: {**told(role), "repl-stream-db": stream_db}
     )
     group = Group()
     primary, replica = group.add("primary"), group.add("replica")

@@ -71,7 +71,7 @@ def test_new_replicas_are_accepted_unless_the_node_had_replicas_before() -> None
     disk = MemoryDisk()
     first = Primary(disk, startup_guard="yes", save="")
     assert first.guard.may_full_sync(has_history=False) is None
-    first.guard.note_replica()
+    first.guard.on_replica_attached()
     assert "persistence is off" in first.log()
     assert MARKER in disk.files
     again = Primary(disk, startup_guard="yes")
@@ -84,9 +84,9 @@ def test_disabled_guard_only_logs_warnings() -> None:
     node = Primary(disk, save="", appendonly="no")
     assert node.guard.may_full_sync() is None
     assert "its data will be gone" in node.log()
-    node.guard.note_replica()
+    node.guard.on_replica_attached()
     assert "persistence is off" in node.log()
-    node.guard.note_replica()
+    node.guard.on_replica_attached()
     assert not node.log()
     assert not disk.files, "no marker file is written"
     node.config.set([("startup-guard", "yes")])
@@ -97,7 +97,7 @@ def test_disabled_guard_only_logs_warnings() -> None:
 
 def test_persistence_warning_appears_only_when_persistence_is_off() -> None:
     node = Primary(MemoryDisk())
-    node.guard.note_replica()
+    node.guard.on_replica_attached()
     assert not node.log()
 
 
@@ -105,9 +105,9 @@ def test_unwritable_marker_file_is_tolerated() -> None:
     disk = MemoryDisk()
     disk.failures["create"] = errno.EACCES
     node = Primary(disk, startup_guard="yes")
-    node.guard.note_replica()
+    node.guard.on_replica_attached()
     assert "cannot write replicas-known to /data: Permission denied" in node.log()
     without = StartupGuard(node.config, print, lambda: False, lambda: 0)
     without.started(None)
-    without.note_replica()
+    without.on_replica_attached()
     assert without.may_full_sync() == REFUSAL

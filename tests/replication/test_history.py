@@ -49,8 +49,8 @@ def test_only_the_last_fork_is_remembered() -> None:
     history.fork()
     assert (history.replid2, history.second_offset) == (second, 201)
     held = backlog(1, 200)
-    assert history.refusal(held, first, 50)
-    assert not history.refusal(held, second, 201)
+    assert history.why_no_partial_resync(held, first, 50)
+    assert not history.why_no_partial_resync(held, second, 201)
 
 
 def test_full_sync_replaces_the_history() -> None:
@@ -65,7 +65,7 @@ def test_new_history_changes_the_id_and_keeps_the_offset() -> None:
     history = a_history(100)
     history.fork()
     old = history.replid
-    history.begin()
+    history.start_new()
     assert history.replid != old
     assert history.replid2 == NO_REPLID
     assert history.offset == 100, "offsets never decrease"
@@ -77,13 +77,13 @@ def test_refusal_of_a_partial_resync_states_its_reason() -> None:
     history.fork()
     history.offset = 150
     held = backlog(51, 100)
-    assert history.refusal(held, "?", -1) == "a full copy was asked for"
-    assert "mismatch" in history.refusal(held, "f" * 40, 60)
-    assert "up to 101" in history.refusal(held, old, 102)
-    assert "lack of backlog" in history.refusal(held, old, 50)
-    assert "lack of backlog" in history.refusal(held, history.replid, 152)
-    assert "lack of backlog" in history.refusal(None, history.replid, 120)
-    assert not history.refusal(held, history.replid.upper(), 120)
+    assert history.why_no_partial_resync(held, "?", -1) == "a full copy was asked for"
+    assert "mismatch" in history.why_no_partial_resync(held, "f" * 40, 60)
+    assert "up to 101" in history.why_no_partial_resync(held, old, 102)
+    assert "lack of backlog" in history.why_no_partial_resync(held, old, 50)
+    assert "lack of backlog" in history.why_no_partial_resync(held, history.replid, 152)
+    assert "lack of backlog" in history.why_no_partial_resync(None, history.replid, 120)
+    assert not history.why_no_partial_resync(held, history.replid.upper(), 120)
 
 
 @given(
@@ -107,7 +107,7 @@ def test_partial_resync_requires_a_common_history(
     lost = min(lost, len(ours))
     held = backlog(lost + 1, len(ours) - lost)
     names = {"ours": history.replid, "origin": old, "strange": "e" * 40}
-    accepted = not history.refusal(held, names[which], asked)
+    accepted = not history.why_no_partial_resync(held, names[which], asked)
     asker = {
         "ours": (ours + [("ours", n) for n in range(len(ours) + 1, 200)])[: max(0, asked - 1)],
         "origin": (origin + beyond)[: max(0, asked - 1)],

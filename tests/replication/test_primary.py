@@ -394,14 +394,14 @@ def test_slowly_loading_replica_is_not_disconnected(settings: dict[str, str]) ->
         nonlocal intake_steps
         intake_steps += 1
 
-    replica.replication._load = slow  # type: ignore[method-assign]
+    replica.replication._load_snapshot = slow  # type: ignore[method-assign]
     replica.replication.deadline = replica.replication.replica.deadline  # type: ignore[method-assign]
     replica.follow(primary)
     group.wait(20_000)
     assert intake_steps
     assert primary.info("stats")["sync_full"] == "1"
     assert downstream_phases(primary) == [Phase.ONLINE]
-    del replica.replication._load, replica.replication.deadline
+    del replica.replication._load_snapshot, replica.replication.deadline
     group.wait_for_links()
     assert primary.info("stats")["sync_full"] == "1"
 
@@ -447,7 +447,7 @@ def test_repl_disable_tcp_nodelay_applies_to_replica_links(setting: str) -> None
     group = Group()
     primary, replica = group.add("primary", repl_disable_tcp_nodelay=setting), group.add("replica")
     bundled: list[Session] = []
-    primary.engine.bundle_output = bundled.append
+    primary.engine.enable_nagle = bundled.append
     replica.follow(primary)
     assert [each.kind for each in bundled] == (["replica"] if setting == "yes" else [])
 

@@ -19,7 +19,7 @@ import pytest
 import trustme
 
 from pyredis.net.connection import Connection
-from pyredis.net.server import bundle_output
+from pyredis.net.server import enable_nagle
 from pyredis.ports.machine import Address
 from tests.support import free_port, new_node
 from tests.support.world import HOST, Load, Server, World, wait_until
@@ -442,6 +442,6 @@ def test_output_to_a_replica_is_coalesced() -> None:
         engine = new_node()[0].engine
         session = engine.connect(Address(f"{HOST}:1", f"{HOST}:2"))
         session.wire = Connection(sock, session)
-        bundle_output(session)
+        enable_nagle(session)
         assert not sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
         sock.close()

@@ -484,7 +484,7 @@ def test_unusable_snapshot_fails_the_attempt() -> None:
 
 def test_unreadable_snapshot_stops_the_retries() -> None:
     story = Story().to_transfer()
-    story.take(story.machine.rest(story.now_ms, "an array cannot be read"))
+    story.take(story.machine.suspend(story.now_ms, "an array cannot be read"))
     assert story.look() == [Close(1), Failed("an array cannot be read")]
     assert story.machine.deadline() is None
     assert story.wait(1_000_000) == []
@@ -577,7 +577,7 @@ def test_transitions_match_the_state_table() -> None:
                 reached.add(state)
                 left.append(state)
     assert reached == set(State)
-    words = {state.value: state.role_word for state in State}
+    words = {state.value: state.role_name for state in State}
     assert {words.pop(state.value) for state in HANDSHAKE} == {"handshake"}
     assert (words.pop("transfer"), words.pop("loading")) == ("sync", "sync")
     assert all(name == word for name, word in words.items())
@@ -586,7 +586,7 @@ def test_transitions_match_the_state_table() -> None:
 def test_transitions_outside_the_table_are_rejected() -> None:
     machine = Replica(Facts())
     with pytest.raises(AssertionError):
-        machine._become(State.CONNECTED)
+        machine._set_state(State.CONNECTED)
     with pytest.raises(AssertionError):
         machine.loaded(START_MS, True)
 

@@ -237,7 +237,7 @@ def test_role_can_change_inside_a_transaction() -> None:
 
 def stream(member: Member, wire: bytes) -> None:
     """Inject arbitrary bytes into the replication stream."""
-    member.batch(lambda: member.replication.primary.pass_on(wire))
+    member.batch(lambda: member.replication.primary.append_to_stream(wire))
     member.group.settle()
 
 

@@ -64,7 +64,7 @@ def test_a_function_and_its_library_can_be_interrupted(client: EngineClient) -> 
 def test_writes_before_the_interrupt_are_propagated(client: EngineClient) -> None:
     propagated: list[tuple[int, tuple[bytes, ...]]] = []
     client.engine.feeds.append(Listener(propagated.extend))
-    client.engine.observe()
+    client.engine.update_observers()
     client("MULTI")
     client("EVAL", f"redis.call('SET', 'k', 'v') {LOOP}", 0)
     interrupt(client, "EXEC")

@@ -206,7 +206,7 @@ def watched(**settings: Any) -> tuple[EngineClient, list[Any]]:
     client = new_client(**settings)
     units: list[Any] = []
     client.engine.feeds.append(Listener(units.append))
-    client.engine.observe()
+    client.engine.update_observers()
     return client, units
 
 

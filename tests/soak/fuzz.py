@@ -103,7 +103,7 @@ def feed(engine: Engine, data: bytes, cuts: list[int]) -> tuple[bytes, bool]:
     out = b"".join(session.out)
     session.out.clear()
     engine.take_output()
-    engine.take_doomed()
+    engine.take_closing()
     closing = bool(session.closing)
     engine.disconnect(session)
     return out, closing

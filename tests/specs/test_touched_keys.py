@@ -146,7 +146,7 @@ def test_command_accesses_only_its_declared_keys(entry: Entry) -> None:
             db.data = Recorder(db.data)
             db.__class__ = RecordingDatabase
         client.send(*argv)
-        client.engine.serving.unblock(client.session)
+        client.engine.unblocker.unblock(client.session)
         client.take()
         touched = {key for db in databases for key in db.data.touched}  # type: ignore[attr-defined]
         written = {key for db in databases for key in db.data.written}  # type: ignore[attr-defined]

@@ -91,8 +91,8 @@ class MemoryDisk:
         if self.files.pop(name, None) is None:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
 
-    def sync_folder(self) -> None:
-        self.may("sync_folder")
+    def sync_directory(self) -> None:
+        self.may("sync_directory")
         self.done.append("sync folder")
 
 
@@ -160,7 +160,7 @@ class InlineChildren:
         self.killed = True
         if self.at_work:
             self.at_work = False
-            self.ended = ChildEnd(0, 10, excused=True)
+            self.ended = ChildEnd(0, 10, was_killed=True)
             self._stream = None if self._stream is None else b""
 
     # The stream

@@ -160,7 +160,7 @@ class Member:
         node.saver.connect(self.disk)
         node.aof.connect(self.disk)
         if address is not None:
-            node.replication.begin_as_replica(*address)
+            node.replication.start_as_replica(*address)
         self.up = True
         self.batch(self._load)
         self.client = self.connect()
@@ -171,7 +171,7 @@ class Member:
         if saver.begin_loading():
             while saver.load_slice() is not None:
                 pass
-        self.replication.begin()
+        self.replication.start()
 
     def kill(self) -> None:
         """The process dies: its connections go, its files stay."""
@@ -211,7 +211,7 @@ class Member:
         engine = self.engine
         for session in engine.take_output():
             self.flush(session)
-        for session in engine.take_doomed():
+        for session in engine.take_closing():
             self.dismiss(session)
         for action in self.replication.take_actions():
             self.group.perform(self, action)
@@ -233,7 +233,7 @@ class Member:
         wire = session.wire
         if session.closing == "reply" and isinstance(wire, Wire) and (wire.down or session.out):
             wire.held = False
-            self.engine.doomed.append(session)
+            self.engine.to_close.append(session)
             return
         self.engine.disconnect(session)
         if isinstance(wire, Wire):
@@ -431,7 +431,7 @@ class Group:
             if (on_readable := member.children.wants_to_read) is not None:
                 member.batch(on_readable)
                 moved = True
-            if engine.has_output or engine.doomed or member.replication.link_actions:
+            if engine.has_output or engine.to_close or member.replication.link_actions:
                 member.emit()
                 moved = True
         return moved

@@ -19,7 +19,7 @@ class Observer:
         engine.pubsub.psubscribe(self.listener.session, b"__keyspace@*")
         self.commands: list[tuple[int, Argv]] = []
         engine.feeds.append(Listener(self.commands.extend))
-        engine.observe()
+        engine.update_observers()
 
     def events(self) -> list[str]:
         """The events since the last look, as ``"0:key event"``."""

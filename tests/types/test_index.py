@@ -83,7 +83,7 @@ class IndexBesideSet(RuleBasedStateMachine):
 
     @rule(budget=st.integers(1, 100))
     def tidy(self, budget: int) -> None:
-        self.index.tidy(budget)
+        self.index.compact(budget)
 
     @rule(seed=st.integers(0, 99), count=st.integers(0, 20))
     def sample(self, seed: int, count: int) -> None:
@@ -119,7 +119,7 @@ def test_key_moved_across_the_cursor_is_returned_twice() -> None:
     cursor, page = index.scan(0, 1)
     assert page == [b"k3"]
     index.discard(b"k0")
-    index.tidy(1)
+    index.compact(1)
     assert index.scan(cursor, 9) == (0, [b"k3", b"k1", b"k2"])
 
 
@@ -182,7 +182,7 @@ def test_one_cleanup_pass_removes_all_stale_entries() -> None:
     index = KeyIndex(keys(1_000))
     for key in keys(100, start=450):
         index.discard(key)
-    index.tidy(1_000)
+    index.compact(1_000)
     assert not index.stale
     assert len(index.order) == len(index) == 900
 
@@ -193,5 +193,5 @@ def test_an_empty_index_has_no_sample() -> None:
         index.discard(key)
     assert index.sample(random.Random(0)) is None
     assert index.sample_many(random.Random(0), 4) == []
-    index.tidy(10)
+    index.compact(10)
     index._check(set())

@@ -64,7 +64,7 @@ class ZSetBesideDict(RuleBasedStateMachine):
         for member, score in pairs:
             old = self.twin.get(member)
             if old is None:
-                self.zset.outgrow(member, 12, 64)
+                self.zset.convert_for(member, 12, 64)
             expected = NEW if old is None else SAME if old == score else MOVED
             assert self.zset.add(bytes(bytearray(member)), score) == expected
             self.twin[member] = score
@@ -218,7 +218,7 @@ def test_the_encoding_never_goes_back() -> None:
     zset = ZSet()
     for number in range(129):
         assert zset.encoding(None) == b"listpack"
-        zset.outgrow(b"%d" % number, 128, 64)
+        zset.convert_for(b"%d" % number, 128, 64)
         zset.add(b"%d" % number, 0.0)
     assert zset.encoding(None) == b"skiplist"
     zset.pop_many(False, 128)

@@ -47,7 +47,7 @@ class Migration(StateMachineComponent):
         self._retry_ms: int | None = None  # when the failed import is tried again
         self._failures = 0  # attempts of the pending import that count towards FAILURES_MAX
         self._version = -1  # the cluster view's version at the last call of look
-        self.engine.endings.append(self._end)
+        self.engine.on_exit.append(self._end)
 
     def resume(self) -> None:
         """At startup: pause writes to slots that the last run has promised to another node."""

@@ -30,7 +30,7 @@ SLICE_MAX_NS: Final = 25_000_000
 class TargetReplica:
     """A stand-in replica record for the target's session, so that replica output limits apply."""
 
-    held_bytes = 0
+    buffered_bytes = 0
     attached = True
     name = "slot migration"
 
@@ -82,7 +82,7 @@ class ExportDriver:
         engine.refresh(session)
         self._copy = Copy(engine, task.slots, self._send)
         engine.feeds.append(self._copy)
-        engine.observe()
+        engine.update_observers()
         self._perform(self._machine.begin(engine.monotonic_ms, engine.now_ms, task))
 
     def resume(self, task: Task) -> None:
@@ -164,7 +164,7 @@ class ExportDriver:
             copy.send_some(min(max(others_ns, SLICE_MIN_NS), SLICE_MAX_NS))
             self._sent_ns = engine.clock_ns()
         if isinstance(session.replica, TargetReplica):
-            session.replica.held_bytes = copy.backlog_bytes
+            session.replica.buffered_bytes = copy.backlog_bytes
             check_output(engine, session)
 
     def _perform(self, actions: Iterable[exporting.Action]) -> None:
@@ -227,7 +227,7 @@ class ExportDriver:
         copy, self._copy = self._copy, None
         if copy is not None:
             self._engine.feeds.remove(copy)
-            self._engine.observe()
+            self._engine.update_observers()
 
     def _may_reclaim(self, node_id: str, since_ms: int) -> bool:
         """Return whether the slots can be reclaimed: the target made no claim, or has failed."""

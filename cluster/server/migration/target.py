@@ -137,7 +137,7 @@ class ImportDriver:
         engine.stats.connections -= 1
         session.trusted = session.authenticated = True
         session.user = session.restricted = None
-        session.reader.takes_inline = False
+        session.reader.accepts_inline = False
         engine.refresh(session)
         self._run_offset = self._service.node.replication.history.offset
 
@@ -157,7 +157,7 @@ class ImportDriver:
 
         ks.ignore_expiry, ks.may_expire = True, False
         try:
-            self._weight_bytes += self._service.node.evictor.weigh(feed)
+            self._weight_bytes += self._service.node.evictor.measure_write(feed)
         finally:
             ks.ignore_expiry, ks.may_expire = False, may_expire
         if engine.stats.total_errors != errors or session.closing:
@@ -230,5 +230,5 @@ class ImportDriver:
             return True
         if replication.primary.count_acked(self._run_offset):
             return True
-        replication.want_acks(urgent=True)
+        replication.request_acks(urgent=True)
         return False

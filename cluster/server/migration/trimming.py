@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.slots import describe, parse, slot_of, tag_of
 from pyredis.cluster.server import keys
-from pyredis.engine.hooks import Due
+from pyredis.engine.hooks import TimerOrder
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -130,7 +130,7 @@ class Trimmer:
             db.remove(key)
         else:
             return False
-        db.changed_unseen(key)
+        db.changed_silently(key)
         return True
 
     def hide_for_primary(self, name: bytes, slots: int) -> None:
@@ -145,7 +145,7 @@ class Trimmer:
         db.hidden = HiddenSlots(db, hidden_slots) if hidden_slots else None
 
     def _set_jobs(self, wanted: bool) -> None:
-        self._engine.due.set(Due.LINKS, self.step, wanted)
+        self._engine.on_timers.set(TimerOrder.LINKS, self.step, wanted)
         self._engine.deadlines.set(0, self._deadline, wanted)
 
     def _deadline(self) -> int | None:
@@ -188,7 +188,7 @@ class Trimmer:
         """Delete a mark and propagate that, even after a flush: replicas still hide its slots."""
         db = self._engine.ks.dbs[0]
         db.remove(key)
-        db.changed_unseen(key)
+        db.changed_silently(key)
         self._propagate((b"GETDEL", key))
 
     def _delete(self, names: Iterable[bytes]) -> None:

@@ -1,6 +1,6 @@
 """The ACL command: inspecting and changing users and their permissions at run time.
 
-`pyredis.acl.rules` interprets the rules, and `pyredis.acl.guard` applies changes to connected
+`pyredis.acl.rules` interprets the rules, and `pyredis.acl.enforcer` applies changes to connected
 clients. Arguments that could reveal user names or passwords are redacted in the slow log.
 """
 
@@ -9,8 +9,8 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from pyredis.acl.guard import denial_text
-from pyredis.acl.log import Refusal
+from pyredis.acl.enforcer import denial_text
+from pyredis.acl.log import AclLogEntry
 from pyredis.acl.rules import CATEGORIES, Selector
 from pyredis.acl.user import User
 from pyredis.acl.users import DEFAULT, AclError
@@ -233,7 +233,7 @@ def acl_log(ctx: NodeContext, *option: bytes) -> Reply:
     return [_log_entry(ctx, entry) for entry in islice(log.entries, min(count, len(log.entries)))]
 
 
-def _log_entry(ctx: Context, entry: Refusal) -> dict[bytes, Reply]:
+def _log_entry(ctx: Context, entry: AclLogEntry) -> dict[bytes, Reply]:
     return {
         b"count": entry.count,
         b"reason": entry.reason.encode(),

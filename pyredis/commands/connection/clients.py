@@ -322,8 +322,8 @@ def client_unblock(ctx: Context, number: bytes, *reason: bytes) -> Reply:
         return 0
     if word == b"ERROR":
         error = "UNBLOCKED client unblocked via CLIENT UNBLOCK"
-        return int(ctx.engine.serving.unblock(session, error=error))
-    return int(ctx.engine.serving.unblock(session))
+        return int(ctx.engine.unblocker.unblock(session, error=error))
+    return int(ctx.engine.unblocker.unblock(session))
 
 
 @command(
@@ -348,7 +348,7 @@ def client_pause(ctx: Context, timeout: bytes, *mode: bytes) -> Reply:
     if duration_ms > INT64_MAX - ctx.now_ms:
         raise Error("ERR timeout is out of range")
     if duration_ms:  # a pause of 0 ms must not delay even the rest of this pipeline
-        ctx.engine.serving.set_pause(_BY_COMMAND, ctx.monotonic_ms + duration_ms, word == b"ALL")
+        ctx.engine.unblocker.set_pause(_BY_COMMAND, ctx.monotonic_ms + duration_ms, word == b"ALL")
     return OK
 
 
@@ -361,7 +361,7 @@ def client_pause(ctx: Context, timeout: bytes, *mode: bytes) -> Reply:
 )
 def client_unpause(ctx: Context) -> Reply:
     """Resumes the clients that were paused by CLIENT PAUSE."""
-    ctx.engine.serving.lift_pause(_BY_COMMAND)
+    ctx.engine.unblocker.lift_pause(_BY_COMMAND)
     return OK
 
 
@@ -385,7 +385,7 @@ def monitor(ctx: Context) -> Reply:
     session, engine = ctx.session, ctx.engine
     if ctx.ks.unit.depth:
         raise Error("ERR MONITOR isn't allowed for DENY BLOCKING client")
-    if session.listens:
+    if session.receives_stream:
         return NO_REPLY
     session.monitor = True
     engine.monitors[session] = None

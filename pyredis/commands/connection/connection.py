@@ -1,7 +1,7 @@
 """Connection commands: PING, ECHO, AUTH, HELLO, QUIT, RESET and SELECT.
 
-Authentication is delegated to `pyredis.acl.guard`. Passwords are redacted in MONITOR output and in
-the slow log.
+Authentication is delegated to `pyredis.acl.enforcer`. Passwords are redacted in MONITOR output and
+in the slow log.
 """
 
 from __future__ import annotations
@@ -108,8 +108,8 @@ def hello(ctx: NodeContext, protover: bytes | None = None, *options: bytes) -> R
     session = ctx.session
     version = 0
     if protover is not None:
-        complaint = "ERR Protocol version is not an integer or out of range"
-        version = integer_in(protover, INT64_MIN, INT64_MAX, complaint)
+        error_text = "ERR Protocol version is not an integer or out of range"
+        version = integer_in(protover, INT64_MIN, INT64_MAX, error_text)
         if version not in (2, 3):
             raise Error("NOPROTO unsupported protocol version")
     user: tuple[bytes, ...] = ()
@@ -193,10 +193,10 @@ def reset(ctx: NodeContext) -> Reply:
     session.db = ctx.db = ctx.ks.dbs[0]
     session.resp3 = False
     session.name = b""
-    ctx.node.guard.greet(session)
+    ctx.node.guard.reset_session(session)
     if session.reply_mode != REPLY_SKIP:  # CLIENT REPLY SKIP still applies to RESET's reply
         session.reply_mode = REPLY_ON
-    session.no_touch = session.no_evict = session.wants_notices = session.readonly = False
+    session.no_touch = session.no_evict = session.wants_notifications = session.readonly = False
     session.asking = None
     session.moved = None
     engine.refresh_all()

@@ -67,7 +67,7 @@ def client_tracking(ctx: Context, status: bytes, *options: bytes) -> Reply:
         syntax_error()
     mode = _compatible(session.tracker, modes, prefixes)
     engine.tracking.enable(session, mode, redirect=redirect, noloop=noloop, prefixes=prefixes)
-    engine.observe()
+    engine.update_observers()
     engine.refresh(session)
     return OK
 

@@ -14,7 +14,7 @@ from typing import Final
 
 from pyredis.commands.args import INT64_MAX, INT64_MIN, NOT_FLOAT, canonical_integer, integer
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import STRING_TYPES, WRONGTYPE, Printed
+from pyredis.keyspace.database import STRING_TYPES, WRONGTYPE, RawInteger
 from pyredis.protocol.doubles import add_long_doubles, format_long_double, parse_long_double
 from pyredis.protocol.resp import Error, Reply
 from pyredis.specs.registry import CommandGroup, first
@@ -130,7 +130,7 @@ def incrbyfloat(ctx: Context, key: bytes, increment: bytes) -> Reply:
         text = format_long_double(add_long_doubles(number, by))
     except OverflowError:
         raise Error("ERR increment would produce NaN or Infinity") from None
-    db.put(key, text if canonical_integer(text) is None else Printed(text))
+    db.put(key, text if canonical_integer(text) is None else RawInteger(text))
     db.changed(key, "incrbyfloat")
     ctx.propagate(b"SET", key, text, b"KEEPTTL")
     return text

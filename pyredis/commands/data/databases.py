@@ -97,10 +97,10 @@ def _flush(ctx: Context, dbs: Iterable[Database], mode: tuple[bytes, ...]) -> Re
     if not waits:
         return OK
     lazyfree.run()  # one step usually frees everything
-    if lazyfree.done == lazyfree.taken:
+    if lazyfree.freed_databases == lazyfree.queued_databases:
         return OK
     lazyfree.awaited = True
-    return Block((), 0, OK, freed=lazyfree.taken)
+    return Block((), 0, OK, freed=lazyfree.queued_databases)
 
 
 def flush(ctx: Context, dbs: Iterable[Database], *, lazy: bool) -> None:

@@ -20,7 +20,7 @@ from pyredis.specs.registry import CommandGroup, first
 command = CommandGroup("generic", acl="keyspace")
 
 _BUSY_KEY: Final = "BUSYKEY Target key name already exists."
-_NOT_GENUINE: Final = "ERR DUMP payload version or checksum are wrong"
+_INVALID_PAYLOAD: Final = "ERR DUMP payload version or checksum are wrong"
 _BAD_FORMAT: Final = "ERR Bad data format"
 
 _COMPLEXITY: Final = (
@@ -122,8 +122,8 @@ def _restore(
     expiry_ms = integer(ttl)
     if expiry_ms < 0:
         raise Error("ERR Invalid TTL value, must be >= 0")
-    if not payloads.is_genuine(payload, checks=not ctx.engine.switches.checksums_ignored):
-        raise Error(_NOT_GENUINE)
+    if not payloads.is_valid_payload(payload, checks=not ctx.engine.switches.checksums_ignored):
+        raise Error(_INVALID_PAYLOAD)
     try:
         value = payloads.restore(payload, ctx.config, _is_strict(ctx))
     except RdbError as error:
@@ -143,7 +143,7 @@ def _restore(
             db.changed(key, "del")
         return OK
     db.put(key, value)
-    db.schedule(key, value)
+    db.track_field_expiry(key, value)
     if expiry_ms:
         db.set_expiry(key, expiry_ms)
         if not absolute:

@@ -264,12 +264,12 @@ class _Query:
             elif word == b"STOREDIST" and dialect.storedist:
                 self.store_distances = True
             elif dialect.search:
-                at += self._read_place(word, zset, values)
+                at += self._read_area(word, zset, values)
             else:
                 syntax_error()
         self._check(dialect)
 
-    def _read_place(self, word: bytes, zset: ZSet | None, values: tuple[bytes, ...]) -> int:
+    def _read_area(self, word: bytes, zset: ZSet | None, values: tuple[bytes, ...]) -> int:
         """Parse FROMMEMBER, FROMLONLAT, BYRADIUS or BYBOX; return how many values it consumed."""
         taken = {b"FROMMEMBER": 1, b"FROMLONLAT": 2, b"BYRADIUS": 2, b"BYBOX": 3}.get(word, 0)
         given = self.center_from if word.startswith(b"FROM") else self.shape_by
@@ -344,7 +344,7 @@ def _nearest(found: Iterable[_Found], query: _Query) -> list[_Found]:
     return list(found)[: query.count or INT64_MAX]
 
 
-def _answer(ctx: Context, zset: ZSet | None, query: _Query) -> Reply:
+def _run_search(ctx: Context, zset: ZSet | None, query: _Query) -> Reply:
     """Run a search. Return the results, or their number if the query stores them."""
     found: list[_Found] = []
     if zset is not None and query.shape is not None and query.center is not None:
@@ -403,7 +403,7 @@ def geosearch(ctx: Context, key: bytes, *args: bytes) -> Reply:
     zset = ctx.db.read_as(key, ZSet)
     query = _Query()
     query.read_options(_GEOSEARCH, zset, args)
-    return _answer(ctx, zset, query)
+    return _run_search(ctx, zset, query)
 
 
 @command(
@@ -423,7 +423,7 @@ def geosearchstore(ctx: Context, destination: bytes, source: bytes, *args: bytes
     zset = ctx.db.read_as(source, ZSet)
     query = _Query(store=destination)
     query.read_options(_GEOSEARCHSTORE, zset, args)
-    return _answer(ctx, zset, query)
+    return _run_search(ctx, zset, query)
 
 
 @command(
@@ -449,7 +449,7 @@ def georadius(
     *options: bytes,
 ) -> Reply:
     """Returns or stores the members within a radius of a position."""
-    return _around_place(ctx, _GEORADIUS, key, longitude, latitude, radius, unit, options)
+    return _around_position(ctx, _GEORADIUS, key, longitude, latitude, radius, unit, options)
 
 
 @command(
@@ -475,10 +475,10 @@ def georadius_ro(
     *options: bytes,
 ) -> Reply:
     """Returns the members within a radius of a position."""
-    return _around_place(ctx, _GEORADIUS_RO, key, longitude, latitude, radius, unit, options)
+    return _around_position(ctx, _GEORADIUS_RO, key, longitude, latitude, radius, unit, options)
 
 
-def _around_place(
+def _around_position(
     ctx: Context,
     dialect: _Dialect,
     key: bytes,
@@ -492,7 +492,7 @@ def _around_place(
     query = _Query(center=_position(longitude, latitude))
     query.by_radius(radius, unit)
     query.read_options(dialect, zset, options)
-    return _answer(ctx, zset, query)
+    return _run_search(ctx, zset, query)
 
 
 @command(
@@ -549,4 +549,4 @@ def _around_member(
         query.center = _position_of_member(zset, member)
         query.by_radius(radius, unit)
     query.read_options(dialect, zset, options)
-    return _answer(ctx, zset, query)
+    return _run_search(ctx, zset, query)

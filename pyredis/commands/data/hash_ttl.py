@@ -127,7 +127,7 @@ class _Outcome:
                 db.remove(key)
                 db.changed(key, "del", 0)
         elif self.updated:
-            db.schedule(key, self.value)
+            db.track_field_expiry(key, self.value)
             db.changed(key, event, len(self.updated) if counts else 0)
 
 
@@ -213,7 +213,7 @@ def _expire(
     for field in fields:
         if field not in value.fields or field in past:
             replies.append(NO_FIELD)
-        elif condition and not _holds(condition, value.deadline(field), when_ms):
+        elif condition and not _condition_holds(condition, value.deadline(field), when_ms):
             replies.append(UNMET)
         else:
             replies.append(outcome.set(field, when_ms))
@@ -226,7 +226,7 @@ def _expire(
     return replies
 
 
-def _holds(condition: bytes, old_ms: int | None, new_ms: int) -> bool:
+def _condition_holds(condition: bytes, old_ms: int | None, new_ms: int) -> bool:
     """Return whether NX, XX, GT or LT allows the new expiration time. No TTL counts as infinite."""
     if condition == b"NX":
         return old_ms is None
@@ -277,7 +277,7 @@ def hpersist(ctx: Context, key: bytes, *args: bytes) -> Reply:
 )
 def httl(ctx: Context, key: bytes, *args: bytes) -> Reply:
     """Returns the time to live of hash fields in seconds, rounded up."""
-    return _ask(ctx, key, args, lambda when_ms: (when_ms - ctx.now_ms + 999) // 1000)
+    return _report_ttls(ctx, key, args, lambda when_ms: (when_ms - ctx.now_ms + 999) // 1000)
 
 
 @command(
@@ -292,7 +292,7 @@ def httl(ctx: Context, key: bytes, *args: bytes) -> Reply:
 )
 def hpttl(ctx: Context, key: bytes, *args: bytes) -> Reply:
     """Returns the time to live of hash fields in milliseconds."""
-    return _ask(ctx, key, args, lambda when_ms: when_ms - ctx.now_ms)
+    return _report_ttls(ctx, key, args, lambda when_ms: when_ms - ctx.now_ms)
 
 
 @command(
@@ -306,7 +306,7 @@ def hpttl(ctx: Context, key: bytes, *args: bytes) -> Reply:
 )
 def hexpiretime(ctx: Context, key: bytes, *args: bytes) -> Reply:
     """Returns the Unix time in seconds at which hash fields expire, rounded up."""
-    return _ask(ctx, key, args, lambda when_ms: (when_ms + 999) // 1000)
+    return _report_ttls(ctx, key, args, lambda when_ms: (when_ms + 999) // 1000)
 
 
 @command(
@@ -320,10 +320,10 @@ def hexpiretime(ctx: Context, key: bytes, *args: bytes) -> Reply:
 )
 def hpexpiretime(ctx: Context, key: bytes, *args: bytes) -> Reply:
     """Returns the Unix time in milliseconds at which hash fields expire."""
-    return _ask(ctx, key, args, lambda when_ms: when_ms)
+    return _report_ttls(ctx, key, args, lambda when_ms: when_ms)
 
 
-def _ask(
+def _report_ttls(
     ctx: Context, key: bytes, args: tuple[bytes, ...], show: Callable[[int], int]
 ) -> list[Reply]:
     """Return ``show(expiration time in ms)`` for each field, or NO_FIELD or NO_TTL."""
@@ -455,7 +455,7 @@ def hsetex(ctx: Context, key: bytes, *args: bytes) -> Reply:
             found = sum(field in value.fields and field not in past for field in fields)
         if found != (len(fields) if wanted.condition == b"FXX" else 0):
             return 0
-    value = db.obtain(key, Hash)
+    value = db.write_or_create(key, Hash)
     keeps = wanted.lifetime != b""  # KEEPTTL, or a new TTL will overwrite the old one anyway
     for field, content in zip(fields, contents, strict=True):
         value.set(field, content, ctx.config, keep_deadline=keeps)

@@ -19,9 +19,9 @@ from typing import Final
 from pyredis.commands.args import INT64_MAX, INT64_MIN, NOT_FLOAT, integer, integer_in, syntax_error
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
 from pyredis.engine.context import Context
-from pyredis.engine.limits import elements_wanted
+from pyredis.engine.limits import cap_reply_elements
 from pyredis.keyspace.database import WRONGTYPE
-from pyredis.keyspace.field_expiry import living, remove_expired, sampled, visible
+from pyredis.keyspace.field_expiry import remove_expired, sampled, unexpired, visible
 from pyredis.protocol.doubles import add_long_doubles, format_long_double, parse_long_double
 from pyredis.protocol.resp import OK, Error, Reply
 from pyredis.specs.registry import CommandGroup, first
@@ -78,7 +78,7 @@ def hmset(ctx: Context, key: bytes, *pairs: bytes) -> Reply:
     """Sets fields of a hash."""
     if len(pairs) & 1:
         raise Error("ERR wrong number of arguments for 'hmset' command")
-    ctx.db.obtain(key, Hash).update(pairs, ctx.config)
+    ctx.db.write_or_create(key, Hash).update(pairs, ctx.config)
     ctx.db.changed(key, "hset", len(pairs) // 2)
     return OK
 
@@ -97,7 +97,7 @@ def hsetnx(ctx: Context, key: bytes, field: bytes, content: bytes) -> Reply:
     value = ctx.db.write_as(key, Hash)
     if value is not None and visible(ctx.db, key, value, field) is not None:
         return 0
-    ctx.db.obtain(key, Hash).set(field, content, ctx.config)
+    ctx.db.write_or_create(key, Hash).set(field, content, ctx.config)
     ctx.db.changed(key, "hset")
     return 1
 
@@ -157,7 +157,7 @@ def hgetall(ctx: Context, key: bytes) -> Reply:
     """Returns all fields with their values."""
     value = ctx.db.read_as(key, Hash)
     # A copy: inside MULTI the reply is encoded after later commands have run.
-    return {} if value is None else dict(living(ctx.db, value))
+    return {} if value is None else dict(unexpired(ctx.db, value))
 
 
 @command(
@@ -243,7 +243,7 @@ def hexists(ctx: Context, key: bytes, field: bytes) -> Reply:
 def hkeys(ctx: Context, key: bytes) -> Reply:
     """Returns all fields of a hash."""
     value = ctx.db.read_as(key, Hash)
-    return [] if value is None else list(living(ctx.db, value))
+    return [] if value is None else list(unexpired(ctx.db, value))
 
 
 @command(
@@ -259,7 +259,7 @@ def hkeys(ctx: Context, key: bytes) -> Reply:
 def hvals(ctx: Context, key: bytes) -> Reply:
     """Returns all values of a hash."""
     value = ctx.db.read_as(key, Hash)
-    return [] if value is None else list(living(ctx.db, value).values())
+    return [] if value is None else list(unexpired(ctx.db, value).values())
 
 
 @command(
@@ -283,7 +283,7 @@ def hincrby(ctx: Context, key: bytes, field: bytes, increment: bytes) -> Reply:
     total = by if old is None else by + integer(old, "ERR hash value is not an integer")
     if not INT64_MIN <= total <= INT64_MAX:
         raise Error("ERR increment or decrement would overflow")
-    db.obtain(key, Hash).set(field, b"%d" % total, ctx.config, keep_deadline=True)
+    db.write_or_create(key, Hash).set(field, b"%d" % total, ctx.config, keep_deadline=True)
     db.changed(key, "hincrby")
     return total
 
@@ -316,7 +316,7 @@ def hincrbyfloat(ctx: Context, key: bytes, field: bytes, increment: bytes) -> Re
         except OverflowError:
             raise Error("ERR increment would produce NaN or Infinity") from None
     text = format_long_double(total)
-    value = db.obtain(key, Hash)
+    value = db.write_or_create(key, Hash)
     value.set(field, text, ctx.config, keep_deadline=True)
     if value.deadline(field) is None:
         ctx.propagate(b"HSET", key, field, text)
@@ -353,7 +353,7 @@ def hrandfield(ctx: Context, key: bytes, count: bytes | None = None, *more: byte
     if value is None:
         return []
     if number < 0:
-        picked = value.sample_many(ctx.rng, elements_wanted(ctx.engine, ctx.session, -number))
+        picked = value.sample_many(ctx.rng, cap_reply_elements(ctx.engine, ctx.session, -number))
     else:
         picked = value.sample_distinct(ctx.rng, number)
     if not more:
@@ -399,7 +399,7 @@ def hscan(ctx: Context, key: bytes, cursor: bytes, *args: bytes) -> Reply:
         return scan_reply(0, [])
     options = parse_scan(args, allow_type=False, allow_novalues=True)
     after, page = value.scan(start, options.count)
-    alive = living(ctx.db, value)
+    alive = unexpired(ctx.db, value)
     if alive is not value.fields:
         page = [field for field in page if field in alive]
     page = options.pick(page)

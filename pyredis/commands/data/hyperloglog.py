@@ -111,7 +111,7 @@ def pfcount(ctx: Context, key: bytes, *others: bytes) -> Reply:
         else:
             # A replica caches the count, too. That is not a local write: the registers are
             # still its primary's, so a partial resynchronization stays possible.
-            db.changed_unseen(key, 0)
+            db.changed_silently(key, 0)
     return count
 
 
@@ -228,7 +228,7 @@ def pfselftest(ctx: Context) -> Reply:
     hll.make_dense(dense)
     for number in range(1, _TEST_ELEMENTS + 1):
         element = b"%d:%d" % (seed, number)
-        index, rank = hll.place_of(element)
+        index, rank = hll.register_and_rank(element)
         plain[index] = max(plain[index], rank)
         hll.add(sparse, element, _TEST_SPARSE_MAX_BYTES)
         hll.add(dense, element, 0)

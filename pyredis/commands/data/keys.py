@@ -15,7 +15,7 @@ from typing import Final
 from pyredis.commands.args import NO_SUCH_KEY, integer_in, syntax_error
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import Database, Printed, Value, type_name
+from pyredis.keyspace.database import Database, RawInteger, Value, type_name
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import OK, Error, Reply, Simple
 from pyredis.specs.registry import CommandGroup, first, span
@@ -92,7 +92,7 @@ def _delete(ctx: Context, keys: tuple[bytes, ...], *, lazy: bool) -> int:
 )
 def exists(ctx: Context, *keys: bytes) -> Reply:
     """Counts how many of the keys exist. A key that is repeated is counted each time."""
-    look = ctx.db.look
+    look = ctx.db.read_no_touch
     return sum(look(key) is not None for key in keys)
 
 
@@ -107,7 +107,7 @@ def exists(ctx: Context, *keys: bytes) -> Reply:
 )
 def type_(ctx: Context, key: bytes) -> Reply:
     """Returns the type of the value at a key, or "none" if the key does not exist."""
-    value = ctx.db.look(key)
+    value = ctx.db.read_no_touch(key)
     return _NO_TYPE if value is None else Simple(type_name(value))
 
 
@@ -165,7 +165,7 @@ def scan(ctx: Context, cursor: bytes, *args: bytes) -> Reply:
     at, page = db.scan(at, options.count)
     page = options.pick(page)
     if options.type is not None:
-        looked_up = [(key, db.look(key)) for key in page]
+        looked_up = [(key, db.read_no_touch(key)) for key in page]
         page = [
             key
             for key, value in looked_up
@@ -173,7 +173,7 @@ def scan(ctx: Context, cursor: bytes, *args: bytes) -> Reply:
         ]
     elif db.expires:
         page = [key for key in page if key not in db.expires or db.peek(key) is not None]
-    ctx.ks.unit.part()
+    ctx.ks.unit.propagate_separately()
     return scan_reply(at, page)
 
 
@@ -188,7 +188,7 @@ def scan(ctx: Context, cursor: bytes, *args: bytes) -> Reply:
 def randomkey(ctx: Context) -> Reply:
     """Picks a key at random."""
     key = ctx.db.random_key(ctx.rng)
-    ctx.ks.unit.part()
+    ctx.ks.unit.propagate_separately()
     return key
 
 
@@ -235,8 +235,8 @@ def _rename(ctx: Context, key: bytes, newkey: bytes, *, replace: bool) -> bool:
     if db.write(newkey) is not None:
         if not replace:
             return False
-        _displace(ctx, db, newkey)
-    _carry(db, key, db, newkey)
+        _remove_overwritten(ctx, db, newkey)
+    _move_value(db, key, db, newkey)
     db.changed(key, "rename_from")
     db.changed(newkey, "rename_to", 0)
     return True
@@ -274,9 +274,9 @@ def copy(ctx: Context, source: bytes, destination: bytes, *options: bytes) -> Re
     if target.write(destination) is not None:
         if not replace:
             return 0
-        _displace(ctx, target, destination)
+        _remove_overwritten(ctx, target, destination)
     target.put(destination, twin := duplicate(value))
-    target.schedule(destination, twin)
+    target.track_field_expiry(destination, twin)
     if expiry_ms is not None:
         target.set_expiry(destination, expiry_ms)
     target.changed(destination, "copy_to")
@@ -300,7 +300,7 @@ def move(ctx: Context, key: bytes, db: bytes) -> Reply:
         raise Error(SAME_OBJECT)
     if source.write(key) is None or target.write(key) is not None:
         return 0
-    _carry(source, key, target, key)
+    _move_value(source, key, target, key)
     source.changed(key, "move_from")
     target.changed(key, "move_to", 0)
     return 1
@@ -317,27 +317,27 @@ def database(ctx: Context, arg: bytes) -> Database:
 def duplicate(value: Value) -> Value:
     """Return a copy of a value that shares no mutable state with it. O(n)."""
     kind = type(value)
-    if kind is bytes or kind is int or kind is Printed:
+    if kind is bytes or kind is int or kind is RawInteger:
         return value
     if kind is bytearray:
         return bytearray(value)
     return value.copy()
 
 
-def _displace(ctx: Context, db: Database, key: bytes) -> None:
+def _remove_overwritten(ctx: Context, db: Database, key: bytes) -> None:
     """Remove a value that is about to be overwritten, without a keyspace event."""
     value = db.remove(key)
     if ctx.config.lazyfree_lazy_server_del:
         ctx.ks.free(value)
 
 
-def _carry(source: Database, key: bytes, target: Database, newkey: bytes) -> None:
+def _move_value(source: Database, key: bytes, target: Database, newkey: bytes) -> None:
     """Move a value, with its TTL and LRU/LFU data, to a key that does not exist yet."""
     expiry_ms = source.expiry(key)
-    mark = source.use_mark(key)
+    mark = source.access_data(key)
     value = source.remove(key)
     target.put(newkey, value)
-    target.schedule(newkey, value)
-    target.set_use_mark(newkey, mark)
+    target.track_field_expiry(newkey, value)
+    target.set_access_data(newkey, mark)
     if expiry_ms is not None:
         target.set_expiry(newkey, expiry_ms)

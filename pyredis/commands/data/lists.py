@@ -353,7 +353,7 @@ def linsert(ctx: Context, key: bytes, where: bytes, pivot: bytes, element: bytes
     if found is None:
         return 0
     fill = ctx.config.list_max_listpack_size
-    found.make_room(element, fill)  # as in Redis, even if the pivot turns out to be missing
+    found.convert_for(element, fill)  # as in Redis, even if the pivot turns out to be missing
     try:
         at = found.items.index(pivot)
     except ValueError:
@@ -659,18 +659,18 @@ def _block_move(ctx: Context, source: bytes, deadline_ms: int) -> Block:
 def _move(ctx: Context, source: bytes, destination: bytes, left_from: bool, left_to: bool) -> Reply:
     """Move one element and return it; None if the source is missing. The keys may be equal."""
     db = ctx.db
-    giver = db.write_as(source, List)
-    if giver is None:
+    source_list = db.write_as(source, List)
+    if source_list is None:
         return None
-    taker = db.write_as(destination, List)
+    target_list = db.write_as(destination, List)
     fill = ctx.config.list_max_listpack_size
-    value = giver.pop_left(fill) if left_from else giver.pop_right(fill)
-    if taker is None:
-        taker = _create(db, destination, None)
+    value = source_list.pop_left(fill) if left_from else source_list.pop_right(fill)
+    if target_list is None:
+        target_list = _create(db, destination, None)
     if left_to:
-        taker.push_left((value,), fill)
+        target_list.push_left((value,), fill)
     else:
-        taker.push_right((value,), fill)
+        target_list.push_right((value,), fill)
     db.changed(destination, _PUSHED[left_to], 0)
-    _removed(db, source, giver, _POPPED[left_from], 1)
+    _removed(db, source, source_list, _POPPED[left_from], 1)
     return value

@@ -102,7 +102,9 @@ def migrate(
         dumped = payloads.dump(value, ctx.config.rdb_version, ctx.config.rdbcompression)
         requests.append([restore, name, b"%d" % ttl_ms, dumped, *ending])
 
-    answers = _ask(ctx, host, port, requests, timeout_ms if timeout_ms > 0 else _TIMEOUT_DEFAULT_MS)
+    answers = _send_requests(
+        ctx, host, port, requests, timeout_ms if timeout_ms > 0 else _TIMEOUT_DEFAULT_MS
+    )
     denied = next((line for line in answers[:before] if line.startswith(b"-")), None)
     lines = answers[before:]
     refused = denied or next((line for line in lines if line.startswith(b"-")), None)
@@ -116,7 +118,7 @@ def migrate(
     return OK
 
 
-def _ask(
+def _send_requests(
     ctx: Context, host: bytes, port: bytes, requests: list[list[bytes]], timeout_ms: int
 ) -> list[bytes]:
     """Send the requests to the target and return the first line of each reply, without CRLF.

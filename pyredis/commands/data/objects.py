@@ -17,7 +17,7 @@ from pyredis.commands.args import canonical_integer
 from pyredis.commands.help import help_reply
 from pyredis.config.config import Config
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import Printed, Value
+from pyredis.keyspace.database import RawInteger, Value
 from pyredis.protocol.resp import Error, Reply
 from pyredis.specs.registry import CommandGroup, first
 
@@ -57,7 +57,7 @@ def object_(ctx: Context) -> Reply:
 )
 def object_encoding(ctx: Context, key: bytes) -> Reply:
     """Returns the internal encoding of the value at a key."""
-    value = _look(ctx, key)
+    value = _lookup(ctx, key)
     return None if value is None else encoding_name(value, ctx.config)
 
 
@@ -73,7 +73,7 @@ def object_encoding(ctx: Context, key: bytes) -> Reply:
 )
 def object_refcount(ctx: Context, key: bytes) -> Reply:
     """Counts the references to the value at a key."""
-    value = _look(ctx, key)
+    value = _lookup(ctx, key)
     return None if value is None else reference_count(value, ctx.config)
 
 
@@ -89,7 +89,7 @@ def object_refcount(ctx: Context, key: bytes) -> Reply:
 )
 def object_idletime(ctx: Context, key: bytes) -> Reply:
     """Returns the number of seconds since a key was last accessed."""
-    if _look(ctx, key) is None:
+    if _lookup(ctx, key) is None:
         return None
     if ctx.ks.lfu:
         raise Error(f"ERR An LFU maxmemory policy is selected, idle time not tracked. {_SWITCHING}")
@@ -108,7 +108,7 @@ def object_idletime(ctx: Context, key: bytes) -> Reply:
 )
 def object_freq(ctx: Context, key: bytes) -> Reply:
     """Returns how often a key is used, on a logarithmic scale from 0 to 255."""
-    if _look(ctx, key) is None:
+    if _lookup(ctx, key) is None:
         return None
     if not ctx.ks.lfu:
         raise Error(
@@ -130,7 +130,7 @@ def object_help(ctx: Context) -> Reply:
     return help_reply(ctx, "OBJECT")
 
 
-def _look(ctx: Context, key: bytes) -> Value | None:
+def _lookup(ctx: Context, key: bytes) -> Value | None:
     """Look up a value and count a hit or miss, without recording an access or a miss event."""
     value = ctx.db.peek(key)
     if value is None:
@@ -147,7 +147,7 @@ def encoding_name(value: Value, config: Config) -> bytes:
         if canonical_integer(value) is not None:
             return b"int"
         return b"embstr" if len(value) <= EMBSTR_MAX_BYTES else b"raw"
-    if kind is Printed:
+    if kind is RawInteger:
         return b"embstr"
     if kind is int:
         return b"int"

@@ -16,7 +16,7 @@ from typing import Final
 from pyredis.commands.args import INT64_MAX, integer_in, positive, syntax_error
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
 from pyredis.engine.context import Context
-from pyredis.engine.limits import elements_wanted
+from pyredis.engine.limits import cap_reply_elements
 from pyredis.keyspace.database import WRONGTYPE
 from pyredis.protocol.resp import Error, Reply, SetReply
 from pyredis.specs.registry import CommandGroup, counted, first, span
@@ -158,17 +158,17 @@ def scard(ctx: Context, key: bytes) -> Reply:
 def smove(ctx: Context, source: bytes, destination: bytes, member: bytes) -> Reply:
     """Takes a member out of one set and adds it to another."""
     db = ctx.db
-    giver, taker = db.write(source), db.write(destination)
-    if giver is None:
+    source_set, target_set = db.write(source), db.write(destination)
+    if source_set is None:
         return 0
-    if type(giver) is not Set or (taker is not None and type(taker) is not Set):
+    if type(source_set) is not Set or (target_set is not None and type(target_set) is not Set):
         raise Error(WRONGTYPE)
-    if giver is taker:
-        return 1 if member in giver.members else 0
-    if not giver.remove(member):
+    if source_set is target_set:
+        return 1 if member in source_set.members else 0
+    if not source_set.remove(member):
         return 0
-    _left(ctx, source, giver, "srem", 1)
-    if db.obtain(destination, Set).add((member,), ctx.config):
+    _left(ctx, source, source_set, "srem", 1)
+    if db.write_or_create(destination, Set).add((member,), ctx.config):
         db.changed(destination, "sadd")
     return 1
 
@@ -252,7 +252,7 @@ def srandmember(ctx: Context, key: bytes, count: bytes | None = None, *more: byt
     if value is None:
         return []
     if number < 0:
-        return value.sample_many(ctx.rng, elements_wanted(ctx.engine, ctx.session, -number))
+        return value.sample_many(ctx.rng, cap_reply_elements(ctx.engine, ctx.session, -number))
     return value.sample_distinct(ctx.rng, number)
 
 

@@ -142,10 +142,10 @@ def _parse(ctx: NodeContext, args: tuple[bytes, ...], *, may_store: bool) -> Opt
             if b"*" not in options.by:
                 options.sorts = False
             else:
-                _check_rights(ctx, "BY")
+                _check_permissions(ctx, "BY")
             at += 1
         elif word == b"GET" and left:
-            _check_rights(ctx, "GET")
+            _check_permissions(ctx, "GET")
             options.gets.append(args[at + 1])
             at += 1
         else:
@@ -154,7 +154,7 @@ def _parse(ctx: NodeContext, args: tuple[bytes, ...], *, may_store: bool) -> Opt
     return options
 
 
-def _check_rights(ctx: NodeContext, option: str) -> None:
+def _check_permissions(ctx: NodeContext, option: str) -> None:
     """Raise Error unless the user may read all keys: BY and GET can refer to any key."""
     session, engine = ctx.session, ctx.engine
     if session.restricted:

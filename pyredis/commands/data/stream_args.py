@@ -117,7 +117,7 @@ def find_group(stream: Stream | None, key: bytes, name: bytes) -> tuple[Stream, 
     return stream, group
 
 
-def see_consumer(ctx: Context, key: bytes, group: Group, name: bytes) -> tuple[Consumer, bool]:
+def touch_consumer(ctx: Context, key: bytes, group: Group, name: bytes) -> tuple[Consumer, bool]:
     """Find or create a consumer and update its seen time. Return (consumer, created)."""
     consumer = group.consumers.get(name)
     if consumer is not None:
@@ -153,7 +153,7 @@ def propagate_claim(
     )  # fmt: skip
 
 
-def propagate_place(ctx: Context, key: bytes, name: bytes, group: Group) -> None:
+def propagate_group_position(ctx: Context, key: bytes, name: bytes, group: Group) -> None:
     """Propagate a group's last delivered ID and entries-read counter as an XGROUP SETID."""
     ctx.propagate(
         b"XGROUP", b"SETID", key, name, format_id(group.last_id),

@@ -22,14 +22,14 @@ from pyredis.commands.data.stream_args import (
     interval_end,
     interval_start,
     propagate_claim,
-    propagate_place,
-    see_consumer,
+    propagate_group_position,
+    touch_consumer,
 )
 from pyredis.engine.context import Context
 from pyredis.keyspace.database import WRONGTYPE
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply
 from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.stream_groups import Group, Nack, Pending, one_more
+from pyredis.types.stream_groups import Group, Nack, Pending, saturating_increment
 from pyredis.types.stream_ids import format_id, parse_id
 from pyredis.types.streams import Stream
 
@@ -57,7 +57,7 @@ def xack(ctx: Context, key: bytes, name: bytes, *ids: bytes) -> Reply:
         return 0
     acknowledged = sum([group.forget(entry_id) for entry_id in [exact_id(arg) for arg in ids]])
     if acknowledged:
-        ctx.db.changed_unseen(key, acknowledged)
+        ctx.db.changed_silently(key, acknowledged)
     return acknowledged
 
 
@@ -150,31 +150,31 @@ class _Claim:
         self.stream = stream
         self.group = group
         ctx.propagate_nothing()
-        self.consumer, _ = see_consumer(ctx, key, group, by)
+        self.consumer, _ = touch_consumer(ctx, key, group, by)
         self.is_propagated = False
 
     def drop(self, entry_id: int, nack: Nack, written: bytes = b"") -> None:
         """Remove a deleted entry from the PEL. ``written`` is its ID as the client spelled it."""
-        self._tell(entry_id, nack, written)
+        self._record_change(entry_id, nack, written)
         self.group.forget(entry_id)
 
     def take(
         self, entry_id: int, nack: Nack, time_ms: int, delivered: int, written: bytes = b""
     ) -> None:
         """Assign a pending entry to the consumer, with this delivery time and delivery count."""
-        self.group.hand_over(entry_id, nack, self.consumer)
+        self.group.transfer(entry_id, nack, self.consumer)
         nack.time_ms = time_ms
         nack.delivered = delivered
         self.consumer.active_ms = self.ctx.now_ms
-        self._tell(entry_id, nack, written)
+        self._record_change(entry_id, nack, written)
 
     def reply_for(self, entry_id: int, only_id: bool) -> Reply:
         """Return the reply for a claimed entry: [ID, fields], or only the ID for JUSTID."""
         shown = format_id(entry_id)
         return shown if only_id else [shown, self.stream.get(entry_id)]
 
-    def _tell(self, entry_id: int, nack: Nack, written: bytes = b"") -> None:
-        self.ctx.db.changed_unseen(self.key)
+    def _record_change(self, entry_id: int, nack: Nack, written: bytes = b"") -> None:
+        self.ctx.db.changed_silently(self.key)
         if self.ctx.ks.has_feeds:
             propagate_claim(self.ctx, self.key, self.name, self.group, entry_id, nack, written)
         self.is_propagated = True
@@ -198,8 +198,8 @@ def xclaim(
     stream, group = find_group(ctx.db.read_as(key, Stream), key, name)
     idle_ms = max(0, integer(min_idle_time, "ERR Invalid min-idle-time argument for XCLAIM"))
     options = _ClaimOptions(ctx.now_ms, args)
-    place_untold = options.last_id > group.last_id
-    if place_untold:
+    position_changed = options.last_id > group.last_id
+    if position_changed:
         group.last_id = options.last_id
     claim = _Claim(ctx, key, name, stream, group, by)
     claimed: list[Reply] = []
@@ -212,17 +212,17 @@ def xclaim(
         if nack is None:
             if not options.force:
                 continue
-            nack = group.give(entry_id, claim.consumer, ctx.now_ms)
+            nack = group.assign(entry_id, claim.consumer, ctx.now_ms)
         elif idle_ms and ctx.now_ms - nack.time_ms < idle_ms:
             continue
         delivered = options.retry_count
         if delivered is None:
-            delivered = nack.delivered if options.just_id else one_more(nack.delivered)
+            delivered = nack.delivered if options.just_id else saturating_increment(nack.delivered)
         claim.take(entry_id, nack, options.time_ms, delivered, written)
         claimed.append(claim.reply_for(entry_id, options.just_id))
-    if place_untold and not claim.is_propagated:
-        ctx.db.changed_unseen(key)
-        propagate_place(ctx, key, name, group)
+    if position_changed and not claim.is_propagated:
+        ctx.db.changed_silently(key)
+        propagate_group_position(ctx, key, name, group)
     return claimed
 
 
@@ -314,7 +314,7 @@ def xautoclaim(
             claim.drop(entry_id, nack)
             deleted.append(format_id(entry_id))
         elif not idle_ms or ctx.now_ms - nack.time_ms >= idle_ms:
-            delivered = nack.delivered if just_id else one_more(nack.delivered)
+            delivered = nack.delivered if just_id else saturating_increment(nack.delivered)
             claim.take(entry_id, nack, ctx.now_ms, delivered)
             claimed.append(claim.reply_for(entry_id, just_id))
     return [cursor, claimed, deleted]

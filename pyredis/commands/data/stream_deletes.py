@@ -58,7 +58,7 @@ def xdelex(ctx: Context, key: bytes, *args: bytes) -> Reply:
         if policy == DELETE_REFERENCES:
             forgotten += stream.forget(entry_id)
         replies.append(_delete(stream, entry_id, policy) if entry_id in stream else _NOTHING)
-    _tell(ctx, key, replies.count(_DELETED), forgotten)
+    _record_changes(ctx, key, replies.count(_DELETED), forgotten)
     return replies
 
 
@@ -91,7 +91,7 @@ def xackdel(ctx: Context, key: bytes, name: bytes, *args: bytes) -> Reply:
         length = stream.length
         replies.append(_delete(stream, entry_id, policy))
         deleted += length - stream.length
-    _tell(ctx, key, deleted, forgotten)
+    _record_changes(ctx, key, deleted, forgotten)
     return replies
 
 
@@ -128,9 +128,9 @@ def _delete(stream: Stream, entry_id: int, policy: bytes) -> int:
     return _DELETED
 
 
-def _tell(ctx: Context, key: bytes, deleted: int, forgotten: int) -> None:
+def _record_changes(ctx: Context, key: bytes, deleted: int, forgotten: int) -> None:
     """Record the changes. Deletions send the "xdel" event; removals from a PEL send no event."""
     if deleted:
         ctx.db.changed(key, "xdel", deleted)
     elif forgotten:
-        ctx.db.changed_unseen(key, forgotten)
+        ctx.db.changed_silently(key, forgotten)

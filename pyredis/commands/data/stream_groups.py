@@ -17,7 +17,7 @@ from pyredis.commands.data.stream_args import (
     entries_read,
     exact_id,
     no_such_group,
-    see_consumer,
+    touch_consumer,
 )
 from pyredis.commands.help import help_reply
 from pyredis.engine.context import Context
@@ -151,7 +151,7 @@ def xgroup_createconsumer(ctx: Context, key: bytes, name: bytes, consumer: bytes
     _, group = _existing(ctx, key, name)
     if consumer in group.consumers:
         return 0
-    see_consumer(ctx, key, group, consumer)
+    touch_consumer(ctx, key, group, consumer)
     return 1
 
 
@@ -170,7 +170,7 @@ def xgroup_delconsumer(ctx: Context, key: bytes, name: bytes, consumer: bytes) -
     found = group.consumers.get(consumer)
     if found is None:
         return 0
-    pending = group.dismiss(found)
+    pending = group.remove_consumer(found)
     ctx.db.changed(key, "xgroup-delconsumer")
     return pending
 

@@ -36,13 +36,13 @@ from pyredis.commands.data.stream_args import (
     no_group,
     propagate_claim,
     propagate_consumer,
-    propagate_place,
-    see_consumer,
+    propagate_group_position,
+    touch_consumer,
 )
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply, Wire, encode_into
 from pyredis.specs.registry import CommandGroup, KeySpec
-from pyredis.types.stream_groups import Consumer, Group, one_more
+from pyredis.types.stream_groups import Consumer, Group, saturating_increment
 from pyredis.types.stream_ids import ID_MAX, format_id
 from pyredis.types.streams import Stream
 
@@ -151,7 +151,7 @@ class _Reading:
         """Read the stream for the consumer. Return the entries, or None if ``>`` finds nothing."""
         request, group = self.request, self.group
         ctx.propagate_nothing()
-        consumer, is_new = see_consumer(ctx, self.key, group, request.consumer)
+        consumer, is_new = touch_consumer(ctx, self.key, group, request.consumer)
         if is_new and request.noack:
             propagate_consumer(ctx, self.key, request.group, consumer)
         entries: list[Reply] | None
@@ -160,7 +160,7 @@ class _Reading:
         else:
             entries = self._new_entries(ctx, consumer)
             if entries is not None:
-                ctx.db.changed_unseen(self.key)
+                ctx.db.changed_silently(self.key)
         return entries
 
     def _history(self, ctx: Context, consumer: Consumer) -> list[Reply]:
@@ -175,7 +175,7 @@ class _Reading:
                 entries.append([format_id(entry_id), NULL_ARRAY])
             else:
                 nack.time_ms = ctx.now_ms
-                nack.delivered = one_more(nack.delivered)
+                nack.delivered = saturating_increment(nack.delivered)
                 entries.append([format_id(entry_id), content])
             if len(entries) == self.request.count:
                 break
@@ -210,12 +210,12 @@ class _Reading:
             if content is None:
                 propagate_claim(ctx, self.key, request.group, group, entry_id, nack)
                 group.forget(entry_id)
-                ctx.db.changed_unseen(self.key)
+                ctx.db.changed_silently(self.key)
                 continue
             claimed.append([format_id(entry_id), content, now_ms - time_ms, nack.delivered])
-            group.hand_over(entry_id, nack, consumer)
+            group.transfer(entry_id, nack, consumer)
             nack.time_ms = now_ms
-            nack.delivered = one_more(nack.delivered)
+            nack.delivered = saturating_increment(nack.delivered)
             propagate_claim(ctx, self.key, request.group, group, entry_id, nack)
             if len(claimed) == request.count:
                 break
@@ -240,12 +240,12 @@ class _Reading:
         for entry_id, _ in entries:
             group.advance(stream, entry_id)
             if not request.noack:
-                nack = group.give(entry_id, consumer, now_ms)
+                nack = group.assign(entry_id, consumer, now_ms)
                 if ctx.ks.has_feeds:
                     propagate_claim(ctx, self.key, request.group, group, entry_id, nack)
         if not request.noack:
             consumer.active_ms = now_ms
-        propagate_place(ctx, self.key, request.group, group)
+        propagate_group_position(ctx, self.key, request.group, group)
         return entries_reply(entries)
 
 

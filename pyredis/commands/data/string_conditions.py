@@ -22,7 +22,7 @@ from pyredis.commands.data.strings import (
     digest_of,
     expiry_ms,
     parse_options,
-    put_until,
+    put_with_expiry,
 )
 from pyredis.engine.context import Context
 from pyredis.keyspace.database import STRING_TYPES
@@ -116,7 +116,7 @@ def msetex(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
             return 0
     for key, value in zip(keys, pairs[1::2], strict=True):
         if when_ms:
-            put_until(ctx, key, value, when_ms)
+            put_with_expiry(ctx, key, value, when_ms)
             continue
         if lifetime:
             db.put(key, value)

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import STRING_TYPES, WRONGTYPE, Database, Printed, Value
+from pyredis.keyspace.database import STRING_TYPES, WRONGTYPE, Database, RawInteger, Value
 from pyredis.protocol.resp import OK, Error, Reply
 from pyredis.specs.registry import CommandGroup, first, span
 from pyredis.types.lcs import lcs_length, lcs_runs
@@ -47,7 +47,7 @@ def as_reply(value: Value | None) -> bytes | None:
     kind = type(value)
     if kind is bytes or value is None:
         return value
-    if kind is bytearray or kind is Printed:
+    if kind is bytearray or kind is RawInteger:
         return bytes(value)
     if kind is int:
         return b"%d" % value
@@ -75,18 +75,18 @@ def editable(db: Database, key: bytes, value: bytes | bytearray | None) -> bytea
 # Get and set
 
 
-def _get_at_once(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
-    return ctx.db.read_at_once(columns[0])
+def _get_bulk(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
+    return ctx.db.read_bulk(columns[0])
 
 
-def _mset_at_once(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
+def _mset_bulk(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
     pairs = list(chain.from_iterable(zip(*columns, strict=True)))
-    is_done = len(columns) % 2 == 0 and ctx.db.store_at_once(pairs[::2], pairs[1::2])
+    is_done = len(columns) % 2 == 0 and ctx.db.store_bulk(pairs[::2], pairs[1::2])
     return [OK] * len(columns[0]) if is_done else None
 
 
-def _set_at_once(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
-    is_done = len(columns) == 2 and ctx.db.store_at_once(columns[0], columns[1])
+def _set_bulk(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
+    is_done = len(columns) == 2 and ctx.db.store_bulk(columns[0], columns[1])
     return [OK] * len(columns[0]) if is_done else None
 
 
@@ -98,7 +98,7 @@ def _set_at_once(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None
     since="1.0.0",
     complexity="O(1)",
     usage="key",
-    at_once=_get_at_once,
+    at_once=_get_bulk,
 )
 def get(ctx: Context, key: bytes) -> Reply:
     """Returns the string value of a key."""
@@ -108,7 +108,7 @@ def get(ctx: Context, key: bytes) -> Reply:
         return value
     if kind is int:
         return b"%d" % value
-    if kind is bytearray or kind is Printed:
+    if kind is bytearray or kind is RawInteger:
         return bytes(value)
     raise Error(WRONGTYPE)
 
@@ -130,7 +130,7 @@ def get(ctx: Context, key: bytes) -> Reply:
         ("7.0.0", "`NX` and `GET` can be used together."),
         ("8.4.0", "Added the conditions `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`."),
     ],
-    at_once=_set_at_once,
+    at_once=_set_bulk,
 )
 def set_(ctx: Context, key: bytes, value: bytes, *options: bytes) -> Reply:
     """Sets the string value of a key, overwriting a value of any type."""
@@ -260,9 +260,9 @@ def _set_with(ctx: Context, key: bytes, value: bytes, words: tuple[bytes, ...]) 
     if not allowed:
         return reply if get_old else None
     if when_ms:
-        put_until(ctx, key, value, when_ms)
+        put_with_expiry(ctx, key, value, when_ms)
         if lifetime != b"PXAT" or condition in COMPARISONS:  # else propagate it unchanged
-            _tell_until(ctx, key, value, when_ms)
+            _propagate_expiry(ctx, key, value, when_ms)
         return reply
     if lifetime:
         db.put(key, value)
@@ -276,7 +276,7 @@ def _set_with(ctx: Context, key: bytes, value: bytes, words: tuple[bytes, ...]) 
     return reply
 
 
-def put_until(ctx: Context, key: bytes, value: bytes, when_ms: int) -> None:
+def put_with_expiry(ctx: Context, key: bytes, value: bytes, when_ms: int) -> None:
     """Store a value that expires at Unix time ``when_ms``. The caller must propagate that time."""
     db = ctx.db
     db.put(key, value)
@@ -285,13 +285,13 @@ def put_until(ctx: Context, key: bytes, value: bytes, when_ms: int) -> None:
     db.changed(key, "expire", 0)
 
 
-def _tell_until(ctx: Context, key: bytes, value: bytes, when_ms: int) -> None:
+def _propagate_expiry(ctx: Context, key: bytes, value: bytes, when_ms: int) -> None:
     ctx.propagate(b"SET", key, value, b"PXAT", b"%d" % when_ms)
 
 
-def _set_until(ctx: Context, key: bytes, value: bytes, when_ms: int) -> None:
-    put_until(ctx, key, value, when_ms)
-    _tell_until(ctx, key, value, when_ms)
+def _set_with_expiry(ctx: Context, key: bytes, value: bytes, when_ms: int) -> None:
+    put_with_expiry(ctx, key, value, when_ms)
+    _propagate_expiry(ctx, key, value, when_ms)
 
 
 @command(
@@ -328,7 +328,7 @@ def setnx(ctx: Context, key: bytes, value: bytes) -> Reply:
 )
 def setex(ctx: Context, key: bytes, seconds: bytes, value: bytes) -> Reply:
     """Sets a string and its time to live in seconds."""
-    _set_until(ctx, key, value, expiry_ms(ctx, b"EX", seconds, "setex"))
+    _set_with_expiry(ctx, key, value, expiry_ms(ctx, b"EX", seconds, "setex"))
     return OK
 
 
@@ -345,7 +345,7 @@ def setex(ctx: Context, key: bytes, seconds: bytes, value: bytes) -> Reply:
 )
 def psetex(ctx: Context, key: bytes, milliseconds: bytes, value: bytes) -> Reply:
     """Sets a string and its time to live in milliseconds."""
-    _set_until(ctx, key, value, expiry_ms(ctx, b"PX", milliseconds, "psetex"))
+    _set_with_expiry(ctx, key, value, expiry_ms(ctx, b"PX", milliseconds, "psetex"))
     return OK
 
 
@@ -459,7 +459,7 @@ def _string_or_none(value: Value | None) -> bytes | None:
     since="1.0.1",
     complexity="O(N) where N is the number of keys to set.",
     usage="key value [key value ...]",
-    at_once=_mset_at_once,
+    at_once=_mset_bulk,
 )
 def mset(ctx: Context, *pairs: bytes) -> Reply:
     """Sets several strings at once."""

@@ -102,7 +102,7 @@ def _expire(
     db = ctx.db
     if db.write(key) is None:
         return 0
-    if wanted and not _holds(wanted, db.expiry(key), when_ms):
+    if wanted and not _condition_holds(wanted, db.expiry(key), when_ms):
         return 0
     ks = ctx.ks
     if when_ms <= ks.now_ms and ks.may_expire and not ks.ignore_expiry:
@@ -131,7 +131,7 @@ def _conditions(args: tuple[bytes, ...]) -> frozenset[bytes]:
     return wanted
 
 
-def _holds(wanted: frozenset[bytes], now_ms: int | None, new_ms: int) -> bool:
+def _condition_holds(wanted: frozenset[bytes], now_ms: int | None, new_ms: int) -> bool:
     """Return whether NX, XX, GT and LT allow replacing the expiration time ``now_ms``.
 
     ``now_ms`` is None for a key without a TTL, which counts as an infinite one.
@@ -210,7 +210,7 @@ def pexpiretime(ctx: Context, key: bytes) -> Reply:
 def _when_ms(ctx: Context, key: bytes) -> int:
     """Return the key's expiration as Unix time in ms; -1 if it has none, -2 if it is missing."""
     db = ctx.db
-    if db.look(key) is None:
+    if db.read_no_touch(key) is None:
         return -2
     when_ms = db.expiry(key)
     return -1 if when_ms is None else when_ms

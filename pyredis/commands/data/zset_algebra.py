@@ -29,7 +29,7 @@ from pyredis.engine.context import Context
 from pyredis.keyspace.database import WRONGTYPE
 from pyredis.protocol.resp import Error, Reply
 from pyredis.specs.registry import CommandGroup, counted, first
-from pyredis.types.sets import Set, sifted
+from pyredis.types.sets import Set, filter_members
 from pyredis.types.zset import ZSet, in_order
 
 command = CommandGroup("sorted-set", acl="sortedset")
@@ -119,7 +119,7 @@ def common(sources: list[Source]) -> Iterable[bytes]:
     """
     smallest, *others = _smallest_first(sources)
     different = {id(other.held): other.held for other in others if other.held is not smallest.held}
-    return sifted(smallest.held, different.values())
+    return filter_members(smallest.held, different.values())
 
 
 def intersection(sources: list[Source], combine: Combine) -> dict[bytes, float]:

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from pyredis.commands.args import INT64_MAX, double, integer_in, syntax_error
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
 from pyredis.engine.context import Context
-from pyredis.engine.limits import elements_wanted
+from pyredis.engine.limits import cap_reply_elements
 from pyredis.keyspace.database import WRONGTYPE, Database
 from pyredis.protocol.doubles import format_double, format_scan_score, parse_double
 from pyredis.protocol.glob import compile_glob
@@ -74,7 +74,7 @@ def removed(db: Database, key: bytes, zset: ZSet, event: str, count: int) -> Non
 # Add
 
 
-class _Terms(NamedTuple):
+class _Conditions(NamedTuple):
     """The NX, XX, GT and LT conditions of ZADD."""
 
     nx: bool
@@ -89,7 +89,7 @@ class _Terms(NamedTuple):
         return not (self.nx or (self.gt and new <= old) or (self.lt and new >= old))
 
 
-_ANY: Final = _Terms(False, False, False, False)
+_ANY: Final = _Conditions(False, False, False, False)
 
 
 @command(
@@ -126,7 +126,7 @@ def zadd(ctx: Context, key: bytes, score: bytes, member: bytes, *more: bytes) ->
             raise Error(WRONGTYPE)
         zset = _create(ctx, key, member, 1)
     elif not (zset.skiplist or (member in zset.scores and ctx.config.zset_max_listpack_entries)):
-        _outgrow(ctx, zset, member)
+        _convert_for(ctx, zset, member)
     done = zset.add(member, number)
     if done:
         db.changed(key, "zadd")
@@ -162,7 +162,7 @@ def _add(ctx: Context, key: bytes, args: Sequence[bytes], always_incr: bool = Fa
     while at < len(args) and args[at].upper() in _OPTIONS:
         at += 1
     options = {arg.upper() for arg in args[:at]}
-    terms = _Terms(*(word in options for word in (b"NX", b"XX", b"GT", b"LT")))
+    terms = _Conditions(*(word in options for word in (b"NX", b"XX", b"GT", b"LT")))
     incr = always_incr or b"INCR" in options
     members = args[at + 1 :: 2]
     if not members or (len(args) - at) % 2:
@@ -199,7 +199,7 @@ def _create(ctx: Context, key: bytes, member: bytes, count: int) -> ZSet:
 
 
 def _increment(
-    ctx: Context, key: bytes, zset: ZSet, terms: _Terms, member: bytes, by: float
+    ctx: Context, key: bytes, zset: ZSet, terms: _Conditions, member: bytes, by: float
 ) -> float | None:
     """Increment a member's score. Return the new score, or None if the conditions forbid it."""
     old = zset.scores.get(member)
@@ -210,14 +210,14 @@ def _increment(
         raise Error(_NAN)
     if not terms.admit(old, score):
         return None
-    _outgrow(ctx, zset, member)
+    _convert_for(ctx, zset, member)
     if zset.add(member, score):
         ctx.db.changed(key, "zincr")
     return score
 
 
 def _set_scores(
-    ctx: Context, zset: ZSet, terms: _Terms, members: Sequence[bytes], scores: Sequence[float]
+    ctx: Context, zset: ZSet, terms: _Conditions, members: Sequence[bytes], scores: Sequence[float]
 ) -> tuple[int, int]:
     """Set the scores that the conditions allow. Return (members added, scores changed)."""
     added = moved = 0
@@ -229,7 +229,7 @@ def _set_scores(
         if conditional and not terms.admit(held.get(member), score):
             continue
         if not zset.skiplist:
-            _outgrow(ctx, zset, member)
+            _convert_for(ctx, zset, member)
         done = add(member, score)
         if done == NEW:
             added += 1
@@ -238,14 +238,14 @@ def _set_scores(
     return added, moved
 
 
-def _outgrow(ctx: Context, zset: ZSet, member: bytes) -> None:
+def _convert_for(ctx: Context, zset: ZSet, member: bytes) -> None:
     """Switch to the skiplist encoding if adding ``member`` would exceed the listpack limits."""
     if zset.skiplist:
         return
     config = ctx.config
     entries_max = config.zset_max_listpack_entries
     if member not in zset.scores or not entries_max:
-        zset.outgrow(member, entries_max, config.zset_max_listpack_value)
+        zset.convert_for(member, entries_max, config.zset_max_listpack_value)
 
 
 # Remove
@@ -394,7 +394,7 @@ def zrandmember(ctx: Context, key: bytes, count: bytes | None = None, *options: 
     if zset is None:
         return []
     if number < 0:
-        entries = zset.sample_many(ctx.rng, elements_wanted(ctx.engine, ctx.session, -number))
+        entries = zset.sample_many(ctx.rng, cap_reply_elements(ctx.engine, ctx.session, -number))
     else:
         entries = zset.sample_distinct(ctx.rng, number)
         if number >= len(zset):

@@ -21,7 +21,7 @@ from pyredis.engine.context import Context
 from pyredis.engine.gates import LOADING
 from pyredis.keyspace.database import Value
 from pyredis.node.context import DataContext
-from pyredis.node.reload import reload_log, reload_snapshot
+from pyredis.node.reload import reload_aof, reload_snapshot
 from pyredis.persistence.rdb.encoding import Encoder
 from pyredis.persistence.rdb.values import VERSION_DEFAULT, encode_value, value_type
 from pyredis.protocol.glob import compile_glob
@@ -303,7 +303,7 @@ def _change_repl_id(ctx: DataContext) -> Reply:
     """Change the replication ID, so that reconnecting replicas need a full synchronization."""
     engine = ctx.engine
     engine.log("notice", "Changing replication IDs after receiving change-repl-id")
-    ctx.node.replication.history.begin()
+    ctx.node.replication.history.start_new()
     return OK
 
 
@@ -364,7 +364,7 @@ def _config_rewrite_force_all(ctx: Context) -> Reply:
 @_sub("LOADAOF")
 def _loadaof(ctx: DataContext) -> Reply:
     """Flush the AOF buffer to disk, then reload the dataset from the append-only file."""
-    reload_log(ctx.node)
+    reload_aof(ctx.node)
     return OK
 
 
@@ -389,7 +389,7 @@ def _digest_value(ctx: Context, *keys: bytes) -> Reply:
     from pyredis.keyspace.digest import ZERO, value_digest
 
     digests: list[Reply] = []
-    with ctx.ks.without_marks():
+    with ctx.ks.untracked_access():
         for key in keys:
             value = ctx.db.peek(key)
             digest = ZERO if value is None else value_digest(ZERO, ctx.db, key, value)

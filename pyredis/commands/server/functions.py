@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyredis.commands.args import subcommand_error
 from pyredis.commands.help import help_reply
-from pyredis.commands.server.scripting import counted, flush_mode, keys_among, show
+from pyredis.commands.server.scripting import count_errors, feed_monitors, flush_mode, parse_numkeys
 from pyredis.engine.context import Context
 from pyredis.node.context import DataContext
 from pyredis.persistence.functions import Policy
@@ -18,7 +18,7 @@ from pyredis.specs.registry import CommandGroup, KeySpec
 
 if TYPE_CHECKING:
     from pyredis.scripting.functions import Function
-    from pyredis.scripting.run import Run
+    from pyredis.scripting.run import ScriptRun
 
 command = CommandGroup("scripting", acl="scripting")
 
@@ -40,14 +40,14 @@ def _call(
     rest: tuple[bytes, ...],
     read_only: bool,
 ) -> Reply:
-    show(ctx)
+    feed_monitors(ctx)
     scripting = ctx.node.scripting
     found = scripting.libraries.find(function)
     if found is None:
         raise Error("ERR Function not found")
-    keys = keys_among(count, rest, "ERR Bad number of keys provided")
+    keys = parse_numkeys(count, rest, "ERR Bad number of keys provided")
     argv = (name.encode(), function, count, *rest)
-    return counted(ctx, name, scripting.call_function(ctx, found, keys, rest, read_only, argv))
+    return count_errors(ctx, name, scripting.call_function(ctx, found, keys, rest, read_only, argv))
 
 
 @command(
@@ -231,7 +231,7 @@ def _described(function: Function) -> dict[bytes, Any]:
     return {b"name": function.name, b"description": function.description, b"flags": flags}
 
 
-def _as_sent(run: Run) -> list[bytes]:
+def _as_sent(run: ScriptRun) -> list[bytes]:
     """Return the running function's request, with the command name in the client's letter case.
 
     Handlers do not receive the command name, so it is recovered from the raw input. If the request

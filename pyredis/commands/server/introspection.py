@@ -188,7 +188,7 @@ def _keys(ctx: Context, argv: tuple[bytes, ...]) -> list[KeyArg]:
     return found
 
 
-def _remembered(ctx: DataContext, kind: str, entry: Entry, make: Callable[[], Reply]) -> Reply:
+def _cached_reply(ctx: DataContext, kind: str, entry: Entry, make: Callable[[], Reply]) -> Reply:
     """Return the reply that ``make`` builds, encoded once and cached. Scripts get it unencoded."""
     if ctx.session.in_script:
         return make()
@@ -208,7 +208,7 @@ def _all_info(ctx: DataContext) -> Reply:
 
 
 def _info(ctx: DataContext, entry: Entry) -> Reply:
-    return _remembered(ctx, "info", entry, lambda: _make_info(ctx, entry))
+    return _cached_reply(ctx, "info", entry, lambda: _make_info(ctx, entry))
 
 
 def _make_info(ctx: DataContext, entry: Entry) -> Reply:
@@ -259,7 +259,7 @@ def _step(step: tuple[Any, ...]) -> Reply:
 
 
 def _docs(ctx: DataContext, entry: Entry) -> Reply:
-    return _remembered(ctx, "docs", entry, lambda: _make_docs(ctx, entry))
+    return _cached_reply(ctx, "docs", entry, lambda: _make_docs(ctx, entry))
 
 
 def _make_docs(ctx: DataContext, entry: Entry) -> Reply:

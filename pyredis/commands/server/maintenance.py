@@ -33,5 +33,7 @@ def client_maint_notifications(ctx: DataContext, enabled: bytes, *options: bytes
     if not ctx.session.resp3:
         raise Error("ERR Maintenance notifications need RESP3: say HELLO 3 first")
     wants_address = not options or options[1].lower() != b"none"
-    ctx.node.replication.moving.listen(ctx.session, enabled.upper() == b"ON" and wants_address)
+    ctx.node.replication.notifications.set_enabled(
+        ctx.session, enabled.upper() == b"ON" and wants_address
+    )
     return OK

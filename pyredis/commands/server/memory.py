@@ -144,10 +144,10 @@ def _findings(view: Overview, clients: int) -> list[str]:
             "now. Part of the difference may stay with the process; MEMORY PURGE returns what "
             "can be returned."
         )
-    loose = view.held - view.used
-    if ratio(view.held, view.used) > _FRAGMENTATION_MAX and loose > _FRAGMENTED_BYTES:
+    unused = view.held - view.used
+    if ratio(view.held, view.used) > _FRAGMENTATION_MAX and unused > _FRAGMENTED_BYTES:
         findings.append(
-            f"Fragmentation: the process holds {loose} bytes more than the server uses. They lie "
+            f"Fragmentation: the process holds {unused} bytes more than the server uses. They lie "
             "between what is still in use and serve what comes next; a restart gives them back."
         )
     if clients and view.clients // clients > _CLIENT_BYTES_MAX:

@@ -41,8 +41,8 @@ def bgsave(ctx: DataContext, *option: bytes) -> Reply:
     if len(option) > 1 or (option and option[0].upper() != b"SCHEDULE"):
         syntax_error()
     in_transaction = ctx.ks.unit.depth > 0
-    said = ctx.node.saver.save_in_background(in_transaction, may_wait=bool(option))
-    return Simple(said.encode())
+    status = ctx.node.saver.save_in_background(in_transaction, may_wait=bool(option))
+    return Simple(status.encode())
 
 
 @command(

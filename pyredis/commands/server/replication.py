@@ -52,20 +52,20 @@ def replicaof(ctx: DataContext, host: bytes, port: bytes) -> Reply:
         raise Error("ERR REPLICAOF not allowed in cluster mode.")
     if node.failover.active:
         raise Error("ERR REPLICAOF not allowed while failing over.")
-    who = _shown(ctx)
+    client = _shown(ctx)
     if host.upper() == b"NO" and port.upper() == b"ONE":
         if node.address is not None:
             node.unfollow()
-            ctx.engine.log("notice", f"MASTER MODE enabled (user request from {who})")
+            ctx.engine.log("notice", f"MASTER MODE enabled (user request from {client})")
         return OK
-    if ctx.session.listens:
+    if ctx.session.receives_stream:
         raise Error("ERR Command is not valid when client is a replica.")
     number = integer_in(port, 0, _PORT_MAX, "ERR Invalid master port")
     address = (_text(host), number)
     if (
         node.address is not None
         and (node.address[0].lower(), node.address[1]) == (address[0].lower(), number)
-        and not node.replica.resting
+        and not node.replica.is_suspended
     ):
         ctx.engine.log(
             "notice",
@@ -74,7 +74,9 @@ def replicaof(ctx: DataContext, host: bytes, port: bytes) -> Reply:
         )
         return Simple(b"OK Already connected to specified master")
     node.follow(*address)
-    ctx.engine.log("notice", f"REPLICAOF {address[0]}:{number} enabled (user request from {who})")
+    ctx.engine.log(
+        "notice", f"REPLICAOF {address[0]}:{number} enabled (user request from {client})"
+    )
     return OK
 
 
@@ -130,7 +132,7 @@ def failover(ctx: DataContext, *options: bytes) -> Reply:
 )
 def role(ctx: DataContext) -> Reply:
     """Returns this server's role in replication, and its primary or replicas."""
-    return ctx.node.replication.describe()
+    return ctx.node.replication.role_reply()
 
 
 @command(
@@ -147,7 +149,7 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
         syntax_error()
     session = ctx.session
     node = ctx.node.replication
-    downstream = node.primary.downstream(session)
+    downstream = node.primary.replica_state(session)
     pairs = dict(zip((word.lower() for word in args[::2]), args[1::2], strict=True))
     for option, value in zip(args[::2], args[1::2], strict=True):
         word = option.lower()
@@ -171,13 +173,13 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
             offset = canonical_integer(value)
             if offset is not None:
                 fsynced = canonical_integer(pairs.get(b"fack", b""))
-                node.primary.acknowledge(session, offset, fsynced)
+                node.primary.on_ack(session, offset, fsynced)
             return NO_REPLY
         elif word == b"fack":
             continue  # it comes with ACK
         elif word == b"getack":
             if session.from_primary:
-                node.acknowledge()
+                node.on_getack()
             return NO_REPLY
         elif word == b"rdb-only":
             downstream.rdb_only = integer_in(value, 0, 1) == 1
@@ -189,7 +191,7 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
             for part in parts:
                 if part.lower() != b"functions":
                     raise Error(b"ERR Unsupported rdb-filter-only option: %b" % part)
-            downstream.wants = frozenset(part.decode().lower() for part in parts)
+            downstream.snapshot_parts = frozenset(part.decode().lower() for part in parts)
         elif word == b"version":
             continue  # newer replicas report their version, which is not needed here
         else:
@@ -208,7 +210,7 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
 def psync(ctx: DataContext, replid: bytes, offset: bytes, *option: bytes) -> Reply:
     """Starts replication to this client, with a partial or a full synchronization."""
     node = ctx.node.replication
-    if ctx.session.listens:
+    if ctx.session.receives_stream:
         return NO_REPLY
     name = _text(replid)
     if option and option[0].upper() == b"FAILOVER":
@@ -227,9 +229,9 @@ def psync(ctx: DataContext, replid: bytes, offset: bytes, *option: bytes) -> Rep
     try:
         number = integer_in(offset, -INT64_MAX - 1, INT64_MAX)
     except Error:
-        asker = node.primary.downstream(ctx.session).name
+        requester = node.primary.replica_state(ctx.session).name
         ctx.engine.log(
-            "warning", f"Replica {asker} asks for synchronization but with a wrong offset"
+            "warning", f"Replica {requester} asks for synchronization but with a wrong offset"
         )
         raise
     return node.primary.psync(ctx.session, name, number)
@@ -244,10 +246,10 @@ def psync(ctx: DataContext, replid: bytes, offset: bytes, *option: bytes) -> Rep
 )
 def sync(ctx: DataContext) -> Reply:
     """Starts replication to this client with the legacy protocol: always a full synchronization."""
-    if ctx.session.listens:
+    if ctx.session.receives_stream:
         return NO_REPLY
     _check_link(ctx)
-    return ctx.node.replication.primary.psync(ctx.session, "?", -1, old=True)
+    return ctx.node.replication.primary.psync(ctx.session, "?", -1, uses_sync=True)
 
 
 def _shown(ctx: Context) -> str:

@@ -25,7 +25,7 @@ def _keys(flags: str, noted: bool) -> tuple[KeySpec, ...]:
     return (KeySpec(tuple(flags.split()), begin, find, _UNKNOWN_USE if noted else ""),)
 
 
-def keys_among(count: bytes, rest: tuple[bytes, ...], not_a_number: str) -> int:
+def parse_numkeys(count: bytes, rest: tuple[bytes, ...], not_a_number: str) -> int:
     """Parse ``numkeys``, the number of keys in ``rest``. Raises Error if it is invalid."""
     keys = integer(count, not_a_number)
     if keys > len(rest):
@@ -35,7 +35,7 @@ def keys_among(count: bytes, rest: tuple[bytes, ...], not_a_number: str) -> int:
     return keys
 
 
-def counted(ctx: DataContext, name: str, reply: Reply) -> Reply:
+def count_errors(ctx: DataContext, name: str, reply: Reply) -> Reply:
     """Add a script's errors to the failed calls of command ``name``, and return ``reply``.
 
     The errors are already in the server's error statistics, but not yet attributed to the command.
@@ -46,29 +46,29 @@ def counted(ctx: DataContext, name: str, reply: Reply) -> Reply:
     return reply
 
 
-def show(ctx: Context) -> None:
+def feed_monitors(ctx: Context) -> None:
     """Send the current command to MONITOR clients now, so it precedes the script's own commands."""
     engine = ctx.engine
     if engine.monitors:
-        engine.stats.show_to_monitors(engine, ctx.session, ctx.argv)
+        engine.stats.feed_monitors(engine, ctx.session, ctx.argv)
 
 
 def _evaluate(
     ctx: DataContext, text: bytes, count: bytes, rest: tuple[bytes, ...], read_only: bool
 ) -> Reply:
-    show(ctx)
+    feed_monitors(ctx)
     scripting = ctx.node.scripting
-    keys = keys_among(count, rest, NOT_INTEGER)
+    keys = parse_numkeys(count, rest, NOT_INTEGER)
     return scripting.evaluate(ctx, scripting.cache(text, False), keys, rest, read_only)
 
 
 def _evaluate_sha(
     ctx: DataContext, sha: bytes, count: bytes, rest: tuple[bytes, ...], read_only: bool
 ) -> Reply:
-    show(ctx)
+    feed_monitors(ctx)
     if len(sha) != _SHA_BYTES:
         raise Error(NO_SCRIPT)
-    keys = keys_among(count, rest, NOT_INTEGER)
+    keys = parse_numkeys(count, rest, NOT_INTEGER)
     scripting = ctx.node.scripting
     script = scripting.scripts.get(sha) or scripting.scripts.get(sha.lower())
     if script is None:
@@ -87,7 +87,7 @@ def _evaluate_sha(
 )
 def eval_(ctx: DataContext, script: bytes, numkeys: bytes, *rest: bytes) -> Reply:
     """Runs a Lua script on the server and returns its result."""
-    return counted(ctx, "EVAL", _evaluate(ctx, script, numkeys, rest, False))
+    return count_errors(ctx, "EVAL", _evaluate(ctx, script, numkeys, rest, False))
 
 
 @command(
@@ -101,7 +101,7 @@ def eval_(ctx: DataContext, script: bytes, numkeys: bytes, *rest: bytes) -> Repl
 )
 def eval_ro(ctx: DataContext, script: bytes, numkeys: bytes, *rest: bytes) -> Reply:
     """Runs a Lua script that cannot write."""
-    return counted(ctx, "EVAL_RO", _evaluate(ctx, script, numkeys, rest, True))
+    return count_errors(ctx, "EVAL_RO", _evaluate(ctx, script, numkeys, rest, True))
 
 
 @command(
@@ -115,7 +115,7 @@ def eval_ro(ctx: DataContext, script: bytes, numkeys: bytes, *rest: bytes) -> Re
 )
 def evalsha(ctx: DataContext, sha1: bytes, numkeys: bytes, *rest: bytes) -> Reply:
     """Runs a cached Lua script, named by the SHA1 of its text."""
-    return counted(ctx, "EVALSHA", _evaluate_sha(ctx, sha1, numkeys, rest, False))
+    return count_errors(ctx, "EVALSHA", _evaluate_sha(ctx, sha1, numkeys, rest, False))
 
 
 @command(
@@ -129,7 +129,7 @@ def evalsha(ctx: DataContext, sha1: bytes, numkeys: bytes, *rest: bytes) -> Repl
 )
 def evalsha_ro(ctx: DataContext, sha1: bytes, numkeys: bytes, *rest: bytes) -> Reply:
     """Runs a cached Lua script that cannot write."""
-    return counted(ctx, "EVALSHA_RO", _evaluate_sha(ctx, sha1, numkeys, rest, True))
+    return count_errors(ctx, "EVALSHA_RO", _evaluate_sha(ctx, sha1, numkeys, rest, True))
 
 
 @command(

@@ -140,7 +140,7 @@ def shutdown(ctx: NodeContext, *options: bytes) -> Reply:
     wanted = ShutdownOptions(
         b"SAVE" in given, b"NOSAVE" in given, b"NOW" in given, b"FORCE" in given
     )
-    if not ctx.node.shutdown.ask(wanted):
+    if not ctx.node.shutdown.request(wanted):
         return Block((), 0, NO_REPLY)
     return NO_REPLY
 

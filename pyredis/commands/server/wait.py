@@ -45,7 +45,7 @@ def wait(ctx: DataContext, numreplicas: bytes, timeout: bytes) -> Reply:
     if confirmed >= wanted:
         return confirmed
     if ctx.session.blocked is None:
-        node.want_acks()
+        node.request_acks()
     return Block((), deadline_ms, lambda: node.primary.count_acked(offset), on_ack=True)
 
 
@@ -82,7 +82,7 @@ def waitaof(ctx: DataContext, numlocal: bytes, numreplicas: bytes, timeout: byte
     if here >= local and there >= replicas:
         return [here, there]
     if ctx.session.blocked is None:
-        node.want_acks()
+        node.request_acks()
     return Block((), deadline_ms, confirmed, on_ack=True, on_sync=here < local)
 
 

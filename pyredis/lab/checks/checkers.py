@@ -421,7 +421,7 @@ class Checkers:
 def comparable(parts: Parts) -> bool:
     """Return whether a server's replication ID and offset currently determine its data."""
     replication = parts.replication
-    if parts.saver.loading is not None or replication.intake is not None:
+    if parts.saver.loading is not None or replication.incoming_snapshot is not None:
         return False
     if parts.engine.role == "master":
         return replication.primary.backlog is not None

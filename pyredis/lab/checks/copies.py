@@ -461,7 +461,11 @@ def _is_in_full_sync(copy: DataCopy, position: _Position) -> bool:
     if link_up:
         return position != copy.position
     is_empty = not any(db.data for db in node.engine.ks.dbs)
-    return is_empty or node.parts.replication.intake is not None or replid != copy.position[1]
+    return (
+        is_empty
+        or node.parts.replication.incoming_snapshot is not None
+        or replid != copy.position[1]
+    )
 
 
 def numbers(writes: int) -> Iterator[int]:

@@ -121,7 +121,7 @@ class SimChildren:
             if self._pipe is not None:
                 self._pipe = self._pipe[: self._written]
                 self._call_reader_soon()
-            self._end = ChildEnd(0, signal, excused=signal == _SIGUSR1)
+            self._end = ChildEnd(0, signal, was_killed=signal == _SIGUSR1)
 
     def abandon(self) -> None:
         """End the child with its parent, applying disk operations in proportion to elapsed time."""

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from pyredis.client.replies import NO_ANSWER, Reply
 from pyredis.config.config import encode
-from pyredis.defects import story
+from pyredis.defects import traceback_lines
 from pyredis.inmemory.disk import PowerCut
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.world.clock import SimClock
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 _DEFECTS: Final = ("=== BUG REPORT", "== CRITICAL ==")
 _SHORT_BLOCK_US: Final = US_PER_MS
-_SYNCING: Final = frozenset(("sync", "sync_folder"))
+_SYNCING: Final = frozenset(("sync", "sync_directory"))
 
 OnReply = Callable[[Reply], None]
 
@@ -406,7 +406,7 @@ class SimNode:
 
     def _defect(self) -> None:
         """Report the program's unexpected exception as a defect, and kill the process."""
-        text = "\n".join(story(hidden=False))
+        text = "\n".join(traceback_lines(hidden=False))
         self.on_defect(f"{self.name}: {text}")
         self.kill("defect", on_purpose=False)
 

@@ -177,13 +177,13 @@ class EngineProgram:
         for session in engine.take_output() if engine.with_output else ():
             if session.closing != "now":  # its output may have been cleared in the middle
                 self._send(session)
-        if engine.doomed:
-            for session in engine.take_doomed():
+        if engine.to_close:
+            for session in engine.take_closing():
                 self._close_when_sent(session)
         for user, links in self._links:
             for action in user.take_actions():
                 links.perform(action)
-        if engine.work.exit_status is not None and not self._exits:
+        if engine.jobs.exit_status is not None and not self._exits:
             self._exits = True
             self.ending()
             node.world.after(node.rng.randrange(node.exit_max_us), node.later, self._exit)

@@ -97,7 +97,7 @@ class DataProgram(EngineProgram):
         self._node = node
         self._history = ("", 0)  # the replid and the full syncs so far
         self.engine.cron_jobs.remove(self.parts.memory.cron)  # it measures the real machine
-        self.engine.replaced.append(self._on_copy)
+        self.engine.on_data_replaced.append(self._on_copy)
 
     def make_kind(self) -> NodeKind[Parts]:
         """Return the kind of a data server."""
@@ -139,7 +139,7 @@ class DataProgram(EngineProgram):
         self.engine.end(1)
 
     def _ready(self) -> None:
-        self.parts.replication.begin()
+        self.parts.replication.start()
         self.log("notice", "Ready to accept connections tcp")
         node = self._node
         if node.on_ready is not None:

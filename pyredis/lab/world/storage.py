@@ -76,12 +76,12 @@ class NodeDisk(SimDisk):
         else:
             self._steps.append(lambda: super(NodeDisk, self).remove(name))
 
-    def sync_folder(self, name: str = "") -> None:
+    def sync_directory(self, name: str = "") -> None:
         """Make a directory's entries durable. Deferred inside a child's job."""
         if self._steps is None:
-            super().sync_folder(name)
+            super().sync_directory(name)
         else:
-            self._steps.append(lambda: super(NodeDisk, self).sync_folder(name))
+            self._steps.append(lambda: super(NodeDisk, self).sync_directory(name))
 
 
 class RecordedOutput:
@@ -115,7 +115,7 @@ class RecordedOutput:
         """Record an fsync of the file."""
         self._do(lambda file: file.sync())
 
-    def sync_later(self) -> None:
+    def sync_in_background(self) -> None:
         """Record an ordinary fsync: a child process has no other work to do meanwhile."""
         self.sync()
 

@@ -62,17 +62,17 @@ class AofFeed:
         engine: Engine,
         child: ChildManager,
         on_lost: Callable[[], None],
-        on_trouble: Callable[[], None],
+        on_error_change: Callable[[], None],
     ) -> None:
         """Create a feed without a file.
 
         ``on_lost`` is called when a write or fsync fails under ``appendfsync always``; no reply may
-        be sent after that. ``on_trouble`` is called whenever ``error`` changes.
+        be sent after that. ``on_error_change`` is called whenever ``error`` changes.
         """
         self.engine = engine
         self._child = child
         self.on_lost = on_lost
-        self.on_trouble = on_trouble
+        self.on_error_change = on_error_change
         self.file: Output | None = None
         self.good_size = 0  # size of the incremental file after the last successful write
         self.written_bytes = 0  # total since the process started
@@ -129,7 +129,7 @@ class AofFeed:
         return sum(map(len, self._buffer))
 
     @property
-    def all_safe(self) -> bool:
+    def is_fully_synced(self) -> bool:
         """Whether every command received so far has been written and fsynced."""
         return not self._buffer and self._synced_size == self.good_size
 
@@ -144,11 +144,11 @@ class AofFeed:
         return self._write_error or self._sync_error
 
     def _set_errors(self, write_error: str, sync_error: str) -> None:
-        """Set the write and fsync errors, and call ``on_trouble`` if ``error`` changed."""
+        """Set the write and fsync errors, and call ``on_error_change`` if ``error`` changed."""
         before = self.error
         self._write_error, self._sync_error = write_error, sync_error
         if self.error != before:
-            self.on_trouble()
+            self.on_error_change()
 
     # The file
 
@@ -222,7 +222,7 @@ class AofFeed:
             return
         monotonic_ms = self.engine.monotonic_ms
         if self._syncing is not None:
-            self._look_at_sync(file)
+            self._poll_sync(file)
         if self._buffer:
             if self._syncing is not None and not force and self._policy == EVERYSEC:
                 if self._postponed_ms is None:
@@ -329,7 +329,7 @@ class AofFeed:
         except OSError:
             self.failed_syncs += 1
             raise
-        self._is_safe(self.good_size, self._written_offset)
+        self._record_synced(self.good_size, self._written_offset)
 
     def _sync_if_due(self, file: Output) -> None:
         engine = self.engine
@@ -359,13 +359,13 @@ class AofFeed:
         ):
             self._last_sync_ms = engine.monotonic_ms
             try:
-                file.sync_later()
+                file.sync_in_background()
             except OSError as error:
                 self._sync_failed(error)
             else:
                 self._syncing = self.good_size, self._written_offset
 
-    def _look_at_sync(self, file: Output) -> None:
+    def _poll_sync(self, file: Output) -> None:
         """Check whether the background fsync has finished, and record its result if so."""
         assert self._syncing is not None
         if file.syncing:
@@ -375,7 +375,7 @@ class AofFeed:
         if file.sync_error is not None:
             self._sync_failed(file.sync_error)
         else:
-            self._is_safe(size, offset)
+            self._record_synced(size, offset)
 
     def _sync_failed(self, error: OSError) -> None:
         """Record a failed background fsync. Write commands are refused until an fsync succeeds."""
@@ -384,7 +384,7 @@ class AofFeed:
             self.engine.log("warning", f"Fail to fsync the AOF file: {error.strerror}")
         self._set_errors(self._write_error, error.strerror or "unknown")
 
-    def _is_safe(self, size: int, offset: int) -> None:
+    def _record_synced(self, size: int, offset: int) -> None:
         """Record a successful fsync up to file size ``size`` and replication offset ``offset``."""
         if self._sync_error:
             self._set_errors(self._write_error, "")

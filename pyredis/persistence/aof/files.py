@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.persistence.aof import manifest
 from pyredis.persistence.aof.loading import AofError
-from pyredis.persistence.aof.manifest import Manifest, ManifestError, ManifestInDoubt
+from pyredis.persistence.aof.manifest import Manifest, ManifestError, ManifestSyncError
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -39,7 +39,7 @@ class AofFiles:
         return self._engine.config.appendfilename
 
     @property
-    def waiting_name(self) -> str:
+    def temporary_incr_name(self) -> str:
         """The name of the temporary incremental file used until the first base file is written."""
         return f"temp-{self.filename}.incr"
 
@@ -82,7 +82,7 @@ class AofFiles:
         assert folder is not None
         try:
             changed.store(folder, self.filename)
-        except ManifestInDoubt:
+        except ManifestSyncError:
             self.manifest = changed
             raise
         self.manifest = changed
@@ -128,7 +128,7 @@ class AofFiles:
         if folder is None or not history or self._engine.config.aof_disable_auto_gc:
             return
         try:
-            folder.sync_folder()  # or a power failure could restore a manifest that needs them
+            folder.sync_directory()  # or a power failure could restore a manifest that needs them
         except OSError as error:
             log("warning", f"Can't remove history files: fsync of their folder: {error.strerror}")
             return
@@ -144,7 +144,7 @@ class AofFiles:
             except ManifestError as error:
                 log("warning", str(error))
 
-    def take_old_file(self) -> None:
+    def upgrade_legacy_file(self) -> None:
         """Move a single-file AOF from before Redis 7 into the AOF directory as the base file.
 
         This also resumes an interrupted upgrade, in which the manifest was written but the file was
@@ -165,10 +165,10 @@ class AofFiles:
         self.make(folder)
         try:
             if not begun:
-                self.store(Manifest().with_old_file(name))
+                self.store(Manifest().with_legacy_file(name))
             disk.rename(name, f"{folder_name}/{name}")
-            folder.sync_folder()
-            disk.sync_folder()
+            folder.sync_directory()
+            disk.sync_directory()
         except ManifestError as error:
             raise AofError(str(error)) from error
         except OSError as error:

@@ -29,15 +29,15 @@ from typing import TYPE_CHECKING, Final
 from pyredis.clients.session import Session
 from pyredis.engine import hotpath
 from pyredis.persistence.aof.manifest import BASE, Manifest
-from pyredis.persistence.aof.syntax import Cut, Malformed, take
+from pyredis.persistence.aof.syntax import Malformed, Truncated, parse_item
 from pyredis.persistence.loading import (
     REPORT_INTERVAL_NS,
     SLICE_NS,
     LoadError,
     Loading,
     eta_s,
+    log_summary,
     progress_line,
-    tell_done,
 )
 from pyredis.persistence.rdb.format import MAGIC
 from pyredis.ports.machine import Address
@@ -118,7 +118,7 @@ class AofLoading:
         """
         engine = self._engine
         self._until_ns = engine.clock_ns() + SLICE_NS
-        with _quiet(engine):
+        with _replay_mode(engine):
             pause_s = next(self._work, None)
         now_ns = engine.clock_ns()
         if now_ns >= self._report_ns:
@@ -146,17 +146,17 @@ class AofLoading:
                     f"{error.strerror}"
                 ) from error
             with contextlib.closing(file):
-                yield from _Part(self, part.name, file, is_last).run()
+                yield from _FileReplay(self, part.name, file, is_last).run()
             kind = "base" if part.kind == BASE else "incr"
             spent_s = (engine.clock_ns() - start_ns) / 1e9
             engine.log("notice", f"DB loaded from {kind} file {part.name}: {spent_s:.3f} seconds")
 
     @property
-    def over_time(self) -> bool:
+    def is_slice_over(self) -> bool:
         """Whether the current time slice is used up."""
         return self._engine.clock_ns() >= self._until_ns
 
-    def cut(self, name: str, size: int) -> None:
+    def truncate(self, name: str, size: int) -> None:
         """Truncate the AOF file ``name`` to ``size`` bytes and fsync it. Raises OSError."""
         with contextlib.closing(self._disk.append(name)) as output:
             output.truncate(size)
@@ -164,7 +164,7 @@ class AofLoading:
         self.sizes[name] = size
 
 
-class _Part:
+class _FileReplay:
     """The replay of one base or incremental file."""
 
     def __init__(self, loading: AofLoading, name: str, file: Input, is_last: bool) -> None:
@@ -197,14 +197,14 @@ class _Part:
                 try:
                     whole = self._commands()
                 except Malformed as error:
-                    self._damaged(error)
+                    self._on_corruption(error)
                     break
                 if whole and self._ended:
-                    self._over()
+                    self._on_eof()
                     break
                 if whole:
                     self._read()
-                if not whole or loading.over_time:
+                if not whole or loading.is_slice_over:
                     yield self._take_pause_s()
         finally:
             self._engine.discard(self._session)
@@ -240,15 +240,15 @@ class _Part:
             engine.log("notice", "Reading RDB base file on AOF loading...")
         rdb = Loading(loading.saver, keeps_expired=True)
         try:
-            rdb.take(self._data)
+            rdb.feed(self._data)
             while not rdb.done:
                 self._data = b""
                 self._read()
                 if self._ended:
                     break
-                rdb.take(self._data)
+                rdb.feed(self._data)
                 loading.used_memory = rdb.used_memory
-                if loading.over_time:
+                if loading.is_slice_over:
                     yield 0.0
             dataset = rdb.finish()
         except LoadError as error:
@@ -258,7 +258,7 @@ class _Part:
             ) from error
         dataset.install(engine.ks)
         loading.keys_loaded, loading.keys_expired = dataset.keys, dataset.expired
-        tell_done(engine, dataset)
+        log_summary(engine, dataset)
         if old_style:
             engine.log("notice", "Reading the remaining AOF tail...")
         self._data = rdb.rest
@@ -283,7 +283,7 @@ class _Part:
         try:
             while at < size and not over:
                 if self._cold or session.gates or one_by_one:
-                    argv, end = take(data, at)
+                    argv, end = parse_item(data, at)
                     if argv:
                         self._execute(argv, at)
                     at = end
@@ -294,8 +294,8 @@ class _Part:
                     at += self._hot(data[at : at + _HOT_BYTES])
                     opened = 0 if session.multi is None else len(_MULTI)
                     self._good = self._offset + at - opened
-                over = loading.over_time or (one_by_one and self._cold_count >= count_max)
-        except Cut as cut:
+                over = loading.is_slice_over or (one_by_one and self._cold_count >= count_max)
+        except Truncated as cut:
             self._wanted = cut.wanted - at
         except Malformed as error:
             raise Malformed(error.reason, self._offset + error.offset) from None
@@ -313,7 +313,7 @@ class _Part:
         if session.blocked is not None:
             engine.waiters.release(session)
         if engine.stats.total_errors != errors:
-            self._tell_errors(before)
+            self._log_errors(before)
         session.out.clear()
         if used:
             self._cold_next = 0
@@ -341,10 +341,10 @@ class _Part:
         if session.blocked is not None:
             engine.waiters.release(session)
         if engine.stats.total_errors != errors:
-            self._tell_errors(before)
+            self._log_errors(before)
         session.out.clear()
 
-    def _tell_errors(self, before: dict[str, int]) -> None:
+    def _log_errors(self, before: dict[str, int]) -> None:
         """Log the errors of replayed commands, which had succeeded when they were first run.
 
         Raises AofError if propagation-error-behavior is "panic".
@@ -368,7 +368,7 @@ class _Part:
 
     # End of file and damage
 
-    def _over(self) -> None:
+    def _on_eof(self) -> None:
         """Handle end of file: drop an incomplete tail if that is allowed, or raise AofError."""
         engine, config, name = self._engine, self._engine.config, self._name
         if self._session.multi is not None:
@@ -386,10 +386,10 @@ class _Part:
         if not self._is_last:
             raise AofError("Fatal error: the truncated file is not the last file")
         engine.log("warning", f"!!! Truncating the AOF {name} at offset {self._good} !!!")
-        self._cut()
+        self._truncate()
         engine.log("warning", f"AOF {name} loaded anyway because aof-load-truncated is enabled")
 
-    def _damaged(self, error: Malformed) -> None:
+    def _on_corruption(self, error: Malformed) -> None:
         """Handle malformed data: truncate the file if that is allowed, or raise AofError."""
         engine, name = self._engine, self._name
         limit = engine.config.aof_load_corrupt_tail_max_size
@@ -401,7 +401,7 @@ class _Part:
                 f"cutting its last {tail} bytes at offset {self._good}, as "
                 "aof-load-corrupt-tail-max-size allows !!!",
             )
-            self._cut()
+            self._truncate()
             return
         raise AofError(
             f"Bad file format reading the append only file {name}: make a backup of your AOF "
@@ -409,9 +409,9 @@ class _Part:
             f"Found {error.reason} at offset {error.offset}; all is well up to offset {self._good}."
         )
 
-    def _cut(self) -> None:
+    def _truncate(self) -> None:
         try:
-            self._loading.cut(self._name, self._good)
+            self._loading.truncate(self._name, self._good)
         except OSError as error:
             raise AofError(f"Error truncating the AOF file: {error.strerror}") from error
 
@@ -422,7 +422,7 @@ def _failures(engine: Engine) -> dict[str, int]:
 
 
 @contextlib.contextmanager
-def _quiet(engine: Engine) -> Iterator[None]:
+def _replay_mode(engine: Engine) -> Iterator[None]:
     """Suspend expiration, propagation, the slow log and command statistics during a replay."""
     ks, stats = engine.ks, engine.stats
     feeds, engine.feeds = engine.feeds, []
@@ -436,13 +436,13 @@ def _quiet(engine: Engine) -> Iterator[None]:
     outer = None if running is None else (ctx.session, ctx.db, ctx.argv)  # DEBUG LOADAOF
     may_expire = ks.may_expire
     ks.ignore_expiry, ks.may_expire = True, False
-    engine.observe()
+    engine.update_observers()
     try:
         yield
     finally:
         ks.ignore_expiry, ks.may_expire = False, may_expire
         engine.feeds, engine.slow_ns = feeds, slow_ns
-        engine.observe()
+        engine.update_observers()
         engine.running = running
         if outer is not None:
             ctx.session, ctx.db, ctx.argv = outer

@@ -22,8 +22,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.config.config import ConfigError
-from pyredis.engine.gates import Place, flags_of
-from pyredis.engine.hooks import Last
+from pyredis.engine.gates import GateOrder, flags_of
+from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.persistence.aof.base import write_base
 from pyredis.persistence.aof.feed import ALWAYS, AofFeed
 from pyredis.persistence.aof.files import AofFiles
@@ -53,8 +53,8 @@ class AofManager:
         self.saver = saver
         self.state = OFF
         self.files = AofFiles(engine)
-        self.feed = AofFeed(engine, saver.child, self._lost, self.update_gate)
-        self.switched: list[Callable[[], None]] = []  # hooks called after each state change
+        self.feed = AofFeed(engine, saver.child, self._on_write_lost, self.update_gate)
+        self.on_state_change: list[Callable[[], None]] = []  # hooks called after each state change
         self.rewriter = AofRewriter(self)
         self._folder: Disk | None = None  # directory in use, to detect a change of ``dir``
         self.base_bytes = 0  # AOF size after the last rewrite or load (aof_base_size)
@@ -62,7 +62,7 @@ class AofManager:
         engine.config.subscribe(("appendonly",), self._switch)
         engine.config.subscribe(("aof-disable-auto-gc",), self.files.delete_history)
         engine.config.subscribe(("dir",), self._move)
-        engine.replaced.append(self._begin_anew)
+        engine.on_data_replaced.append(self._restart)
         engine.cron_jobs.append(self.cron)
 
     def connect(self, disk: Disk) -> None:
@@ -119,7 +119,7 @@ class AofManager:
         folder = self.files.folder
         if folder is None:
             return None
-        self.files.take_old_file()
+        self.files.upgrade_legacy_file()
         if self.files.manifest.empty:
             return None
         return AofLoading(self.saver, folder, self.files.manifest)
@@ -164,7 +164,7 @@ class AofManager:
             raise AofError(str(error)) from error
         log("notice", f"{'Creating' if is_new else 'Opening'} AOF incr file {name} on server start")
         files.delete_history()
-        self._become(ON)
+        self._set_state(ON)
 
     def _warn_of_rdb(self) -> None:
         """Warn if an RDB file is being ignored because appendonly is set and there is no AOF.
@@ -196,7 +196,7 @@ class AofManager:
     def _start_or_wait(self) -> None:
         """Enable the AOF. If the initial rewrite cannot start, let the cron retry it."""
         if not self.start():
-            self._become(WAITING)
+            self._set_state(WAITING)
             self.rewriter.scheduled = True
 
     def start(self) -> bool:
@@ -205,7 +205,7 @@ class AofManager:
         If the rewrite cannot start, log the reason, leave the AOF off and return False.
         """
         engine = self.engine
-        self._become(WAITING)
+        self._set_state(WAITING)
         self.rewriter.scheduled = False
         if self.saver.child.purpose and not self.rewriting:
             self.rewriter.scheduled = True
@@ -230,7 +230,7 @@ class AofManager:
             self.saver.child.kill()
             self.rewriter.scheduled = True  # starts once the killed child has exited
         elif not self.rewriter.begin():
-            self._become(OFF)
+            self._set_state(OFF)
             engine.log(
                 "warning",
                 "Redis needs to enable the AOF but can't trigger a background AOF rewrite "
@@ -245,12 +245,12 @@ class AofManager:
             self.feed.finish()
             self.feed.drop()
         else:
-            self.drop_waiting()
-        self._become(OFF)
-        self.engine.serving.confirmed = True  # recheck WAITAOF clients: no fsync will follow
+            self.drop_temporary_incr()
+        self._set_state(OFF)
+        self.engine.unblocker.ack_received = True  # recheck WAITAOF clients: no fsync will follow
         self.rewriter.abandon()
 
-    def _begin_anew(self) -> None:
+    def _restart(self) -> None:
         """Restart the AOF with a new base after a full synchronization replaced the dataset."""
         if not self.off:
             self.stop()
@@ -281,15 +281,15 @@ class AofManager:
         if not was_off:
             self._start_or_wait()
 
-    def _become(self, state: str) -> None:
-        """Change the AOF state and run the ``switched`` hooks. The only writer of ``state``."""
+    def _set_state(self, state: str) -> None:
+        """Set ``state``, which nothing else writes, and run the ``on_state_change`` hooks."""
         self.state = state
-        self._listen()
-        for job in self.switched:
+        self._update_feed()
+        for job in self.on_state_change:
             job()
         self.update_gate()
 
-    def _listen(self) -> None:
+    def _update_feed(self) -> None:
         """Register the feed with the engine if it has an open file; otherwise unregister it."""
         feeds, wanted = self.engine.feeds, self.feed.file is not None
         if (self.feed in feeds) != wanted:
@@ -297,15 +297,15 @@ class AofManager:
                 feeds.append(self.feed)
             else:
                 feeds.remove(self.feed)
-            self.engine.observe()
-            self.engine.last.set(Last.LOG, self.end_batch, wanted)
+            self.engine.update_observers()
+            self.engine.before_reply.set(BeforeReplyOrder.AOF, self.end_batch, wanted)
 
-    def log_to(self, file: Output) -> None:
+    def append_to(self, file: Output) -> None:
         """Append subsequent commands to the new incremental file ``file``."""
         self.feed.switch(file)
-        self._listen()
+        self._update_feed()
 
-    def rewritten(self, base: str) -> None:
+    def on_rewritten(self, base: str) -> None:
         """Finish a rewrite whose base file is named ``base``: update sizes, leave *waiting*."""
         folder = self.files.folder
         if folder is not None and not self.off:
@@ -313,15 +313,15 @@ class AofManager:
                 self._resize(folder.size(base) + self.feed.good_size)
                 self.base_bytes = self.current_bytes
         if self.waiting:
-            self._become(ON)
+            self._set_state(ON)
 
-    def drop_waiting(self) -> None:
+    def drop_temporary_incr(self) -> None:
         """Discard the temporary incremental file, which is useless without its base file."""
         had_file = self.feed.file is not None
         self.feed.drop()
-        self._listen()
+        self._update_feed()
         if had_file:
-            name = self.files.waiting_name
+            name = self.files.temporary_incr_name
             self.engine.log("notice", f"Removing the temp incr aof file {name} in the background")
             self.files.remove(name)
 
@@ -333,7 +333,7 @@ class AofManager:
         offset = feed.synced_offset
         self.flush()
         if feed.synced_offset != offset and self.engine.waiters.for_disk:
-            self.engine.serving.retry_waiting(for_disk_only=True)
+            self.engine.unblocker.retry_waiting(for_disk_only=True)
 
     def flush(self) -> None:
         """Flush the AOF buffer. Under appendfsync always, an exception also stops the server."""
@@ -341,7 +341,7 @@ class AofManager:
             self.feed.flush()
         except Exception:
             if self.engine.config.appendfsync == ALWAYS:
-                self._lost()
+                self._on_write_lost()
             raise
 
     def prepare_exit(self, force: bool) -> None:
@@ -357,7 +357,7 @@ class AofManager:
         if self.on:
             log("notice", "Calling fsync() on the AOF file.")
             self.feed.finish()
-            if not self.feed.all_safe and self.engine.exit_status is None:
+            if not self.feed.is_fully_synced and self.engine.exit_status is None:
                 self._may_exit(force, "Error writing the last changes to the AOF")
 
     def _may_exit(self, force: bool, problem: str) -> None:
@@ -370,33 +370,35 @@ class AofManager:
         raise Error("ERR Errors trying to SHUTDOWN. Check logs.")
 
     @property
-    def lacks_changes(self) -> bool:
+    def has_unsynced_writes(self) -> bool:
         """Whether the AOF is enabled but some acknowledged writes are not yet durable in it."""
-        return self.waiting or (self.on and not self.feed.all_safe)
+        return self.waiting or (self.on and not self.feed.is_fully_synced)
 
     # Refusing writes
 
     @property
-    def write_problem(self) -> str:
+    def write_error(self) -> str:
         """The error that prevents writing the AOF, or "" if there is none."""
         return self.feed.error if not self.off else ""
 
     def update_gate(self) -> None:
-        """Enable the ``unlogged`` check while the AOF cannot be written; otherwise disable it."""
-        self.engine.set_gate(Place.LOG, self.unlogged, bool(self.write_problem))
+        """Enable the ``reject_writes`` check exactly while the AOF cannot be written."""
+        self.engine.set_gate(GateOrder.AOF, self.reject_writes, bool(self.write_error))
 
-    def unlogged(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+    def reject_writes(
+        self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+    ) -> Any:
         """Return -MISCONF for write commands and PING, and None for other commands.
 
         This check runs before each command while the AOF cannot be written.
         """
         if "write" in flags_of(engine, session, entry, argv) or entry.spec.name == "PING":
-            return Error(f"MISCONF Errors writing to the AOF file: {self.write_problem}")
+            return Error(f"MISCONF Errors writing to the AOF file: {self.write_error}")
         return None
 
-    def _lost(self) -> None:
+    def _on_write_lost(self) -> None:
         """Exit without sending pending replies: a write under appendfsync always is not durable."""
-        self.engine.end(1, truthful=False)
+        self.engine.end(1, send_replies=False)
 
     # Rewriting
 

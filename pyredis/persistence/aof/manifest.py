@@ -50,11 +50,11 @@ class ManifestError(Exception):
         super().__init__("\n".join(lines))
 
 
-class ManifestInDoubt(ManifestError):
+class ManifestSyncError(ManifestError):
     """A failed directory fsync: the new manifest is in place, but may not survive a power loss."""
 
 
-class Part(NamedTuple):
+class AofFile(NamedTuple):
     """One AOF file: its name, sequence number and kind (``BASE``, ``INCREMENT`` or ``HISTORY``)."""
 
     name: str
@@ -77,9 +77,9 @@ class Manifest:
     ``base_seq`` and ``increment_seq`` are the highest sequence numbers used so far.
     """
 
-    base: Part | None = None
-    increments: tuple[Part, ...] = ()
-    history: tuple[Part, ...] = ()
+    base: AofFile | None = None
+    increments: tuple[AofFile, ...] = ()
+    history: tuple[AofFile, ...] = ()
     base_seq: int = 0
     increment_seq: int = 0
 
@@ -89,7 +89,7 @@ class Manifest:
         return self.base is None and not self.increments
 
     @property
-    def parts(self) -> tuple[Part, ...]:
+    def parts(self) -> tuple[AofFile, ...]:
         """The files to load, in order: the base file, then the incremental files."""
         return ((self.base,) if self.base else ()) + self.increments
 
@@ -101,18 +101,18 @@ class Manifest:
         ``suffix`` is "rdb" or "aof".
         """
         seq = self.base_seq + 1
-        base = Part(f"{filename}.{seq}.base.{suffix}", seq, BASE)
+        base = AofFile(f"{filename}.{seq}.base.{suffix}", seq, BASE)
         old = (self.base._replace(kind=HISTORY),) if self.base else ()
         return replace(self, base=base, base_seq=seq, history=old + self.history)
 
-    def with_old_file(self, filename: str) -> Manifest:
+    def with_legacy_file(self, filename: str) -> Manifest:
         """Return a manifest whose only file is a single-file AOF from before Redis 7, as base."""
-        return Manifest(Part(filename, 1, BASE), base_seq=1)
+        return Manifest(AofFile(filename, 1, BASE), base_seq=1)
 
     def with_increment(self, filename: str) -> Manifest:
         """Return a copy with a new incremental file appended, using the next sequence number."""
         seq = self.increment_seq + 1
-        part = Part(f"{filename}.{seq}.incr.aof", seq, INCREMENT)
+        part = AofFile(f"{filename}.{seq}.incr.aof", seq, INCREMENT)
         return replace(self, increments=(*self.increments, part), increment_seq=seq)
 
     def rewritten(self, keep: int) -> Manifest:
@@ -124,7 +124,7 @@ class Manifest:
         old = tuple(part._replace(kind=HISTORY) for part in reversed(self.increments[:cut]))
         return replace(self, increments=self.increments[cut:], history=old + self.history)
 
-    def with_history(self, left: tuple[Part, ...]) -> Manifest:
+    def with_history(self, left: tuple[AofFile, ...]) -> Manifest:
         """Return a copy whose history files are exactly ``left``."""
         return replace(self, history=left)
 
@@ -146,7 +146,7 @@ class Manifest:
         name = filename + SUFFIX
         temporary = "temp-" + name
         try:
-            disk.sync_folder()
+            disk.sync_directory()
         except OSError as error:
             raise ManifestError(_unsynced(disk, error)) from error
         try:
@@ -177,9 +177,9 @@ class Manifest:
                 f"{error.strerror}"
             ) from error
         try:
-            disk.sync_folder()
+            disk.sync_directory()
         except OSError as error:
-            raise ManifestInDoubt(_unsynced(disk, error)) from error
+            raise ManifestSyncError(_unsynced(disk, error)) from error
 
 
 def _unsynced(disk: Disk, error: OSError) -> str:
@@ -205,9 +205,9 @@ def decode(data: bytes) -> Manifest:
     """Parse the contents of a manifest file. Raises ManifestError, quoting the invalid line."""
     if not data:
         raise ManifestError(_BANNER, "Found an empty AOF manifest")
-    base: Part | None = None
-    increments: list[Part] = []
-    history: list[Part] = []
+    base: AofFile | None = None
+    increments: list[AofFile] = []
+    history: list[AofFile] = []
     for number, raw in _lines(data):
         line = raw.strip(b" \t\r\n")
         try:
@@ -256,7 +256,7 @@ def _lines(data: bytes) -> Iterator[tuple[int, bytes]]:
         yield number, raw
 
 
-def _part(line: bytes) -> Part:
+def _part(line: bytes) -> AofFile:
     """Parse one manifest line. Raises ValueError with Redis' error message."""
     try:
         words = split_args(line)
@@ -278,4 +278,4 @@ def _part(line: bytes) -> Part:
                 kind = value[:1].decode("latin-1")
     if not name or not seq or not kind:
         raise ValueError(_FORMAT)
-    return Part(name, seq, kind)
+    return AofFile(name, seq, kind)

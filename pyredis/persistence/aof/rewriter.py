@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.aof.base import write_base
 from pyredis.persistence.aof.loading import AofError
-from pyredis.persistence.aof.manifest import ManifestError, ManifestInDoubt
+from pyredis.persistence.aof.manifest import ManifestError, ManifestSyncError
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ class AofRewriter:
         self._folder: Disk | None = None  # the child's directory, even if ``dir`` changes
         self._failed_syncs = 0  # feed.failed_syncs when the running rewrite started
         self._covered_syncs = 0  # feed.failed_syncs when the last successful rewrite started
-        self._begun_in = ""  # the AOF state when the running rewrite started
+        self._state_at_start = ""  # the AOF state when the running rewrite started
         self._delay_min = 0
         self._not_before_ms: int | None = None
 
@@ -90,7 +90,7 @@ class AofRewriter:
         engine, folder = self._engine, self._files.folder
         if folder is None or self._process.purpose:
             return False
-        self._begun_in = self._manager.state
+        self._state_at_start = self._manager.state
         try:
             self._files.make(folder)
             self._open_increment(folder)
@@ -101,22 +101,22 @@ class AofRewriter:
         except (AofError, ManifestError) as error:
             for line in str(error).split("\n"):
                 engine.log("warning", line)
-            return self._not_begun()
+            return self._start_failed()
         except OSError as error:
             engine.log(
                 "warning", f"Can't rewrite append only file in background: fork: {error.strerror}"
             )
-            return self._not_begun()
+            return self._start_failed()
         engine.log(
             "notice", f"Background append only file rewriting started by pid {self._child_id}"
         )
         self.scheduled = False
         return True
 
-    def _not_begun(self) -> bool:
+    def _start_failed(self) -> bool:
         self._failed()
         if self._manager.waiting:
-            self._manager.drop_waiting()
+            self._manager.drop_temporary_incr()
         return False
 
     def _failed(self) -> None:
@@ -130,7 +130,7 @@ class AofRewriter:
             return
         changed = files.manifest
         if manager.waiting:
-            name = files.waiting_name
+            name = files.temporary_incr_name
         else:
             changed = changed.with_increment(files.filename)
             name = changed.increments[-1].name
@@ -151,11 +151,11 @@ class AofRewriter:
         except ManifestError as error:
             with contextlib.suppress(OSError):
                 file.close()
-                if not isinstance(error, ManifestInDoubt):  # if in doubt, it may be listed
+                if not isinstance(error, ManifestSyncError):  # if in doubt, it may be listed
                     folder.remove(name)
             raise
         self._engine.log("notice", f"Creating AOF incr file {name} on background rewrite")
-        manager.log_to(file)
+        manager.append_to(file)
 
     def _child(self, process_id: int, report: Report) -> bool:
         """In the child process, write the base to a temporary file. Return True on success."""
@@ -177,14 +177,14 @@ class AofRewriter:
     def _child_ended(self, end: ChildEnd) -> None:
         manager, log = self._manager, self._engine.log
         temporary = _temporary(self._child_id)
-        if self._begun_in != manager.state:
+        if self._state_at_start != manager.state:
             # The AOF was enabled or disabled meanwhile, so no incremental file continues this base.
             log("notice", "Background AOF rewrite of no use any more")
         elif end.succeeded:
             log("notice", "Background AOF rewrite terminated with success")
             self.last_cow_bytes = self._process.report.cow_bytes
             try:
-                self._put_in_place(temporary)
+                self._install_base(temporary)
             except (AofError, ManifestError) as error:
                 for line in str(error).split("\n"):
                     log("warning", line)
@@ -199,15 +199,15 @@ class AofRewriter:
             self._failed()
         else:
             log("warning", f"Background AOF rewrite terminated by signal {end.signal}")
-            if not end.excused:
+            if not end.was_killed:
                 self._failed()
         self._remove_temporary()
         self.last_duration_s = self._process.duration_s
         if manager.waiting:  # the first base file is still missing, so retry
-            manager.drop_waiting()
+            manager.drop_temporary_incr()
             self.scheduled = True
 
-    def _put_in_place(self, temporary: str) -> None:
+    def _install_base(self, temporary: str) -> None:
         """Install the child's temporary file as the new base file.
 
         Raises AofError or ManifestError, in which case the manifest is unchanged.
@@ -223,10 +223,10 @@ class AofRewriter:
                 changed = changed.with_increment(files.filename)
                 name = changed.increments[-1].name
                 manager.feed.flush_and_sync()
-                files.rename(files.waiting_name, name, "incr")
+                files.rename(files.temporary_incr_name, name, "incr")
                 fresh.append(name)
             files.store(changed.rewritten(keep=int(manager.feed.file is not None)))
-        except ManifestInDoubt as error:
+        except ManifestSyncError as error:
             # Both manifests describe the whole dataset, as long as their files all exist.
             self._engine.log("warning", str(error))
         except (AofError, ManifestError, OSError) as error:
@@ -235,7 +235,7 @@ class AofRewriter:
             if isinstance(error, OSError):
                 raise AofError(f"Fail to write the AOF file: {error.strerror}") from error
             raise
-        manager.rewritten(base)
+        manager.on_rewritten(base)
         files.delete_history()
 
     # Stopping
@@ -243,7 +243,7 @@ class AofRewriter:
     def abandon(self) -> None:
         """Cancel any scheduled or running rewrite. The result of a running one is discarded."""
         self.scheduled = False
-        self._begun_in = ""
+        self._state_at_start = ""
         if self.running:
             self._engine.log("notice", f"Killing running AOF rewrite child: {self._child_id}")
             self._process.kill()
@@ -267,7 +267,7 @@ class AofRewriter:
         if self._process.purpose:
             return
         if self.scheduled:
-            if not self._held_back():
+            if not self._is_backing_off():
                 self.begin()
             return
         # Differs from Redis: a failed fsync may have left a gap in the file, so rewrite it.
@@ -276,18 +276,18 @@ class AofRewriter:
             and self._covered_syncs != manager.feed.failed_syncs
             and not manager.feed.error
         ):
-            if not self._held_back():
+            if not self._is_backing_off():
                 engine.log("notice", "Rewriting the AOF, as not all of it may be on disk")
                 self.begin()
             return
         percentage, size = engine.config.auto_aof_rewrite_percentage, manager.current_bytes
         if manager.on and percentage and size > engine.config.auto_aof_rewrite_min_size:
             growth = size * 100 // (manager.base_bytes or 1) - 100
-            if growth >= percentage and not self._held_back():
+            if growth >= percentage and not self._is_backing_off():
                 engine.log("notice", f"Starting automatic rewriting of AOF on {growth}% growth")
                 self.begin()
 
-    def _held_back(self) -> bool:
+    def _is_backing_off(self) -> bool:
         """Return whether the next rewrite must wait. Also advances the backoff."""
         monotonic_ms = self._engine.monotonic_ms
         if self.failures < FAILURES_MAX:

@@ -32,7 +32,7 @@ _ANNOTATION_MAX_BYTES: Final = 1024
 _OUTSIDE: Final = -1
 
 
-class Cut(Exception):
+class Truncated(Exception):
     """Raised when the data ends inside an item. ``wanted`` is its earliest possible end offset."""
 
     def __init__(self, wanted: int) -> None:
@@ -65,7 +65,7 @@ class Item(NamedTuple):
     annotation: Annotation | None = None
 
 
-def take(data: bytes, at: int) -> tuple[list[bytes], int]:
+def parse_item(data: bytes, at: int) -> tuple[list[bytes], int]:
     """Parse the item at offset ``at``. Return (argv, end offset); argv is [] for an annotation.
 
     Raises Cut if the item is incomplete, or Malformed (with an offset into ``data``) if it is
@@ -75,13 +75,13 @@ def take(data: bytes, at: int) -> tuple[list[bytes], int]:
         end = data.find(b"\n", at, at + _ANNOTATION_MAX_BYTES)
         if end < 0:
             if len(data) - at < _ANNOTATION_MAX_BYTES and b"\0" not in data[at:]:
-                raise Cut(len(data) + 1)
+                raise Truncated(len(data) + 1)
             raise Malformed("an annotation that does not end", at)
         return [], end + 1
     head = _HEADER.match(data, at)
     if head is None:
         if _HEADER_START.match(data, at):
-            raise Cut(len(data) + 1)
+            raise Truncated(len(data) + 1)
         raise Malformed("neither a request nor an annotation", at)
     argv: list[bytes] = []
     pos = head.end()
@@ -91,13 +91,13 @@ def take(data: bytes, at: int) -> tuple[list[bytes], int]:
         found = _SIZE.match(data, pos)
         if found is None:
             if _SIZE_START.match(data, pos):
-                raise Cut(max(size + 1, pos + 6 * left))
+                raise Truncated(max(size + 1, pos + 6 * left))
             raise Malformed("no length of an argument", pos)
         start = found.end()
         end = start + int(found[1])
         if data[end : end + 2] != b"\r\n":
             if end + 2 > size and data[end : end + 2] in (b"", b"\r"):
-                raise Cut(end + 2 + 6 * (left - 1))
+                raise Truncated(end + 2 + 6 * (left - 1))
             raise Malformed("an argument that does not end where it should", end)
         argv.append(data[start:end])
         pos = end + 2
@@ -137,11 +137,11 @@ class AofReader:
         at = 0
         try:
             while at < len(data):
-                argv, end = take(data, at)
+                argv, end = parse_item(data, at)
                 items.append(self._item(data, at, end, argv))
                 at = end
             self._wanted = 1
-        except Cut as cut:
+        except Truncated as cut:
             self._wanted = cut.wanted - at
         except Malformed as error:
             self._failure = Malformed(error.reason, self.offset + error.offset)

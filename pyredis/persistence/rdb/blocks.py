@@ -30,8 +30,8 @@ def texts(source: Source, width: int = 0, compact_max: int = -1) -> Sequence[byt
     """
     data, repeats = source.block()
     found = listpack.decode(data, Layout(width, compact_max) if repeats else None)
-    if data[4] | data[5] << 8 != len(found) and not listpack.tells_count(data, len(found)):
-        source.flaw(_COUNT)
+    if data[4] | data[5] << 8 != len(found) and not listpack.count_matches(data, len(found)):
+        source.report_inconsistency(_COUNT)
     return found
 
 
@@ -39,8 +39,8 @@ def entries(source: Source, width: int, compact_max: int) -> Sequence[listpack.E
     """Read a listpack and return its entries, with integers as ints."""
     data, repeats = source.block()
     found = listpack.decode_entries(data, Layout(width, compact_max) if repeats else None)
-    if not listpack.tells_count(data, len(found)):
-        source.flaw(_COUNT)
+    if not listpack.count_matches(data, len(found)):
+        source.report_inconsistency(_COUNT)
     return found
 
 
@@ -55,14 +55,15 @@ def first_of_each(
 ) -> dict[bytes, Content]:
     """Map each name to its content, keeping the first content of a duplicate name.
 
-    A duplicate is reported to ``source.flaw``, and always raises ValueError if there are more than
-    ``compact_max`` names. ``what`` begins the error message, as in "hash with a field".
+    A duplicate is reported to ``source.report_inconsistency``, and always raises ValueError if
+    there are more than ``compact_max`` names. ``what`` begins the error message, as in "hash with a
+    field".
     """
     if len(names) != len(contents):
         raise ValueError(f"{what} that lacks something")
     found = dict(zip(names, contents, strict=True))
     if len(found) != len(names):
-        source.flaw(f"{what} twice", curable=len(names) <= compact_max)
+        source.report_inconsistency(f"{what} twice", repairable=len(names) <= compact_max)
         first = dict(zip(reversed(names), reversed(contents), strict=True))
         found = {name: first[name] for name in found}
     return found

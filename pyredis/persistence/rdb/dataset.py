@@ -14,9 +14,9 @@ from pyredis.persistence.rdb.format import (
     Aux,
     FunctionCode,
     Key,
+    KeyBatch,
     ModuleAux,
     RdbError,
-    Run,
     SelectDb,
     UnreadableError,
     module_name,
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 NEVER: Final = -(1 << 63)
 
 
-class Contents:
+class DatabaseContents:
     """The staged contents of one database. ``idle_s`` and ``frequencies`` may omit any key."""
 
     __slots__ = ("data", "expires", "frequencies", "idle_s")
@@ -46,15 +46,15 @@ class Contents:
 class Dataset:
     """The staged contents of an RDB file: databases by number, functions and aux fields."""
 
-    __slots__ = ("aux", "dbs", "expired_keys", "functions", "remarks", "skipped_keys")
+    __slots__ = ("aux", "dbs", "expired_keys", "functions", "skipped_keys", "warnings")
 
     def __init__(self) -> None:
         self.aux: dict[bytes, bytes] = {}
         self.functions: list[bytes] = []
-        self.dbs: dict[int, Contents] = {}
+        self.dbs: dict[int, DatabaseContents] = {}
         self.expired_keys: list[tuple[int, bytes]] = []  # skipped because already expired
         self.skipped_keys: list[bytes] = []  # skipped because they are empty collections
-        self.remarks: dict[bytes, str] = {}  # by key: what was corrected or dropped
+        self.warnings: dict[bytes, str] = {}  # by key: what was corrected or dropped
 
     @property
     def keys(self) -> int:
@@ -72,7 +72,7 @@ class Dataset:
         The staged dicts are adopted, not copied. ``ks`` must have as many databases as the loader
         was given.
         """
-        empty = Contents()
+        empty = DatabaseContents()
         replaced: list[dict[bytes, Value]] = []
         for db in ks.dbs:
             contents = self.dbs.get(db.index, empty)
@@ -83,7 +83,7 @@ class Dataset:
             self._mark(ks, db, contents)
         return replaced
 
-    def clash(self, ks: Keyspace) -> bytes | None:
+    def find_conflict(self, ks: Keyspace) -> bytes | None:
         """Return a key that exists in the same database here and in ``ks``, or None."""
         for db in ks.dbs:
             if db.index in self.dbs:
@@ -99,12 +99,12 @@ class Dataset:
                 continue
             for key, value in contents.data.items():
                 db.replace(key, value)
-                db.schedule(key, value)
+                db.track_field_expiry(key, value)
             for key, expiry_ms in contents.expires.items():
                 db.set_expiry(key, expiry_ms)
             self._mark(ks, db, contents)
 
-    def _mark(self, ks: Keyspace, db: Database, contents: Contents) -> None:
+    def _mark(self, ks: Keyspace, db: Database, contents: DatabaseContents) -> None:
         """Restore the keys' LFU counters or LRU idle times, whichever the current policy uses."""
         if ks.lfu:
             for key, frequency in contents.frequencies.items():
@@ -136,7 +136,7 @@ class Loader:
         self._count = databases
         self._drop_before_ms = drop_before_ms
         self._dataset = Dataset()
-        self._dataset.remarks = self.reader.remarks
+        self._dataset.warnings = self.reader.warnings
         self._contents = self._select(SelectDb(0))
 
     @property
@@ -158,7 +158,7 @@ class Loader:
         return self._dataset
 
     def _take(self, event: object) -> None:
-        if isinstance(event, Run):
+        if isinstance(event, KeyBatch):
             self._add_run(event)
         elif isinstance(event, Key):
             self._add(event)
@@ -172,14 +172,14 @@ class Loader:
             name = module_name(event.module_id)
             raise UnreadableError(f"data of the module {name}, which is not here", event.offset)
 
-    def _select(self, found: SelectDb) -> Contents:
+    def _select(self, found: SelectDb) -> DatabaseContents:
         number, offset = found
         if number >= self._count:
             raise UnreadableError(f"database {number}, while there are only {self._count}", offset)
         self._index = number
-        return self._dataset.dbs.setdefault(number, Contents())
+        return self._dataset.dbs.setdefault(number, DatabaseContents())
 
-    def _add_run(self, run: Run) -> None:
+    def _add_run(self, run: KeyBatch) -> None:
         values, expires, offset = run
         if expires and min(expires.values()) < self._drop_before_ms:
             for name, when_ms in list(expires.items()):

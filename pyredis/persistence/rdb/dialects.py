@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from pyredis.persistence.rdb.encoding import Unknown
+from pyredis.persistence.rdb.encoding import Unsupported
 from pyredis.persistence.rdb.field_ttls import decode_valkey
 from pyredis.persistence.rdb.format import (
     FUNCTION_PRE_RELEASE,
@@ -96,7 +96,7 @@ def dialect_of(version: int) -> Dialect:
     if version in _VALKEY_VERSIONS:
         return _VALKEY
     if not 1 <= version <= _VERSION_MAX:
-        raise Unknown(f"cannot read RDB format version {version}")
+        raise Unsupported(f"cannot read RDB format version {version}")
     return _REDIS if version >= VERSION_FIELD_TTLS else _EARLY
 
 
@@ -111,5 +111,5 @@ def read_header(header: bytes) -> tuple[int, Dialect]:
         raise ValueError("wrong signature: this is no RDB file")
     version = int(digits)
     if (magic == MAGIC_VALKEY) != (version in _VALKEY_VERSIONS):
-        raise Unknown(f"cannot read RDB format version {version}")
+        raise Unsupported(f"cannot read RDB format version {version}")
     return version, dialect_of(version)

@@ -12,9 +12,10 @@ A string is either a length followed by that many bytes, or has a special encodi
 decimal number stored as a little-endian integer of 8, 16 or 32 bits; 3 for LZF compression
 (compressed length, original length, data).
 
-``Source`` decodes. It raises ``Short`` if the data ends too early, which tells a streaming reader
-to retry with more input, and ``ValueError`` if the data is invalid. A *flaw* is data that is
-inconsistent but unambiguous, such as a wrong count; ``Source.flaw`` decides whether to accept it.
+``Source`` decodes. It raises ``Truncated`` if the data ends too early, which tells a streaming
+reader to retry with more input, and ``ValueError`` if the data is invalid. A *flaw* is data that is
+inconsistent but unambiguous, such as a wrong count; ``Source.report_inconsistency`` decides whether
+to accept it.
 
 ``Encoder`` encodes. Like Redis, it tries to compress strings longer than 20 bytes. In Python an
 attempt costs about as much as all other work for a string, so the encoder backs off exponentially:
@@ -62,7 +63,7 @@ def crc64(data: bytes | memoryview, crc: int = 0) -> int:
     return result
 
 
-class Short(Exception):
+class Truncated(Exception):
     """Raised when the data ends in the middle of a record."""
 
     def __init__(self, needed: int) -> None:
@@ -71,14 +72,14 @@ class Short(Exception):
         self.needed = needed
 
 
-class Unknown(ValueError):
+class Unsupported(ValueError):
     """Raised for intact data that contains something this server does not support."""
 
 
-def unknown(kind: str, number: int, names: Mapping[int, str]) -> Unknown:
+def unknown(kind: str, number: int, names: Mapping[int, str]) -> Unsupported:
     """Build the error for an unsupported type or opcode, using its name in ``names`` if any."""
     what = names.get(number)
-    return Unknown(f"{what} cannot be read" if what else f"unknown {kind} {number}")
+    return Unsupported(f"{what} cannot be read" if what else f"unknown {kind} {number}")
 
 
 # Writing
@@ -200,53 +201,53 @@ def _integer(text: bytes) -> int | None:
 # Reading
 
 
-def _ignore(remark: str) -> None:
-    """Discard a remark. This is the default ``remark`` callback of ``Source``."""
+def _ignore(warn: str) -> None:
+    """Discard a remark. This is the default ``warn`` callback of ``Source``."""
 
 
 class Source:
     """A cursor over RDB data. Its read methods advance ``pos``, and raise Short at the end."""
 
-    __slots__ = ("data", "pos", "remark", "strict")
+    __slots__ = ("data", "pos", "strict", "warn")
 
     def __init__(
         self,
         data: bytes,
         pos: int = 0,
         strict: bool = True,
-        remark: Callable[[str], None] = _ignore,
+        warn: Callable[[str], None] = _ignore,
     ) -> None:
         """Create a cursor at offset ``pos``.
 
-        With ``strict``, every flaw (see ``flaw``) is an error. ``remark`` is called with a
-        description of each flaw that is tolerated and of any content that is dropped.
+        With ``strict``, every flaw (see ``report_inconsistency``) is an error. ``warn`` is called
+        with a description of each flaw that is tolerated and of any content that is dropped.
         """
         self.data = data
         self.pos = pos
         self.strict = strict
-        self.remark = remark
+        self.warn = warn
 
-    def flaw(self, what: str, curable: bool = True) -> None:
+    def report_inconsistency(self, what: str, repairable: bool = True) -> None:
         """Report an inconsistency in the data, described by ``what``.
 
-        Raise ValueError in strict mode or if it is not ``curable``. Otherwise record a remark and
-        return, so that the caller can correct the data.
+        Raise ValueError in strict mode or if it is not ``repairable``. Otherwise record a remark
+        and return, so that the caller can correct the data.
         """
-        if self.strict or not curable:
+        if self.strict or not repairable:
             raise ValueError(what)
-        self.remark(what)
+        self.warn(what)
 
     def need(self, size: int) -> None:
         """Raise Short unless at least ``size`` bytes remain."""
         if self.pos + size > len(self.data):
-            raise Short(self.pos + size)
+            raise Truncated(self.pos + size)
 
     def take(self, size: int) -> bytes:
         """Read ``size`` raw bytes."""
         pos = self.pos
         end = pos + size
         if end > len(self.data):
-            raise Short(end)
+            raise Truncated(end)
         self.pos = end
         return self.data[pos:end]
 
@@ -254,7 +255,7 @@ class Source:
         """Read one byte as an integer."""
         pos = self.pos
         if pos >= len(self.data):
-            raise Short(pos + 1)
+            raise Truncated(pos + 1)
         self.pos = pos + 1
         return self.data[pos]
 
@@ -276,7 +277,7 @@ class Source:
                 self.pos = pos + 2
                 return length
         except IndexError:
-            raise Short(len(data) + 1) from None
+            raise Truncated(len(data) + 1) from None
         if first >= 0xC0:
             raise ValueError("a length was expected, found an encoded string")
         self.pos = pos + 1
@@ -313,11 +314,11 @@ class Source:
                     start = pos + 2
                     end = start + ((first & 63) << 8 | data[pos + 1])
                 if end > len(data):
-                    raise Short(end)
+                    raise Truncated(end)
                 self.pos = end
                 return data[start:end]
         except IndexError:
-            raise Short(len(data) + 1) from None
+            raise Truncated(len(data) + 1) from None
         if first < 0xC0:
             return self.take(self.length())
         self.pos = pos + 1
@@ -366,9 +367,9 @@ class Source:
                     append(self.string())
                     pos = self.pos
         except IndexError:
-            raise Short(pos + 1) from None
+            raise Truncated(pos + 1) from None
         if pos > size:
-            raise Short(pos)
+            raise Truncated(pos)
         self.pos = pos
         return found
 
@@ -393,6 +394,6 @@ class Source:
                 append_number(double_at(data, end)[0])
                 pos = end + 8
         except (IndexError, StructError):
-            raise Short(pos + 9) from None
+            raise Truncated(pos + 9) from None
         self.pos = pos
         return found, numbers

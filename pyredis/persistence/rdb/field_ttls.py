@@ -135,7 +135,7 @@ def decode_small_early(source: Source, limits: Limits) -> Hash | None:
     times = list(map(int, found[2::3]))
     order = [when_ms or _NEVER for when_ms in times]
     if source.strict and order != sorted(order):
-        source.flaw("hash whose fields are not in the order of their deadlines")
+        source.report_inconsistency("hash whose fields are not in the order of their deadlines")
     made.hashtable = len(made.fields) > limits.hash_max_listpack_entries
     made.expect_deadlines()
     return _with_deadlines(made, names, times)

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.persistence.rdb.encoding import Unknown
+from pyredis.persistence.rdb.encoding import Unsupported
 
 if TYPE_CHECKING:
     from pyredis.keyspace.database import Value
@@ -65,9 +65,9 @@ class UnreadableError(RdbError):
     """Intact RDB data with content that this server does not support. Retrying cannot help."""
 
 
-def explained(cause: ValueError, offset: int, key: bytes | None = None) -> RdbError:
+def to_rdb_error(cause: ValueError, offset: int, key: bytes | None = None) -> RdbError:
     """Wrap a decoding error in an RdbError, or an UnreadableError for unsupported content."""
-    kind = UnreadableError if isinstance(cause, Unknown) else RdbError
+    kind = UnreadableError if isinstance(cause, Unsupported) else RdbError
     return kind(str(cause), offset, key)
 
 
@@ -130,7 +130,7 @@ class ModuleAux(NamedTuple):
     offset: int = 0
 
 
-class Run(NamedTuple):
+class KeyBatch(NamedTuple):
     """The event for consecutive keys without LRU/LFU data: their values and expiration times."""
 
     values: dict[bytes, Value]
@@ -165,4 +165,6 @@ class End(NamedTuple):
     checksum: int
 
 
-Event = Header | Aux | SelectDb | ResizeDb | SlotInfo | FunctionCode | ModuleAux | Run | Key | End
+Event = (
+    Header | Aux | SelectDb | ResizeDb | SlotInfo | FunctionCode | ModuleAux | KeyBatch | Key | End
+)

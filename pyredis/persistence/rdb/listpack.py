@@ -146,14 +146,16 @@ def texts(entries: Sequence[Entry]) -> Sequence[bytes]:
     return cast(Sequence[bytes], entries)
 
 
-def tells_count(data: bytes, count: int) -> bool:
+def count_matches(data: bytes, count: int) -> bool:
     """Return whether the entry count in a listpack's header is ``count`` or "unknown"."""
     return data[4] | data[5] << 8 in (count, _COUNT_UNKNOWN)
 
 
-def _reader(spells: bool) -> Read[Entry]:
-    """Build an entry parser. With ``spells``, it returns integers as decimal strings."""
-    small: tuple[Entry, ...] = tuple(b"%d" % number if spells else number for number in range(128))
+def _reader(as_strings: bool) -> Read[Entry]:
+    """Build an entry parser. With ``as_strings``, it returns integers as decimal strings."""
+    small: tuple[Entry, ...] = tuple(
+        b"%d" % number if as_strings else number for number in range(128)
+    )
 
     def read(data: bytes, pos: int, last: int, before: int) -> tuple[list[Entry], int, int]:
         entries: list[Entry] = []
@@ -172,7 +174,7 @@ def _reader(spells: bool) -> Read[Entry]:
                 number = (head & 31) << 8 | data[pos + 1]
                 if number >= 4096:
                     number -= 8192
-                append(b"%d" % number if spells else number)
+                append(b"%d" % number if as_strings else number)
                 pos += 3
             elif head < 0xF1:
                 if head < 0xF0:
@@ -189,16 +191,16 @@ def _reader(spells: bool) -> Read[Entry]:
                     raise ValueError("listpack with an entry of unknown kind")
                 stop = pos + 1 + width
                 number = int.from_bytes(data[pos + 1 : stop], "little", signed=True)
-                append(b"%d" % number if spells else number)
+                append(b"%d" % number if as_strings else number)
                 pos = stop + 1
         return entries, pos, before
 
     return read
 
 
-def _decoder(spells: bool) -> Callable[..., Any]:
-    """Build a decoder for whole listpacks: ``decode`` if ``spells``, else ``decode_entries``."""
-    read = _reader(spells)
+def _decoder(as_strings: bool) -> Callable[..., Any]:
+    """Build a listpack decoder: ``decode`` if ``as_strings``, else ``decode_entries``."""
+    read = _reader(as_strings)
 
     def decode(data: bytes, layout: Layout | None = None) -> Sequence[Entry]:
         last = len(data) - 1
@@ -220,11 +222,11 @@ def _decoder(spells: bool) -> Callable[..., Any]:
     return decode
 
 
-decode: Final[Callable[..., Sequence[bytes]]] = _decoder(spells=True)
+decode: Final[Callable[..., Sequence[bytes]]] = _decoder(as_strings=True)
 """``decode(data, layout=None)``: return a listpack's entries, with integers as decimal strings.
 
 With a layout, repeated byte ranges are parsed only once. Raises ValueError for a corrupt listpack.
 """
 
-decode_entries: Final[Callable[..., Sequence[Entry]]] = _decoder(spells=False)
+decode_entries: Final[Callable[..., Sequence[Entry]]] = _decoder(as_strings=False)
 """Like ``decode``, but return integers as ints."""

@@ -30,7 +30,7 @@ _REACHES: Final = tuple(((control & 31) << 8) + 1 for control in range(256))
 _SMALL_BYTES: Final = 2048
 _WORST_FACTOR: Final = 2  # a single literal byte takes two bytes
 _BEST_FACTOR: Final = _MATCH_MAX // 3  # three bytes expand to at most 264
-_PATIENCE: Final = 4  # after 2**_PATIENCE misses in a row the steps grow by one
+_SKIP_SHIFT: Final = 4  # after 2**_PATIENCE misses in a row the steps grow by one
 _PROBE: Final = 64  # most matches are shorter
 _number: Final = int.from_bytes
 
@@ -93,7 +93,7 @@ def compress(data: bytes, size_max: int) -> bytes | None:
         group = data[at : at + 3]
         if group not in seen or at - (found := seen[group]) > _REACH:
             seen[group] = at
-            at += 1 + (misses >> _PATIENCE)
+            at += 1 + (misses >> _SKIP_SHIFT)
             misses += 1
             continue
         if len(out) > size_max:

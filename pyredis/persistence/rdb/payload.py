@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.rdb.dialects import dialect_of
-from pyredis.persistence.rdb.encoding import Encoder, Short, Source, Unknown, crc64
+from pyredis.persistence.rdb.encoding import Encoder, Source, Truncated, Unsupported, crc64
 from pyredis.persistence.rdb.field_ttls import is_listpackex
-from pyredis.persistence.rdb.format import CHECKSUM_BYTES, RdbError, explained
+from pyredis.persistence.rdb.format import CHECKSUM_BYTES, RdbError, to_rdb_error
 from pyredis.persistence.rdb.values import (
     HASH_TTLS_LISTPACK,
     VERSION_DEFAULT,
@@ -39,30 +39,30 @@ def dump(value: Value, version: int = VERSION_DEFAULT, compresses: bool = True) 
     return payload + crc64(payload).to_bytes(CHECKSUM_BYTES, "little")
 
 
-def is_genuine(payload: bytes, checks: bool = True) -> bool:
+def is_valid_payload(payload: bytes, checks: bool = True) -> bool:
     """Return whether a DUMP payload has a supported version and, if ``checks``, a valid CRC64."""
     if len(payload) < _VERSION_BYTES + CHECKSUM_BYTES:
         return False
     content, checksum = payload[:-CHECKSUM_BYTES], payload[-CHECKSUM_BYTES:]
     try:
         dialect_of(_version(payload))
-    except Unknown:
+    except Unsupported:
         return False
     return not checks or crc64(content) == int.from_bytes(checksum, "little")
 
 
 def restore(payload: bytes, limits: Limits, strict: bool = True) -> Value | None:
-    """Deserialize a payload that passed ``is_genuine``. Return None for an empty collection.
+    """Deserialize a payload that passed ``is_valid_payload``. Return None for an empty collection.
 
     With ``strict``, inconsistent values are rejected instead of corrected. Raises RdbError.
     """
     source = Source(payload[: -_VERSION_BYTES - CHECKSUM_BYTES], strict=strict)
     try:
         return dialect_of(_version(payload)).decode(source.byte(), source, limits)
-    except Short as error:
+    except Truncated as error:
         raise RdbError(str(error), source.pos) from None
     except ValueError as error:
-        raise explained(error, source.pos) from None
+        raise to_rdb_error(error, source.pos) from None
 
 
 def _version(payload: bytes) -> int:

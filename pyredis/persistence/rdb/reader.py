@@ -7,8 +7,8 @@ The prefixes of a key (expiration time, LRU/LFU data) are remembered until the k
 other records intervene. Aux fields after a key may refer to it: KeyDB stores field TTLs there.
 
 A tight loop reads keys without LRU/LFU data into a dict, and consecutive keys of this kind form one
-``Run`` event. A short string costs a fraction of a microsecond and an element of a small collection
-about 0.2 microseconds; compression doubles that.
+``KeyBatch`` event. A short string costs a fraction of a microsecond and an element of a small
+collection about 0.2 microseconds; compression doubles that.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.persistence.rdb.dialects import Dialect, dialect_of, read_header
-from pyredis.persistence.rdb.encoding import Short, Source, Unknown, crc64, unknown
+from pyredis.persistence.rdb.encoding import Source, Truncated, Unsupported, crc64, unknown
 from pyredis.persistence.rdb.format import (
     AUX,
     CHECKSUM_BYTES,
@@ -41,13 +41,13 @@ from pyredis.persistence.rdb.format import (
     FunctionCode,
     Header,
     Key,
+    KeyBatch,
     ModuleAux,
     RdbError,
     ResizeDb,
-    Run,
     SelectDb,
     SlotInfo,
-    explained,
+    to_rdb_error,
 )
 from pyredis.persistence.rdb.values import MODULE
 from pyredis.types.hashes import Hash
@@ -63,7 +63,7 @@ _MEMCACHED: Final = 2  # Dragonfly key flag: four bytes of memcached flags follo
 _MODULE_SIGNED, _MODULE_UNSIGNED, _MODULE_FLOAT, _MODULE_DOUBLE, _MODULE_STRING = range(1, 6)
 
 
-class _Marks(NamedTuple):
+class _KeyPrefixes(NamedTuple):
     """The prefixes read so far for the next key: expiration time, LRU/LFU data, module metadata."""
 
     expiry_ms: int | None = None
@@ -72,16 +72,16 @@ class _Marks(NamedTuple):
     has_metadata: bool = False
 
 
-_UNMARKED: Final = _Marks()
+_NO_PREFIXES: Final = _KeyPrefixes()
 
 
 class Reader:
     """An incremental RDB parser. Call ``feed`` with each chunk, then ``finish``.
 
     After the EOF record, ``done`` is true and ``rest`` holds any further input (the commands of an
-    AOF may follow). ``offset`` is the number of bytes parsed successfully. ``remarks`` maps keys to
-    an inconsistency that was tolerated or to content that was dropped. If the data is corrupt, the
-    preceding events are returned first and the next call raises.
+    AOF may follow). ``offset`` is the number of bytes parsed successfully. ``warnings`` maps keys
+    to an inconsistency that was tolerated or to content that was dropped. If the data is corrupt,
+    the preceding events are returned first and the next call raises.
     """
 
     def __init__(
@@ -104,7 +104,7 @@ class Reader:
         self.rest = b""
         self.offset = 0
         self.total_bytes = total_bytes
-        self.remarks: dict[bytes, str] = {}
+        self.warnings: dict[bytes, str] = {}
         self._limits = limits
         self._checks = checks
         self._details = details
@@ -121,7 +121,7 @@ class Reader:
         self._filled = 0  # keys read by the last call of _fill_run
         self._at = 0  # offset of the current record in the pending bytes
         self._name: bytes | None = None  # of the key that is being read
-        self._marks = _UNMARKED
+        self._prefixes = _NO_PREFIXES
         self._latest: tuple[bytes, Value | None] = b"", None  # the previous key, if not in _run
         self._member = b""  # KeyDB: the member whose expiration time comes next
         self._failure: RdbError | None = None
@@ -153,24 +153,24 @@ class Reader:
     def _parse(self) -> list[Event]:
         """Parse all complete records in the buffer and return their events."""
         data = b"".join(self._pending)
-        source = Source(data, strict=self._strict, remark=self._remark)
+        source = Source(data, strict=self._strict, warn=self._warn)
         self._at = needed = 0
         try:
             if not self.version:
                 self.version, self._dialect = read_header(source.take(HEADER_BYTES))
                 self._events.append(Header(self.version))
             while not self.done:
-                if not self._details and self._marks is _UNMARKED:
+                if not self._details and self._prefixes is _NO_PREFIXES:
                     self._keys(source)
                 self._at = source.pos
                 self._record(source)
             self._at = source.pos
-        except Short as error:
+        except Truncated as error:
             needed = error.needed - self._at
             if self.offset + error.needed > (self.total_bytes or _UNKNOWN_SIZE):
                 self._failure = RdbError(str(error), self.offset + self._at, self._name)
         except ValueError as error:
-            self._failure = explained(error, self.offset + self._at, self._name)
+            self._failure = to_rdb_error(error, self.offset + self._at, self._name)
         self._flush()
         events = self._events
         if self._failure is not None and not events:
@@ -179,9 +179,9 @@ class Reader:
         self._advance(data, self._at, needed)
         return events
 
-    def _remark(self, what: str) -> None:
+    def _warn(self, what: str) -> None:
         """Record a remark about the key that is being read."""
-        self.remarks[self._name or b""] = what
+        self.warnings[self._name or b""] = what
 
     def _advance(self, data: bytes, start: int, needed: int) -> None:
         """Drop the ``start`` parsed bytes from the buffer and add them to the checksum."""
@@ -199,12 +199,12 @@ class Reader:
     def _flush(self) -> None:
         if self._run:
             self._latest = next(reversed(self._run.items()))
-            self._events.append(Run(self._run, self._expires, self._run_offset))
+            self._events.append(KeyBatch(self._run, self._expires, self._run_offset))
             self._run = {}
             self._expires = {}
 
     def _keys(self, source: Source) -> None:
-        """Read consecutive complete keys without LRU/LFU data into the current ``Run``.
+        """Read consecutive complete keys without LRU/LFU data into the current ``KeyBatch``.
 
         An incomplete or invalid key raises Short or ValueError, or is left for ``_record``.
         """
@@ -297,13 +297,13 @@ class Reader:
         """Read one record of any kind. Raises Short or ValueError before anything changes."""
         self._name = None
         start = source.pos
-        marks = self._marks
+        marks = self._prefixes
         code = source.byte()
         while code >= OPCODES:
-            mark = self._mark(code, source, marks)
+            mark = self._read_prefix(code, source, marks)
             if mark is None:
                 self._other(code, source, self.offset + start)
-                self._marks = marks
+                self._prefixes = marks
                 return
             marks = mark
             code = source.byte()
@@ -312,12 +312,12 @@ class Reader:
             self._detailed(code, source, start, marks)
         else:
             if marks.has_metadata:
-                raise Unknown("metadata that a module has given a key cannot be read")
+                raise Unsupported("metadata that a module has given a key cannot be read")
             value = self._dialect.decode(code, source, self._limits)
             self._add(name, value, marks, self.offset + start)
-        self._marks = _UNMARKED
+        self._prefixes = _NO_PREFIXES
 
-    def _mark(self, code: int, source: Source, marks: _Marks) -> _Marks | None:
+    def _read_prefix(self, code: int, source: Source, marks: _KeyPrefixes) -> _KeyPrefixes | None:
         """Return ``marks`` updated with the key prefix ``code``, or None if it is no prefix."""
         if code == EXPIRY_MS:
             when_ms = int.from_bytes(source.take(8), "little", signed=True)
@@ -341,7 +341,7 @@ class Reader:
             source.take(4)
         return marks
 
-    def _detailed(self, code: int, source: Source, start: int, marks: _Marks) -> None:
+    def _detailed(self, code: int, source: Source, start: int, marks: _KeyPrefixes) -> None:
         """Read the value of a key, and add a ``Key`` event with all its details."""
         assert self._name is not None
         value: Value | None = None
@@ -352,8 +352,8 @@ class Reader:
         details = (self.offset + start, code, source.pos - start, module_id)
         self._events.append(Key(self._name, value, *marks[:3], *details))
 
-    def _add(self, name: bytes, value: Value | None, marks: _Marks, offset: int) -> None:
-        """Add a parsed key to the current ``Run``, or emit a separate ``Key`` event for it."""
+    def _add(self, name: bytes, value: Value | None, marks: _KeyPrefixes, offset: int) -> None:
+        """Add a parsed key to the current ``KeyBatch``, or emit a separate ``Key`` event for it."""
         expiry_ms, idle_s, frequency, _ = marks
         if value is not None and idle_s is None and frequency is None:
             if name in self._run:
@@ -375,7 +375,7 @@ class Reader:
             event = ResizeDb(source.length(), source.length())
         elif code == AUX:
             event = Aux(source.string(), source.string(), offset)
-            self._note_member(event)
+            self._apply_member_expiry(event)
             self._events.append(event)
             return
         elif code == FUNCTION:
@@ -392,7 +392,7 @@ class Reader:
         self._events.append(event)
         self.done = code == END
 
-    def _note_member(self, aux: Aux) -> None:
+    def _apply_member_expiry(self, aux: Aux) -> None:
         """Apply KeyDB's aux fields that set an expiration time on a member of the previous key."""
         if aux.name == _MEMBER:
             self._member = aux.value
@@ -401,7 +401,7 @@ class Reader:
             if isinstance(value, Hash) and self._member in value.fields:
                 value.set_deadline(self._member, int(aux.value))
             else:
-                self._remark("expiry of a member, which is not kept")
+                self._warn("expiry of a member, which is not kept")
 
     def _end(self, source: Source) -> End:
         if self.version < CHECKSUM_SINCE:

@@ -46,7 +46,7 @@ _FREE: Final = b"whose consumer is still to come"  # marks an unowned entry; com
 _PENDING_BYTES: Final = _ID_BYTES + 8 + 1
 _ITEMS_MAX: Final = 1 << 20  # no command has more arguments
 _NODE_ENTRIES: Final = 100  # Redis' default stream-node-max-entries
-_NOBODY: Final = b""
+_NO_OWNER: Final = b""
 _INT64_SIGN: Final = 1 << 63
 
 
@@ -128,17 +128,17 @@ def decode_stream(source: Source, version: int) -> Stream:
         last_id = node.last_id
         stream.nodes.append(node)
     if not in_order:
-        source.remark("stream with entries out of order")
+        source.warn("stream with entries out of order")
         stream.nodes = _sorted(stream.nodes)
     stream.length = sum(len(node.ids) for node in stream.nodes)
     length = source.length()
     if length and not stream.nodes:
         raise ValueError("stream that says it has entries, and has no node")
     if length != stream.length:
-        source.remark("stream with another number of entries than it says")
+        source.warn("stream with another number of entries than it says")
     stream.last_id = _read_id(source)
     if stream.top_id > stream.last_id:
-        source.remark("stream with entries behind its last one")
+        source.warn("stream with entries behind its last one")
         stream.last_id = stream.top_id
     if version > 1:
         _read_id(source)  # the first ID, which is derived from the nodes instead
@@ -152,7 +152,7 @@ def decode_stream(source: Source, version: int) -> Stream:
             raise ValueError("stream with two groups of the same name")
         stream.groups[name] = _decode_group(source, stream, version)
     if version > 3:
-        _pass_producers(source)
+        _skip_producers(source)
     return stream
 
 
@@ -208,7 +208,7 @@ def _parse_node(
                 raise ValueError("stream node with a wrong entry")
             content = tuple(entries[start:stop])
         if int(entries[stop]) != stop - at:
-            source.flaw("stream node with an entry of another length than it says")
+            source.report_inconsistency("stream node with an entry of another length than it says")
         if entry_id <= previous:
             if repeats:  # a small compressed payload could hold unboundedly many duplicates
                 raise ValueError("stream node with an ID twice")
@@ -219,7 +219,7 @@ def _parse_node(
         previous = entry_id
         at = stop + 1
     if len(gone) != deleted or len(node.ids) != count + deleted:
-        source.flaw("stream node with another number of entries than it says")
+        source.report_inconsistency("stream node with another number of entries than it says")
     if gone:
         node.drop_at(gone)
     return node, is_sorted
@@ -264,16 +264,16 @@ def _decode_group(source: Source, stream: Stream, version: int) -> Group:
             raise ValueError("Duplicate stream consumer detected")
         consumer = group.consumers[name] = Consumer(name, _read_time(source))
         consumer.active_ms = _read_time(source) if version > 2 else consumer.seen_ms
-        _give(group, consumer, _read_pending(source))
-    nobody = group.consumers.get(_NOBODY) or Consumer(_NOBODY, 0)
+        _assign_pending(group, consumer, _read_pending(source))
+    no_owner = group.consumers.get(_NO_OWNER) or Consumer(_NO_OWNER, 0)
     if version > 4:
-        _give(group, nobody, _read_pending(source))
+        _assign_pending(group, no_owner, _read_pending(source))
     free = [entry_id for entry_id, nack in group.pending.items() if nack.consumer is _FREE]
     if free:
-        source.flaw("stream group with a pending entry that nobody has")
-        _give(group, nobody, free)
-    if nobody.pending:
-        group.consumers[_NOBODY] = nobody
+        source.report_inconsistency("stream group with a pending entry that nobody has")
+        _assign_pending(group, no_owner, free)
+    if no_owner.pending:
+        group.consumers[_NO_OWNER] = no_owner
     return group
 
 
@@ -283,7 +283,7 @@ def _read_pending(source: Source) -> list[int]:
     return [int.from_bytes(source.take(_ID_BYTES), "big") for _ in range(count)]
 
 
-def _give(group: Group, consumer: Consumer, ids: list[int]) -> None:
+def _assign_pending(group: Group, consumer: Consumer, ids: list[int]) -> None:
     """Assign pending entries to a consumer. Raises ValueError if one is owned or not pending."""
     for entry_id in ids:
         nack = group.pending.get(entry_id)
@@ -293,7 +293,7 @@ def _give(group: Group, consumer: Consumer, ids: list[int]) -> None:
         consumer.pending.add(entry_id, nack)
 
 
-def _pass_producers(source: Source) -> None:
+def _skip_producers(source: Source) -> None:
     """Skip the deduplication state of XADD IDMP (Redis 8.6), which this server does not support."""
     source.length()  # retention time in seconds
     source.length()  # maximum IDs per producer
@@ -306,7 +306,7 @@ def _pass_producers(source: Source) -> None:
     source.length()  # total IDs added
     source.length()  # total duplicates detected
     if producers:
-        source.remark("IDs of producers, which are not kept")
+        source.warn("IDs of producers, which are not kept")
 
 
 def _read_id(source: Source) -> int:

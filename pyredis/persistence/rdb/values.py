@@ -26,7 +26,7 @@ from pyredis.persistence.rdb import blocks, field_ttls, listpack
 from pyredis.persistence.rdb.encoding import (
     Encoder,
     Source,
-    Unknown,
+    Unsupported,
     encode_double,
     encode_integer,
     encode_length,
@@ -356,7 +356,7 @@ def _decode_intset(source: Source, limits: Limits) -> Set | None:
     numbers = decode_intset(data)
     fits = len(numbers) <= limits.set_max_intset_entries
     if any(map(int.__ge__, numbers, numbers[1:])):
-        source.flaw("intset out of order", curable=fits)
+        source.report_inconsistency("intset out of order", repairable=fits)
         numbers = tuple(number for number, _ in groupby(sorted(numbers)))
     members = dict.fromkeys(map(b"%d".__mod__, numbers))
     return _set_of(members, INTSET if fits else HASHTABLE)
@@ -367,7 +367,7 @@ def _decode_set_listpack(source: Source, limits: Limits) -> Set | None:
     members = dict.fromkeys(found)
     fits = len(found) <= limits.set_max_listpack_entries
     if len(members) != len(found):
-        source.flaw("set with a member twice", curable=fits)
+        source.report_inconsistency("set with a member twice", repairable=fits)
     return _set_of(members, LISTPACK if fits else HASHTABLE)
 
 
@@ -407,8 +407,8 @@ def _decode_hash_listpack(source: Source, limits: Limits) -> Hash | None:
 def _hash_of(found: Sequence[bytes], source: Source, compact_max: int) -> Hash | None:
     """Build a hash from alternating fields and values; a hashtable above ``compact_max`` fields."""
     made = Hash()
-    turns = iter(found)
-    made.fields = dict(zip(turns, turns, strict=False))
+    entries_iter = iter(found)
+    made.fields = dict(zip(entries_iter, entries_iter, strict=False))
     if 2 * len(made.fields) != len(found):
         made.fields = blocks.first_of_each(
             found[0::2], found[1::2], source, "hash with a field", compact_max
@@ -491,7 +491,7 @@ def _zset_taking(
 
 
 def _refuse_module(source: Source, limits: Limits) -> None:
-    raise Unknown(f"a value of the module {module_name(source.length())} cannot be read")
+    raise Unsupported(f"a value of the module {module_name(source.length())} cannot be read")
 
 
 DECODERS: Final[dict[int, Decoder]] = {
@@ -536,7 +536,7 @@ def decoding(decoders: Mapping[int, Decoder], names: Mapping[int, str]) -> Decod
             return decoder(source, limits)
         except ValueError as error:
             block = _BLOCKS.get(kind)
-            if block is None or isinstance(error, Unknown):
+            if block is None or isinstance(error, Unsupported):
                 raise
             raise ValueError(f"{block} integrity check failed: {error}") from None
 

@@ -67,7 +67,7 @@ _score: Final = itemgetter(0)
 _member: Final = itemgetter(1)
 
 
-class Marks(Enum):
+class AccessData(Enum):
     """Which eviction metadata is saved with each key: none, LRU idle time or LFU counter."""
 
     NONE = "none"
@@ -81,7 +81,7 @@ class Options(NamedTuple):
     version: int = VERSION_DEFAULT
     compresses: bool = True
     checksum: bool = True
-    marks: Marks = Marks.NONE
+    access_data: AccessData = AccessData.NONE
 
 
 _DEFAULTS: Final = Options()
@@ -161,7 +161,7 @@ def _keys(
     on_newer: Callable[[str], None],
 ) -> Iterator[bytes]:
     """Yield the key records of one database, processing 1024 keys at a time."""
-    every_plain = options.marks is Marks.NONE
+    every_plain = options.access_data is AccessData.NONE
     expires = db.expires.keys()
     names, values = iter(db.data), iter(db.data.values())
     while batch := list(islice(names, _BATCH)):
@@ -205,15 +205,15 @@ def _records_of(
     previous string, such as opcodes, types, counts and scores. This allows a thousand strings to be
     encoded with a few calls.
     """
-    expires, marks, version = db.expires, options.marks, options.version
+    expires, marks, version = db.expires, options.access_data, options.version
     texts: list[bytes] = []
     leads: list[bytes] = []
     lead, size = b"", 0
     for name, value in zip(names, values, strict=True):
         if name in expires:
             lead += b"\xfc" + expires[name].to_bytes(8, "little", signed=True)
-        if marks is not Marks.NONE:
-            lead += _mark(db, name, marks)
+        if marks is not AccessData.NONE:
+            lead += _encode_access_data(db, name, marks)
         texts.append(name)
         kind = type(value)
         if kind is bytes:
@@ -253,9 +253,9 @@ def _records_of(
     yield encoder.interleaved(leads, texts) + lead
 
 
-def _mark(db: Database, name: bytes, marks: Marks) -> bytes:
+def _encode_access_data(db: Database, name: bytes, marks: AccessData) -> bytes:
     """Encode the LRU idle time or LFU counter that precedes a key."""
-    if marks is Marks.IDLE:
+    if marks is AccessData.IDLE:
         return bytes((IDLE,)) + encode_length(db.idle_seconds(name))
     return bytes((FREQUENCY, db.frequency(name)))
 

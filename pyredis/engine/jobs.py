@@ -27,13 +27,13 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
 
 
-class Work:
+class JobRunner:
     """The job runner of one engine, which also holds its exit status."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.exit_status: int | None = None  # set once the server is stopping
-        self.endings: list[Callable[[], None]] = []  # callbacks that ``end`` runs
+        self.on_exit: list[Callable[[], None]] = []  # callbacks that ``end`` runs
         self.defects = Defects(
             lambda text: engine.log("warning", text),
             lambda: engine.config.hide_user_data_from_log,
@@ -54,30 +54,30 @@ class Work:
             return False
         return True
 
-    def attend(self, session: Session, job: Callable[..., object], *args: Any) -> None:
+    def run_for_client(self, session: Session, job: Callable[..., object], *args: Any) -> None:
         """Run a job for a client. If it raises, log the exception and disconnect the client."""
         try:
             job(*args)
         except Exception:
-            self.failed(session, name_of(job))
+            self.on_failure(session, name_of(job))
 
-    def failed(self, session: Session, what: str) -> None:
+    def on_failure(self, session: Session, what: str) -> None:
         """Log the exception being handled, and disconnect the client whose job raised it."""
         self.defects.report(what, f" for addr={session.address.peer}")
         self._engine.running = None
         session.out.clear()  # it may hold an incomplete reply
         self._engine.close(session, "now")
 
-    def end(self, status: int, truthful: bool = True) -> None:
+    def end(self, status: int, send_replies: bool = True) -> None:
         """Stop the server with this exit status. Later calls do nothing.
 
-        Pending replies are still sent, unless ``truthful`` is False, which means that they may
+        Pending replies are still sent, unless ``send_replies`` is False, which means that they may
         acknowledge writes that are lost.
         """
         if self.exit_status is not None:
             return
         self.exit_status = status
-        for job in self.endings:
+        for job in self.on_exit:
             try:
                 job()
             except Exception:
@@ -85,7 +85,9 @@ class Work:
         engine = self._engine
         for session in list(engine.sessions.values()):
             engine.waiters.release(session)
-            if not truthful:
+            if not send_replies:
                 session.out.clear()
             # The current client is closed at once, or its command would still append a reply.
-            engine.close(session, "now" if session is engine.running and not truthful else "reply")
+            engine.close(
+                session, "now" if session is engine.running and not send_replies else "reply"
+            )

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from pyredis.specs.registry import Table
 
 
-class Reads:
+class ReadOnlyFilter:
     """The fast-path filter (``FastPathFilter``) for the ``read_only`` gate."""
 
     def __init__(self, table: Table) -> None:

@@ -76,7 +76,7 @@ def denial_text(
     return b"No permissions to access a %b" % what
 
 
-class Guard:
+class AclEnforcer:
     """The component that authenticates a server's sessions and enforces their ACL permissions."""
 
     def __init__(self, engine: Engine, acl: Acl) -> None:
@@ -85,14 +85,14 @@ class Guard:
         self._nobody = User(b"", acl.vocabulary)
         self.log = AclLog()
         self._files: Files | None = None
-        engine.on_connect.append(self.greet)
+        engine.on_connect.append(self.reset_session)
         engine.tracking.may_read = self.may_read
         engine.config.subscribe(("requirepass",), self._apply_password)
         self._apply_password()
 
     # Authentication
 
-    def greet(self, session: Session) -> None:
+    def reset_session(self, session: Session) -> None:
         """Reset a session to the default user, authenticated if that user needs no password."""
         session.user = DEFAULT
         session.authenticated = self._acl.open
@@ -146,7 +146,7 @@ class Guard:
             return None
         session.last_command = entry
         context = "toplevel" if session.multi is None else "multi"
-        return Error(b"NOPERM " + self._logged(session, denial, entry, argv, context))
+        return Error(b"NOPERM " + self._log_denial(session, denial, entry, argv, context))
 
     def refusal_at_exec(
         self, session: Session, entry: Entry, argv: Sequence[bytes]
@@ -155,7 +155,7 @@ class Guard:
         denial = self.denies(session, entry, argv)
         if denial is None:
             return None
-        self._logged(session, denial, entry, argv, "multi")
+        self._log_denial(session, denial, entry, argv, "multi")
         return Error(_AT_EXEC + _AT_EXEC_REASONS[denial.reason])
 
     def refusal_in_script(
@@ -165,7 +165,7 @@ class Guard:
         denial = self.denies(session, entry, argv)
         if denial is None:
             return None
-        text = self._logged(session, denial, entry, argv, "lua")
+        text = self._log_denial(session, denial, entry, argv, "lua")
         return Error(b"ERR ACL failure in script: " + text)
 
     def may_read_all_keys(self, session: Session, entry: Entry, argv: Sequence[bytes]) -> bool:
@@ -180,7 +180,7 @@ class Guard:
             return True
         return self._user(session.user).may_read(key)
 
-    def _logged(
+    def _log_denial(
         self,
         session: Session,
         denial: Denial,
@@ -212,29 +212,29 @@ class Guard:
             old = self._acl.users.get(user.name)
             self._acl.users[user.name] = user
             if old is not None:
-                self._kill_unheard({user.name: old})
+                self._disconnect_denied_subscribers({user.name: old})
         self._refresh()
 
     def remove(self, names: Iterable[bytes]) -> int:
         """Delete users and disconnect their clients. Return the number of users deleted."""
         gone = [name for name in dict.fromkeys(names) if self._acl.users.pop(name, None)]
-        self._kill_homeless()
+        self._disconnect_deleted_users()
         self._refresh()
         return len(gone)
 
     def _replace_all(self, users: dict[bytes, User]) -> None:
         old, self._acl.users = self._acl.users, users
-        self._kill_homeless()
-        self._kill_unheard(old)
+        self._disconnect_deleted_users()
+        self._disconnect_denied_subscribers(old)
         self._refresh()
 
-    def _kill_homeless(self) -> None:
+    def _disconnect_deleted_users(self) -> None:
         """Disconnect the clients whose user no longer exists."""
         for session in list(self._engine.sessions.values()):
             if session.user is not None and session.user not in self._acl.users:
                 self._kill(session)
 
-    def _kill_unheard(self, old: dict[bytes, User]) -> None:
+    def _disconnect_denied_subscribers(self, old: dict[bytes, User]) -> None:
         """Disconnect clients subscribed to a channel that their user may no longer access.
 
         ``old`` has the changed users as they were before, by name.
@@ -242,7 +242,9 @@ class Guard:
         users = self._acl.users
         narrowed = {name for name in old if name in users and _narrowed(old[name], users[name])}
         for session in list(self._engine.sessions.values()) if narrowed else ():
-            if session.user in narrowed and not _may_hear(users[session.user], session):
+            if session.user in narrowed and not _may_keep_subscriptions(
+                users[session.user], session
+            ):
                 self._kill(session)
 
     def _kill(self, session: Session) -> None:
@@ -324,7 +326,7 @@ def _narrowed(old: User, new: User) -> bool:
     return before is None or not before <= after
 
 
-def _may_hear(user: User, session: Session) -> bool:
+def _may_keep_subscriptions(user: User, session: Session) -> bool:
     """Return whether the user may access every channel and pattern the session subscribes to."""
     channels = (*session.channels, *session.shard_channels)
     return all(map(user.may_subscribe, channels)) and all(
