@@ -544,10 +544,10 @@ def test_tracking_state_is_reported(client: EngineClient) -> None:
     assert counts() == [0, 0, 0, 0]
 
 
-# The limit of the table
+# The table size limit
 
 
-def test_a_full_table_lets_keys_go(peer: NewPeer) -> None:
+def test_full_table_evicts_keys(peer: NewPeer) -> None:
     one, other = peer(), peer()
     other.tell("CONFIG SET tracking-table-max-keys 2")
     one.tell("CLIENT TRACKING ON").tell("MGET a b c d").tell("PING")
@@ -558,7 +558,7 @@ def test_a_full_table_lets_keys_go(peer: NewPeer) -> None:
     other.tell("CONFIG SET tracking-table-max-keys 1000000")
 
 
-def test_it_goes_step_by_step() -> None:
+def test_table_eviction_is_incremental() -> None:
     client = new_client()
     client("HELLO", 3)
     client("CLIENT", "TRACKING", "ON", "NOLOOP")
@@ -575,7 +575,7 @@ def test_it_goes_step_by_step() -> None:
     assert sorted([*told, *tracking.keys], key=int) == [b"%d" % n for n in range(1000)]
 
 
-# Chance
+# Randomized tests
 
 
 LINES = (
@@ -590,7 +590,7 @@ LINES = (
     max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
 )
 @given(st.lists(st.tuples(st.integers(0, 2), st.sampled_from(LINES.split("|"))), max_size=25))
-def test_random_scenes(peer: NewPeer, steps: list[tuple[int, str]]) -> None:
+def test_random_sequences_match_redis(peer: NewPeer, steps: list[tuple[int, str]]) -> None:
     peers = [peer() for _ in range(3)]
     peers[0].tell("FLUSHALL")
     for who, line in steps:
@@ -603,10 +603,10 @@ def test_random_scenes(peer: NewPeer, steps: list[tuple[int, str]]) -> None:
         each.ours.engine.disconnect(each.ours.session)
 
 
-# A library that has a cache
+# A client library with a cache
 
 
-def test_the_cache_of_redis_py(node: Node) -> None:
+def test_client_side_cache_of_redis_py_works(node: Node) -> None:
     plain = redis.Redis(port=node.port, protocol=3)
     caching = redis.Redis(
         port=node.port, protocol=3, single_connection_client=True, cache_config=CacheConfig()
@@ -631,7 +631,7 @@ def test_the_cache_of_redis_py(node: Node) -> None:
     plain.close()
 
 
-def test_who_may_not_read_a_key_does_not_hear_of_it(client: EngineClient) -> None:
+def test_client_is_not_notified_of_keys_it_may_not_read(client: EngineClient) -> None:
     listener = client.another()
     client("ACL", "SETUSER", "joe", "on", ">pw", "+@all", "~mine:*", "%W~out:*", "(+get ~shared)")
     listener("AUTH", "joe", "pw")

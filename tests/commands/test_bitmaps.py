@@ -1,4 +1,4 @@
-"""Bitmap commands beside a real server: every option, error and edge of a range."""
+"""Bitmap commands compared with redis-server: every option, error and range boundary."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def fill(twin: Twin) -> None:
 
 
 def modified(twin: Twin, *args: object) -> None:
-    """The command, and what it adds to the count of changes."""
+    """Run a command and compare how much it adds to the dirty counter."""
 
     def count() -> int:
         found = re.search(rb"rdb_changes_since_last_save:(\d+)", twin.real("INFO", "persistence"))
@@ -36,7 +36,7 @@ def modified(twin: Twin, *args: object) -> None:
 # Single bits
 
 
-def test_setbit_getbit(twin: Twin) -> None:
+def test_setbit_and_getbit_match_redis(twin: Twin) -> None:
     fill(twin)
     for key in ("missing", "foo", "number", "empty"):
         for offset in (0, 7, 8, 23, 100):
@@ -49,7 +49,7 @@ def test_setbit_getbit(twin: Twin) -> None:
 
 
 @pytest.mark.parametrize("offset", ["-1", "x", "", "01", "#1", 2**32, 2**32 + 1, 2**63, 2**62])
-def test_bit_offsets_that_are_none(twin: Twin, offset: object) -> None:
+def test_invalid_bit_offsets_are_rejected(twin: Twin, offset: object) -> None:
     fill(twin)
     for key in ("missing", "foo", "list"):
         twin("GETBIT", key, offset)
@@ -57,7 +57,7 @@ def test_bit_offsets_that_are_none(twin: Twin, offset: object) -> None:
         twin("SETBIT", key, offset, "x")
 
 
-def test_values_that_are_no_bit(twin: Twin) -> None:
+def test_invalid_bit_values_are_rejected(twin: Twin) -> None:
     fill(twin)
     for bit in ("2", "-1", "x", "", "01"):
         twin("SETBIT", "foo", 1, bit)
@@ -67,7 +67,7 @@ def test_values_that_are_no_bit(twin: Twin) -> None:
     twin("GETBIT", "foo", 2**32 - 1)
 
 
-def test_setbit_touches_the_string_in_place(client: EngineClient) -> None:
+def test_setbit_modifies_the_string_in_place(client: EngineClient) -> None:
     client("SETBIT", "k", 8 * 1024 * 1024, 1)
     value = client.session.db.data[b"k"]
     assert type(value) is bytearray
@@ -90,7 +90,7 @@ def test_offsets_follow_the_configured_limit() -> None:
 
 
 @pytest.mark.parametrize("key", [*SMALL, "number", "missing"])
-def test_bitcount_and_bitpos_of_every_range(twin: Twin, key: str) -> None:
+def test_bitcount_and_bitpos_match_redis_for_every_range(twin: Twin, key: str) -> None:
     fill(twin)
     twin("BITCOUNT", key)
     for bit in (0, 1):
@@ -106,7 +106,7 @@ def test_bitcount_and_bitpos_of_every_range(twin: Twin, key: str) -> None:
                     twin("BITPOS", key, bit, *options)
 
 
-def test_bitcount_and_bitpos_errors(twin: Twin) -> None:
+def test_bitcount_and_bitpos_errors_match_redis(twin: Twin) -> None:
     fill(twin)
     for rest in (
         "0", "x", "0 x", "x 0", "0 1 foo", "0 1 byte", "0 1 BIT BIT", "x 1 foo", "0 x foo",
@@ -137,7 +137,7 @@ def test_arguments_are_read_before_the_key_is_looked_up(command: str, key: str) 
 
 
 @pytest.mark.parametrize("operation", ["AND", "or", "XOR"])
-def test_bitop(twin: Twin, operation: str) -> None:
+def test_bitop_matches_redis(twin: Twin, operation: str) -> None:
     fill(twin)
     for keys in ("foo", "foo mixed", "mixed foo ones", "foo missing", "missing", "foo number empty",
                  "foo list", "list", "empty missing"):  # fmt: skip
@@ -149,7 +149,7 @@ def test_bitop(twin: Twin, operation: str) -> None:
     twin("GET", "list")
 
 
-def test_bitop_not_and_errors(twin: Twin) -> None:
+def test_bitop_not_and_bitop_errors_match_redis(twin: Twin) -> None:
     fill(twin)
     for key in SMALL:
         modified(twin, "BITOP", "NOT", "to", key)
@@ -163,7 +163,7 @@ def test_bitop_not_and_errors(twin: Twin) -> None:
     modified(twin, "BITOP", "NOT", "missing", "empty")
 
 
-def test_strings_of_many_pieces(twin: Twin) -> None:
+def test_strings_spanning_many_chunks_match_redis(twin: Twin) -> None:
     rng = random.Random(7)
     piece = 1 << 16
     twin("SET", "a", rng.randbytes(3 * piece + 1))
@@ -192,10 +192,10 @@ def test_strings_of_many_pieces(twin: Twin) -> None:
 
 @pytest.mark.parametrize("kind", ["u1", "i1", "u4", "i5", "u8", "i8", "u33", "u63", "i63", "i64"])
 @pytest.mark.parametrize("overflow", ["WRAP", "SAT", "FAIL"])
-def test_bitfield_overflows(twin: Twin, kind: str, overflow: str) -> None:
+def test_bitfield_overflow_matches_redis(twin: Twin, kind: str, overflow: str) -> None:
     fill(twin)
     width = int(kind[1:])
-    # Saturating still lower, Redis compares with a difference that overflows its 64 bits.
+    # When saturating at even lower values, Redis compares with a difference that overflows 64 bits.
     least = -(2**63) + (2 ** (width - 1) if kind[0] == "i" and overflow == "SAT" else 0)
     operands = {0, 1, -1, 2**width - 1, 2 ** (width - 1), -(2 ** (width - 1)), 200, least,
                 2**63 - 1}  # fmt: skip
@@ -222,7 +222,7 @@ def test_bitfield_overflows(twin: Twin, kind: str, overflow: str) -> None:
         "OVERFLOW sat SET u8 0 -1 OVERFLOW wrap SET u8 0 -1 OVERFLOW FAIL SET u8 0 -1",
     ],
 )  # fmt: skip
-def test_bitfield_words(twin: Twin, words: str) -> None:
+def test_bitfield_argument_parsing_matches_redis(twin: Twin, words: str) -> None:
     fill(twin)
     for name in ("BITFIELD", "BITFIELD_RO"):
         for key in ("foo", "number", "missing", "list"):
@@ -233,7 +233,7 @@ def test_bitfield_words(twin: Twin, words: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_random_sessions(twin: Twin, seed: int) -> None:
+def test_random_bitmap_commands_match_redis(twin: Twin, seed: int) -> None:
     rng = random.Random(seed)
     keys = ["a", "b", "c"]
     for _ in range(200):
@@ -256,7 +256,7 @@ def test_random_sessions(twin: Twin, seed: int) -> None:
     twin.ours.session.db._check()
 
 
-# Operations of 8.2, which the reference does not have; expected is what their documentation says
+# Operations new in Redis 8.2; the reference lacks them, so expectations follow the documentation
 
 
 @pytest.mark.parametrize(
@@ -268,7 +268,9 @@ def test_random_sessions(twin: Twin, seed: int) -> None:
         ("ONE", 0b1000_1010_0001_0011),
     ],
 )
-def test_operations_on_sets_of_bits(client: EngineClient, operation: str, result: int) -> None:
+def test_new_bitop_operations_compute_set_operations(
+    client: EngineClient, operation: str, result: int
+) -> None:
     x, y, z = 0b1111_0000_0100_0011, 0b0110_0011_0110_0000, 0b0011_1001_0011_0000
     for key, bits in (("x", x), ("y", y), ("z", z)):
         client("SET", key, bits.to_bytes(2, "big"))
@@ -276,7 +278,7 @@ def test_operations_on_sets_of_bits(client: EngineClient, operation: str, result
     assert f"{int.from_bytes(client('GET', 'r'), 'big'):016b}" == f"{result:016b}"
 
 
-def test_operations_on_strings_of_different_lengths(client: EngineClient) -> None:
+def test_new_bitop_operations_handle_different_lengths(client: EngineClient) -> None:
     client("SET", "short", b"\xff")
     client("SET", "long", b"\x0f\x0f")
     for operation, keys, result in (

@@ -1,4 +1,4 @@
-"""CLIENT and MONITOR: looking at connections, ending them, pausing them."""
+"""CLIENT and MONITOR: inspecting, killing and pausing connections."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ FIELDS = (
 
 
 def described(client: EngineClient, of: EngineClient | None = None) -> dict[str, str]:
-    """The fields of CLIENT LIST, of this client or of another one."""
+    """Return the CLIENT LIST fields of this client or another one."""
     number = (of or client).session.id
     (line,) = client("CLIENT", "LIST", "ID", number).decode().splitlines()
     return dict(field.split("=", 1) for field in line.split(" "))
@@ -84,15 +84,15 @@ def described(client: EngineClient, of: EngineClient | None = None) -> dict[str,
         "MONITOR x",
     ],
 )
-def test_replies_are_those_of_redis(twin: Twin, line: str) -> None:
+def test_client_replies_match_redis(twin: Twin, line: str) -> None:
     twin(*line.split(" "))
 
 
-def test_too_long_a_pause(client: EngineClient) -> None:
+def test_excessive_pause_timeout_is_rejected(client: EngineClient) -> None:
     assert client("CLIENT", "PAUSE", 2**63 - 1) == b"ERR timeout is out of range"
 
 
-# Looking
+# Introspection
 
 
 def test_list_has_the_fields_of_redis_in_their_order(twin: Twin) -> None:
@@ -104,7 +104,7 @@ def test_list_has_the_fields_of_redis_in_their_order(twin: Twin) -> None:
     assert older.startswith(" ".join(field.split("=")[0] for field in real))
 
 
-def test_what_a_plain_client_looks_like(client: EngineClient) -> None:
+def test_client_list_describes_a_plain_client(client: EngineClient) -> None:
     client.clock.advance(2500)
     shown = described(client)
     same = {name: shown[name] for name in ("addr", "laddr", "fd", "name", "flags", "db", "multi")}
@@ -123,7 +123,7 @@ def test_what_a_plain_client_looks_like(client: EngineClient) -> None:
     assert int(shown["tot-mem"]) > 0
 
 
-def test_what_another_client_looks_like(client: EngineClient) -> None:
+def test_client_list_describes_another_client(client: EngineClient) -> None:
     other = client.another()
     assert described(client, other)["cmd"] == "NULL"
     other("HELLO", 3, "SETNAME", "jo")
@@ -142,7 +142,7 @@ def test_what_another_client_looks_like(client: EngineClient) -> None:
     assert (shown["idle"], shown["cmd"], shown["qbuf"]) == ("3", "set", "3")
 
 
-def test_flags(client: EngineClient) -> None:
+def test_client_list_shows_the_flags(client: EngineClient) -> None:
     other = client.another()
 
     def flags_after(*args: Any) -> str:
@@ -161,7 +161,7 @@ def test_flags(client: EngineClient) -> None:
     assert described(client, other)["argv-mem"] == "7"
 
 
-def test_a_client_of_a_unix_socket(client: EngineClient) -> None:
+def test_client_list_describes_a_unix_socket_client(client: EngineClient) -> None:
     address = Address("/tmp/redis.sock:0", "/tmp/redis.sock:0", 11, unix=True)
     client.engine.connect(address)
     line = client("CLIENT", "LIST").decode().splitlines()[1]
@@ -169,7 +169,7 @@ def test_a_client_of_a_unix_socket(client: EngineClient) -> None:
     assert " flags=U " in line
 
 
-def test_list_by_type_and_by_id(client: EngineClient) -> None:
+def test_client_list_filters_by_type_and_id(client: EngineClient) -> None:
     other = client.another()
     other("SUBSCRIBE", "a")
 
@@ -184,13 +184,13 @@ def test_list_by_type_and_by_id(client: EngineClient) -> None:
     assert listed("ID", 2, 99, 1) == ["id=2", "id=1"]
 
 
-def test_under_resp3_lists_are_texts(client: EngineClient) -> None:
+def test_client_list_is_a_verbatim_string_in_resp3(client: EngineClient) -> None:
     client("HELLO", 3)
     assert client("CLIENT", "INFO")[0] == "verbatim"
     assert client("CLIENT", "LIST")[0] == "verbatim"
 
 
-def test_names(twin: Twin) -> None:
+def test_client_names_match_redis(twin: Twin) -> None:
     twin("CLIENT", "GETNAME")
     twin("CLIENT", "SETNAME", "jo")
     twin("CLIENT", "SETNAME", "a b")
@@ -199,7 +199,7 @@ def test_names(twin: Twin) -> None:
     twin("CLIENT", "GETNAME")
 
 
-def test_library(client: EngineClient) -> None:
+def test_setinfo_records_the_library(client: EngineClient) -> None:
     assert client("CLIENT", "SETINFO", "LIB-NAME", "lib") == b"OK"
     assert client("CLIENT", "SETINFO", "lib-ver", "1.2") == b"OK"
     assert client("CLIENT", "SETINFO", "LIB-VER", "1 2") == ReplyError(
@@ -211,7 +211,7 @@ def test_library(client: EngineClient) -> None:
     assert (shown["lib-name"], shown["lib-ver"]) == ("lib", "1.2")
 
 
-def test_help(client: EngineClient) -> None:
+def test_client_help_lists_the_subcommands(client: EngineClient) -> None:
     lines = client("CLIENT", "HELP")
     assert lines[0].startswith(b"CLIENT <subcommand>")
     assert b"PAUSE <timeout> [WRITE|ALL]" in lines
@@ -248,7 +248,7 @@ def test_no_touch_leaves_idle_times_alone(client: EngineClient) -> None:
     assert db.idle_seconds(b"a") == 0
 
 
-def test_replies_off_and_skipped(twin: Twin) -> None:
+def test_reply_off_and_skip_match_redis(twin: Twin) -> None:
     twin.messages(0, "CLIENT", "REPLY", "OFF")
     twin.messages(0, "PING")
     twin.messages(0, "NOSUCH")
@@ -268,7 +268,7 @@ def test_replies_off_and_skipped(twin: Twin) -> None:
     assert not twin.ours.session.gates
 
 
-def test_messages_come_though_replies_are_off(twin: Twin) -> None:
+def test_messages_are_delivered_while_replies_are_off(twin: Twin) -> None:
     sender = twin.another()
     twin.messages(0, "CLIENT", "REPLY", "OFF")
     twin.messages(1, "SUBSCRIBE", "a")
@@ -276,16 +276,16 @@ def test_messages_come_though_replies_are_off(twin: Twin) -> None:
     twin.messages(1)
 
 
-def test_a_skip_inside_multi_concerns_what_follows_exec(client: EngineClient) -> None:
+def test_skip_inside_multi_applies_to_the_command_after_exec(client: EngineClient) -> None:
     for line in ("MULTI", "PING", "CLIENT REPLY SKIP", "PING"):
         client(*line.split())
     assert client.raw(b"EXEC\r\nPING\r\nECHO x\r\n") == b"*3\r\n+PONG\r\n+PONG\r\n$1\r\nx\r\n"
 
 
-# Ending clients
+# Killing clients
 
 
-def test_kill_by_address_in_the_old_form(client: EngineClient) -> None:
+def test_kill_accepts_the_legacy_address_form(client: EngineClient) -> None:
     client.engine.connect(Address("10.0.0.1:1", "127.0.0.1:6379"))
     assert client("CLIENT", "KILL", "10.0.0.1:1") == b"OK"
     assert client("CLIENT", "KILL", "10.0.0.1:1") == b"ERR No such client"
@@ -310,7 +310,9 @@ def test_kill_by_address_in_the_old_form(client: EngineClient) -> None:
         ("ID 1 SKIPME no", {1}),
     ],
 )
-def test_kill_by_filters(client: EngineClient, filters: str, killed: set[int]) -> None:
+def test_kill_selects_clients_by_filters(
+    client: EngineClient, filters: str, killed: set[int]
+) -> None:
     client.another()
     client.another()("SUBSCRIBE", "a")
     client.engine.connect(Address("10.0.0.1:1", "10.0.0.2:6379"))
@@ -318,13 +320,13 @@ def test_kill_by_filters(client: EngineClient, filters: str, killed: set[int]) -
     assert {session.id for session in client.engine.take_closing()} == killed
 
 
-def test_who_kills_itself_still_gets_the_reply(client: EngineClient) -> None:
+def test_client_that_kills_itself_gets_the_reply(client: EngineClient) -> None:
     wire = client.raw(encode_command([b"CLIENT", b"KILL", b"127.0.0.1:50000"]) + b"PING\r\n")
     assert wire == b"+OK\r\n"
     assert client.session.closing == "reply"
 
 
-def test_the_killed_take_nothing_with_them(client: EngineClient) -> None:
+def test_killed_clients_consume_nothing(client: EngineClient) -> None:
     other = client.another()
     other.send("BLPOP", "l", "0")
     watcher = client.another()
@@ -345,7 +347,7 @@ def test_the_killed_take_nothing_with_them(client: EngineClient) -> None:
 # Blocked clients
 
 
-def test_unblock(twin: Twin) -> None:
+def test_client_unblock_matches_redis(twin: Twin) -> None:
     waiting = twin.another()
     real_id, our_id = waiting.real("CLIENT", "ID"), waiting.ours("CLIENT", "ID")
 
@@ -374,7 +376,7 @@ def test_a_blocked_client_is_listed_with_its_command(client: EngineClient) -> No
     assert b" cmd=blpop " in line
 
 
-def test_what_came_meanwhile_runs_after_unblocking(client: EngineClient) -> None:
+def test_input_received_while_blocked_runs_after_unblocking(client: EngineClient) -> None:
     other = client.another()
     other.send("BLPOP", "l", "0")
     other.send("PING")
@@ -386,7 +388,7 @@ def test_what_came_meanwhile_runs_after_unblocking(client: EngineClient) -> None
 # Pauses
 
 
-def test_a_pause_holds_everything_until_its_end(client: EngineClient) -> None:
+def test_pause_all_delays_every_command(client: EngineClient) -> None:
     client("CLIENT", "PAUSE", 100)
     other = client.another()
     other.send("PING")
@@ -403,7 +405,7 @@ def test_a_pause_holds_everything_until_its_end(client: EngineClient) -> None:
     assert not other.session.gates
 
 
-def test_a_write_pause_holds_what_may_write(client: EngineClient) -> None:
+def test_write_pause_delays_commands_that_may_write(client: EngineClient) -> None:
     client("CLIENT", "PAUSE", 1000, "WRITE")
     other = client.another()
     assert other("GET", "a") is None
@@ -418,7 +420,7 @@ def test_a_write_pause_holds_what_may_write(client: EngineClient) -> None:
     assert (other.replies(), publisher.replies()) == ([b"OK"], [0])
 
 
-def test_a_write_pause_lets_scripts_pass_that_promise_not_to_write(client: EngineClient) -> None:
+def test_write_pause_admits_scripts_declared_read_only(client: EngineClient) -> None:
     reads, writes = "#!lua flags=no-writes\nreturn 1", "#!lua\nreturn 1"
     code = "redis.register_function{function_name='%s', callback=function() return 1 end%s}"
     sha = client("SCRIPT", "LOAD", reads)
@@ -437,7 +439,7 @@ def test_a_write_pause_lets_scripts_pass_that_promise_not_to_write(client: Engin
     assert held.replies() == []
 
 
-def test_exec_is_held_when_it_would_write(client: EngineClient) -> None:
+def test_exec_is_paused_if_it_would_write(client: EngineClient) -> None:
     other = client.another()
     other("MULTI")
     other("SET", "a", "1")
@@ -448,7 +450,7 @@ def test_exec_is_held_when_it_would_write(client: EngineClient) -> None:
     assert other.replies() == [[b"OK"]]
 
 
-def test_pauses_only_grow(client: EngineClient) -> None:
+def test_pauses_can_only_be_extended(client: EngineClient) -> None:
     other = client.another()
     client("CLIENT", "PAUSE", 1000, "WRITE")
     client("CLIENT", "PAUSE", 10, "WRITE")
@@ -472,7 +474,7 @@ def test_nothing_expires_during_a_pause(client: EngineClient) -> None:
     assert b"a" not in db.data
 
 
-def test_a_held_client_is_not_blocked_for_others(client: EngineClient) -> None:
+def test_paused_client_does_not_count_as_blocked(client: EngineClient) -> None:
     other = client.another()
     client("CLIENT", "PAUSE", 1000, "WRITE")
     other.send("SET", "a", "1")
@@ -488,11 +490,11 @@ def test_a_held_client_is_not_blocked_for_others(client: EngineClient) -> None:
 
 
 def seen(monitor: EngineClient) -> list[str]:
-    """The lines that a monitor got, without the time."""
+    """Return the lines that a monitor received, without timestamps."""
     return [line.decode().split(" ", 1)[1] for line in monitor.replies()]
 
 
-def test_monitor_shows_commands_of_all(client: EngineClient) -> None:
+def test_monitor_shows_commands_of_all_clients(client: EngineClient) -> None:
     monitor = client.another()
     assert monitor("MONITOR") == b"OK"
     client("SET", "a", b'x\n"y\xff')
@@ -527,7 +529,7 @@ def test_monitor_shows_what_redis_shows(twin: Twin) -> None:
     assert ours[-1].endswith('"HELLO" "3" "AUTH" "(redacted)" "(redacted)" "SETNAME" "jo"')
 
 
-def test_a_waiting_command_is_shown_once(client: EngineClient) -> None:
+def test_blocked_command_is_shown_once(client: EngineClient) -> None:
     monitor = client.another()
     monitor("MONITOR")
     other = client.another()
@@ -536,7 +538,7 @@ def test_a_waiting_command_is_shown_once(client: EngineClient) -> None:
     assert [line.split("] ")[1] for line in seen(monitor)] == ['"BLPOP" "l" "0"', '"LPUSH" "l" "a"']
 
 
-def test_monitor_of_a_unix_socket(client: EngineClient) -> None:
+def test_monitor_shows_a_unix_socket_address(client: EngineClient) -> None:
     monitor = client.another()
     monitor("MONITOR")
     address = Address("/tmp/s:0", "/tmp/s:0", unix=True)
@@ -544,7 +546,7 @@ def test_monitor_of_a_unix_socket(client: EngineClient) -> None:
     assert seen(monitor) == ['[0 unix:/tmp/s] "PING"']
 
 
-def test_a_monitor_may_not_touch_keys(twin: Twin) -> None:
+def test_monitor_may_not_access_keys(twin: Twin) -> None:
     twin("MONITOR")
     for line in ("GET a", "SET a 1", "PUBLISH a 1"):
         twin(*line.split())
@@ -552,7 +554,7 @@ def test_a_monitor_may_not_touch_keys(twin: Twin) -> None:
     twin("GET", "a")
 
 
-def test_the_slow_log_keeps_no_secrets(client: EngineClient) -> None:
+def test_slowlog_redacts_secrets(client: EngineClient) -> None:
     client.engine.config.set([("slowlog-log-slower-than", "0")])
     client.engine.clock_ns = iter(range(0, 10**9, 1000)).__next__
     client("AUTH", "secret")
@@ -561,8 +563,8 @@ def test_the_slow_log_keeps_no_secrets(client: EngineClient) -> None:
     assert client.engine.stats.slow_calls[0].argv == (b"ECHO", b"open")
 
 
-def test_kill_by_age(client: EngineClient) -> None:
-    """MAXAGE came with 7.4."""
+def test_kill_filters_by_maxage(client: EngineClient) -> None:
+    """MAXAGE is new in Redis 7.4."""
     client.clock.advance(5000)
     young = client.another()
     client.clock.advance(4999)
@@ -577,7 +579,7 @@ def test_kill_by_age(client: EngineClient) -> None:
 
 
 def test_list_counts_watched_keys(client: EngineClient) -> None:
-    """Since 7.4."""
+    """New in Redis 7.4."""
     assert described(client)["watch"] == "0"
     client("WATCH", "a", "b")
     assert described(client)["watch"] == "2"

@@ -1,4 +1,4 @@
-"""The cluster's commands outside a cluster."""
+"""Cluster commands with cluster mode disabled."""
 
 from __future__ import annotations
 
@@ -15,8 +15,10 @@ NAMES = [
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_disabled(twin: Twin, client: EngineClient, name: str) -> None:
-    """Arity is looked at first, then there is one answer for all."""
+def test_cluster_commands_report_that_cluster_mode_is_disabled(
+    twin: Twin, client: EngineClient, name: str
+) -> None:
+    """Arity is checked first; after that, all subcommands give the same error."""
     if name == "CLUSTER MYSHARDID":  # newer than the reference
         assert client("CLUSTER", "MYSHARDID") == b"ERR This instance has cluster support disabled"
         return
@@ -24,5 +26,5 @@ def test_disabled(twin: Twin, client: EngineClient, name: str) -> None:
         twin(*name.split(), *["1"] * count)
 
 
-def test_unknown(twin: Twin) -> None:
+def test_unknown_subcommand_matches_redis(twin: Twin) -> None:
     twin("CLUSTER", "NOTHING")

@@ -1,4 +1,4 @@
-"""CONFIG: permissions, errors and replies; what settings mean is tested elsewhere."""
+"""CONFIG: permissions, errors and replies. The effects of settings are tested elsewhere."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from pyredis.config.file import DiskFiles, Loader, parse_command_line, rewrite_f
 from tests.support import EngineClient, Twin, new_client
 
 
-def test_get(twin: Twin) -> None:
+def test_config_get_matches_redis(twin: Twin) -> None:
     twin("CONFIG", "GET", "maxmemory")
     twin("CONFIG", "GET", "nothing")
     twin("CONFIG", "GET", "PORTx", "hz")
     twin.unordered("CONFIG", "GET", "maxmemory*", "hz", "MAXCLIENTS")
 
 
-def test_get_is_a_map(client: EngineClient) -> None:
+def test_config_get_returns_a_map(client: EngineClient) -> None:
     client.session.resp3 = True
     assert client("CONFIG", "GET", "hz") == ("map", [(b"hz", b"10")])
 
@@ -29,19 +29,19 @@ def test_get_is_a_map(client: EngineClient) -> None:
      "SET daemonize yes", "SET maxmemory 1x", "GET", "nope", "REWRITE", "REWRITE x",
      "SET hz 20 maxclients 0"],
 )  # fmt: skip
-def test_errors(twin: Twin, words: str) -> None:
+def test_config_errors_match_redis(twin: Twin, words: str) -> None:
     twin("CONFIG", *words.split())
     twin("CONFIG", "GET", "hz")
 
 
-def test_set(twin: Twin) -> None:
+def test_config_set_matches_redis(twin: Twin) -> None:
     twin("CONFIG", "SET", "maxmemory", "10mb", "maxmemory-samples", "7")
     twin("CONFIG", "GET", "maxmemory")
     twin("CONFIG", "GET", "maxmemory-samples")
     twin("CONFIG", "SET", "maxmemory", "0", "maxmemory-samples", "5")
 
 
-def test_protected() -> None:
+def test_protected_settings_need_permission() -> None:
     client = new_client()
     assert b"can't set protected config" in client("CONFIG", "SET", "dir", "/tmp")
     client.engine.config.enable_protected_configs = "local"
@@ -57,7 +57,7 @@ def test_secrets_stay_out_of_the_slow_log(client: EngineClient) -> None:
     assert argv == [b"CONFIG", b"SET", b"hz", b"12", b"requirepass", b"(redacted)"]
 
 
-def test_rewrite(client: EngineClient, tmp_path: Path) -> None:
+def test_config_rewrite_updates_the_file(client: EngineClient, tmp_path: Path) -> None:
     path = tmp_path / "redis.conf"
     path.write_text("# mine\nhz 10\n")
     engine = client.engine
@@ -68,7 +68,7 @@ def test_rewrite(client: EngineClient, tmp_path: Path) -> None:
     assert path.read_text().startswith("# mine\nhz 50\n")
 
 
-def test_rewrite_of_everything_reads_back_as_it_was(client: EngineClient, tmp_path: Path) -> None:
+def test_rewrite_of_all_settings_round_trips(client: EngineClient, tmp_path: Path) -> None:
     path = tmp_path / "redis.conf"
     engine = client.engine
     engine.config.enable_debug_command = "yes"
@@ -84,7 +84,7 @@ def test_rewrite_of_everything_reads_back_as_it_was(client: EngineClient, tmp_pa
     assert client("CONFIG", "GET", "*") == before
 
 
-def test_rewrite_fails(client: EngineClient) -> None:
+def test_failed_rewrite_returns_an_error(client: EngineClient) -> None:
     def fail() -> None:
         raise OSError(30, "Read-only file system")
 
@@ -93,7 +93,7 @@ def test_rewrite_fails(client: EngineClient) -> None:
     assert client("CONFIG", "REWRITE") == b"ERR Rewriting config file: Read-only file system"
 
 
-def test_resetstat(client: EngineClient) -> None:
+def test_resetstat_clears_the_statistics(client: EngineClient) -> None:
     client("SET", "a", "1")
     client("GET", "a")
     client("GET", "b")
@@ -108,5 +108,5 @@ def test_resetstat(client: EngineClient) -> None:
     assert "errorstat_" not in stats
 
 
-def test_help(client: EngineClient) -> None:
+def test_config_help_lists_the_subcommands(client: EngineClient) -> None:
     assert b"REWRITE" in client("CONFIG", "HELP")

@@ -46,7 +46,7 @@ NOAUTH = ReplyError(b"NOAUTH Authentication required.")
         "RESET",
     ],
 )
-def test_replies_are_those_of_redis(twin: Twin, line: str) -> None:
+def test_connection_replies_match_redis(twin: Twin, line: str) -> None:
     twin(*line.split(" "))
 
 
@@ -59,7 +59,7 @@ def test_select_chooses_a_database(twin: Twin) -> None:
     assert twin("GET", "a") == b"0"
 
 
-def test_hello_greets_in_the_version_asked_for(client: EngineClient) -> None:
+def test_hello_replies_in_the_requested_protocol(client: EngineClient) -> None:
     kind, pairs = client("HELLO", 3, "AUTH", "default", "any", "SETNAME", "jo")
     assert kind == "map"
     assert [key for key, _ in pairs] == HELLO_KEYS
@@ -78,11 +78,11 @@ def test_a_failing_hello_changes_nothing(client: EngineClient) -> None:
     client("HELLO", 3, "SETNAME", "jo", "AUTH", "somebody", "x")
     assert client("CLIENT", "GETNAME") is None
     bad_name = client("HELLO", 3, "AUTH", "somebody", "x", "SETNAME", "a b")
-    assert bad_name.startswith(b"ERR Client names")  # names are looked at first since 7.2
+    assert bad_name.startswith(b"ERR Client names")  # since 7.2, the name is validated first
     assert not client.session.resp3
 
 
-def test_password() -> None:
+def test_requirepass_demands_authentication() -> None:
     client = new_client(requirepass="secret")
     assert client("PING") == NOAUTH
     assert client("HELLO", 3).startswith(b"NOAUTH HELLO must be called with the client already")
@@ -102,7 +102,7 @@ def test_password() -> None:
     assert client("PING") == b"PONG"
 
 
-def test_setting_and_lifting_the_password() -> None:
+def test_password_can_be_set_and_removed_at_runtime() -> None:
     early = new_client()
     early.engine.config.set([("requirepass", "secret")])
     late = early.another()
@@ -121,7 +121,7 @@ def test_before_auth_requests_must_be_small() -> None:
     assert client.session.closing
 
 
-def test_binary_password() -> None:
+def test_password_is_binary_safe() -> None:
     client = new_client()
     client.engine.config.set([("requirepass", b"p\xff\x00".decode("utf-8", "surrogateescape"))])
     other = client.another()
@@ -170,7 +170,7 @@ def test_reset_returns_to_resp2(client: EngineClient) -> None:
     assert not client.session.no_touch
 
 
-def test_ping_of_a_subscriber(twin: Twin) -> None:
+def test_ping_of_a_subscriber_matches_redis(twin: Twin) -> None:
     twin("SSUBSCRIBE", "s")
     assert twin("PING") == [b"pong", b""]
     assert twin("PING", "x") == [b"pong", b"x"]
@@ -178,7 +178,7 @@ def test_ping_of_a_subscriber(twin: Twin) -> None:
     assert twin("PING", "x") == b"x"
 
 
-def test_real_redis_agrees_on_passwords(real_redis: RealRedis) -> None:
+def test_password_handling_matches_redis(real_redis: RealRedis) -> None:
     ours = new_client()
     real = real_redis.client()
     real("CONFIG", "SET", "requirepass", "secret")

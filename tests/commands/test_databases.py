@@ -10,7 +10,7 @@ from tests.support import EngineClient, Twin
 from tests.support.observe import Observer
 
 
-def test_flush(twin: Twin) -> None:
+def test_flush_commands_match_redis(twin: Twin) -> None:
     for args in ((), ("ASYNC",), ("sync",)):
         twin("MSET", "a", 1, "b", 2)
         twin("COPY", "a", "a", "DB", 3)
@@ -26,7 +26,7 @@ def test_flush(twin: Twin) -> None:
         twin(name, "SYNC", "ASYNC")
 
 
-def test_flushing_nothing_is_propagated_but_no_change(client: EngineClient) -> None:
+def test_flushing_an_empty_database_is_propagated_but_not_counted(client: EngineClient) -> None:
     observer = Observer(client)
     assert observer.after("FLUSHDB", "ASYNC") == ([], ["0:FLUSHDB ASYNC"])
     assert client.engine.ks.dirty == 0
@@ -50,7 +50,7 @@ def test_flush_async_frees_later(client: EngineClient) -> None:
 
 
 class SlowClock(ManualClock):
-    """Each look at it takes a millisecond."""
+    """A clock that advances by one millisecond on every read."""
 
     def monotonic_ns(self) -> int:
         self.advance(1)
@@ -58,7 +58,7 @@ class SlowClock(ManualClock):
 
 
 def large(client: EngineClient, monkeypatch: pytest.MonkeyPatch) -> LazyFree:
-    """A database that takes many slices to free."""
+    """Fill a database that takes many slices to free."""
     client("MSET", *(word for n in range(5000) for word in (n, n)))
     lazyfree = client.engine.lazyfree
     monkeypatch.setattr(lazyfree, "_clock", SlowClock())
@@ -67,14 +67,14 @@ def large(client: EngineClient, monkeypatch: pytest.MonkeyPatch) -> LazyFree:
 
 
 @pytest.mark.parametrize("name", ["FLUSHALL", "FLUSHDB"])
-def test_a_flush_keeps_its_client_waiting_not_the_others(
+def test_flush_blocks_only_the_calling_client(
     client: EngineClient, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     lazyfree, other = large(client, monkeypatch), client.another()
     observer = Observer(client)
     client.send(name)
     client.send("PING")
-    assert observer.propagated()[-1:] == [f"0:{name}"], "what is empty now is told at once"
+    assert observer.propagated()[-1:] == [f"0:{name}"], "the flush is propagated immediately"
     turns = 0
     while not (replies := client.replies()):
         assert client.engine.deadline_ms() == client.engine.monotonic_ms
@@ -86,7 +86,7 @@ def test_a_flush_keeps_its_client_waiting_not_the_others(
     assert client.engine.deadline_ms() is None
 
 
-def test_whoever_flushes_nothing_waits_for_what_was_flushed_before(
+def test_flush_of_an_empty_database_waits_for_earlier_flushes(
     client: EngineClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     large(client, monkeypatch)
@@ -99,7 +99,7 @@ def test_whoever_flushes_nothing_waits_for_what_was_flushed_before(
         client.tick()
 
 
-def test_inside_a_transaction_a_flush_frees_on_the_spot(client: EngineClient) -> None:
+def test_flush_in_a_transaction_frees_synchronously(client: EngineClient) -> None:
     client("MSET", "a", 1, "b", 2)
     client("MULTI")
     client("FLUSHALL")
@@ -107,7 +107,7 @@ def test_inside_a_transaction_a_flush_frees_on_the_spot(client: EngineClient) ->
     assert client.engine.lazyfree.freed == 0
 
 
-def test_a_flush_that_is_waited_for_can_be_given_up(
+def test_wait_for_a_flush_can_be_canceled(
     client: EngineClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     lazyfree, other = large(client, monkeypatch), client.another()
@@ -131,7 +131,7 @@ def test_a_flush_that_is_waited_for_can_be_given_up(
     client.engine.waiters._check()
 
 
-def test_swapdb(twin: Twin) -> None:
+def test_swapdb_matches_redis(twin: Twin) -> None:
     twin("SET", "a", 1)
     twin("EXPIRE", "a", 100)
     twin("SWAPDB", 0, 1)

@@ -1,4 +1,4 @@
-"""DEBUG, against a real server where it says the same."""
+"""DEBUG, compared with redis-server where the replies should agree."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.support.group import Group
 
 
 class Recorder(Host):
-    """A process that only notes what it is told."""
+    """A fake process that records the calls it receives."""
 
     def __init__(self) -> None:
         self.told: list[object] = []
@@ -43,7 +43,7 @@ def twin(twin: Twin) -> Twin:
     return twin
 
 
-def test_permission() -> None:
+def test_debug_needs_enable_debug_command() -> None:
     client = new_client()
     refused = client("DEBUG", "DIGEST")
     assert refused.startswith(b"ERR DEBUG command not allowed. If the enable-debug-command option")
@@ -51,7 +51,7 @@ def test_permission() -> None:
     assert client("DEBUG", "DIGEST") == b"0" * 40
 
 
-def test_errors(twin: Twin) -> None:
+def test_debug_errors_match_redis(twin: Twin) -> None:
     for words in (
         "",
         "NOPE",
@@ -83,7 +83,7 @@ def test_errors(twin: Twin) -> None:
         twin("DEBUG", *words.split())
 
 
-def test_oks(twin: Twin) -> None:
+def test_debug_subcommands_reply_ok_like_redis(twin: Twin) -> None:
     for words in (
         "SET-ACTIVE-EXPIRE 1",
         "SET-ACTIVE-EXPIRE x",
@@ -103,7 +103,7 @@ def test_oks(twin: Twin) -> None:
 
 
 @pytest.mark.parametrize("version", [2, 3])
-def test_protocol(twin: Twin, version: int) -> None:
+def test_debug_protocol_matches_redis(twin: Twin, version: int) -> None:
     twin.real("HELLO", version)
     twin.ours.session.resp3 = version == 3
     kinds = "string integer double bignum null array set map verbatim true false"
@@ -111,7 +111,7 @@ def test_protocol(twin: Twin, version: int) -> None:
         twin("DEBUG", "PROTOCOL", kind)
 
 
-def test_protocol_out_of_line(client: EngineClient) -> None:
+def test_debug_protocol_sends_attributes_and_pushes(client: EngineClient) -> None:
     client.send("DEBUG", "PROTOCOL", "push")
     assert client.take() == b"-ERR RESP2 is not supported by this command\r\n"
     client.send("DEBUG", "PROTOCOL", "attrib")
@@ -129,7 +129,7 @@ def test_protocol_out_of_line(client: EngineClient) -> None:
     )
 
 
-def test_populate(twin: Twin) -> None:
+def test_debug_populate_matches_redis(twin: Twin) -> None:
     twin("SET", "key:1", "mine")
     twin("DEBUG", "POPULATE", 3)
     twin("DEBUG", "POPULATE", 2, "cut", 3)
@@ -141,14 +141,14 @@ def test_populate(twin: Twin) -> None:
     twin("DEBUG", "DIGEST")
 
 
-def test_populate_spoils_watchers(client: EngineClient) -> None:
+def test_populate_invalidates_watch(client: EngineClient) -> None:
     client("WATCH", "key:0")
     client.another()("DEBUG", "POPULATE", 1)
     client("MULTI")
     assert client("EXEC") == NullArray()
 
 
-def test_digest_is_redis(twin: Twin) -> None:
+def test_digest_matches_redis(twin: Twin) -> None:
     twin("DEBUG", "DIGEST")
     twin("SET", "s", "a value")
     twin("SET", "n", 17)
@@ -171,7 +171,7 @@ def test_digest_is_redis(twin: Twin) -> None:
     twin("DEBUG", "DIGEST-VALUE")
 
 
-def test_digest_of_large_values(twin: Twin) -> None:
+def test_digest_of_large_values_matches_redis(twin: Twin) -> None:
     for number in range(0, 600, 100):
         some = range(number, number + 100)
         twin("RPUSH", "l", *some)
@@ -181,7 +181,7 @@ def test_digest_of_large_values(twin: Twin) -> None:
     twin("DEBUG", "DIGEST")
 
 
-def test_object(client: EngineClient) -> None:
+def test_debug_object_describes_a_key(client: EngineClient) -> None:
     client("SET", "k", "abc")
     client.clock.advance(5000)
     text = client("DEBUG", "OBJECT", "k").decode()
@@ -194,12 +194,14 @@ def test_object(client: EngineClient) -> None:
     )
     client("PEXPIRE", "k", 1)
     client.clock.advance(2)
-    assert client("DEBUG", "OBJECT", "k").startswith(b"Value at:"), "nobody has missed it yet"
+    assert client("DEBUG", "OBJECT", "k").startswith(b"Value at:"), (
+        "the expired key has not been deleted yet"
+    )
     assert client("EXISTS", "k") == 0
     assert client("DEBUG", "OBJECT", "k") == b"ERR no such key"
 
 
-def test_listpack(twin: Twin) -> None:
+def test_debug_listpack_prints_the_entries(twin: Twin) -> None:
     twin.ours.engine.host = Recorder()
     twin("SET", "s", "x")
     twin("DEBUG", "LISTPACK", "s")
@@ -208,7 +210,7 @@ def test_listpack(twin: Twin) -> None:
     assert twin.ours.engine.host.told == ['{total entries 2}\n0: "f"\n1: "v"\n']
 
 
-def test_hash_tables(client: EngineClient) -> None:
+def test_htstats_describe_hash_tables(client: EngineClient) -> None:
     client("SET", "a", 1)
     text = client("DEBUG", "HTSTATS", 0).decode()
     assert text == (
@@ -222,19 +224,19 @@ def test_hash_tables(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize(("count", "slots"), [(1, 8), (5, 8), (6, 16), (85, 128), (100, 256)])
-def test_table_slots(count: int, slots: int) -> None:
+def test_table_slots_returns_the_table_size(count: int, slots: int) -> None:
     table: dict[bytes, None] = {}
     for number in range(count):
         table[b"%d" % number] = None
     assert table_slots(table) == slots
 
 
-def test_stringmatch(client: EngineClient) -> None:
+def test_stringmatch_len_applies_a_pattern(client: EngineClient) -> None:
     assert client("DEBUG", "STRINGMATCH-LEN", "a*", "abc") == 1
     assert client("DEBUG", "STRINGMATCH-LEN", "b*", "abc") == 0
 
 
-def test_active_expire_and_cron(client: EngineClient) -> None:
+def test_active_expiry_and_cron_can_be_disabled(client: EngineClient) -> None:
     client("DEBUG", "SET-ACTIVE-EXPIRE", 0)
     client("SET", "k", "v", "PX", 10)
     client.clock.advance(1000)
@@ -260,7 +262,7 @@ def test_checksums_may_be_ignored(client: EngineClient) -> None:
     assert client("RESTORE", "m", 0, payload).startswith(b"ERR DUMP payload version or checksum")
 
 
-def test_the_process(client: EngineClient) -> None:
+def test_process_subcommands_call_the_host(client: EngineClient) -> None:
     host = client.engine.host
     assert isinstance(host, Recorder)
     assert client("DEBUG", "SLEEP", "0.5") == b"OK"
@@ -275,12 +277,12 @@ def test_the_process(client: EngineClient) -> None:
     assert client.replies() == []
 
 
-def test_without_a_process(client: EngineClient) -> None:
+def test_process_subcommands_fail_without_a_process(client: EngineClient) -> None:
     client.engine.host = Host()
     assert client("DEBUG", "SLEEP", 1) == b"ERR this server is not a process of its own"
 
 
-def test_restart_needs_the_file(client: EngineClient) -> None:
+def test_restart_fails_without_the_config_file(client: EngineClient) -> None:
     def fail() -> None:
         raise OSError(13, "Permission denied")
 
@@ -290,14 +292,14 @@ def test_restart_needs_the_file(client: EngineClient) -> None:
     assert client.engine.exit_status is None
 
 
-def test_change_repl_id(client: EngineClient) -> None:
+def test_change_repl_id_creates_a_new_id(client: EngineClient) -> None:
     before = client.node.replication.history.replid
     client("DEBUG", "CHANGE-REPL-ID")
     assert client.node.replication.history.replid != before
     assert len(client.node.replication.history.replid) == 40
 
 
-def test_replicas_may_be_told_what_was_not_done_here() -> None:
+def test_debug_replicate_propagates_without_executing() -> None:
     primary, replica = Group().pair()
     primary.engine.config.enable_debug_command = "yes"
     assert primary("DEBUG", "REPLICATE", "SET", "a", "1") == b"OK"
@@ -305,7 +307,7 @@ def test_replicas_may_be_told_what_was_not_done_here() -> None:
     assert (primary("GET", "a"), replica("GET", "a")) == (None, b"1")
 
 
-def test_help(client: EngineClient) -> None:
+def test_debug_help_lists_the_subcommands(client: EngineClient) -> None:
     lines = client("DEBUG", "HELP")
     assert lines[0].startswith(b"DEBUG <subcommand>")
     assert b"POPULATE <count> [<prefix>] [<size>]" in lines
@@ -313,7 +315,7 @@ def test_help(client: EngineClient) -> None:
 
 
 @pytest.mark.slow
-def test_restart_and_crash_for_real() -> None:
+def test_real_process_restarts_and_crashes_on_request() -> None:
     node = Node()
     try:
         for words in ("RESTART", "CRASH-AND-RECOVER"):

@@ -1,4 +1,4 @@
-"""Every command is sent, here and to Redis: with as few arguments as it takes, and one less."""
+"""Every command is sent to pyredis and Redis, with its minimum arity and one argument fewer."""
 
 from __future__ import annotations
 
@@ -41,12 +41,12 @@ OWN = frozenset(
     .split("|")
 )
 """Replies that tell of the server itself."""
-NEWER_ARITY = ("COMMAND GETKEYS", "COMMAND GETKEYSANDFLAGS")  # 7.0 wants one argument more
+NEWER_ARITY = ("COMMAND GETKEYS", "COMMAND GETKEYSANDFLAGS")  # 7.0 requires one more argument
 
 
 @pytest.fixture(scope="module")
 def reference(redis_server: str) -> Iterator[RealRedis]:
-    """Not the one that others use: some commands leave their mark."""
+    """A separate redis-server, because some commands have lasting effects."""
     server = RealRedis()
     yield server
     server.close()
@@ -58,13 +58,13 @@ def request(entry: Entry, arguments: int) -> bytes:
 
 
 def ours(client: EngineClient, wire: bytes) -> bytes:
-    """The reply, or nothing if the client waits."""
+    """Return the reply, or nothing if the client blocks."""
     client.engine.begin_batch()
     client.engine.feed(client.session, wire)
     return client.take()
 
 
-def test_what_is_tested_elsewhere_is_sent_there() -> None:
+def test_excluded_commands_are_tested_elsewhere() -> None:
     for name, path in ELSEWHERE.items():
         text = (ROOT / "tests" / path).read_text()
         assert re.search(rf'["; |]{name.split()[-1]}\b', text), name
@@ -75,7 +75,7 @@ def test_what_is_tested_elsewhere_is_sent_there() -> None:
     [entry for entry in ENTRIES if entry.spec.name not in ELSEWHERE],
     ids=lambda entry: entry.spec.name,
 )
-def test_it_is_answered_as_by_redis(entry: Entry, reference: RealRedis) -> None:
+def test_reply_matches_redis(entry: Entry, reference: RealRedis) -> None:
     name = entry.spec.name
     client = new_client()
     client.engine.config.enable_debug_command = "yes"

@@ -1,4 +1,4 @@
-"""Places: every digit, order and error as a real server has it."""
+"""Geospatial commands: digits, ordering and errors, compared with redis-server."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ latitudes = st.floats(-geohash.LATITUDE_MAX, geohash.LATITUDE_MAX)
 
 
 def some_place(rng: random.Random) -> tuple[str, str]:
-    """Anywhere, but more often where things get difficult."""
+    """Return a random location, biased toward edge cases."""
     kind = rng.random()
     if kind < 0.05:
         edges = (180, -180, 179.9999999, 0, 90), (85.05112878, -85.05112878, 0, 85)
@@ -48,14 +48,14 @@ def some_place(rng: random.Random) -> tuple[str, str]:
 
 
 def fill(twin: Twin, rng: random.Random, count: int) -> list[str]:
-    """A key ``g`` of so many places; returns the members."""
+    """Add the given number of locations to the key ``g``, and return the members."""
     members = [f"m{number}" for number in range(count)]
     twin("GEOADD", "g", *(arg for member in members for arg in (*some_place(rng), member)))
     return members
 
 
 def some_extent(rng: random.Random) -> list[str]:
-    """BYRADIUS or BYBOX, from nothing to half the world."""
+    """Return a random BYRADIUS or BYBOX, from zero to half the globe."""
     unit = rng.choice(list(UNITS))
 
     def length() -> str:
@@ -69,7 +69,7 @@ def some_extent(rng: random.Random) -> list[str]:
 
 
 def same_stored(twin: Twin, key: str) -> None:
-    """Compare a sorted set; the texts of fractions differ between 7.0 and 7.2."""
+    """Compare a sorted set numerically, since 7.0 and 7.2 format fractions differently."""
     stored = [server("ZRANGE", key, 0, -1, "WITHSCORES") for server in (twin.real, twin.ours)]
     assert stored[0][::2] == stored[1][::2]
     assert list(map(float, stored[0][1::2])) == list(map(float, stored[1][1::2]))
@@ -89,19 +89,21 @@ def test_a_position_is_the_middle_of_its_cell(longitude: float, latitude: float)
 
 
 @given(longitudes, latitudes, st.integers(1, 26))
-def test_cells_lie_in_those_of_lower_steps(longitude: float, latitude: float, step: int) -> None:
+def test_cells_nest_within_cells_of_lower_steps(
+    longitude: float, latitude: float, step: int
+) -> None:
     low, high = geohash.cell_at(longitude, latitude, step).scores()
     assert low <= geohash.score_at(longitude, latitude) < high
 
 
-def test_cells_go_around_the_world() -> None:
+def test_cells_wrap_around_the_globe() -> None:
     assert Cell(0, 0, 3).moved(-1, -1) == Cell(7, 7, 3)
     assert Cell(7, 7, 3).moved(1, 1) == Cell(0, 0, 3)
 
 
 @given(longitudes, st.floats(-60, 60), st.floats(1, 5e5), longitudes, latitudes)
 @settings(max_examples=200)
-def test_the_cells_hold_all_places_inside(
+def test_search_cells_cover_the_whole_area(
     longitude: float, latitude: float, reach_m: float, east: float, north: float
 ) -> None:
     center = Position(longitude, latitude)
@@ -131,7 +133,7 @@ def test_antipodes_have_a_distance(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_positions_distances_and_hashes(twin: Twin, seed: int) -> None:
+def test_positions_distances_and_hashes_match_redis(twin: Twin, seed: int) -> None:
     rng = random.Random(seed)
     members = fill(twin, rng, 150)
     twin("ZRANGE", "g", 0, -1, "WITHSCORES")
@@ -141,7 +143,7 @@ def test_positions_distances_and_hashes(twin: Twin, seed: int) -> None:
         twin("GEODIST", "g", *rng.choices(members, k=2), rng.choice(list(UNITS)))
 
 
-def test_scores_that_are_no_positions(twin: Twin) -> None:
+def test_scores_that_are_not_valid_positions_match_redis(twin: Twin) -> None:
     members = [f"w{score}" for score in OTHER_SCORES]
     for score, member in zip(OTHER_SCORES, members, strict=True):
         twin("ZADD", "w", score, member)
@@ -152,7 +154,7 @@ def test_scores_that_are_no_positions(twin: Twin) -> None:
         twin("GEOSEARCH", "w", "FROMMEMBER", member, "BYRADIUS", 9000, "km", "WITHHASH", "WITHDIST")
 
 
-def test_strangers_and_missing_keys(twin: Twin) -> None:
+def test_missing_members_and_keys_match_redis(twin: Twin) -> None:
     twin("GEOADD", "g", *SICILY)
     for request in ("GEODIST g Palermo x", "GEODIST g x Palermo", "GEODIST none a b",
                     "GEOPOS none a b", "GEOPOS none", "GEOPOS g", "GEOHASH none a b", "GEOHASH g",
@@ -160,7 +162,7 @@ def test_strangers_and_missing_keys(twin: Twin) -> None:
         twin(*request.split())
 
 
-def test_resp3(twin: Twin) -> None:
+def test_resp3_replies_match_redis(twin: Twin) -> None:
     twin.real("HELLO", 3)
     twin.ours("HELLO", 3)
     twin("GEOADD", "g", *SICILY, 0, 0, "zero")
@@ -178,7 +180,7 @@ def test_resp3(twin: Twin) -> None:
      "xx ch 1 1 Palermo 2 2 new", "nx CH nx 2 2 new 3 3 new", "0x10 1e1 hex",
      "180 85.05112878 north-east -180 -85.05112878 south-west"],
 )  # fmt: skip
-def test_geoadd_options(twin: Twin, arguments: str) -> None:
+def test_geoadd_options_match_redis(twin: Twin, arguments: str) -> None:
     twin("GEOADD", "g", *SICILY)
     for key in ("g", "missing"):
         twin("GEOADD", key, *arguments.split())
@@ -199,7 +201,7 @@ def test_geoadd_errors_change_nothing(twin: Twin, arguments: str) -> None:
         twin("TYPE", key)
 
 
-def test_other_types(twin: Twin) -> None:
+def test_wrong_type_errors_match_redis(twin: Twin) -> None:
     twin("SET", "text", "x")
     twin("GEOADD", "g", *SICILY)
     for request in ("GEOADD text 1 1 a", "GEODIST text a b", "GEODIST text a b parsec",
@@ -217,7 +219,7 @@ def test_other_types(twin: Twin) -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_searches_find_the_same_in_the_same_order(twin: Twin, seed: int) -> None:
+def test_searches_match_redis_including_order(twin: Twin, seed: int) -> None:
     rng = random.Random(seed)
     members = fill(twin, rng, rng.choice([60, 250]))
     for _ in range(150):
@@ -227,7 +229,7 @@ def test_searches_find_the_same_in_the_same_order(twin: Twin, seed: int) -> None
         details = [word for word in ("WITHDIST", "WITHHASH", "WITHCOORD") if rng.random() < 0.4]
         found = twin("GEOSEARCH", "g", *center, *extent, *order, *details)
         names = [each[0] if details else each for each in found]
-        if len(set(names)) == len(names):  # Redis stops when it should store one twice
+        if len(set(names)) == len(names):  # Redis aborts if it has to store a member twice
             storedist = rng.choice([[], ["STOREDIST"]])
             twin("GEOSEARCHSTORE", "d", "g", *center, *extent, *order, *storedist)
             same_stored(twin, "d")
@@ -241,7 +243,7 @@ OPTIONS = ["", "ASC", "DESC", "COUNT 2", "count 1 asc", "COUNT 2 ANY", "ANY COUN
 
 
 @pytest.mark.parametrize("options", OPTIONS)
-def test_georadius(twin: Twin, options: str) -> None:
+def test_georadius_matches_redis(twin: Twin, options: str) -> None:
     for name, key in product(("GEORADIUS", "GEORADIUS_RO"), ("g", "missing")):
         twin("GEOADD", "g", *SICILY)
         twin("SET", "d", "old")
@@ -258,7 +260,7 @@ def test_georadius(twin: Twin, options: str) -> None:
     ["x 1 1 km", "1 x 1 km", "181 1 1 km", "1 1 x km", "1 1 nan km", "1 1 -1 km", "1 1 1 x",
      "1 1 -1 x", "1 1 0 m", "1 1 inf m"],
 )  # fmt: skip
-def test_georadius_arguments(twin: Twin, arguments: str) -> None:
+def test_georadius_argument_parsing_matches_redis(twin: Twin, arguments: str) -> None:
     twin("GEOADD", "g", *SICILY)
     longitude, latitude, *extent = arguments.split()
     for key in ("g", "missing"):
@@ -305,7 +307,7 @@ def test_georadius_arguments(twin: Twin, arguments: str) -> None:
         "FROMLONLAT 1 1 BYRADIUS 1 km FROM",
     ],
 )
-def test_geosearch_arguments(twin: Twin, arguments: str) -> None:
+def test_geosearch_argument_parsing_matches_redis(twin: Twin, arguments: str) -> None:
     twin("GEOADD", "g", *SICILY)
     for key in ("g", "missing"):
         twin("SET", "d", "old")
@@ -317,7 +319,7 @@ def test_geosearch_arguments(twin: Twin, arguments: str) -> None:
 # Effects
 
 
-def test_events_and_propagation(client: EngineClient) -> None:
+def test_geo_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
     observer = Observer(client)
 
     def after(request: str) -> Any:
@@ -352,8 +354,8 @@ def test_a_stored_result_has_no_time_to_live(client: EngineClient) -> None:
 @pytest.mark.parametrize(
     "start", ["GEORADIUS g 1 1 1 km", "GEOSEARCH g FROMLONLAT 1 1 BYBOX 1 1 km"]
 )
-def test_many_options_take_no_longer_each(client: EngineClient, start: str) -> None:
+def test_option_parsing_takes_linear_time(client: EngineClient, start: str) -> None:
     client("GEOADD", "g", 1, 1, "a")
     started_s = time.process_time()
     assert client(*start.split(), *["ASC"] * 80_000, "COUNT", 1) == [b"a"]
-    assert time.process_time() - started_s < 5  # it would be four times as long
+    assert time.process_time() - started_s < 5  # quadratic parsing would take four times as long

@@ -1,8 +1,8 @@
-"""TTLs of hash fields: the commands.
+"""Commands for the TTLs of hash fields.
 
-The reference server is 7.0 and knows none of this. Replies, errors, events and what is
-propagated follow the documentation of 7.4 and 8.0 and what Redis' own tests expect of it. Where
-those are silent and we were not sure, the test says so.
+The reference server, Redis 7.0, lacks them. Replies, errors, events and propagation follow the
+documentation and the tests of Redis 7.4 and 8.0. A test says so where those leave the behavior
+open.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def do(client: EngineClient, request: str) -> Any:
     return client(*request.split())
 
 
-# HEXPIRE and its forms
+# HEXPIRE and its variants
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,9 @@ def do(client: EngineClient, request: str) -> Any:
         ("HPEXPIREAT h 1700000000010 FIELDS 1 a", NOW_MS + 10),
     ],
 )
-def test_forms_of_a_time(client: EngineClient, request_: str, when_ms: int) -> None:
+def test_all_hexpire_variants_set_the_deadline(
+    client: EngineClient, request_: str, when_ms: int
+) -> None:
     do(client, "HSET h a 1 b 2")
     assert do(client, request_) == [1]
     assert do(client, "HPEXPIRETIME h FIELDS 3 a b x") == [when_ms, -1, -2]
@@ -58,7 +60,7 @@ def test_forms_of_a_time(client: EngineClient, request_: str, when_ms: int) -> N
     assert do(client, "HGETALL h") == [b"b", b"2"]
 
 
-def test_a_key_that_is_not_there(client: EngineClient) -> None:
+def test_missing_key_has_no_fields(client: EngineClient) -> None:
     for name in SETTERS:
         assert do(client, f"{name} h 10 FIELDS 2 a b") == [-2, -2]
     for name in (*GETTERS, "HPERSIST"):
@@ -78,7 +80,9 @@ def test_a_key_that_is_not_there(client: EngineClient) -> None:
         ("LT", "1 0 0", 1),
     ],
 )
-def test_conditions(client: EngineClient, condition: str, volatile: str, persistent: int) -> None:
+def test_hexpire_honors_its_conditions(
+    client: EngineClient, condition: str, volatile: str, persistent: int
+) -> None:
     """A field without TTL counts as one with an infinite TTL."""
     do(client, "HSET h a 1 b 2")
     replies = []
@@ -89,7 +93,7 @@ def test_conditions(client: EngineClient, condition: str, volatile: str, persist
     assert client("HEXPIRE", "h", 5, *condition.split(), "FIELDS", 1, "b") == [persistent]
 
 
-def test_a_time_that_has_come_deletes(client: EngineClient) -> None:
+def test_past_deadline_deletes_the_field(client: EngineClient) -> None:
     do(client, "HSET h a 1 b 2 c 3")
     assert do(client, "HEXPIRE h 0 FIELDS 3 a a x") == [2, -2, -2]
     assert do(client, "HPEXPIREAT h 1 FIELDS 1 b") == [2]
@@ -101,7 +105,7 @@ def test_a_time_that_has_come_deletes(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize("name", SETTERS)
-def test_errors_of_setters(client: EngineClient, name: str) -> None:
+def test_hexpire_rejects_invalid_arguments(client: EngineClient, name: str) -> None:
     do(client, "HSET h a 1")
     do(client, "SET s 1")
     arity = f"ERR wrong number of arguments for '{name.lower()}' command".encode()
@@ -130,7 +134,7 @@ def test_errors_of_setters(client: EngineClient, name: str) -> None:
     assert do(client, "HTTL h FIELDS 1 a") == [-1]
 
 
-def test_the_end_of_time(client: EngineClient) -> None:
+def test_deadline_has_an_upper_limit(client: EngineClient) -> None:
     do(client, "HSET h a 1")
     left_ms = TIME_MAX_MS - NOW_MS
     assert do(client, f"HPEXPIRE h {left_ms} FIELDS 1 a") == [1]
@@ -141,10 +145,10 @@ def test_the_end_of_time(client: EngineClient) -> None:
     assert b"invalid" in do(client, f"HEXPIREAT h {TIME_MAX_MS // 1000 + 1} FIELDS 1 a")
 
 
-# HPERSIST and the commands that ask
+# HPERSIST and the query commands
 
 
-def test_persist(client: EngineClient) -> None:
+def test_hpersist_removes_the_ttl(client: EngineClient) -> None:
     do(client, "HSET h a 1 b 2")
     do(client, "HEXPIRE h 10 FIELDS 1 a")
     assert do(client, "HPERSIST h FIELDS 3 a b x") == [1, -1, -2]
@@ -154,7 +158,7 @@ def test_persist(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize("name", [*GETTERS, "HPERSIST", "HGETDEL", "HGETEX"])
-def test_errors_of_the_others(client: EngineClient, name: str) -> None:
+def test_hpersist_and_queries_reject_invalid_arguments(client: EngineClient, name: str) -> None:
     do(client, "HSET h a 1")
     do(client, "SET s 1")
     for args, error in {
@@ -169,7 +173,7 @@ def test_errors_of_the_others(client: EngineClient, name: str) -> None:
         assert do(client, f"{name} {args}") == error, args
 
 
-# What other commands do to a TTL
+# Effects of other commands on a TTL
 
 
 @pytest.mark.parametrize(
@@ -194,7 +198,9 @@ def test_errors_of_the_others(client: EngineClient, name: str) -> None:
         ("HGETDEL h FIELDS 1 a", -2),
     ],
 )
-def test_ttl_after(client: EngineClient, request_: str, ttl: int) -> None:
+def test_other_commands_keep_or_clear_the_ttl(
+    client: EngineClient, request_: str, ttl: int
+) -> None:
     do(client, "HSET h a 1 b 2")
     do(client, "HEXPIRE h 100 FIELDS 1 a")
     do(client, request_)
@@ -222,8 +228,8 @@ def test_ttl_moves_with_the_key(client: EngineClient, request_: str, there: str)
     assert client("HLEN", key) == 1
 
 
-def test_encodings(client: EngineClient) -> None:
-    """A small hash stays listpackex when its last TTL goes."""
+def test_field_ttl_changes_the_encoding(client: EngineClient) -> None:
+    """A small hash stays listpackex after its last TTL is removed."""
     do(client, "HSET h a 1 b 2")
     assert do(client, "OBJECT ENCODING h") == b"listpack"
     do(client, "HEXPIRE h 100 FIELDS 1 a")
@@ -237,19 +243,19 @@ def test_encodings(client: EngineClient) -> None:
 # HGETEX, HGETDEL
 
 
-def test_hgetex(client: EngineClient) -> None:
+def test_hgetex_returns_fields_and_updates_ttls(client: EngineClient) -> None:
     do(client, "HSET h a 1 b 2 c 3")
     assert do(client, "HGETEX h FIELDS 2 a x") == [b"1", None]
     assert do(client, "HGETEX h EX 10 FIELDS 2 a x") == [b"1", None]
     assert do(client, "HTTL h FIELDS 2 a b") == [10, -1]
-    assert do(client, "HGETEX h PX 0 FIELDS 2 a b") == [b"1", b"2"], "still replied"
+    assert do(client, "HGETEX h PX 0 FIELDS 2 a b") == [b"1", b"2"], "the values are still returned"
     assert do(client, "HGETALL h") == [b"c", b"3"]
     assert do(client, "HGETEX h EXAT 1 FIELDS 2 c c") == [b"3", None]
     assert client("EXISTS", "h") == 0
 
 
-def test_errors_of_hgetex(client: EngineClient) -> None:
-    """Only at its place an option is one."""
+def test_hgetex_rejects_invalid_arguments(client: EngineClient) -> None:
+    """An option is recognized only in its proper position."""
     do(client, "HSET h a 1")
     for args, error in {
         "PXAT 1 1": NO_FIELDS,
@@ -263,7 +269,7 @@ def test_errors_of_hgetex(client: EngineClient) -> None:
         assert do(client, f"HGETEX h {args}") == error, args
 
 
-def test_hgetdel(client: EngineClient) -> None:
+def test_hgetdel_returns_and_deletes_fields(client: EngineClient) -> None:
     do(client, "HSET h a 1 b 2")
     assert do(client, "HGETDEL h FIELDS 3 a x a") == [b"1", None, None]
     assert do(client, "HGETDEL h FIELDS 1 b") == [b"2"]
@@ -273,7 +279,7 @@ def test_hgetdel(client: EngineClient) -> None:
 # HSETEX
 
 
-def test_hsetex(client: EngineClient) -> None:
+def test_hsetex_sets_fields_with_a_ttl(client: EngineClient) -> None:
     assert do(client, "HSETEX h EX 10 FIELDS 2 a 1 b 2") == 1
     assert do(client, "HTTL h FIELDS 2 a b") == [10, 10]
     assert do(client, "HSETEX h FNX FIELDS 2 b 5 c 5") == 0
@@ -283,13 +289,13 @@ def test_hsetex(client: EngineClient) -> None:
     assert do(client, "HPTTL h FIELDS 3 a b c") == [500, 500, 20_000]
     assert do(client, "HMGET h a b c") == [b"3", b"4", b"5"]
     client.clock.advance(501)
-    assert do(client, "HSETEX h FNX KEEPTTL FIELDS 1 a 6") == 1, "it was gone"
+    assert do(client, "HSETEX h FNX KEEPTTL FIELDS 1 a 6") == 1, "the field had expired"
     assert do(client, "HTTL h FIELDS 2 a b") == [-1, -2]
     assert do(client, "HSETEX nothing FXX FIELDS 1 a 1") == 0
     assert client("EXISTS", "nothing") == 0
 
 
-def test_hsetex_with_a_time_that_has_come(client: EngineClient) -> None:
+def test_hsetex_with_a_past_deadline_deletes_the_fields(client: EngineClient) -> None:
     assert do(client, "HSETEX h PX 0 FIELDS 2 a 1 b 2") == 1
     assert client("EXISTS", "h") == 0
     do(client, "HSET h a 1 b 2")
@@ -297,7 +303,7 @@ def test_hsetex_with_a_time_that_has_come(client: EngineClient) -> None:
     assert do(client, "HGETALL h") == [b"b", b"2"]
 
 
-def test_a_hash_of_fields_past_their_time(client: EngineClient) -> None:
+def test_hsetex_handles_a_hash_with_only_expired_fields(client: EngineClient) -> None:
     """A failed condition leaves no empty hash behind."""
     do(client, "HSETEX h PX 10 FIELDS 1 a 1")
     client.clock.advance(11)
@@ -305,7 +311,7 @@ def test_a_hash_of_fields_past_their_time(client: EngineClient) -> None:
     assert client("EXISTS", "h") == 0
 
 
-def test_errors_of_hsetex(client: EngineClient) -> None:
+def test_hsetex_rejects_invalid_arguments(client: EngineClient) -> None:
     do(client, "SET s 1")
     arity = b"ERR wrong number of arguments for 'hsetex' command"
     one_condition = b"ERR Only one of FXX or FNX arguments can be specified"
@@ -337,10 +343,10 @@ def test_errors_of_hsetex(client: EngineClient) -> None:
     assert client("EXISTS", "h") == 0
 
 
-# What others learn
+# Events and propagation
 
 
-def test_what_others_learn(client: EngineClient) -> None:
+def test_field_ttl_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
     tell = Observer(client).after
     do(client, "HSET h a 1 b 2 c 3 d 4")
     at = f"0:HPEXPIREAT h {NOW_MS + 5000}"
@@ -380,8 +386,8 @@ def test_what_others_learn(client: EngineClient) -> None:
         assert tell(*request.split()) == (told, commands), request
 
 
-def test_what_counts_as_a_change(client: EngineClient) -> None:
-    """How much, is told to nobody but `save` and INFO; that it counts, to the AOF too."""
+def test_dirty_counter_counts_changes(client: EngineClient) -> None:
+    """The amount matters only to `save` and INFO; whether it is zero also matters to the AOF."""
     do(client, "HSET h a 1 b 2")
     for request, dirty in (
         ("HEXPIRE h 5 FIELDS 3 a b x", 2),
@@ -398,7 +404,7 @@ def test_what_counts_as_a_change(client: EngineClient) -> None:
         assert client.engine.ks.dirty - before == dirty, request
 
 
-def test_a_hash_that_is_asked_for_a_ttl_is_ready_for_one(client: EngineClient) -> None:
+def test_hexpire_attempt_converts_the_encoding(client: EngineClient) -> None:
     for command in ("HEXPIRE h 100 FIELDS 1 no", "HGETEX h EX 100 FIELDS 1 no"):
         client("DEL", "h")
         client("HSET", "h", "a", "1")
@@ -416,7 +422,7 @@ def test_hsetex_counts_each_field_once(client: EngineClient) -> None:
     assert (client.engine.ks.dirty, client("EXISTS", "h")) == (dirty + 3, 0)
 
 
-def test_hsetex_looks_at_the_number_of_fields_when_there_is_one(client: EngineClient) -> None:
+def test_hsetex_checks_the_field_count_only_if_present(client: EngineClient) -> None:
     arity, number = (
         b"ERR wrong number of arguments for 'hsetex' command",
         b"ERR invalid number of fields",

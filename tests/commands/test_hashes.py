@@ -1,4 +1,4 @@
-"""Hash beside a dict, then the commands beside a real server."""
+"""The Hash type compared with a dict, and the hash commands compared with redis-server."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ seeds = st.integers(0, 99)
 
 
 class HashBesideDict(RuleBasedStateMachine):
-    """Every method, with a walk of SCAN under way all the time."""
+    """Exercises every method while a SCAN is in progress."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -90,7 +90,7 @@ class HashBesideDict(RuleBasedStateMachine):
             self.owed = set(self.twin)
         self.cursor, page = self.hash.scan(self.cursor, count)
         self.owed -= set(page)
-        assert self.cursor or not self.owed, "a field that was there all the time is missing"
+        assert self.cursor or not self.owed, "the scan missed a field that was present throughout"
 
     @rule()
     def copy(self) -> None:
@@ -118,7 +118,7 @@ HashBesideDict.TestCase.settings = settings(
 TestHashBesideDict = HashBesideDict.TestCase
 
 
-def test_encoding_by_content() -> None:
+def test_encoding_depends_on_the_content() -> None:
     six = {b"f%d" % number: b"1234" for number in range(6)}
     assert Hash.of(six, LIMITS).encoding(LIMITS) == b"listpack"
     for more in ({b"more": b""}, {b"f0": b"12345"}, {b"field": b""}):
@@ -134,7 +134,7 @@ def test_encoding_by_content() -> None:
 
 
 def feed(client: EngineClient) -> list[tuple[bytes, ...]]:
-    """A list that will hold what is propagated from now on."""
+    """Return a list that collects the commands propagated from now on."""
     argvs: list[tuple[bytes, ...]] = []
     client.engine.feeds.append(Listener(lambda unit: argvs.extend(argv for _, argv in unit)))
     client.engine.update_observers()
@@ -149,7 +149,7 @@ def both_versions(twin: Twin) -> Iterator[int]:
     yield 3
 
 
-def test_set_and_get(twin: Twin) -> None:
+def test_hset_and_hget_match_redis(twin: Twin) -> None:
     twin("HSET", "h", "a", 1)
     twin("HSET", "h", "a", 2, "b", 3, "c", "")
     twin("HMSET", "h", "b", 4, "d", 5)
@@ -176,13 +176,13 @@ def test_set_and_get(twin: Twin) -> None:
     assert twin.ours.session.db.peek(b"h") is None
 
 
-def test_missing_keys(twin: Twin) -> None:
+def test_missing_keys_match_redis(twin: Twin) -> None:
     for name in ("HGET", "HMGET", "HSTRLEN", "HEXISTS", "HDEL"):
         twin(name, "missing", "a")
     twin("HLEN", "missing")
 
 
-def test_random_fields(twin: Twin) -> None:
+def test_hrandfield_matches_redis(twin: Twin) -> None:
     for _ in both_versions(twin):
         for count in (0, 2, -2):
             twin("HRANDFIELD", "missing", count)
@@ -198,7 +198,7 @@ def test_random_fields(twin: Twin) -> None:
 
 
 @pytest.mark.parametrize("size", [3, 100, 700])
-def test_random_fields_of_larger_hashes(client: EngineClient, size: int) -> None:
+def test_hrandfield_samples_larger_hashes(client: EngineClient, size: int) -> None:
     content = {b"f%d" % number: b"v%d" % number for number in range(size)}
     client("HSET", "h", *[text for pair in content.items() for text in pair])
     for count in (1, size // 2, size - 1, -2 * size):
@@ -244,13 +244,13 @@ WRONG = [
 
 
 @pytest.mark.parametrize("request_", WRONG, ids=lambda argv: " ".join(map(str, argv)))
-def test_wrong_type_and_wrong_arguments(twin: Twin, request_: tuple[Any, ...]) -> None:
+def test_type_and_argument_errors_match_redis(twin: Twin, request_: tuple[Any, ...]) -> None:
     twin(*request_)
     twin("SET", "k", "text")
     twin(*request_)
 
 
-def test_increments(twin: Twin) -> None:
+def test_hincrby_matches_redis(twin: Twin) -> None:
     for field, by in [("n", 5), ("n", -7), ("n", 2**63 - 1), ("n", 10), ("x", "1.5"), ("x", "")]:
         twin("HINCRBY", "h", field, by)
     twin("HSET", "h", "text", "abc", "blank", " 1", "zeros", "007", "large", 2**63)
@@ -263,7 +263,7 @@ def test_increments(twin: Twin) -> None:
 @pytest.mark.parametrize(
     "by", ["0.1", "-3", "5.0e3", "1e17", "3.0e-5", "0x10", "1e400", "nan", "inf", "-inf", " 1"]
 )
-def test_float_increments(twin: Twin, by: str) -> None:
+def test_hincrbyfloat_matches_redis(twin: Twin, by: str) -> None:
     twin("HSET", "h", "inf", "inf", "f", "10.5")
     for field in ("f", "new", "inf"):
         twin("HINCRBYFLOAT", "h", field, by)
@@ -289,7 +289,7 @@ def test_encodings_follow_the_configuration() -> None:
     assert encoding(client, "hinted") == b"hashtable"
 
 
-def test_scan_of_a_large_hash(client: EngineClient) -> None:
+def test_hscan_returns_all_fields_of_a_large_hash(client: EngineClient) -> None:
     content = {b"f%d" % number: b"v%d" % number for number in range(600)}
     client("HMSET", "h", *[text for pair in content.items() for text in pair])
     found: dict[bytes, bytes] = {}
@@ -310,7 +310,7 @@ def test_replies_inside_a_transaction_do_not_change_afterwards(client: EngineCli
     assert reply == {b"a": b"1"}
 
 
-def test_what_is_propagated(client: EngineClient) -> None:
+def test_hash_commands_are_propagated(client: EngineClient) -> None:
     argvs = feed(client)
     client("HSET", "h", "a", "1.5")
     client("HINCRBYFLOAT", "h", "a", "0.1")
@@ -327,7 +327,7 @@ def test_what_is_propagated(client: EngineClient) -> None:
     ]
 
 
-def test_what_counts_as_a_change(client: EngineClient) -> None:
+def test_dirty_counter_counts_changes(client: EngineClient) -> None:
     ks = client.engine.ks
     for request_, dirty in [
         ("HSET h a 1 b 2", 2),

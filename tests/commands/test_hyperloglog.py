@@ -1,4 +1,4 @@
-"""HyperLogLogs: the same bytes, estimates and errors as a real server."""
+"""HyperLogLog: the same bytes, estimates and errors as redis-server."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ def elements(seed: int, count: int) -> list[bytes]:
 
 
 def with_opcodes(*opcodes: int) -> bytes:
-    """A sparse value of these opcodes, whatever they say."""
+    """Build a sparse value from arbitrary opcodes."""
     return b"HYLL\x01\0\0\0" + bytes(7) + b"\x80" + bytes(opcodes)
 
 
 def odd_sparse(rng: random.Random) -> bytes:
-    """A value as no server would make it, but right: short runs, equal neighbours."""
+    """Build a valid but non-canonical sparse value: short runs and equal neighbors."""
     left, opcodes = hll.REGISTERS, b""
     while left:
         kind = rng.random()
@@ -47,7 +47,7 @@ def odd_sparse(rng: random.Random) -> bytes:
 
 
 def same_value(twin: Twin, key: str) -> bytes:
-    """Compare the value and what is said of it."""
+    """Compare the value and its metadata on both servers."""
     value: bytes = twin("GET", key)
     twin("PFDEBUG", "ENCODING", key)
     twin("PFDEBUG", "DECODE", key)
@@ -77,7 +77,7 @@ def test_registers_are_the_highest_ranks(count: int) -> None:
 
 @given(st.lists(st.tuples(st.integers(0, 16383), st.integers(1, 51)), max_size=40))
 @settings(max_examples=50, deadline=None)
-def test_raising_at_once_is_raising_one_by_one(pairs: list[tuple[int, int]]) -> None:
+def test_bulk_register_update_equals_single_updates(pairs: list[tuple[int, int]]) -> None:
     by_steps, at_once = hll.empty(), hll.empty()
     wanted = bytearray(hll.REGISTERS)
     for index, rank in pairs:
@@ -112,7 +112,7 @@ def test_a_union_refuses_another_number_of_registers(opcodes: bytes) -> None:
         hll.Union().add(hll.empty()[: hll.HEADER_BYTES] + opcodes)
 
 
-def test_estimates_stay_near_the_truth() -> None:
+def test_estimates_are_close_to_the_true_count() -> None:
     value = hll.empty()
     for number in range(1, 30_001):
         hll.add(value, b"%d" % number, SPARSE_MAX_BYTES)
@@ -128,7 +128,7 @@ def test_impossible_registers_have_the_highest_estimate() -> None:
 
 
 @pytest.mark.parametrize("size", range(26))
-def test_elements_of_every_length(twin: Twin, size: int) -> None:
+def test_elements_of_every_length_match_redis(twin: Twin, size: int) -> None:
     for seed in range(3):
         twin("PFADD", "h", random.Random(seed).randbytes(size))
     same_value(twin, "h")
@@ -143,11 +143,11 @@ def test_pfadd_makes_the_same_bytes(twin: Twin) -> None:
         value = same_value(twin, "h")
         encodings.add(value[4])
         twin("PFCOUNT", "h")
-        twin("GET", "h")  # now with the count
+        twin("GET", "h")  # now with the cached count
     assert encodings == {0, 1}
 
 
-def test_pfadd_of_nothing(twin: Twin) -> None:
+def test_pfadd_without_elements_matches_redis(twin: Twin) -> None:
     twin("PFADD", "h")
     same_value(twin, "h")
     twin("PFADD", "h")
@@ -159,7 +159,7 @@ def test_pfadd_of_nothing(twin: Twin) -> None:
 
 
 @pytest.mark.parametrize("limit", [0, 18, 40, 16000])
-def test_the_limit_of_sparse_values(twin: Twin, limit: int) -> None:
+def test_sparse_size_limit_matches_redis(twin: Twin, limit: int) -> None:
     twin("CONFIG", "SET", "hll-sparse-max-bytes", limit)
     try:
         for element in elements(3, 60):
@@ -181,7 +181,7 @@ def test_a_high_rank_makes_a_value_dense(twin: Twin) -> None:
     assert hll.registers(value)[6:9] == bytes([0, 33, 0])
 
 
-def test_values_written_by_others(twin: Twin) -> None:
+def test_non_canonical_values_match_redis(twin: Twin) -> None:
     rng = random.Random(4)
     for _ in range(60):
         twin("SET", "x", odd_sparse(rng))
@@ -193,7 +193,7 @@ def test_values_written_by_others(twin: Twin) -> None:
         same_value(twin, "x")
 
 
-def test_a_value_goes_on_in_the_other_server(twin: Twin) -> None:
+def test_values_are_portable_between_the_servers(twin: Twin) -> None:
     for count in (50, 3000):
         twin.ours("PFADD", "a", *elements(count, count))
         twin.real("PFADD", "b", *elements(count + 1, count))
@@ -206,7 +206,7 @@ def test_a_value_goes_on_in_the_other_server(twin: Twin) -> None:
         same_value(twin, "d")
 
 
-def test_pfcount(twin: Twin) -> None:
+def test_pfcount_matches_redis(twin: Twin) -> None:
     twin("PFCOUNT", "missing")
     twin("PFCOUNT", "missing", "missing")
     for key, seed in (("a", 1), ("b", 2), ("c", 1)):
@@ -258,7 +258,7 @@ def test_pfmerge_keeps_the_time_to_live(client: EngineClient) -> None:
     ],
     ids=len,
 )
-def test_strings_that_are_none(twin: Twin, value: bytes) -> None:
+def test_non_hll_strings_are_rejected(twin: Twin, value: bytes) -> None:
     twin("SET", "s", value)
     twin("PFADD", "good", "x")
     for request in ("PFADD s x", "PFADD s", "PFCOUNT s", "PFCOUNT good s", "PFMERGE s good",
@@ -281,7 +281,7 @@ def test_strings_that_are_none(twin: Twin, value: bytes) -> None:
     ],
     ids=str,
 )
-def test_corrupt_values(twin: Twin, opcodes: tuple[int, ...]) -> None:
+def test_corrupt_values_match_redis(twin: Twin, opcodes: tuple[int, ...]) -> None:
     for request in ("PFCOUNT s", "PFCOUNT s good", "PFMERGE new s", "PFMERGE s good",
                     "PFDEBUG GETREG s", "PFDEBUG TODENSE s"):  # fmt: skip
         twin("SET", "s", with_opcodes(*opcodes))
@@ -290,19 +290,19 @@ def test_corrupt_values(twin: Twin, opcodes: tuple[int, ...]) -> None:
         twin("EXISTS", "new")
 
 
-def test_corrupt_values_that_would_be_huge(client: EngineClient) -> None:
+def test_corrupt_values_with_huge_runs_are_rejected(client: EngineClient) -> None:
     for opcode in (b"\x7f\xff", b"\x3f"):
         client("SET", "s", with_opcodes() + opcode * 1_000_000)
         assert client("PFCOUNT", "s") == CORRUPT
 
 
-def test_adding_behind_the_end_of_a_corrupt_value(twin: Twin) -> None:
+def test_pfadd_beyond_the_end_of_a_corrupt_value_matches_redis(twin: Twin) -> None:
     twin("SET", "s", with_opcodes(0x40, 0x00))
     assert twin("PFADD", "s", "x") == CORRUPT
     twin("GET", "s")
 
 
-def test_other_types(twin: Twin) -> None:
+def test_wrong_type_errors_match_redis(twin: Twin) -> None:
     twin("RPUSH", "l", "x")
     twin("PFADD", "good", "x")
     for request in ("PFADD l x", "PFCOUNT l", "PFCOUNT good l", "PFMERGE l good", "PFMERGE good l",
@@ -314,7 +314,7 @@ def test_other_types(twin: Twin) -> None:
 
 
 def dirt_of(twin: Twin, *args: object) -> None:
-    """The command, what it adds to the count of changes, and to hits and misses."""
+    """Run a command and compare what it adds to the dirty, hit and miss counters."""
 
     def figures() -> tuple[bytes, ...]:
         info = twin.real("INFO", "everything")
@@ -331,7 +331,7 @@ def dirt_of(twin: Twin, *args: object) -> None:
     assert [b - a for a, b in zip(before_ours, ours(), strict=True)] == moved, args
 
 
-def test_how_much_changes(twin: Twin) -> None:
+def test_dirty_counter_matches_redis(twin: Twin) -> None:
     for request in ("PFADD a x y z", "PFADD a x y", "PFADD a x v w", "PFADD b", "PFADD b",
                     "PFCOUNT a", "PFCOUNT a", "PFCOUNT b", "PFCOUNT a b none", "PFMERGE c a b none",
                     "PFMERGE c", "PFDEBUG ENCODING c", "PFDEBUG TODENSE c", "PFDEBUG TODENSE c",
@@ -339,7 +339,7 @@ def test_how_much_changes(twin: Twin) -> None:
         dirt_of(twin, *request.split())
 
 
-def test_events_and_propagation(client: EngineClient) -> None:
+def test_hll_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
     observer = Observer(client)
     assert observer.after("PFADD", "h", "x") == (["0:h new", "0:h pfadd"], ["0:PFADD h x"])
     assert observer.after("PFADD", "h", "x") == ([], [])
@@ -354,17 +354,17 @@ def test_events_and_propagation(client: EngineClient) -> None:
 def test_counting_touches_a_watched_key(twin: Twin) -> None:
     other = twin.another()
     twin("PFADD", "h", "x")
-    for touched in (True, False):  # the second time the count is known
+    for touched in (True, False):  # the second time, the count is cached
         other("WATCH", "h")
         twin("PFCOUNT", "h")
         other("MULTI")
         assert (other("EXEC") != []) == touched
 
 
-# For tests of the server
+# Debugging commands
 
 
-def test_pfdebug(twin: Twin) -> None:
+def test_pfdebug_matches_redis(twin: Twin) -> None:
     twin("PFADD", "h", *elements(9, 50))
     for request in ("decode h", "encoding h", "nonsense h", "GETREG h", "DECODE h", "ENCODING h",
                     "TODENSE h", "GETREG none"):  # fmt: skip
@@ -372,7 +372,7 @@ def test_pfdebug(twin: Twin) -> None:
     twin("PFDEBUG", "GETREG")
 
 
-def test_pfselftest(twin: Twin) -> None:
+def test_pfselftest_passes(twin: Twin) -> None:
     twin("PFSELFTEST")
 
 

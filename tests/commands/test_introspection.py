@@ -1,4 +1,4 @@
-"""COMMAND and its subcommands. What they say about each command is compared in test_specs."""
+"""COMMAND and its subcommands. The data for each command are compared in test_specs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ OURS = (b"display_text", b"notes")
 
 
 def skeleton(reply: Any) -> Any:
-    """The types of a reply, without the entries for ``OURS``."""
+    """Return the types in a reply, without the entries for ``OURS``."""
     if isinstance(reply, tuple) and reply[0] == "map":
         pairs = [(key, value) for key, value in reply[1] if key not in OURS]
         return ("map", [(key, skeleton(value)) for key, value in pairs])
@@ -31,7 +31,7 @@ def skeleton(reply: Any) -> Any:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_shapes(twin: Twin, protocol: int) -> None:
+def test_reply_types_match_redis(twin: Twin, protocol: int) -> None:
     twin.real("HELLO", protocol)
     twin.ours("HELLO", protocol)
     for names in (["get", "Set", "nope", "sort", "config|get", "get|x", "config|x", "a|b|c"],
@@ -46,7 +46,7 @@ def test_shapes(twin: Twin, protocol: int) -> None:
             assert skeleton(real) == skeleton(ours)
 
 
-def test_all_commands(client: EngineClient) -> None:
+def test_command_count_and_docs_cover_all_commands(client: EngineClient) -> None:
     tops = list(command_table().served())
     assert client("COMMAND", "COUNT") == len(tops)
     assert [entry[0].decode() for entry in client("COMMAND")] == [entry.name for entry in tops]
@@ -55,7 +55,7 @@ def test_all_commands(client: EngineClient) -> None:
     assert [name.decode() for name in docs[::2]] == [entry.name for entry in tops]
 
 
-def test_docs_of_an_argument(client: EngineClient) -> None:
+def test_command_docs_describe_arguments(client: EngineClient) -> None:
     client("HELLO", 3)
     ((name, docs),) = client("COMMAND", "DOCS", "LPOP")[1]
     fields = dict(docs[1])
@@ -67,7 +67,7 @@ def test_docs_of_an_argument(client: EngineClient) -> None:
     ])  # fmt: skip
 
 
-def test_list(twin: Twin, client: EngineClient) -> None:
+def test_command_list_filters_commands(twin: Twin, client: EngineClient) -> None:
     names = {entry.name.encode() for entry in command_table().all()}
     assert set(client("COMMAND", "LIST")) == names
     known = set(twin.real("COMMAND", "LIST"))
@@ -82,7 +82,7 @@ def test_list(twin: Twin, client: EngineClient) -> None:
         twin("COMMAND", "LIST", *wrong)
 
 
-def test_getkeys(twin: Twin) -> None:
+def test_getkeys_matches_redis(twin: Twin) -> None:
     for argv in (
         "SET a b GET", "set a b", "MSET a 1 b 2", "SORT a BY x GET y STORE z", "SORT_RO a GET x",
         "LMPOP 2 a b LEFT", "BITFIELD a GET u8 0", "BITFIELD a SET u8 0 1", "OBJECT ENCODING k",
@@ -99,14 +99,14 @@ def test_getkeys(twin: Twin) -> None:
         assert ours == theirs
 
 
-def test_getkeys_of_a_container(client: EngineClient) -> None:
+def test_getkeys_rejects_a_container_command(client: EngineClient) -> None:
     assert client("COMMAND", "GETKEYS", "OBJECT") == b"ERR The command has no key arguments"
     assert client("COMMAND", "GETKEYS", "GET") == (
         b"ERR Invalid number of arguments specified for command"
     )
 
 
-def test_errors_and_help(twin: Twin) -> None:
+def test_errors_and_help_match_redis(twin: Twin) -> None:
     twin("COMMAND", "NOPE")
     twin("COMMAND", "COUNT", "x")
     lines = twin.ours("COMMAND", "HELP")

@@ -1,4 +1,4 @@
-"""Generic commands on keys, against a real server where both can be asked the same."""
+"""Generic key commands, compared with redis-server where it supports them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support import EngineClient, Twin, new_client
 from tests.support.observe import Observer
 
 
-def test_existence(twin: Twin) -> None:
+def test_existence_commands_match_redis(twin: Twin) -> None:
     twin("MSET", "a", 1, "b", 2)
     twin("RPUSH", "l", "x")
     for name in ("EXISTS", "TOUCH", "DEL", "UNLINK"):
@@ -32,7 +32,7 @@ def test_existence(twin: Twin) -> None:
     twin("DBSIZE")
 
 
-def test_keys(twin: Twin) -> None:
+def test_keys_matches_redis(twin: Twin) -> None:
     for key in ("", "hello", "hallo", "h*llo", "hxlo", "a\x00b"):
         twin("SET", key, 1)
     for pattern in ("*", "h*", "h?llo", "h\\*llo", "h[ae]llo", "[", "", "**", "nothing"):
@@ -43,8 +43,8 @@ def test_keys(twin: Twin) -> None:
 @pytest.mark.parametrize(
     "cursor", ["0", "+0", "-0", "7x", "1 ", "18446744073709551615", "18446744073709551616"]
 )
-def test_scan_cursor(twin: Twin, cursor: str) -> None:
-    twin("SCAN", cursor)  # of an empty database: any cursor is at its end
+def test_scan_cursor_parsing_matches_redis(twin: Twin, cursor: str) -> None:
+    twin("SCAN", cursor)  # in an empty database, any cursor is at the end
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_scan_cursor(twin: Twin, cursor: str) -> None:
         ("COUNT", "1000", "MATCH", "*", "TYPE", "string"), ("COUNT", "9223372036854775807"),
     ],
 )  # fmt: skip
-def test_scan_options(twin: Twin, options: tuple[str, ...]) -> None:
+def test_scan_options_match_redis(twin: Twin, options: tuple[str, ...]) -> None:
     twin("MSET", "k1", 1, "k2", 2, "x", 3)
     twin("RPUSH", "list", 1)
     expected, got = twin.real("SCAN", 0, *options), twin.ours("SCAN", 0, *options)
@@ -101,7 +101,7 @@ def test_scan_deletes_expired_keys(client: EngineClient) -> None:
     assert observer.propagated() == ["0:DEL short"]
 
 
-def test_randomkey(client: EngineClient) -> None:
+def test_randomkey_returns_live_keys(client: EngineClient) -> None:
     assert client("RANDOMKEY") is None
     for key in "abc":
         client("SET", key, 1)
@@ -110,7 +110,7 @@ def test_randomkey(client: EngineClient) -> None:
     assert {client("RANDOMKEY") for _ in range(50)} == {b"b", b"c"}
 
 
-def test_randomkey_where_expired_keys_must_stay(client: EngineClient) -> None:
+def test_randomkey_terminates_when_expired_keys_cannot_be_deleted(client: EngineClient) -> None:
     client("SET", "a", 1)
     client("PEXPIRE", "a", 1)
     client.clock.advance(2)
@@ -118,7 +118,7 @@ def test_randomkey_where_expired_keys_must_stay(client: EngineClient) -> None:
     assert client("RANDOMKEY") == b"a"
 
 
-def test_rename(twin: Twin) -> None:
+def test_rename_matches_redis(twin: Twin) -> None:
     twin("RENAME", "nothing", "x")
     twin("RENAMENX", "nothing", "nothing")
     twin("SET", "a", 1)
@@ -138,7 +138,7 @@ def test_rename(twin: Twin) -> None:
     twin.unordered("KEYS", "*")
 
 
-def test_copy(twin: Twin) -> None:
+def test_copy_matches_redis(twin: Twin) -> None:
     twin("COPY", "nothing", "x")
     twin("SET", "a", 1)
     twin("EXPIRE", "a", 100)
@@ -180,7 +180,7 @@ def _filled(value: Any, name: str, content: object) -> Any:
     return value
 
 
-def test_move(twin: Twin) -> None:
+def test_move_matches_redis(twin: Twin) -> None:
     twin("MOVE", "nothing", 1)
     twin("SET", "a", 1)
     twin("EXPIRE", "a", 100)
@@ -207,7 +207,7 @@ def test_move(twin: Twin) -> None:
         (("MOVE", "a", "1"), ["1:a new", "0:a move_from", "1:a move_to"], ["0:MOVE a 1"]),
     ],
 )
-def test_what_others_learn(
+def test_key_commands_emit_events_and_are_propagated(
     client: EngineClient, args: tuple[str, ...], events: list[str], commands: list[str]
 ) -> None:
     client("SET", "a", 1)
@@ -225,7 +225,7 @@ def test_what_others_learn(
         ("EVAL return{redis.call('scan',0)} 0", ["0:MULTI", "0:DEL a", "0:DEL b", "0:EXEC"]),
     ],
 )
-def test_keys_that_were_only_come_across_expire_one_by_one(
+def test_keys_expired_in_passing_are_propagated_individually(
     client: EngineClient, request_: str, told: list[str]
 ) -> None:
     client("SET", "a", 1, "PX", 1)
@@ -235,7 +235,7 @@ def test_keys_that_were_only_come_across_expire_one_by_one(
     assert Observer(client).after("MSET", "c", 1)[1] == ["0:MSET c 1"]
 
 
-def test_what_counts_as_hit_and_as_use(client: EngineClient) -> None:
+def test_hits_and_accesses_are_counted(client: EngineClient) -> None:
     ks = client.engine.ks
     client("SET", "a", 1)
     client.clock.advance(9000)
@@ -251,7 +251,7 @@ def test_what_counts_as_hit_and_as_use(client: EngineClient) -> None:
     assert (ks.hits, ks.misses) == (6, 4)
 
 
-def test_rename_carries_the_use_counter(client: EngineClient) -> None:
+def test_rename_keeps_the_lfu_counter(client: EngineClient) -> None:
     client.engine.config.set([("maxmemory-policy", "allkeys-lfu")])
     client("SET", "a", 1)
     client.engine.ks.dbs[0].set_frequency(b"a", 200)

@@ -1,4 +1,4 @@
-"""Lists: the type beside a plain Python list, the commands beside a real server."""
+"""The list type compared with a Python list, and the list commands compared with redis-server."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ fills = st.sampled_from([-1, 3, 16, 1000])
 
 
 class ListBesideList(RuleBasedStateMachine):
-    """Every method, against the twin, with a limit that changes all the time."""
+    """Every method compared with the model, under a changing size limit."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -135,7 +135,7 @@ def test_sizes_are_those_of_a_listpack(twin: Twin) -> None:
     assert [entry_bytes(b"x" * size) - size for size in sizes] == [4, 7, 7, 8, 9]
 
 
-# Encoding: Redis 7.2 tells listpack from quicklist, 7.0 does not
+# Encoding: Redis 7.2 distinguishes listpack from quicklist, 7.0 does not
 
 
 def encoding(client: EngineClient, key: bytes = b"l") -> bytes:
@@ -144,7 +144,7 @@ def encoding(client: EngineClient, key: bytes = b"l") -> bytes:
     return value.encoding(client.engine.config)
 
 
-def test_a_list_that_outgrows_the_limit_comes_back_at_half_of_it(client: EngineClient) -> None:
+def test_quicklist_converts_back_at_half_the_limit(client: EngineClient) -> None:
     client("RPUSH", "l", *("x" * 97 for _ in range(81)))
     assert encoding(client) == b"listpack"  # 7 + 81 * 100 bytes
     client("RPUSH", "l", "x" * 84)
@@ -157,7 +157,7 @@ def test_a_list_that_outgrows_the_limit_comes_back_at_half_of_it(client: EngineC
     assert encoding(client) == b"listpack"
 
 
-def test_a_limit_in_entries() -> None:
+def test_size_limit_can_be_a_number_of_entries() -> None:
     client = new_client(list_max_listpack_size=4)
     client("RPUSH", "l", 1, 2, 3, 4)
     assert encoding(client) == b"listpack"
@@ -193,7 +193,7 @@ def test_long_lists_are_counted_again_when_they_shrink(client: EngineClient) -> 
 # Commands
 
 
-def test_push(twin: Twin) -> None:
+def test_push_matches_redis(twin: Twin) -> None:
     for command in ("LPUSH", "RPUSH", "LPUSHX", "RPUSHX"):
         twin(command, "l")
         twin(command, f"{command}x", "a")
@@ -204,7 +204,7 @@ def test_push(twin: Twin) -> None:
 
 
 @pytest.mark.parametrize("command", ["LPOP", "RPOP"])
-def test_pop(twin: Twin, command: str) -> None:
+def test_pop_matches_redis(twin: Twin, command: str) -> None:
     twin("RPUSH", "l", *"abcdefgh")
     twin("SET", "s", 1)
     for args in (
@@ -214,7 +214,7 @@ def test_pop(twin: Twin, command: str) -> None:
         twin(command, *args)
 
 
-def test_index_and_set(twin: Twin) -> None:
+def test_lindex_and_lset_match_redis(twin: Twin) -> None:
     twin("RPUSH", "l", *"abc")
     twin("SET", "s", 1)
     for index in (0, 2, 3, -1, -3, -4, "x", 2**63, "1.0"):
@@ -228,7 +228,7 @@ def test_index_and_set(twin: Twin) -> None:
     twin("LLEN", "l")
 
 
-def test_range_and_trim(twin: Twin) -> None:
+def test_lrange_and_ltrim_match_redis(twin: Twin) -> None:
     bounds = (0, 1, 4, 5, 9, -1, -2, -5, -6, -99)
     for start in bounds:
         for stop in bounds:
@@ -244,14 +244,14 @@ def test_range_and_trim(twin: Twin) -> None:
             twin("LTRIM", key, *args)
 
 
-def test_range_of_a_long_list(twin: Twin) -> None:
+def test_lrange_of_a_long_list_matches_redis(twin: Twin) -> None:
     for _ in range(6):
         twin("RPUSH", "l", *range(1000))
     for start, stop in ((0, 9), (5990, -1), (3000, 3009), (2500, 3500), (2990, 5990)):
         twin("LRANGE", "l", start, stop)
 
 
-def test_insert(twin: Twin) -> None:
+def test_linsert_matches_redis(twin: Twin) -> None:
     twin("RPUSH", "l", *"abcb")
     twin("SET", "s", 1)
     for args in (
@@ -264,7 +264,7 @@ def test_insert(twin: Twin) -> None:
 
 
 @pytest.mark.parametrize("count", [0, 1, -1, 2, -2, 10, -10, 99, "x"])
-def test_remove(twin: Twin, count: Any) -> None:
+def test_lrem_matches_redis(twin: Twin, count: Any) -> None:
     twin("RPUSH", "l", *"abacabadab" * 4)
     twin("LREM", "l", count, "a")
     twin("LRANGE", "l", 0, -1)
@@ -277,7 +277,7 @@ def test_remove(twin: Twin, count: Any) -> None:
     twin("LREM", "s", count, "a")
 
 
-def test_positions(twin: Twin) -> None:
+def test_lpos_matches_redis(twin: Twin) -> None:
     twin("RPUSH", "l", *"abcabcabcx")
     twin("SET", "s", 1)
     twin("LPOS", "l", "b")
@@ -295,7 +295,7 @@ def test_positions(twin: Twin) -> None:
             twin("LPOS", key, "b", *args)
 
 
-def test_the_least_integer_is_no_rank_and_no_count(client: EngineClient) -> None:
+def test_minimum_integer_is_rejected_as_rank_and_count(client: EngineClient) -> None:
     """New in 7.2."""
     bounds = (
         b"ERR value is out of range, value must between -9223372036854775807 "
@@ -306,7 +306,7 @@ def test_the_least_integer_is_no_rank_and_no_count(client: EngineClient) -> None
     assert client("LREM", "l", -(2**63), "a") == bounds
 
 
-def test_move(twin: Twin) -> None:
+def test_lmove_matches_redis(twin: Twin) -> None:
     sides = ("LEFT", "RIGHT", "left", "MID")
     twin("SET", "s", 1)
     for source in sides:
@@ -328,7 +328,7 @@ def test_move(twin: Twin) -> None:
     twin("LLEN", "one")
 
 
-def test_multi_pop(twin: Twin) -> None:
+def test_lmpop_matches_redis(twin: Twin) -> None:
     twin("RPUSH", "l", *"abcdef")
     twin("RPUSH", "m", *"abcdef")
     twin("SET", "s", 1)
@@ -345,7 +345,7 @@ def test_multi_pop(twin: Twin) -> None:
             twin("BLMPOP", 0, *args)
 
 
-def test_nulls_and_shapes_under_resp3(client: EngineClient) -> None:
+def test_resp3_nulls_and_reply_types_are_correct(client: EngineClient) -> None:
     client.session.resp3 = True
     for args in (
         ["LPOP", "no"], ["LPOP", "no", 1], ["LINDEX", "no", 1], ["LPOS", "no", 1],
@@ -355,7 +355,7 @@ def test_nulls_and_shapes_under_resp3(client: EngineClient) -> None:
         assert client.take() == b"_\r\n"
 
 
-def test_random_commands(twin: Twin) -> None:
+def test_random_list_commands_match_redis(twin: Twin) -> None:
     rng = random.Random(7)
     keys = ("k1", "k2")
     for _ in range(600):
@@ -371,11 +371,11 @@ def test_random_commands(twin: Twin) -> None:
     twin.ours.engine.ks._check()
 
 
-# What others derive from changes
+# Events and propagation
 
 
 def observed(client: EngineClient) -> tuple[list[Any], list[Any]]:
-    """Events and propagated commands from now on."""
+    """Record events and propagated commands from now on."""
     events: list[Any] = []
     commands: list[Any] = []
     engine = client.engine
@@ -393,7 +393,7 @@ def observed(client: EngineClient) -> tuple[list[Any], list[Any]]:
 
 
 @pytest.mark.pure
-def test_events_and_dirty_counts(client: EngineClient) -> None:
+def test_list_commands_emit_events_and_count_changes(client: EngineClient) -> None:
     events, _ = observed(client)
     for args, expected, dirty in (
         (["RPUSH", "l", "a", "b", "c"], ["l:rpush"], 3),
@@ -421,7 +421,7 @@ def test_events_and_dirty_counts(client: EngineClient) -> None:
 
 
 @pytest.mark.pure
-def test_propagation(client: EngineClient) -> None:
+def test_list_commands_are_propagated(client: EngineClient) -> None:
     _, commands = observed(client)
     for args, expected in (
         ("RPUSH l a b c d e f g", "RPUSH l a b c d e f g"),
@@ -443,7 +443,7 @@ def test_propagation(client: EngineClient) -> None:
         assert propagated == ([expected] if expected else []), args
 
 
-def test_results_of_blocking_pops_without_waiting(twin: Twin) -> None:
+def test_blocking_pops_return_available_elements_immediately(twin: Twin) -> None:
     twin("RPUSH", "l", *"abcdefghij")
     twin("SET", "s", 1)
     for args in (
@@ -460,13 +460,13 @@ def test_results_of_blocking_pops_without_waiting(twin: Twin) -> None:
         twin(*args)
 
 
-def test_null_kinds(client: EngineClient) -> None:
+def test_pop_returns_the_right_kind_of_null(client: EngineClient) -> None:
     assert client("LPOP", "no", 1) == NullArray()
     assert client("LMPOP", 1, "no", "LEFT") == NullArray()
     assert client("LPOP", "no") is None
 
 
-def test_linsert_makes_room_before_it_looks_for_the_pivot(client: EngineClient) -> None:
+def test_linsert_converts_the_encoding_before_searching_the_pivot(client: EngineClient) -> None:
     client("CONFIG", "SET", "list-max-listpack-size", "4")
     client("RPUSH", "l", "a", "b", "c", "d")
     assert client("OBJECT", "ENCODING", "l") == b"listpack"

@@ -1,4 +1,4 @@
-"""MIGRATE to a real server, from a real one and from ours."""
+"""MIGRATE to redis-server, from redis-server and from pyredis."""
 
 from __future__ import annotations
 
@@ -49,8 +49,10 @@ def address(client: WireClient) -> tuple[str, int]:
         "a 0 -5 AUTH2 default secret", "a 99 1000 AUTH secret", "a 3 1000 AUTH secret COPY",
     ],
 )  # fmt: skip
-def test_one_key(source: Twin, target: WireClient, options: str) -> None:
-    """An unknown database comes before another than 0: redis-server keeps its connections."""
+def test_migrating_one_key_matches_redis(source: Twin, target: WireClient, options: str) -> None:
+    """The invalid database is tried before a valid nonzero one, as redis-server caches
+    connections.
+    """
     source("SET", "a", "1")
     request = ["MIGRATE", *address(target), *options.split()]
     expected = source.real(*request)
@@ -62,7 +64,7 @@ def test_one_key(source: Twin, target: WireClient, options: str) -> None:
     source("EXISTS", "a")
 
 
-def test_many_keys(source: Twin, target: WireClient) -> None:
+def test_migrating_many_keys_matches_redis(source: Twin, target: WireClient) -> None:
     many = ["MIGRATE", *address(target), "", 0, 1000, "AUTH", "secret"]
     for options in (["KEYS"], ["KEYS", "a", "missing", "c"], ["REPLACE", "KEYS", "a", "b", "a"]):
         source("MSET", "a", 1, "b", 2, "c", 3)
@@ -75,7 +77,7 @@ def test_many_keys(source: Twin, target: WireClient) -> None:
         source("EXISTS", "a", "b", "c")
 
 
-def test_time_to_live_and_value(source: Twin, target: WireClient) -> None:
+def test_migrate_transfers_value_and_ttl(source: Twin, target: WireClient) -> None:
     ours = source.ours
     ours("RPUSH", "list", *range(300))
     ours("PEXPIRE", "list", 50_000)
@@ -85,7 +87,7 @@ def test_time_to_live_and_value(source: Twin, target: WireClient) -> None:
     assert 40_000 < target("PTTL", "list") <= 50_000
 
 
-def test_nobody_there(source: Twin) -> None:
+def test_unreachable_target_keeps_the_key(source: Twin) -> None:
     source("SET", "a", 1)
     port = free_port()
     source("MIGRATE", "127.0.0.1", port, "a", 0, 100)
@@ -95,8 +97,8 @@ def test_nobody_there(source: Twin) -> None:
 
 
 @pytest.mark.parametrize("piece", [b"+", b"x" * 10_000])
-def test_a_target_that_never_ends_its_answer(source: Twin, piece: bytes) -> None:
-    """It sends something all the time, but no answer: each MIGRATE ends, and keeps its key."""
+def test_migrate_times_out_on_an_endless_reply(source: Twin, piece: bytes) -> None:
+    """The target keeps sending but never completes a reply. MIGRATE ends and keeps the key."""
     listener = socket.create_server(("127.0.0.1", 0))
     over = threading.Event()
 
@@ -120,12 +122,12 @@ def test_a_target_that_never_ends_its_answer(source: Twin, piece: bytes) -> None
         listener.close()
 
 
-def test_without_a_process(client: EngineClient) -> None:
+def test_migrate_fails_without_a_process(client: EngineClient) -> None:
     client("SET", "a", 1)
     assert client("MIGRATE", "127.0.0.1", 1, "a", 0, 100).startswith(b"ERR this server is not")
 
 
-def test_between_two_nodes(node: Node) -> None:
+def test_migrate_works_between_two_pyredis_nodes(node: Node) -> None:
     other = Node("--save", "")
     try:
         client, target = node.client(), other.client()

@@ -1,4 +1,4 @@
-"""Modules, of which there are none."""
+"""The MODULE command. No modules are supported."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pytest
 from tests.support import RealRedis, Twin, new_client
 
 
-def test_not_allowed(twin: Twin) -> None:
+def test_disabled_module_command_matches_redis(twin: Twin) -> None:
     twin("MODULE", "LIST")
     for request in (
         "LIST x", "LOAD", "LOAD /m.so", "LOADEX /m.so", "LOADEX /m.so ARGS x", "UNLOAD", "UNLOAD m",
@@ -17,7 +17,7 @@ def test_not_allowed(twin: Twin) -> None:
 
 
 @pytest.mark.needs("redis-server")
-def test_allowed() -> None:
+def test_enabled_module_command_matches_redis() -> None:
     real = RealRedis("--enable-module-command", "yes")
     try:
         ours = new_client()
@@ -31,5 +31,5 @@ def test_allowed() -> None:
         real.close()
 
 
-def test_help(twin: Twin) -> None:
+def test_module_help_matches_redis(twin: Twin) -> None:
     assert twin.ours("MODULE", "HELP")[0] == twin.real("MODULE", "HELP")[0]

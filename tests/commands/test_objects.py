@@ -12,7 +12,7 @@ from tests.support import EngineClient, Twin
     ["0", "9999", "10000", "-1", "9223372036854775807", "9223372036854775808", "01", "1.5", "",
      "x" * 44, "x" * 45],
 )  # fmt: skip
-def test_strings(twin: Twin, text: str) -> None:
+def test_string_encodings_match_redis(twin: Twin, text: str) -> None:
     twin("SET", "a", text)
     twin("OBJECT", "ENCODING", "a")
     twin("OBJECT", "REFCOUNT", "a")
@@ -21,7 +21,7 @@ def test_strings(twin: Twin, text: str) -> None:
     twin("OBJECT", "REFCOUNT", "a")
 
 
-def test_numbers_that_were_counted(twin: Twin) -> None:
+def test_counter_encodings_match_redis(twin: Twin) -> None:
     for start in (1, 9998, 10**18):
         twin("SET", "n", start)
         twin("INCR", "n")
@@ -29,18 +29,18 @@ def test_numbers_that_were_counted(twin: Twin) -> None:
         twin("OBJECT", "REFCOUNT", "n")
 
 
-def test_errors(twin: Twin) -> None:
+def test_object_errors_match_redis(twin: Twin) -> None:
     twin("OBJECT")
     for name in ("ENCODING", "REFCOUNT", "IDLETIME", "FREQ"):
         twin("OBJECT", name)
         twin("OBJECT", name, "nothing")
-    twin("SET", "a", "text")  # Redis shares small numbers between keys, and so their idle time
+    twin("SET", "a", "text")  # Redis shares small integers between keys, and hence their idle time
     twin("OBJECT", "FREQ", "a")
     twin("OBJECT", "IDLETIME", "a")
     twin("OBJECT", "WHAT", "a")
 
 
-def test_lfu(client: EngineClient) -> None:
+def test_object_freq_reports_the_lfu_counter(client: EngineClient) -> None:
     client.engine.config.set([("maxmemory-policy", "allkeys-lfu")])
     client("SET", "a", "x")
     assert client("OBJECT", "FREQ", "a") == 5
@@ -49,13 +49,13 @@ def test_lfu(client: EngineClient) -> None:
     for _ in range(100):
         client("GET", "a")
     grown = client("OBJECT", "FREQ", "a")
-    assert 6 < grown < 20  # it grows with the logarithm
+    assert 6 < grown < 20  # the counter grows logarithmically
     client.clock.advance(3 * 60_000)
     assert client("OBJECT", "FREQ", "a") == grown - 3
     assert client("OBJECT", "IDLETIME", "a").startswith(b"ERR An LFU maxmemory policy is selected")
 
 
-def test_help(client: EngineClient) -> None:
+def test_object_help_lists_the_subcommands(client: EngineClient) -> None:
     lines = client("OBJECT", "HELP")
     assert lines[0] == b"OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
     assert b"ENCODING <key>" in lines

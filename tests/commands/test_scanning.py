@@ -31,12 +31,12 @@ def test_cursors_are_read_as_strtoull_reads_them(twin: Twin, arg: bytes, cursor:
     twin("SSCAN", "numbers", arg)
 
 
-def test_blanks_may_come_before_a_cursor() -> None:
+def test_cursor_may_have_leading_whitespace() -> None:
     assert parse_cursor(b" 1") == parse_cursor(b"\t\n1") == parse_cursor(b"\v +1") == 1
 
 
 @pytest.mark.parametrize("arg", [b"", b"\0", b"-1", b"-%d" % 2**63])
-def test_a_cursor_is_no_negative_number_and_not_empty(arg: bytes) -> None:
+def test_negative_or_empty_cursor_is_rejected(arg: bytes) -> None:
     with pytest.raises(Error, match="ERR invalid cursor"):
         parse_cursor(arg)
 
@@ -72,7 +72,7 @@ def test_the_last_option_of_a_kind_counts() -> None:
         ("TYPE", "set"),
     ],
 )
-def test_errors_of_options(twin: Twin, args: tuple[str, ...]) -> None:
+def test_option_errors_match_redis(twin: Twin, args: tuple[str, ...]) -> None:
     twin("SADD", "numbers", 1, 2, 3)
     twin("SSCAN", "numbers", 0, *args)
     twin("SSCAN", "missing", 0, *args)

@@ -8,12 +8,12 @@ from pyredis.version import REDIS_VERSION
 from tests.support import EngineClient, Node, Twin, new_client
 
 
-def test_time(client: EngineClient) -> None:
+def test_time_returns_seconds_and_microseconds(client: EngineClient) -> None:
     client.clock.advance(1234)
     assert client("TIME") == [b"1700000001", b"234000"]
 
 
-def test_time_stands_still_in_transactions_and_scripts(client: EngineClient) -> None:
+def test_time_is_frozen_in_transactions_and_scripts(client: EngineClient) -> None:
     client.engine.config.enable_debug_command = "yes"
     client.engine.host.sleep = lambda duration_s: client.clock.advance(1000)  # type: ignore[method-assign]
     ask = "redis.call('TIME')"
@@ -28,11 +28,11 @@ def test_time_stands_still_in_transactions_and_scripts(client: EngineClient) -> 
     assert second < third == fourth < client("TIME")
 
 
-def test_role(twin: Twin) -> None:
+def test_role_matches_redis(twin: Twin) -> None:
     twin("ROLE")
 
 
-def test_lolwut(client: EngineClient) -> None:
+def test_lolwut_ends_with_the_version(client: EngineClient) -> None:
     for args in ([], ["VERSION", 5], ["VERSION", 30, 10, 2], ["nonsense"]):
         assert client("LOLWUT", *args).decode().endswith(f"Redis ver. {REDIS_VERSION}\n")
     assert client("LOLWUT", "VERSION", 90, 7, 2).decode().startswith("  ▄▀▄\n▄▀▄ ▄▀▄\n\n")
@@ -42,20 +42,20 @@ def test_lolwut(client: EngineClient) -> None:
     assert text.startswith(b"txt:")
 
 
-def test_lolwut_error(twin: Twin) -> None:
+def test_lolwut_error_matches_redis(twin: Twin) -> None:
     twin("LOLWUT", "VERSION", "5x")
 
 
 @pytest.mark.parametrize(
     "words", ["nope", "NOSAVE SAVE", "ABORT NOW", "ABORT", "ABORT ABORT", "NOW FORCE nope"]
 )
-def test_shutdown_errors(twin: Twin, words: str) -> None:
+def test_shutdown_errors_match_redis(twin: Twin, words: str) -> None:
     twin("SHUTDOWN", *words.split())
     assert twin.ours.engine.exit_status is None
 
 
 @pytest.mark.parametrize("words", ["", "NOSAVE", "nosave now force"])
-def test_shutdown(client: EngineClient, words: str) -> None:
+def test_shutdown_exits_without_a_reply(client: EngineClient, words: str) -> None:
     lines: list[str] = []
     client.engine.log = lambda level, text: lines.append(text)
     client.send("SHUTDOWN", *words.split())
@@ -64,12 +64,12 @@ def test_shutdown(client: EngineClient, words: str) -> None:
     assert lines == ["User requested shutdown..."]
 
 
-def test_shutdown_that_cannot_save(client: EngineClient) -> None:
+def test_shutdown_fails_if_the_save_fails(client: EngineClient) -> None:
     assert client("SHUTDOWN", "SAVE") == b"ERR Errors trying to SHUTDOWN. Check logs."
     assert client.engine.exit_status is None
 
 
-def test_shutdown_for_real() -> None:
+def test_shutdown_ends_a_real_process() -> None:
     node = Node()
     try:
         with pytest.raises(ConnectionError):
@@ -80,12 +80,12 @@ def test_shutdown_for_real() -> None:
         node.close()
 
 
-def test_slowlog() -> None:
+def test_slowlog_records_commands() -> None:
     client = new_client(slowlog_log_slower_than=0, slowlog_max_len=3)
     client("CLIENT", "SETNAME", "me")
     client("SLOWLOG", "RESET")
     client("SET", "a", "1")
-    assert client("SLOWLOG", "LEN") == 2  # with SLOWLOG RESET itself
+    assert client("SLOWLOG", "LEN") == 2  # including SLOWLOG RESET itself
     latest = client("SLOWLOG", "GET", 2)
     assert latest[0][3] == [b"SLOWLOG", b"LEN"]
     number, time_s, duration_us, argv, peer, name = latest[1]
@@ -99,7 +99,7 @@ def test_slowlog() -> None:
     assert client("SLOWLOG", "GET", 0) == []
 
 
-def test_slowlog_switched_off_and_threshold() -> None:
+def test_slowlog_honors_its_threshold_and_can_be_disabled() -> None:
     client = new_client(slowlog_log_slower_than=-1)
     client("SET", "a", "1")
     assert client("SLOWLOG", "LEN") == 0
@@ -108,7 +108,7 @@ def test_slowlog_switched_off_and_threshold() -> None:
     assert client("SLOWLOG", "LEN") == 0
 
 
-def test_slowlog_shortens(client: EngineClient) -> None:
+def test_slowlog_truncates_long_arguments(client: EngineClient) -> None:
     client("CONFIG", "SET", "slowlog-log-slower-than", 0)
     client("SLOWLOG", "RESET")
     client("SADD", "s", *range(40))
@@ -119,10 +119,10 @@ def test_slowlog_shortens(client: EngineClient) -> None:
     assert len(many[3]) == 32
 
 
-def test_slowlog_errors(twin: Twin) -> None:
+def test_slowlog_errors_match_redis(twin: Twin) -> None:
     for words in ("", "nope", "GET -2", "GET x", "GET 1 2", "LEN 1"):
         twin("SLOWLOG", *words.split())
 
 
-def test_help(client: EngineClient) -> None:
+def test_slowlog_help_lists_the_subcommands(client: EngineClient) -> None:
     assert b"GET [<count>]" in client("SLOWLOG", "HELP")

@@ -1,4 +1,4 @@
-"""Set beside Python's own, then the commands beside a real server."""
+"""The Set type compared with a Python set, and the set commands compared with redis-server."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ seeds = st.integers(0, 99)
 
 
 class SetBesideSet(RuleBasedStateMachine):
-    """Every method, with a walk of SCAN under way all the time."""
+    """Exercises every method while a SCAN is in progress."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -89,7 +89,7 @@ class SetBesideSet(RuleBasedStateMachine):
         self.cursor, page = self.set.scan(self.cursor, count)
         assert set(page) <= self.twin
         self.owed -= set(page)
-        assert self.cursor or not self.owed, "a member that was there all the time is missing"
+        assert self.cursor or not self.owed, "the scan missed a member that was present throughout"
 
     @rule()
     def copy(self) -> None:
@@ -106,7 +106,7 @@ class SetBesideSet(RuleBasedStateMachine):
         self.set._check()
         assert sorted(self.set.listing()) == sorted(self.twin)
         assert len(self.set) == len(self.twin)
-        assert self.set.form >= self.form, "the form only grows"
+        assert self.set.form >= self.form, "the encoding only grows"
         self.form = self.set.form
         if self.form == INTSET:
             assert self.set.listing() == sorted(self.twin, key=int)
@@ -147,7 +147,7 @@ def test_integers_of_an_intset_are_in_shortest_form_and_fit_64_bits() -> None:
         (["longer"], HASHTABLE),
     ],
 )
-def test_form_by_content(added: Any, form: int) -> None:
+def test_encoding_depends_on_the_content(added: Any, form: int) -> None:
     assert made(*added).form == form
     one_by_one = Set()
     for member in added:
@@ -157,7 +157,7 @@ def test_form_by_content(added: Any, form: int) -> None:
         assert one_by_one.listing() == made(*added).listing()
 
 
-def test_many_arguments_choose_the_form_at_once_even_if_they_repeat() -> None:
+def test_argument_count_selects_the_encoding_even_with_duplicates() -> None:
     repeats = Set()
     repeats.add([b"1"] * 9, LIMITS)
     assert repeats.form == HASHTABLE
@@ -180,7 +180,7 @@ def test_an_intset_that_becomes_a_listpack_keeps_numeric_order_in_front() -> Non
 
 @pytest.mark.parametrize("size", [3, 40])
 @pytest.mark.parametrize("way", ["pop", "sample", "sample_many", "sample_distinct"])
-def test_chance_is_fair(size: int, way: str) -> None:
+def test_random_selection_is_uniform(size: int, way: str) -> None:
     rng = random.Random(5)
     numbers = made(*range(size))
     counts: Counter[bytes] = Counter()
@@ -198,7 +198,7 @@ def test_chance_is_fair(size: int, way: str) -> None:
     assert chi_square < {3: 13.8, 40: 72.1}[size], "beyond the 99.9% quantile"
 
 
-def test_algebra_beside_python_sets() -> None:
+def test_set_algebra_matches_python_sets() -> None:
     rng = random.Random(11)
     for _ in range(200):
         sets = [made(*rng.sample(range(30), rng.randrange(20))) for _ in range(rng.randint(1, 5))]
@@ -217,7 +217,7 @@ def encoding(client: EngineClient, key: str) -> bytes:
 
 
 def feed(client: EngineClient) -> list[tuple[bytes, ...]]:
-    """A list that will hold what is propagated from now on."""
+    """Return a list that collects the commands propagated from now on."""
     argvs: list[tuple[bytes, ...]] = []
     client.engine.feeds.append(Listener(lambda unit: argvs.extend(argv for _, argv in unit)))
     client.engine.update_observers()
@@ -232,7 +232,7 @@ def both_versions(twin: Twin) -> Iterator[int]:
     yield 3
 
 
-def test_add_and_remove(twin: Twin) -> None:
+def test_sadd_and_srem_match_redis(twin: Twin) -> None:
     twin("SADD", "s", "a", "b", "a")
     twin("SADD", "s", "b", "c")
     twin("SCARD", "s")
@@ -259,7 +259,7 @@ def test_an_intset_is_listed_in_numeric_order(twin: Twin) -> None:
     twin("SPOP", "numbers", 9)
 
 
-def test_missing_keys_and_empty_replies(twin: Twin) -> None:
+def test_missing_keys_and_empty_replies_match_redis(twin: Twin) -> None:
     for version in both_versions(twin):
         for name in ("SMEMBERS", "SCARD", "SPOP", "SRANDMEMBER", "SINTER", "SUNION", "SDIFF"):
             twin(name, "missing")
@@ -311,7 +311,7 @@ ONE_KEY = [
 
 
 @pytest.mark.parametrize("request_", ONE_KEY, ids=lambda argv: " ".join(map(str, argv)))
-def test_wrong_type(twin: Twin, request_: tuple[Any, ...]) -> None:
+def test_wrong_type_errors_match_redis(twin: Twin, request_: tuple[Any, ...]) -> None:
     twin("SET", "k", "text")
     twin("SADD", "s", "a")
     twin(*request_)
@@ -341,12 +341,12 @@ def test_wrong_type(twin: Twin, request_: tuple[Any, ...]) -> None:
     ],
     ids=lambda argv: " ".join(map(str, argv)),
 )
-def test_errors(twin: Twin, request_: tuple[Any, ...]) -> None:
+def test_argument_errors_match_redis(twin: Twin, request_: tuple[Any, ...]) -> None:
     twin("SADD", "s", "a", "b")
     twin(*request_)
 
 
-def test_move(twin: Twin) -> None:
+def test_smove_matches_redis(twin: Twin) -> None:
     twin("SADD", "from", "a", "b")
     twin("SADD", "to", "b")
     for member in ("z", "a", "b", "a"):
@@ -359,7 +359,7 @@ def test_move(twin: Twin) -> None:
     twin("SMEMBERS", "new")
 
 
-def test_algebra(twin: Twin) -> None:
+def test_set_algebra_matches_redis(twin: Twin) -> None:
     twin("SADD", "a", 1, 2, 3, 4, 5, 6)
     twin("SADD", "b", 2, 4, 6, 8)
     twin("SADD", "c", "x", 4, 6, "y")
@@ -374,7 +374,7 @@ def test_algebra(twin: Twin) -> None:
                 twin("SINTERCARD", len(keys), *keys, "limit", limit)
 
 
-def test_stored_results_take_the_smallest_encoding_and_drop_what_was_there(
+def test_stored_result_has_the_smallest_encoding_and_replaces_the_key(
     client: EngineClient,
 ) -> None:
     client("SADD", "numbers", *range(3))
@@ -410,7 +410,7 @@ def test_encodings_follow_the_configuration() -> None:
 
 
 @pytest.mark.parametrize("size", [3, 100, 700])
-def test_random_picks(client: EngineClient, size: int) -> None:
+def test_srandmember_and_spop_return_members(client: EngineClient, size: int) -> None:
     names = {b"m%d" % number for number in range(size)}
     client("SADD", "s", *names)
     assert client("SRANDMEMBER", "s") in names
@@ -430,7 +430,7 @@ def test_random_picks(client: EngineClient, size: int) -> None:
     client.session.db._check()
 
 
-def test_scan_of_a_large_set(client: EngineClient) -> None:
+def test_sscan_returns_all_members_of_a_large_set(client: EngineClient) -> None:
     names = {b"m%d" % number for number in range(1000)}
     client("SADD", "s", *names)
     found: list[bytes] = []
@@ -445,7 +445,7 @@ def test_scan_of_a_large_set(client: EngineClient) -> None:
     assert client("SSCAN", "s", 0, "MATCH", "m12*", "COUNT", 5000)[0] == b"0"
 
 
-def test_what_is_propagated(client: EngineClient) -> None:
+def test_set_commands_are_propagated(client: EngineClient) -> None:
     argvs = feed(client)
     client("SADD", "s", *range(1500))
     argvs.clear()
@@ -470,7 +470,7 @@ def test_what_is_propagated(client: EngineClient) -> None:
     assert argvs == [(b"DEL", b"s"), (b"SADD", b"one", b"x"), (b"SREM", b"one", b"x")]
 
 
-def test_what_counts_as_a_change(client: EngineClient) -> None:
+def test_dirty_counter_counts_changes(client: EngineClient) -> None:
     ks = client.engine.ks
     for request_, dirty in [
         ("SADD s a b c", 3),
@@ -494,8 +494,8 @@ def test_what_counts_as_a_change(client: EngineClient) -> None:
         assert ks.dirty - before == dirty, request_
 
 
-def test_a_million_sets_are_no_danger() -> None:
-    """Iterators within iterators would end the process."""
+def test_a_million_source_sets_do_not_crash_the_server() -> None:
+    """Deeply nested iterators would overflow the C stack."""
     members = [b"a", b"b"]
     assert list(filter_members(members, [{b"a", b"c"}] * 1_000_000)) == [b"a"]
     assert list(filter_members(members, [{b"a", b"c"}] * 1_000_000, wanted=False)) == [b"b"]

@@ -27,7 +27,7 @@ def _prepare(twin: Twin) -> None:
 
 
 @pytest.mark.parametrize("options", OPTIONS)
-def test_list(twin: Twin, options: str) -> None:
+def test_sorting_a_list_matches_redis(twin: Twin, options: str) -> None:
     _prepare(twin)
     twin("RPUSH", "l", 3, 1, 2, 10)
     twin("SET", "w_10", 15)
@@ -40,7 +40,7 @@ def test_list(twin: Twin, options: str) -> None:
 
 
 @pytest.mark.parametrize("options", [options for options in OPTIONS if "LIMIT" not in options])
-def test_set(twin: Twin, options: str) -> None:
+def test_sorting_a_set_matches_redis(twin: Twin, options: str) -> None:
     _prepare(twin)
     twin("SADD", "s", 3, 1, 2, 10)
     twin.unordered("SORT", "s", *options.split())
@@ -56,7 +56,7 @@ def test_a_script_gets_a_set_in_order(twin: Twin, options: str) -> None:
 
 
 @pytest.mark.parametrize("options", OPTIONS)
-def test_sorted_set(twin: Twin, options: str) -> None:
+def test_sorting_a_sorted_set_matches_redis(twin: Twin, options: str) -> None:
     _prepare(twin)
     twin("ZADD", "z", 3, 1, 2, 3, 1, 10, 4, 2)
     twin("OBJECT", "ENCODING", "z")
@@ -68,7 +68,7 @@ def test_sorted_set(twin: Twin, options: str) -> None:
     "number", [" 1", "1 ", "", "0x10", "inf", "-Infinity", "nan", "1e400", "1e-400", "1e3", "x",
                "-0", "1\x002", "+5", "  ", "1_0"],
 )  # fmt: skip
-def test_numbers(twin: Twin, number: str) -> None:
+def test_number_parsing_matches_redis(twin: Twin, number: str) -> None:
     twin("RPUSH", "l", 2, number, 1, "-3", 100)
     twin("SORT", "l")
     twin("RPUSH", "m", "a", "b")
@@ -76,7 +76,7 @@ def test_numbers(twin: Twin, number: str) -> None:
     twin("SORT", "m", "BY", "w_*")
 
 
-def test_wrong_types(twin: Twin) -> None:
+def test_wrong_type_errors_match_redis(twin: Twin) -> None:
     twin("SET", "text", 1)
     twin("HSET", "hash", "f", 1)
     for key in ("text", "hash"):
@@ -86,7 +86,7 @@ def test_wrong_types(twin: Twin) -> None:
     twin("SORT_RO", "nothing", "STORE", "out")
 
 
-def test_store(twin: Twin) -> None:
+def test_sort_store_matches_redis(twin: Twin) -> None:
     twin("RPUSH", "l", 2, 1)
     twin("SET", "out", "text")
     twin("EXPIRE", "out", 100)
@@ -107,7 +107,7 @@ def test_equal_weights_are_ordered_by_element(twin: Twin) -> None:
         twin("SORT", "l", *options.split())
 
 
-def test_what_others_learn(client: EngineClient) -> None:
+def test_sort_emits_events_and_is_propagated(client: EngineClient) -> None:
     client("RPUSH", "l", 2, 1)
     observer = Observer(client)
     dirty = client.engine.ks.dirty

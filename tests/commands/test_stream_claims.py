@@ -9,12 +9,12 @@ import pytest
 from tests.support import EngineClient, Twin
 from tests.support.observe import Observer
 
-LATER = "9" * 12  # a time that has not passed since any delivery
+LATER = "9" * 12  # longer than the idle time of any entry
 
 
 @pytest.fixture
 def group(twin: Twin) -> Twin:
-    """Group g of stream s: a and b have four entries each, two of them deleted; two are left."""
+    """Group g of stream s: a and b each have four pending entries, two of them deleted."""
     for number in range(1, 11):
         twin("XADD", "s", f"{number}-0", "f", number)
     twin("XGROUP", "CREATE", "s", "g", "0")
@@ -35,7 +35,7 @@ def pending(twin: Twin, *interval: Any) -> Any:
     return found[0]
 
 
-def test_acknowledge(group: Twin) -> None:
+def test_xack_matches_redis(group: Twin) -> None:
     for line in (
         "s g 1-0", "s g 1-0", "s g 2 3-0 9-0 3", "s g 4-0 x", "s no 4-0", "no g 4-0", "str g 4-0",
         "no g x", "s g -", "s g", "s g 4 5 6 7 8",
@@ -45,7 +45,7 @@ def test_acknowledge(group: Twin) -> None:
         pending(group, "-", "+", 99)
 
 
-def test_pending_intervals(group: Twin) -> None:
+def test_xpending_ranges_match_redis(group: Twin) -> None:
     for interval in (
         "- + 9", "- + 2", "- + 0", "- + -1", "2 5 9", "(2-0 (5-0 9", "5 2 9", "IDLE 0 - + 9",
         f"IDLE {LATER} - + 9", "IDLE -1 - + 9", "- + 9 a", "- + 9 no", "- + 1 b", "idle 0 6 + 9 b",
@@ -65,7 +65,7 @@ def test_pending_intervals(group: Twin) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_claim(group: Twin, protocol: int) -> None:
+def test_xclaim_matches_redis(group: Twin, protocol: int) -> None:
     group.real("HELLO", protocol)
     group.ours.session.resp3 = protocol == 3
     for line in (
@@ -86,7 +86,7 @@ def test_claim(group: Twin, protocol: int) -> None:
         group.ours.engine.ks.dbs[0].data[b"s"]._check()
 
 
-def test_claimed_idle_times(group: Twin) -> None:
+def test_idle_times_of_claimed_entries_match_redis(group: Twin) -> None:
     for options, idle, older in (
         ("IDLE 100000", 100_000, True), ("IDLE 100000", 200_000, False), ("TIME -1", 10**5, False),
         ("IDLE 100000 TIME 5000", 10**12, True), ("IDLE -1", 10**5, False),
@@ -98,7 +98,7 @@ def test_claimed_idle_times(group: Twin) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_autoclaim(group: Twin, protocol: int) -> None:
+def test_xautoclaim_matches_redis(group: Twin, protocol: int) -> None:
     group.real("HELLO", protocol)
     group.ours.session.resp3 = protocol == 3
     for line in (
@@ -119,7 +119,7 @@ def test_autoclaim(group: Twin, protocol: int) -> None:
     group("XPENDING", "s", "g")
 
 
-def test_autoclaim_looks_at_ten_entries_for_each_wanted(twin: Twin) -> None:
+def test_autoclaim_scans_ten_entries_per_requested_entry(twin: Twin) -> None:
     for number in range(1, 31):
         twin("XADD", "s", f"{number}-0", "f", number)
     twin("XGROUP", "CREATE", "s", "g", "0")
@@ -129,8 +129,8 @@ def test_autoclaim_looks_at_ten_entries_for_each_wanted(twin: Twin) -> None:
         twin("XAUTOCLAIM", "s", "g", "a", 100_000, start, "COUNT", 1, "JUSTID")
 
 
-def test_claimers_come_into_being_and_are_active(client: EngineClient) -> None:
-    """Since 7.2 even if they get nothing."""
+def test_claiming_creates_the_consumer_and_marks_it_active(client: EngineClient) -> None:
+    """Since Redis 7.2, the consumer is created even if it claims nothing."""
     client("XADD", "s", "1-1", "f", "v")
     client("XGROUP", "CREATE", "s", "g", "0")
     client("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")
@@ -148,7 +148,7 @@ def test_claimers_come_into_being_and_are_active(client: EngineClient) -> None:
     assert consumers() == [(b"a", 0, 8, 8), (b"b", 0, 1, 1), (b"c", 1, 0, 0)]
 
 
-def test_events_and_propagation(client: EngineClient) -> None:
+def test_claim_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
     now_ms = client.clock.now_ms()
     for number in range(1, 5):
         client("XADD", "s", f"{number}-0", "f", number)

@@ -1,7 +1,7 @@
-"""XDELEX and XACKDEL, and the same policies when trimming.
+"""XDELEX and XACKDEL, and the same reference policies for trimming.
 
-The reference server is 7.0 and has none of this. What is expected follows the documentation of
-8.2 and Redis' own tests.
+The reference server, Redis 7.0, lacks them. The expectations follow the documentation and the tests
+of Redis 8.2.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def two_groups(client: EngineClient) -> EngineClient:
 
 
 def state(client: EngineClient) -> tuple[int, int, int]:
-    """How many entries there are, and how many pending in each group."""
+    """Return the number of entries, and the number pending in each group."""
     groups = client.engine.ks.dbs[0].data[b"s"].groups.values()
     for group in groups:
         group._check()
@@ -35,7 +35,7 @@ def state(client: EngineClient) -> tuple[int, int, int]:
 
 
 @pytest.mark.parametrize("name", ["XDELEX s", "XACKDEL s g"])
-def test_arguments(two_groups: EngineClient, name: str) -> None:
+def test_invalid_arguments_are_rejected(two_groups: EngineClient, name: str) -> None:
     client = two_groups
     arity = f"ERR wrong number of arguments for '{name.split()[0].lower()}' command".encode()
     numids = b"ERR Number of IDs must be a positive integer"
@@ -62,14 +62,14 @@ def test_arguments(two_groups: EngineClient, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["XDELEX s", "XACKDEL s g"])
-def test_the_key_is_looked_at_first_and_the_ids_last(client: EngineClient, name: str) -> None:
+def test_key_is_checked_first_and_ids_last(client: EngineClient, name: str) -> None:
     assert client(*name.split(), "IDS", 2, "x", "1-0") == [-1, -1]
     assert (b"keyspace_misses:1\r" in client("INFO", "stats")) == name.startswith("XACKDEL")
     client("SET", "s", 1)
     assert client(*name.split(), "WHAT", "IDS", 1, "1-0").startswith(b"WRONGTYPE")
 
 
-def test_what_is_not_there(client: EngineClient) -> None:
+def test_missing_keys_groups_and_entries_are_reported(client: EngineClient) -> None:
     assert client("XDELEX", "s", "IDS", 2, "1-1", "2-2") == [-1, -1]
     assert client("XACKDEL", "s", "g", "IDS", 2, "1-1", "2-2") == [-1, -1]
     client("XADD", "s", "1-0", "f", "v")
@@ -84,7 +84,7 @@ def test_what_is_not_there(client: EngineClient) -> None:
     [("", [1, 1, -1], (0, 2, 2)), ("keepref", [1, 1, -1], (0, 2, 2)),
      ("DELREF", [1, 1, -1], (0, 0, 0)), ("ACKED", [2, 2, -1], (2, 2, 2))],
 )  # fmt: skip
-def test_xdelex(
+def test_xdelex_applies_its_policy(
     two_groups: EngineClient, policy: str, replies: list[int], left: tuple[int, int, int]
 ) -> None:
     client = two_groups
@@ -97,7 +97,7 @@ def test_xdelex(
     [("KEEPREF", [1, 1, -1], (0, 0, 2)), ("DELREF", [1, 1, -1], (0, 0, 0)),
      ("ACKED", [2, 2, -1], (2, 0, 2))],
 )  # fmt: skip
-def test_xackdel(
+def test_xackdel_applies_its_policy(
     two_groups: EngineClient, policy: str, replies: list[int], left: tuple[int, int, int]
 ) -> None:
     client = two_groups
@@ -119,13 +119,13 @@ def test_acked_waits_for_groups_that_have_not_read(two_groups: EngineClient) -> 
     assert client("XDELEX", "s", "ACKED", "IDS", 2, "1-0", "2-0") == [1, 2]
 
 
-def test_acked_without_groups(client: EngineClient) -> None:
-    """Nobody needs the entry: redis-py's tests of 8.2 expect so, too."""
+def test_acked_deletes_if_there_are_no_groups(client: EngineClient) -> None:
+    """No group needs the entry. The tests of redis-py for Redis 8.2 expect the same."""
     client("XADD", "s", "1-0", "f", "v")
     assert client("XDELEX", "s", "ACKED", "IDS", 1, "1-0") == [1]
 
 
-def test_delref_forgets_entries_that_are_gone(two_groups: EngineClient) -> None:
+def test_delref_removes_references_to_deleted_entries(two_groups: EngineClient) -> None:
     """The reply, -1, is what the documentation's text suggests."""
     client = two_groups
     client("XDEL", "s", "1-0", "2-0")
@@ -136,7 +136,7 @@ def test_delref_forgets_entries_that_are_gone(two_groups: EngineClient) -> None:
     assert state(client) == (0, 0, 0)
 
 
-def test_what_others_learn(two_groups: EngineClient) -> None:
+def test_deletions_emit_events_and_are_propagated(two_groups: EngineClient) -> None:
     client = two_groups
     tell = Observer(client).after
     for nothing in ("XDELEX s ACKED IDS 1 1-0", "XDELEX s IDS 1 9-0", "XACKDEL s g IDS 1 9-0"):
@@ -153,7 +153,7 @@ def test_what_others_learn(two_groups: EngineClient) -> None:
 
 
 def fill(client: EngineClient, count: int, node: int = 100) -> None:
-    """A stream `s` of so many entries in nodes of that size, all pending in the group `g`."""
+    """Create a stream `s` with the given length and node size, all pending in the group `g`."""
     client.engine.config.set([("stream-node-max-entries", str(node))])
     for number in range(1, count + 1):
         client("XADD", "s", f"{number}-0", "f", "v")
@@ -165,7 +165,7 @@ def ids(client: EngineClient) -> list[int]:
     return [int(entry[0].partition(b"-")[0]) for entry in client("XRANGE", "s", "-", "+")]
 
 
-def test_trim_what_is_acknowledged(client: EngineClient) -> None:
+def test_acked_trims_only_acknowledged_entries(client: EngineClient) -> None:
     fill(client, 5, node=2)
     client("XACK", "s", "g", "1-0", "2-0", "4-0")
     tell = Observer(client).after
@@ -188,7 +188,7 @@ def test_trim_stops_at_the_length(client: EngineClient) -> None:
     assert client("XTRIM", "s", "MINID", 5, "ACKED") == 0
 
 
-def test_trim_with_references(client: EngineClient) -> None:
+def test_delref_trim_removes_pending_references(client: EngineClient) -> None:
     fill(client, 4, node=2)
     tell = Observer(client).after
     assert tell("XTRIM", "s", "MINID", "~", 4, "DELREF")[1] == ["0:XTRIM s MINID = 3-0 DELREF"]
@@ -198,12 +198,12 @@ def test_trim_with_references(client: EngineClient) -> None:
     assert client("XPENDING", "s", "g")[0] == 2
 
 
-def test_trim_without_groups(client: EngineClient) -> None:
+def test_acked_trims_everything_if_there_are_no_groups(client: EngineClient) -> None:
     client("XADD", "s", "1-0", "f", "v")
     assert client("XTRIM", "s", "MAXLEN", 0, "ACKED") == 1
 
 
-def test_add_and_trim(client: EngineClient) -> None:
+def test_xadd_trims_with_a_policy(client: EngineClient) -> None:
     for number in range(1, 6):
         client("XADD", "s", f"{number}-0", "f", "v")
     client("XGROUP", "CREATE", "s", "g", 0)
@@ -225,8 +225,8 @@ def test_add_and_trim(client: EngineClient) -> None:
 
 @pytest.mark.parametrize("node", [1, 3, 100])
 @pytest.mark.parametrize("whole_nodes", [False, True])
-def test_trim_some_beside_trim(node: int, whole_nodes: bool) -> None:
-    """Where everything may go it does what trimming does."""
+def test_trim_some_matches_trim(node: int, whole_nodes: bool) -> None:
+    """If every entry may be deleted, the result equals that of plain trimming."""
     for length in range(12):
         for limit in (0, 3, 7):
             twins = Stream(), Stream()

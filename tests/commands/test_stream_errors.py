@@ -1,4 +1,4 @@
-"""What a replica does about a stream that it cannot apply or keep."""
+"""How a replica handles a replication stream that it cannot apply or persist."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyredis.protocol.resp import encode_command
 from tests.support.group import Group
 
 
-def test_an_error_is_told_to_the_log() -> None:
+def test_error_in_the_stream_is_logged() -> None:
     group = Group()
     primary, replica = group.pair()
     replica("CONFIG", "SET", "replica-read-only", "no")
@@ -24,20 +24,20 @@ def test_an_error_is_told_to_the_log() -> None:
 
 
 @pytest.mark.parametrize("behavior", ["panic", "panic-on-replicas"])
-def test_an_error_can_end_the_replica(behavior: str) -> None:
+def test_error_in_the_stream_can_stop_the_replica(behavior: str) -> None:
     group = Group()
     primary, replica = group.pair()
     replica("CONFIG", "SET", "propagation-error-behavior", behavior, "replica-read-only", "no")
     replica("SET", "a", "not a list")
     primary("RPUSH", "a", "x")
-    assert replica.engine.exit_status is None, "a writable one may differ"
+    assert replica.engine.exit_status is None, "a writable replica may diverge"
     replica("CONFIG", "SET", "replica-read-only", "yes")
     primary("RPUSH", "a", "x")
     assert replica.engine.exit_status == 1
     assert replica.said("panicked sending an error to its master")
 
 
-def test_what_is_no_stream_ends_the_link() -> None:
+def test_protocol_error_in_the_stream_drops_the_link() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).down.append(b"*1\r\n:5\r\n")
@@ -46,7 +46,7 @@ def test_what_is_no_stream_ends_the_link() -> None:
     assert replica.digest() == primary.digest()
 
 
-def test_a_disk_that_fails_ends_a_replica_unless_it_is_told_otherwise() -> None:
+def test_disk_error_stops_a_replica_unless_configured_otherwise() -> None:
     group = Group()
     primary, replica = group.pair()
     replica("CONFIG", "SET", "save", "3600 1", "replica-ignore-disk-write-errors", "yes")
@@ -65,7 +65,7 @@ def test_a_disk_that_fails_ends_a_replica_unless_it_is_told_otherwise() -> None:
     assert replica.said("Replica was unable to write command to disk")
 
 
-def test_large_values_come_whatever_the_limits_for_clients() -> None:
+def test_client_size_limits_do_not_apply_to_the_stream() -> None:
     group = Group()
     primary, replica = group.pair()
     replica("CONFIG", "SET", "proto-max-bulk-len", "1mb", "client-query-buffer-limit", "1mb")
@@ -107,7 +107,7 @@ def test_a_command_that_is_not_understood_causes_a_full_sync(commands: str, read
     group = Group()
     primary, replica = group.pair()
     replica("CONFIG", "SET", "replica-read-only", read_only)
-    primary.engine.ks.dbs[0].put(b"a", b"2")  # the effect that the command had there
+    primary.engine.ks.dbs[0].put(b"a", b"2")  # the effect of the command on the primary
     inject(primary, commands)
     assert replica.said("A full sync follows")
     group.wait_for_links()

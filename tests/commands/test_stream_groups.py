@@ -1,4 +1,4 @@
-"""Consumer groups: the lists of pending entries beside a dumb twin, XGROUP beside a real server."""
+"""Consumer groups: pending entry lists compared with a model, and XGROUP with redis-server."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ids = st.integers(0, 60)
 
 
 class PendingBesideDict(RuleBasedStateMachine):
-    """Every method, against a dict that is sorted for every question."""
+    """Every method compared with a dict that is sorted for each query."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -90,7 +90,7 @@ def test_pending_entries_behave_like_a_sorted_dict(monkeypatch: pytest.MonkeyPat
 
 
 def test_ids_cannot_be_made_to_collide(client: EngineClient) -> None:
-    """Python's hash of an integer is its rest by 2**61 - 1, which is the same for all of these."""
+    """Python hashes an integer modulo 2**61 - 1, so all of these IDs have the same integer hash."""
     ids = [format_id(number * (2**61 - 1)) for number in range(1, 15_001)]
     started_s = time.process_time()
     for entry_id in ids:
@@ -103,11 +103,11 @@ def test_ids_cannot_be_made_to_collide(client: EngineClient) -> None:
     assert client("COPY", "s", "other") == 1
     assert client("XACK", "s", "g", *ids) == len(ids)
     assert client("XDEL", "s", *ids[::2]) == len(ids) / 2
-    assert time.process_time() - started_s < 10  # it would be a minute
+    assert time.process_time() - started_s < 10  # with collisions it would take a minute
 
 
 def test_groups_are_freed_with_their_key(client: EngineClient) -> None:
-    """No circle of references keeps them until the garbage collector comes."""
+    """No reference cycle keeps them alive until the next garbage collection."""
     client("XADD", "s", "1-1", "f", "v")
     client("XGROUP", "CREATE", "s", "g", "0")
     client("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")
@@ -129,7 +129,7 @@ def test_groups_are_freed_with_their_key(client: EngineClient) -> None:
 # Commands
 
 
-def test_create_and_set_id(twin: Twin) -> None:
+def test_xgroup_create_and_setid_match_redis(twin: Twin) -> None:
     for number in range(1, 6):
         twin("XADD", "s", f"{number}-0", "f", "v")
     twin("SET", "str", 1)
@@ -152,14 +152,14 @@ def test_create_and_set_id(twin: Twin) -> None:
     ):  # fmt: skip
         twin("XGROUP", *line.split())
     for key in ("s", "no", "new"):
-        real, ours = (  # without their lags, which 7.0 reckons otherwise
+        real, ours = (  # without the lag, which 7.0 computes differently
             [group[:-2] for group in one("XINFO", "GROUPS", key)] for one in (twin.real, twin.ours)
         )
         assert real == ours
         twin("EXISTS", key)
 
 
-def test_consumers_and_destruction(twin: Twin) -> None:
+def test_consumer_commands_and_destroy_match_redis(twin: Twin) -> None:
     for number in range(1, 6):
         twin("XADD", "s", f"{number}-0", "f", "v")
     twin("SET", "str", 1)
@@ -181,7 +181,7 @@ def test_consumers_and_destruction(twin: Twin) -> None:
     twin("EXISTS", "s")
 
 
-def test_events_and_propagation(client: EngineClient) -> None:
+def test_xgroup_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
     client("XADD", "s", "1-1", "f", "v")
     observer = Observer(client)
     for command, event in (
@@ -200,7 +200,7 @@ def test_events_and_propagation(client: EngineClient) -> None:
     assert observer.after(*command.split()) == (["0:t new", "0:t xgroup-create"], [f"0:{command}"])
 
 
-def test_help(client: EngineClient) -> None:
+def test_help_lists_the_subcommands(client: EngineClient) -> None:
     for container in ("XGROUP", "XINFO"):
         lines = client(container, "HELP")
         assert lines[0].startswith(container.encode() + b" <subcommand>")

@@ -1,4 +1,4 @@
-"""XINFO: what it shows of streams, groups and consumers."""
+"""XINFO for streams, groups and consumers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.support import EngineClient, Twin
 
 
 def mask(reply: Any) -> Any:
-    """A reply of 7.0 or 7.2 without what only the latter has, and without times."""
+    """Remove timestamps and the fields that only Redis 7.2 has from a reply."""
     if isinstance(reply, tuple):
         return ("map", mask([part for pair in reply[1] for part in pair]))
     if not isinstance(reply, list):
@@ -30,7 +30,7 @@ def both(twin: Twin, *request: Any) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_shapes(twin: Twin, protocol: int) -> None:
+def test_xinfo_replies_match_redis(twin: Twin, protocol: int) -> None:
     twin.real("HELLO", protocol)
     twin.ours.session.resp3 = protocol == 3
     twin("SET", "str", 1)
@@ -54,7 +54,7 @@ def test_shapes(twin: Twin, protocol: int) -> None:
             both(twin, "XINFO", *line.split())
 
 
-def test_times_of_consumers(client: EngineClient) -> None:
+def test_xinfo_reports_seen_and_active_times(client: EngineClient) -> None:
     """New in 7.2."""
     start_ms = client.clock.now_ms()
     client("XADD", "s", "1-1", "f", "v")
@@ -72,8 +72,8 @@ def test_times_of_consumers(client: EngineClient) -> None:
     ]  # fmt: skip
 
 
-# Each story is of steps: ``add N``, entries up to N-0; ``read N``, delivers so many to g.
-# Behind them stand the entries read and the lag of g, as 8.0 tells them.
+# Each case is a list of steps (``add N`` adds entries up to N-0, ``read N`` delivers N entries to
+# g), followed by the entries-read and lag of g as Redis 8.0 reports them.
 _LAGS = (
     ("group 0", None, 0),
     ("add 3, group 0", None, 3),
@@ -81,17 +81,17 @@ _LAGS = (
     ("add 3, group 2-0", None, None),
     ("add 3, group 0, read 2", 2, 1),
     ("add 3, group 2-0 ENTRIESREAD 2", 2, 1),
-    # A gap behind the group's place: nobody can tell how many are left ...
+    # A gap after the group's position: the lag is unknown ...
     ("add 5, XDEL s 3-0, group 0, read 1", None, None),
     ("add 1, group 0, read 1, add 3, XDEL s 3-0", 1, None),
-    # ... until the end is reached, or all before the gap is gone
+    # ... until the end is reached, or everything before the gap is deleted
     ("add 5, XDEL s 3-0, group 0, read 4", 5, 0),
     ("add 1, group 0, read 1, add 3, XDEL s 2-0, XDEL s 1-0", 1, 1),
     ("add 1, group 0, read 1, add 3, XDEL s 2-0, XDEL s 1-0, read 1", 3, 0),
-    # A gap before it does no harm
+    # A gap before the group's position does not matter
     ("add 5, group 0, read 3, XDEL s 2-0", 3, 2),
     ("add 5, group 0, read 3, XDEL s 2-0, read 1", 4, 1),
-    # Trimming past the group's place
+    # Trimming past the group's position
     ("add 5, group 0, read 1, XTRIM s MAXLEN 2", 1, 2),
     ("add 5, group 0, read 1, XTRIM s MAXLEN 2, read 1", 4, 1),
     ("add 5, group 0, read 1, XTRIM s MAXLEN 0", 1, 0),
@@ -100,7 +100,9 @@ _LAGS = (
 
 
 @pytest.mark.parametrize(("story", "read", "lag"), _LAGS)
-def test_lag(client: EngineClient, story: str, read: int | None, lag: int | None) -> None:
+def test_xinfo_reports_the_lag(
+    client: EngineClient, story: str, read: int | None, lag: int | None
+) -> None:
     for step in story.split(", "):
         word, _, rest = step.partition(" ")
         if word == "add":

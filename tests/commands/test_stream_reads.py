@@ -1,4 +1,4 @@
-"""XREAD and XREADGROUP, with and without waiting."""
+"""XREAD and XREADGROUP, blocking and non-blocking."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ def speak(twin: Twin, protocol: int) -> None:
     twin.ours.session.resp3 = protocol == 3
 
 
-# Without waiting
+# Non-blocking reads
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_read(twin: Twin, protocol: int) -> None:
+def test_xread_matches_redis(twin: Twin, protocol: int) -> None:
     speak(twin, protocol)
     fill(twin, 120)
     fill(twin, 2, "t")
@@ -52,7 +52,7 @@ def test_read(twin: Twin, protocol: int) -> None:
     twin("EXEC")
 
 
-def test_errors_of_newer_versions(client: EngineClient) -> None:
+def test_errors_follow_newer_redis_versions(client: EngineClient) -> None:
     for timeout in (2**63 - 1, 2**63 - 1 - client.clock.now_ms() + 1):
         error = client("XREAD", "BLOCK", timeout, "STREAMS", "s", 0)
         assert error == b"ERR timeout is out of range"
@@ -62,11 +62,11 @@ def test_errors_of_newer_versions(client: EngineClient) -> None:
     assert client(*request) == text % (b"xreadgroup", b"ID or '>'")
 
 
-def test_what_counts_as_a_change(client: EngineClient) -> None:
+def test_dirty_counter_counts_changes(client: EngineClient) -> None:
     fill(client, 2)
     client("XGROUP", "CREATE", "s", "g", "0")
     for request, changes in (
-        ("GROUP g a COUNT 1 STREAMS s >", 2),  # a new consumer, and what it got
+        ("GROUP g a COUNT 1 STREAMS s >", 2),  # one for the new consumer, one for the delivery
         ("GROUP g a STREAMS s 0", 0),
         ("GROUP g a STREAMS s 9", 0),
         ("GROUP g b STREAMS s 0", 1),
@@ -80,7 +80,7 @@ def test_what_counts_as_a_change(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_read_in_a_group(twin: Twin, protocol: int) -> None:
+def test_xreadgroup_matches_redis(twin: Twin, protocol: int) -> None:
     speak(twin, protocol)
     fill(twin, 20)
     fill(twin, 3, "t")
@@ -114,7 +114,7 @@ def test_read_in_a_group(twin: Twin, protocol: int) -> None:
     twin.ours.engine.ks.dbs[0].data[b"s"]._check()
 
 
-def test_history_counts_as_a_delivery(twin: Twin) -> None:
+def test_reading_history_counts_as_a_delivery(twin: Twin) -> None:
     fill(twin, 2)
     twin("XGROUP", "CREATE", "s", "g", "0")
     twin("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")
@@ -128,8 +128,8 @@ def test_history_counts_as_a_delivery(twin: Twin) -> None:
         assert found == [[[b"1-0", count], [b"2-0", 1]]] * 2
 
 
-def test_consumers_that_ask_in_vain_come_into_being(client: EngineClient) -> None:
-    """New in 7.2, as is the time of the last success."""
+def test_empty_read_creates_the_consumer(client: EngineClient) -> None:
+    """New in Redis 7.2, like the time of the last successful read."""
     client("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
 
     def consumers() -> list[Any]:
@@ -150,10 +150,10 @@ def test_consumers_that_ask_in_vain_come_into_being(client: EngineClient) -> Non
     assert consumers() == [(b"a", 1, 0, 33)]
 
 
-# Waiting
+# Blocking reads
 
 
-def test_waiting_for_entries(client: EngineClient) -> None:
+def test_blocked_reader_receives_new_entries(client: EngineClient) -> None:
     reader, other = client.another(), client.another()
     reader.send("XREAD", "BLOCK", 0, "STREAMS", "s", "t", "0", "0")
     other.send("XREAD", "BLOCK", 0, "COUNT", 1, "STREAMS", "s", "5-0")
@@ -164,7 +164,7 @@ def test_waiting_for_entries(client: EngineClient) -> None:
     assert other.replies() == [[[b"s", [[b"6-1", [b"f", b"v"]]]]]]
 
 
-def test_a_dollar_is_the_end_when_the_wait_began(client: EngineClient) -> None:
+def test_dollar_means_the_last_id_when_blocking_began(client: EngineClient) -> None:
     fill(client, 3)
     reader = client.another()
     for key, first in (("s", b"4-0"), ("no", b"1-0")):
@@ -177,7 +177,7 @@ def test_a_dollar_is_the_end_when_the_wait_began(client: EngineClient) -> None:
         assert reader.replies() == [[[key.encode(), [[first, [b"f", b"v"]]]]]]
 
 
-def test_waits_end_with_time(client: EngineClient) -> None:
+def test_blocked_reads_time_out(client: EngineClient) -> None:
     client("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
     readers = [client.another() for _ in range(2)]
     readers[0].send("XREAD", "BLOCK", 100, "STREAMS", "s", "$")
@@ -188,7 +188,7 @@ def test_waits_end_with_time(client: EngineClient) -> None:
     assert [reader.replies() for reader in readers] == [[NullArray()], [NullArray()]]
 
 
-def test_members_of_a_group_share_what_comes(client: EngineClient) -> None:
+def test_consumers_of_a_group_share_new_entries(client: EngineClient) -> None:
     client("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
     readers = [client.another() for _ in range(3)]
     for name, reader in zip("abc", readers, strict=True):
@@ -207,7 +207,7 @@ def test_members_of_a_group_share_what_comes(client: EngineClient) -> None:
     "command",
     ["XGROUP DESTROY s g", "DEL s", "SET s 1", "FLUSHALL", "RENAME t s", "XGROUP SETID s g 0"],
 )
-def test_a_group_that_goes_ends_the_wait(client: EngineClient, command: str) -> None:
+def test_deleting_the_group_unblocks_its_readers(client: EngineClient, command: str) -> None:
     client("XADD", "s", "1-0", "f", "v")
     client("XADD", "t", "1-0", "f", "v")
     client("XGROUP", "CREATE", "s", "g", "$")
@@ -218,17 +218,17 @@ def test_a_group_that_goes_ends_the_wait(client: EngineClient, command: str) -> 
     assert reader.replies() == []
     found = member.replies()
     if "SETID" in command:
-        assert found == []  # Redis does not look again either
+        assert found == []  # Redis does not recheck either
         return
     [error] = found
     assert type(error) is ReplyError
     assert error.startswith(b"WRONGTYPE" if "SET" in command else b"NOGROUP No such key 's'")
 
 
-# What others learn
+# Events and propagation
 
 
-def test_what_is_told_of_deliveries(client: EngineClient) -> None:
+def test_deliveries_are_propagated(client: EngineClient) -> None:
     now_ms = client.clock.now_ms()
     fill(client, 6)
     client("XGROUP", "CREATE", "s", "g", "0")
@@ -269,7 +269,7 @@ def test_what_is_told_of_deliveries(client: EngineClient) -> None:
     ]  # fmt: skip
 
 
-def test_a_replica_arrives_at_the_same_groups(client: EngineClient) -> None:
+def test_replica_ends_up_with_the_same_groups(client: EngineClient) -> None:
     told = Observer(client)
     fill(client, 9)
     client("XGROUP", "CREATE", "s", "g", "0")
@@ -288,7 +288,7 @@ def test_a_replica_arrives_at_the_same_groups(client: EngineClient) -> None:
         assert replica(*question.split()) == client(*question.split())
 
 
-def test_statistics_count_both_look_ups(twin: Twin) -> None:
+def test_statistics_count_both_lookups(twin: Twin) -> None:
     fill(twin, 1)
     twin("XGROUP", "CREATE", "s", "g", "0")
     twin("XREAD", "STREAMS", "s", "no", "0", "0")
@@ -301,11 +301,11 @@ def test_statistics_count_both_look_ups(twin: Twin) -> None:
     assert lines[0] == lines[1]
 
 
-# XREAD + (7.4) and XREADGROUP CLAIM (8.4). The reference has neither; what is expected follows
+# XREAD + (7.4) and XREADGROUP CLAIM (8.4). The reference has neither, so the expectations follow
 # the documentation and Redis' own tests.
 
 
-def test_the_last_entry(client: EngineClient) -> None:
+def test_plus_reads_the_last_entry(client: EngineClient) -> None:
     assert client("XREAD", "STREAMS", "s", "+") == NullArray()
     for number in (1, 2, 3):
         client("XADD", "s", f"{number}-0", "f", number)
@@ -320,7 +320,7 @@ def test_the_last_entry(client: EngineClient) -> None:
     assert error.endswith(b"The + ID would just return an empty result set.")
 
 
-def test_waiting_for_the_last_entry(client: EngineClient) -> None:
+def test_plus_blocks_on_an_empty_stream(client: EngineClient) -> None:
     other = client.another()
     other.send("XREAD", "BLOCK", 0, "STREAMS", "s", "+")
     assert other.replies() == []
@@ -329,7 +329,9 @@ def test_waiting_for_the_last_entry(client: EngineClient) -> None:
 
 
 def claiming(client: EngineClient, consumer: str, min_idle_ms: object, *words: object) -> Any:
-    """The entries that XREADGROUP CLAIM gives of the stream `s`; what it replies if none."""
+    """Return the entries that XREADGROUP CLAIM delivers from `s`, or the reply if there
+    are none.
+    """
     head = ("XREADGROUP", "GROUP", "g", consumer, *words, "CLAIM", min_idle_ms)
     reply = client(*head, "STREAMS", "s", ">")
     return reply[0][1] if type(reply) is list else reply
@@ -337,7 +339,7 @@ def claiming(client: EngineClient, consumer: str, min_idle_ms: object, *words: o
 
 @pytest.fixture
 def pending(client: EngineClient) -> EngineClient:
-    """A client of a server where 1-0 and 2-0 are pending since 100 ms, and 3-0 is new."""
+    """A client of a server where 1-0 and 2-0 have been pending for 100 ms, and 3-0 is new."""
     client("XADD", "s", "1-0", "f", 1)
     client("XADD", "s", "2-0", "f", 2)
     client("XGROUP", "CREATE", "s", "g", 0)
@@ -347,7 +349,7 @@ def pending(client: EngineClient) -> EngineClient:
     return client
 
 
-def test_claim(pending: EngineClient) -> None:
+def test_claim_delivers_idle_entries(pending: EngineClient) -> None:
     client = pending
     assert claiming(client, "two", 50) == [
         [b"1-0", [b"f", b"1"], 100, 1],
@@ -371,8 +373,8 @@ def test_claim_takes_the_longest_idle_first(pending: EngineClient) -> None:
     assert [entry[0] for entry in claiming(client, "two", 1, "COUNT", 2)] == [b"3-0"]
 
 
-def test_claim_with_noack_and_with_ids(pending: EngineClient) -> None:
-    """NOACK is for new entries only; with an ID CLAIM does nothing."""
+def test_claim_interacts_with_noack_and_explicit_ids(pending: EngineClient) -> None:
+    """NOACK applies only to new entries; with an explicit ID, CLAIM has no effect."""
     client = pending
     request = ("XREADGROUP", "GROUP", "g", "one", "CLAIM", 1000, "STREAMS", "s", 0)
     assert client(*request) == [[b"s", [[b"1-0", [b"f", b"1"]], [b"2-0", [b"f", b"2"]]]]]
@@ -381,14 +383,14 @@ def test_claim_with_noack_and_with_ids(pending: EngineClient) -> None:
 
 
 def test_deleted_entries_cannot_be_claimed(pending: EngineClient) -> None:
-    """That they are pending no more then is what XCLAIM does; of CLAIM we only suppose it."""
+    """XCLAIM removes them from the pending list; that CLAIM does the same is an assumption."""
     client = pending
     client("XDEL", "s", "1-0", "3-0")
     assert [entry[0] for entry in claiming(client, "two", 0)] == [b"2-0"]
     assert client("XPENDING", "s", "g")[0] == 1
 
 
-def test_errors_of_claim(pending: EngineClient) -> None:
+def test_claim_rejects_invalid_idle_times(pending: EngineClient) -> None:
     for text in ("x", "5.5", "+10", "-0", ""):
         assert claiming(pending, "two", text) == b"ERR min-idle-time is not an integer"
     assert claiming(pending, "two", -10) == b"ERR min-idle-time must be a positive integer"
@@ -396,7 +398,7 @@ def test_errors_of_claim(pending: EngineClient) -> None:
     assert len(claiming(pending, "two", 2**63 - 1)) == 1
 
 
-def test_what_others_learn_of_claims(pending: EngineClient) -> None:
+def test_claims_are_propagated(pending: EngineClient) -> None:
     client = pending
     now_ms = client.clock.now_ms()
     tail = "FORCE JUSTID LASTID 2-0"
@@ -412,7 +414,7 @@ def test_what_others_learn_of_claims(pending: EngineClient) -> None:
     )
 
 
-def test_waiting_until_something_can_be_claimed(pending: EngineClient) -> None:
+def test_claim_blocks_until_an_entry_is_idle(pending: EngineClient) -> None:
     client, other = pending, pending.another()
     client("XDEL", "s", "3-0")
     other.send("XREADGROUP", "GROUP", "g", "two", "BLOCK", 500, "CLAIM", 150, "STREAMS", "s", ">")
@@ -424,7 +426,7 @@ def test_waiting_until_something_can_be_claimed(pending: EngineClient) -> None:
     assert client.engine.deadline_ms() is None
 
 
-def test_waiting_to_claim_may_be_in_vain(pending: EngineClient) -> None:
+def test_blocked_claim_may_find_nothing(pending: EngineClient) -> None:
     client, other = pending, pending.another()
     client("XDEL", "s", "3-0")
     other.send("XREADGROUP", "GROUP", "g", "two", "BLOCK", 500, "CLAIM", 150, "STREAMS", "s", ">")
@@ -432,7 +434,7 @@ def test_waiting_to_claim_may_be_in_vain(pending: EngineClient) -> None:
     client("XCLAIM", "s", "g", "one", 0, "1-0", "2-0")
     other.tick(10)
     assert other.replies() == []
-    assert client.engine.deadline_ms() == client.clock.monotonic_ms + 140, "tried again, later"
+    assert client.engine.deadline_ms() == client.clock.monotonic_ms + 140, "a retry is scheduled"
     client("XACK", "s", "g", "1-0", "2-0")
     other.tick(140)
     assert client.engine.deadline_ms() == client.clock.monotonic_ms + 310
@@ -440,8 +442,8 @@ def test_waiting_to_claim_may_be_in_vain(pending: EngineClient) -> None:
     assert other.replies() == [NullArray()]
 
 
-def test_two_wait_to_claim(client: EngineClient) -> None:
-    """One gets what is new; the other, when that has been pending for long enough."""
+def test_two_blocked_claimers_are_served_in_turn(client: EngineClient) -> None:
+    """One receives the new entry, and the other claims it once it has been idle long enough."""
     client("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
     one, two = client.another(), client.another()
     for each, name in ((one, "one"), (two, "two")):

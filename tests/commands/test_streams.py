@@ -1,4 +1,4 @@
-"""Streams: adding, trimming, deleting and reading entries, beside a real server."""
+"""Streams: adding, trimming, deleting and reading entries, compared with redis-server."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def fill(twin: Twin, count: int, key: str = "s", size: int = 3) -> None:
 
 
 def shape(twin: Twin, key: str = "s") -> Any:
-    """All that a stream is, whatever the time."""
+    """Compare all time-independent state of a stream."""
     return twin("XINFO", "STREAM", key, "FULL", "COUNT", 0)
 
 
@@ -107,7 +107,7 @@ def shape(twin: Twin, key: str = "s") -> Any:
 
 
 @pytest.mark.parametrize("entry_id", ODD_IDS)
-def test_ids(twin: Twin, entry_id: bytes) -> None:
+def test_id_parsing_matches_redis(twin: Twin, entry_id: bytes) -> None:
 
     if entry_id != b"*":
         twin("XADD", "new", entry_id, "a", "1")
@@ -122,7 +122,7 @@ def test_ids(twin: Twin, entry_id: bytes) -> None:
     shape(twin, "r")
 
 
-def test_given_times_and_sequences(twin: Twin) -> None:
+def test_explicit_ids_match_redis(twin: Twin) -> None:
     for entry_id in ("0-*", "0-*", "5-*", "5-*", "5-7", "5-*", "4-*", "5", "6", "6", "6-0", "7-1"):
         twin("XADD", "s", entry_id, "a", "1")
     twin("XADD", "s", "8-18446744073709551615", "a", "1")
@@ -146,7 +146,7 @@ def test_automatic_ids_follow_the_clock_but_never_go_back(client: EngineClient) 
     assert client("XADD", "s", "*", "a", 1) == b"%d-0" % (now_ms + 3)
 
 
-def test_add_arguments(twin: Twin) -> None:
+def test_xadd_argument_parsing_matches_redis(twin: Twin) -> None:
     twin("SET", "str", 1)
     for args in (
         ["s", "1-1"], ["s", "1-1", "a"], ["s", "1-1", "a", "1", "b"], ["s", "*"],
@@ -182,7 +182,7 @@ def test_add_arguments(twin: Twin) -> None:
     ("limit", "value"),
     [("stream-node-max-entries", 7), ("stream-node-max-bytes", 300), ("stream-node-max-bytes", 1)],
 )
-def test_nodes_are_those_of_redis(twin: Twin, limit: str, value: int) -> None:
+def test_node_boundaries_match_redis(twin: Twin, limit: str, value: int) -> None:
     default = twin("CONFIG", "GET", limit)[1]
     twin("CONFIG", "SET", limit, value)
     try:
@@ -210,7 +210,7 @@ def test_nodes_are_those_of_redis(twin: Twin, limit: str, value: int) -> None:
         twin("CONFIG", "SET", limit, default)
 
 
-def test_trim(twin: Twin) -> None:
+def test_xtrim_matches_redis(twin: Twin) -> None:
     fill(twin, 250)
     twin("SET", "str", 1)
     for args in (
@@ -239,7 +239,7 @@ def test_approximate_trimming_has_a_limit_by_default() -> None:
 # Deleting and setting IDs
 
 
-def test_delete(twin: Twin) -> None:
+def test_xdel_matches_redis(twin: Twin) -> None:
     fill(twin, 6)
     twin("SET", "str", 1)
     for args in (
@@ -255,7 +255,7 @@ def test_delete(twin: Twin) -> None:
     twin("EXISTS", "s")
 
 
-def test_set_id(twin: Twin) -> None:
+def test_xsetid_matches_redis(twin: Twin) -> None:
     twin("SET", "str", 1)
     twin("XSETID", "no", "1-1")
     twin("XSETID", "str", "1-1")
@@ -275,7 +275,7 @@ def test_set_id(twin: Twin) -> None:
     shape(twin)
 
 
-def test_errors_of_newer_versions(client: EngineClient) -> None:
+def test_errors_follow_newer_redis_versions(client: EngineClient) -> None:
     client("XADD", "s", "8-18446744073709551615", "a", 1)
     small = b"ERR The ID specified in XADD is equal or smaller than the target stream top item"
     assert client("XADD", "s", "8-*", "a", 1) == small
@@ -288,7 +288,7 @@ def test_errors_of_newer_versions(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_ranges(twin: Twin, protocol: int) -> None:
+def test_xrange_matches_redis(twin: Twin, protocol: int) -> None:
     twin.real("HELLO", protocol)
     twin.ours.session.resp3 = protocol == 3
     fill(twin, 230)
@@ -303,7 +303,7 @@ def test_ranges(twin: Twin, protocol: int) -> None:
     twin("XLEN", "s")
 
 
-def test_range_arguments(twin: Twin) -> None:
+def test_xrange_argument_parsing_matches_redis(twin: Twin) -> None:
     fill(twin, 3)
     twin("SET", "str", 1)
     top = "18446744073709551615-18446744073709551615"
@@ -322,7 +322,7 @@ def test_range_arguments(twin: Twin) -> None:
         twin("OBJECT", "ENCODING", key)
 
 
-def test_copies_and_digests(twin: Twin) -> None:
+def test_copies_and_digests_match_redis(twin: Twin) -> None:
     twin.ours.engine.config.enable_debug_command = "yes"
     fill(twin, 150)
     twin("XDEL", "s", "10-0", "11-0")
@@ -343,7 +343,7 @@ def test_copies_and_digests(twin: Twin) -> None:
     twin("DEL", "s", "u")
 
 
-def test_what_the_primary_sends_may_have_a_limit_with_an_exact_threshold(
+def test_replicated_trim_may_combine_limit_with_an_exact_threshold(
     client: EngineClient,
 ) -> None:
     command = ["XADD", "s", "MAXLEN", "=", 1, "LIMIT", 5, "1-1", "a", 1]
@@ -352,10 +352,10 @@ def test_what_the_primary_sends_may_have_a_limit_with_an_exact_threshold(
     assert client(*command) == b"1-1"
 
 
-# What others derive from changes
+# Events and propagation
 
 
-def test_events_and_propagation(client: EngineClient) -> None:
+def test_stream_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
     observer = Observer(client)
     now_ms = client.clock.now_ms()
     for command, events, told in (
@@ -380,7 +380,7 @@ def test_events_and_propagation(client: EngineClient) -> None:
         assert observer.after(*command.split()) == (expected, [f"0:{told}"] if told else [])
 
 
-def test_what_watching_clients_learn(twin: Twin) -> None:
+def test_watch_invalidation_matches_redis(twin: Twin) -> None:
     other = twin.another()
     twin("XADD", "s", "1-1", "a", 1)
     for command in (

@@ -1,7 +1,7 @@
-"""DIGEST, DELEX, MSETEX, and the conditions of SET that compare (all of 8.4).
+"""DIGEST, DELEX, MSETEX and the comparison conditions of SET, all new in Redis 8.4.
 
-The reference server is 7.0 and has none of this. What is expected follows the documentation and
-Redis' own tests; where those are silent, the test says so.
+The reference server, Redis 7.0, lacks them. The expectations follow the documentation and Redis'
+own tests. A test says so where those leave the behavior open.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def do(client: EngineClient, request: str) -> Any:
     return client(*request.split())
 
 
-def test_digest(client: EngineClient) -> None:
+def test_digest_hashes_the_string_value(client: EngineClient) -> None:
     assert client("DIGEST", "s") is None
     client("SET", "s", "Hello world")
     assert client("DIGEST", "s") == b"b6acb9d84a38ff74", "the documentation's example"
@@ -35,12 +35,12 @@ def test_digest(client: EngineClient) -> None:
     number = client("DIGEST", "s")
     client("SET", "s", "4")
     client("APPEND", "s", "2")
-    assert client("DIGEST", "s") == number, "whatever it is kept as"
+    assert client("DIGEST", "s") == number, "independent of the encoding"
     client("RPUSH", "l", 1)
     assert client("DIGEST", "l").startswith(b"WRONGTYPE")
 
 
-# Comparing: (condition, whether it holds for "hello", whether without a value)
+# Comparisons: (condition, whether it holds for "hello", whether it holds for a missing key)
 CONDITIONS = [
     ("IFEQ hello", True, False),
     ("IFEQ other", False, False),
@@ -55,7 +55,9 @@ CONDITIONS = [
 
 
 @pytest.mark.parametrize(("condition", "holds", "without"), CONDITIONS)
-def test_set_if(client: EngineClient, condition: str, holds: bool, without: bool) -> None:
+def test_set_honors_comparison_conditions(
+    client: EngineClient, condition: str, holds: bool, without: bool
+) -> None:
     for options in (condition, f"{condition} EX 10", f"KEEPTTL {condition}"):
         client("SET", "s", "hello")
         assert do(client, f"SET s new {options}") == (OK if holds else None)
@@ -80,8 +82,8 @@ def test_set_compares_counters_by_their_text(client: EngineClient) -> None:
     assert do(client, "SET s new IFEQ -999") == OK
 
 
-def test_errors_of_set_if(client: EngineClient) -> None:
-    """That a comparison must not be repeated is our reading of the documentation."""
+def test_set_rejects_invalid_conditions(client: EngineClient) -> None:
+    """Rejecting a repeated comparison is our interpretation of the documentation."""
     client("SET", "s", "hello")
     for options in ("IFEQ", "IFEQ a NX", "XX IFEQ a", "IFEQ a IFNE b", "IFEQ a IFEQ a", "IFEX a"):
         assert do(client, f"SET s new {options}") == SYNTAX
@@ -94,7 +96,9 @@ def test_errors_of_set_if(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize(("condition", "holds", "without"), CONDITIONS)
-def test_delex_if(client: EngineClient, condition: str, holds: bool, without: bool) -> None:
+def test_delex_honors_comparison_conditions(
+    client: EngineClient, condition: str, holds: bool, without: bool
+) -> None:
     client("SET", "s", "hello")
     assert do(client, f"DELEX s {condition}") == holds
     assert client("EXISTS", "s") == (not holds)
@@ -105,7 +109,7 @@ def test_delex_if(client: EngineClient, condition: str, holds: bool, without: bo
     )
 
 
-def test_delex(client: EngineClient) -> None:
+def test_delex_without_a_condition_deletes_any_type(client: EngineClient) -> None:
     client("RPUSH", "l", 1)
     assert (client("DELEX", "l"), client("DELEX", "l")) == (1, 0)
     client("SET", "s", "hello")
@@ -120,7 +124,7 @@ def test_delex(client: EngineClient) -> None:
 # MSETEX
 
 
-def test_msetex(client: EngineClient) -> None:
+def test_msetex_sets_keys_with_a_ttl(client: EngineClient) -> None:
     assert do(client, "MSETEX 2 a 1 b 2") == 1
     assert do(client, "MSETEX 2 a 3 b 4 EX 10") == 1
     assert do(client, "MSETEX 1 a 5 KEEPTTL") == 1
@@ -136,7 +140,7 @@ def test_msetex(client: EngineClient) -> None:
     assert client("TTL", "a") == -1
 
 
-def test_errors_of_msetex(client: EngineClient) -> None:
+def test_msetex_rejects_invalid_arguments(client: EngineClient) -> None:
     pairs = b"ERR wrong number of key-value pairs"
     numkeys = b"ERR invalid numkeys value"
     for args, error in {
@@ -161,7 +165,7 @@ def test_errors_of_msetex(client: EngineClient) -> None:
     assert do(client, "COMMAND GETKEYS MSETEX 2 a 1 b 2 KEEPTTL") == [b"a", b"b"]
 
 
-def test_what_others_learn(client: EngineClient) -> None:
+def test_conditional_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
     tell = Observer(client).after
     now_ms = client.clock.now_ms()
     at = now_ms + 10_000

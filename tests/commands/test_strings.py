@@ -1,4 +1,4 @@
-"""String commands beside a real server; what they propagate and store, on ours alone."""
+"""String commands compared with redis-server; propagation and storage are tested separately."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ FAR_S, FAR_MS = 99_999_999_999, 99_999_999_999_999
 
 
 def same_value(twin: Twin, *keys: str) -> None:
-    """Both servers hold the same strings, and TTLs at the same keys."""
+    """Assert that both servers hold the same strings, and TTLs on the same keys."""
     for key in keys:
         twin("GET", key)
         assert (twin.real("PTTL", key) > 0) == (key.encode() in twin.ours.session.db.expires)
 
 
 def propagated(client: EngineClient) -> list[tuple[bytes, ...]]:
-    """A list that gets every command the engine propagates from now on."""
+    """Return a list that collects the commands propagated from now on."""
     log: list[tuple[bytes, ...]] = []
     client.engine.feeds.append(Listener(lambda commands: log.extend(argv for _, argv in commands)))
     client.engine.update_observers()
@@ -44,7 +44,7 @@ def propagated(client: EngineClient) -> list[tuple[bytes, ...]]:
         f"EXAT {2**63 - 1}", "PXAT 1000", "EX 0 NX", "EX x GET",
     ],
 )  # fmt: skip
-def test_set_options(twin: Twin, options: str) -> None:
+def test_set_options_match_redis(twin: Twin, options: str) -> None:
     twin("SET", "ttl", "old", "EX", 1000)
     twin("RPUSH", "list", "x")
     for key in ("missing", "ttl", "list"):
@@ -65,12 +65,12 @@ def test_set_overwrites_any_type_and_drops_the_ttl(twin: Twin) -> None:
     ("name", "amount"),
     [(n, a) for n in ("SETEX", "PSETEX") for a in (100_000, 0, -1, "x", 2**63 - 1, "", "1.5")],
 )
-def test_setex(twin: Twin, name: str, amount: object) -> None:
+def test_setex_matches_redis(twin: Twin, name: str, amount: object) -> None:
     twin(name, "k", amount, "v")
     same_value(twin, "k")
 
 
-def test_setnx_getset_getdel(twin: Twin) -> None:
+def test_setnx_getset_and_getdel_match_redis(twin: Twin) -> None:
     twin("RPUSH", "list", "x")
     for _ in range(2):
         twin("SETNX", "a", "1")
@@ -92,7 +92,7 @@ def test_setnx_getset_getdel(twin: Twin) -> None:
         "PERSIST EX 10", "KEEPTTL", "NX", "GET", "EX", "EX 0", "EX x", "EX 1 EX 100", "EXAT -1",
     ],
 )  # fmt: skip
-def test_getex(twin: Twin, options: str) -> None:
+def test_getex_matches_redis(twin: Twin, options: str) -> None:
     twin("SET", "plain", "v")
     twin("SET", "ttl", "5", "EX", 1000)
     twin("INCR", "ttl")
@@ -102,7 +102,7 @@ def test_getex(twin: Twin, options: str) -> None:
     same_value(twin, "plain", "ttl")
 
 
-def test_expiry_times_run_out(client: EngineClient) -> None:
+def test_keys_expire_at_their_deadline(client: EngineClient) -> None:
     client("SET", "a", "1", "PX", 1500)
     client("SETEX", "b", 1, "1")
     client.clock.advance(1500)
@@ -116,7 +116,7 @@ def test_expiry_times_run_out(client: EngineClient) -> None:
     assert client("MGET", "a", "b") == [None, b"1"]
 
 
-def test_many_keys(twin: Twin) -> None:
+def test_multi_key_commands_match_redis(twin: Twin) -> None:
     twin("MSET", "a", "1", "b", "2", "a", "3")
     twin("INCR", "a")
     twin("APPEND", "b", "x")
@@ -132,7 +132,7 @@ def test_many_keys(twin: Twin) -> None:
         twin(name, "a", "1", "b")
 
 
-def test_mset_drops_ttls_and_tells_each_key(client: EngineClient) -> None:
+def test_mset_clears_ttls_and_notifies_each_key(client: EngineClient) -> None:
     log = propagated(client)
     client("SET", "a", "1", "EX", 10)
     client("MSET", "a", "2", "b", "3")
@@ -144,7 +144,7 @@ def test_mset_drops_ttls_and_tells_each_key(client: EngineClient) -> None:
 # Bytes by position
 
 
-def test_append_strlen(twin: Twin) -> None:
+def test_append_and_strlen_match_redis(twin: Twin) -> None:
     twin("SET", "n", "10")
     twin("INCR", "n")
     twin("RPUSH", "list", "x")
@@ -157,7 +157,7 @@ def test_append_strlen(twin: Twin) -> None:
 
 
 @pytest.mark.parametrize("offset", [0, 1, 3, 10, -1, "x", 2**29 - 1, 2**62, 2**63])
-def test_setrange(twin: Twin, offset: object) -> None:
+def test_setrange_matches_redis(twin: Twin, offset: object) -> None:
     twin("MSET", "text", "hello", "n", "10")
     twin("INCR", "n")
     twin("RPUSH", "list", "x")
@@ -169,7 +169,7 @@ def test_setrange(twin: Twin, offset: object) -> None:
     twin("MGET", "text", "n", "missing")
 
 
-def test_getrange_with_all_signs(twin: Twin) -> None:
+def test_getrange_matches_redis_for_all_signs(twin: Twin) -> None:
     twin("MSET", "text", "hello", "one", "x", "n", "12")
     twin("INCR", "n")
     twin("APPEND", "text", " you")
@@ -217,7 +217,7 @@ def test_replies_are_safe_from_later_changes(client: EngineClient) -> None:
     ["10", "0", "-1", "-0", "+1", " 1", "1 ", "01", "", "x", "1.0", "1_0", 2**63 - 1, 2**63,
      -(2**63), -(2**63) - 1, "9" * 30],
 )  # fmt: skip
-def test_counters(twin: Twin, value: object) -> None:
+def test_counters_match_redis(twin: Twin, value: object) -> None:
     twin("RPUSH", "list", "x")
     for name in ("INCR", "DECR"):
         twin("SET", "k", value)
@@ -253,7 +253,7 @@ def test_a_counter_is_a_string_to_every_command(twin: Twin) -> None:
     ["0.1", "-3.25", "1e5", "5.0e3", "0x10", "1e4000", "1e5000", "inf", "-inf", "nan", "x", "",
      " 1", "1 ", "3", "1e-17", "0"],
 )  # fmt: skip
-def test_incrbyfloat(twin: Twin, increment: str) -> None:
+def test_incrbyfloat_matches_redis(twin: Twin, increment: str) -> None:
     twin("RPUSH", "list", "x")
     twin("SET", "ttl", "3.0e3", "EX", 1000)
     twin("MSET", "text", "x", "long", "9" * 40)
@@ -279,7 +279,7 @@ def test_only_canonical_integers_are_integers(number: object) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_lcs(twin: Twin, protocol: int) -> None:
+def test_lcs_matches_redis(twin: Twin, protocol: int) -> None:
     twin.real("HELLO", protocol)
     twin.ours.session.resp3 = protocol == 3
     twin("MSET", "a", "ohmytext", "b", "mynewtext", "empty", "", "n", "1")
@@ -295,7 +295,7 @@ def test_lcs(twin: Twin, protocol: int) -> None:
             twin("LCS", *keys.split(), *options.split())
 
 
-def test_lcs_refuses_what_redis_has_no_memory_for() -> None:
+def test_lcs_rejects_inputs_that_exceed_the_memory_limit_of_redis() -> None:
     client = new_client(proto_max_bulk_len=1024 * 1024)
     client("MSET", "a", "x" * 511, "b", "x" * 511, "c", "x" * 512)
     assert client("LCS", "a", "b", "LEN") == 511
@@ -307,7 +307,7 @@ def test_lcs_refuses_what_redis_has_no_memory_for() -> None:
 # Effects
 
 
-def test_what_depends_on_time_is_propagated_as_its_outcome(client: EngineClient) -> None:
+def test_relative_expiry_is_propagated_as_an_absolute_time(client: EngineClient) -> None:
     log = propagated(client)
     now = client.clock.time_ms
     story: list[tuple[str, str]] = [
@@ -340,14 +340,14 @@ def test_what_depends_on_time_is_propagated_as_its_outcome(client: EngineClient)
 
 
 class Events(list[str]):
-    """Stands in for the channels that keyspace notifications go to."""
+    """A stub that records keyspace notifications."""
 
     def publish(self, channel: bytes, event: bytes) -> int:
         self.append(event.decode())
         return 0
 
 
-def test_events() -> None:
+def test_string_commands_emit_events() -> None:
     client = new_client(notify_keyspace_events="KA")
     client.engine.pubsub = events = Events()  # type: ignore[assignment]
     for request, expected in [
@@ -369,7 +369,7 @@ def test_events() -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_random_sessions(twin: Twin, seed: int) -> None:
+def test_random_string_commands_match_redis(twin: Twin, seed: int) -> None:
     rng = random.Random(seed)
     values = ["", "a", "10", "-5", "3.5", "x" * 30, " 1", str(2**63 - 1)]
     twin("RPUSH", "list", "x")
@@ -410,7 +410,7 @@ def test_random_sessions(twin: Twin, seed: int) -> None:
         *("INCRBYFLOAT k 5|SET k 6 GET", "INCRBYFLOAT k 5|GETDEL k", "INCRBYFLOAT k 5|PFADD k a"),
     ],
 )
-def test_the_encoding_that_incrbyfloat_leaves(twin: Twin, line: str) -> None:
+def test_encoding_after_incrbyfloat_matches_redis(twin: Twin, line: str) -> None:
     for command in line.split("|"):
         twin(*command.split())
     twin("OBJECT", "ENCODING", "k")

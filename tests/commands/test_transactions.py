@@ -1,4 +1,4 @@
-"""MULTI, EXEC, WATCH: errors, conditions, and one unit of effects for all of it."""
+"""MULTI, EXEC and WATCH: errors, conditions, and atomic propagation."""
 
 from __future__ import annotations
 
@@ -40,22 +40,22 @@ TRANSCRIPTS = {
 
 
 @pytest.mark.parametrize("name", TRANSCRIPTS)
-def test_transcript(twin: Twin, name: str) -> None:
+def test_transaction_transcript_matches_redis(twin: Twin, name: str) -> None:
     for line in TRANSCRIPTS[name].split(" / "):
         if line.startswith("HELLO"):
             twin.real(*line.split())
-            twin.ours(*line.split())  # not compared: they name different versions
+            twin.ours(*line.split())  # not compared, because the replies contain versions
         else:
             twin(*line.split(" "))
 
 
-def test_quit_inside_multi(client: EngineClient) -> None:
+def test_quit_inside_multi_closes_the_connection(client: EngineClient) -> None:
     client("MULTI")
     assert client("QUIT") == b"OK"
     assert client.session.closing
 
 
-def test_another_client_spoils_the_watch(twin: Twin) -> None:
+def test_write_by_another_client_invalidates_watch(twin: Twin) -> None:
     other = twin.another()
     twin("SET", "a", "1")
     twin("WATCH", "a")
@@ -64,7 +64,7 @@ def test_another_client_spoils_the_watch(twin: Twin) -> None:
     assert twin("EXEC") == NullArray()
 
 
-def test_watch_is_of_one_database(twin: Twin) -> None:
+def test_watch_applies_to_one_database(twin: Twin) -> None:
     other = twin.another()
     twin("WATCH", "a")
     other("SELECT", 1)
@@ -81,7 +81,7 @@ def test_hello_inside_changes_the_protocol_from_there_on(client: EngineClient) -
     assert wire.endswith(b"_\r\n")
 
 
-def test_replies_are_those_of_their_moment(twin: Twin) -> None:
+def test_replies_reflect_the_state_when_each_command_ran(twin: Twin) -> None:
     twin("SET", "a", "x")
     twin("APPEND", "a", "y")
     twin("MULTI")
@@ -91,13 +91,13 @@ def test_replies_are_those_of_their_moment(twin: Twin) -> None:
 
 
 def expiring(client: EngineClient, key: str, after_ms: int) -> None:
-    """Give a key a time to live, whether or not the EXPIRE command is there."""
+    """Set a key's TTL directly, without the EXPIRE command."""
     client("SET", key, "v")
     db = client.session.db
     db.set_expiry(key.encode(), client.engine.now_ms + after_ms)
 
 
-def test_a_watched_key_that_expires_spoils(client: EngineClient) -> None:
+def test_expiry_of_a_watched_key_aborts_exec(client: EngineClient) -> None:
     expiring(client, "a", 100)
     client("WATCH", "a")
     client.clock.advance(101)
@@ -105,7 +105,7 @@ def test_a_watched_key_that_expires_spoils(client: EngineClient) -> None:
     assert client("EXEC") == NullArray()
 
 
-def test_a_key_expired_when_watched_may_go(client: EngineClient) -> None:
+def test_deleting_an_already_expired_key_does_not_abort_exec(client: EngineClient) -> None:
     expiring(client, "a", 100)
     client.clock.advance(101)
     client("WATCH", "a")
@@ -115,7 +115,7 @@ def test_a_key_expired_when_watched_may_go(client: EngineClient) -> None:
     assert client("EXEC") == []
 
 
-def test_a_key_expired_when_watched_must_not_come_back(client: EngineClient) -> None:
+def test_recreating_an_already_expired_key_aborts_exec(client: EngineClient) -> None:
     expiring(client, "a", 100)
     client.clock.advance(101)
     client("WATCH", "a")
@@ -124,7 +124,7 @@ def test_a_key_expired_when_watched_must_not_come_back(client: EngineClient) -> 
     assert client("EXEC") == NullArray()
 
 
-def test_flushing_spoils_only_those_who_lose_a_key(client: EngineClient) -> None:
+def test_flush_aborts_only_clients_that_watch_an_existing_key(client: EngineClient) -> None:
     other = client.another()
     client("SET", "a", "1")
     client("WATCH", "a")
@@ -136,20 +136,20 @@ def test_flushing_spoils_only_those_who_lose_a_key(client: EngineClient) -> None
     assert other("EXEC") == []
 
 
-def test_exec_is_one_unit(client: EngineClient) -> None:
+def test_exec_is_propagated_as_one_unit(client: EngineClient) -> None:
     units: list[list[tuple[int, tuple[bytes, ...]]]] = []
     client.engine.feeds.append(Listener(units.append))
     client.engine.update_observers()
     for line in ("MULTI", "SET a 1", "GET a", "SELECT 2", "SET b 2", "EXEC"):
         client(*line.split())
-    # It comes in two pieces, as what takes it has to select a database between them.
+    # It arrives in two parts, because the consumer has to select a database between them.
     assert units == [
         [(0, (b"MULTI",)), (0, (b"SET", b"a", b"1"))],
         [(2, (b"SET", b"b", b"2")), (2, (b"EXEC",))],
     ]
 
 
-def test_one_write_needs_no_wrapping(client: EngineClient) -> None:
+def test_single_write_is_propagated_without_multi(client: EngineClient) -> None:
     units: list[list[tuple[int, tuple[bytes, ...]]]] = []
     client.engine.feeds.append(Listener(units.append))
     client.engine.update_observers()
@@ -176,7 +176,7 @@ def test_waiting_clients_are_served_after_the_whole_unit(twin: Twin) -> None:
     assert twin("LLEN", "l") == 1
 
 
-def test_a_spoiled_queue_keeps_nothing(client: EngineClient) -> None:
+def test_aborted_transaction_releases_its_queue(client: EngineClient) -> None:
     client("MULTI")
     client("SET", "a", "x" * 100)
     assert client.session.multi_bytes == 104

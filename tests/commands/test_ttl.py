@@ -1,4 +1,4 @@
-"""EXPIRE and its family."""
+"""EXPIRE and related commands."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FAR = 33_177_117_420
 
 
 @pytest.mark.parametrize("name", SETTERS)
-def test_arguments(twin: Twin, name: str) -> None:
+def test_argument_parsing_matches_redis(twin: Twin, name: str) -> None:
     twin("SET", "a", 1)
     for when in (
         "x", "", "1.5", 2**63, 2**63 - 1, -(2**63), 9223372036854775, 9223372036854776,
@@ -32,7 +32,7 @@ def test_arguments(twin: Twin, name: str) -> None:
 
 @pytest.mark.parametrize("options", ["", "NX", "XX", "GT", "LT", "XX GT", "XX LT", "NX NX", "gt"])
 @pytest.mark.parametrize("before", [None, FAR])
-def test_conditions(twin: Twin, options: str, before: int | None) -> None:
+def test_expire_conditions_match_redis(twin: Twin, options: str, before: int | None) -> None:
     for now in (FAR - 1, FAR, FAR + 1):
         twin("SET", "a", 1)
         if before is not None:
@@ -42,7 +42,7 @@ def test_conditions(twin: Twin, options: str, before: int | None) -> None:
         twin("PEXPIRETIME", "a")
 
 
-def test_readers(twin: Twin) -> None:
+def test_ttl_queries_match_redis(twin: Twin) -> None:
     twin("SET", "a", 1)
     for name in GETTERS:
         twin(name)
@@ -59,7 +59,7 @@ def test_readers(twin: Twin) -> None:
 
 
 @given(st.integers(1, 10_000), st.integers(0, 12_000))
-def test_rounding_and_the_end(ttl_ms: int, passed_ms: int) -> None:
+def test_ttl_is_rounded_and_ends_at_the_deadline(ttl_ms: int, passed_ms: int) -> None:
     client = new_client()
     client("SET", "a", 1)
     client("PEXPIRE", "a", ttl_ms)
@@ -73,7 +73,7 @@ def test_rounding_and_the_end(ttl_ms: int, passed_ms: int) -> None:
         assert client("DBSIZE") == 0
 
 
-def test_what_others_learn(client: EngineClient) -> None:
+def test_expiry_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
     observer = Observer(client)
     now_ms = client.clock.now_ms()
     client("MSET", "a", 1, "b", 1, "c", 1)
@@ -92,7 +92,7 @@ def test_what_others_learn(client: EngineClient) -> None:
     assert tell("GET", "c") == (["0:c expired", "0:c keymiss"], ["0:UNLINK c"])
 
 
-def test_an_expired_key_is_no_change(client: EngineClient) -> None:
+def test_expiring_a_key_does_not_count_as_a_change(client: EngineClient) -> None:
     client("SET", "a", 1)
     client("PEXPIRE", "a", 1)
     client.clock.advance(2)
@@ -101,8 +101,8 @@ def test_an_expired_key_is_no_change(client: EngineClient) -> None:
     assert (client.engine.ks.dirty, client.engine.ks.expired) == (dirty, 1)
 
 
-def test_where_nothing_may_expire(client: EngineClient) -> None:
-    """On a replica a time in the past is kept, and the key is hidden till the primary says DEL."""
+def test_replica_hides_expired_keys_without_deleting_them(client: EngineClient) -> None:
+    """A replica keeps a past deadline and hides the key until the primary sends DEL."""
     client("SET", "a", 1)
     client.engine.ks.may_expire = False
     client("PEXPIREAT", "a", 1)

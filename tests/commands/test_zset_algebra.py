@@ -50,7 +50,7 @@ def filled(twin: Twin) -> Twin:
 
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("inputs", INPUTS)
-def test_results(filled: Twin, inputs: str, protocol: int) -> None:
+def test_results_match_redis(filled: Twin, inputs: str, protocol: int) -> None:
     speak(filled, protocol)
     for options in OPTIONS:
         filled("ZUNION", *inputs.split(), *options.split())
@@ -66,7 +66,7 @@ def test_results(filled: Twin, inputs: str, protocol: int) -> None:
 @pytest.mark.parametrize(
     "weights", ["1 1", "2 -3", "0 0", "0 1", "1 0", "inf 1", "1 -inf", "inf inf", "0.5 0.25"]
 )
-def test_weights_and_infinities(filled: Twin, weights: str, aggregate: str) -> None:
+def test_weights_and_infinities_match_redis(filled: Twin, weights: str, aggregate: str) -> None:
     for keys in ("x y", "ends other", "other ends", "ends s", "s ends", "s numbers"):
         for name in ("ZUNION", "ZINTER"):
             tail = ("WEIGHTS", *weights.split(), "AGGREGATE", aggregate)
@@ -106,7 +106,7 @@ def test_weights_and_infinities(filled: Twin, weights: str, aggregate: str) -> N
         "1 x WITHSCORES WEIGHTS 2",
     ],
 )
-def test_errors(filled: Twin, arguments: str) -> None:
+def test_errors_match_redis(filled: Twin, arguments: str) -> None:
     for name in ("ZUNION", "ZINTER", "ZDIFF", "ZINTERCARD"):
         filled(name, *arguments.split())
     for name in ("ZUNIONSTORE", "ZINTERSTORE", "ZDIFFSTORE"):
@@ -115,7 +115,7 @@ def test_errors(filled: Twin, arguments: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["ZUNIONSTORE", "ZINTERSTORE", "ZDIFFSTORE"])
-def test_storing(filled: Twin, name: str) -> None:
+def test_stored_results_match_redis(filled: Twin, name: str) -> None:
     filled("SET", "dst", "x", "EX", 100)
     for inputs in INPUTS:
         filled(name, "dst", *inputs.split())
@@ -137,7 +137,7 @@ def test_the_result_has_the_encoding_of_its_size(client: EngineClient) -> None:
     assert zset_of(client, b"union").skiplist
 
 
-def test_storing_wakes_waiters(client: EngineClient) -> None:
+def test_storing_wakes_blocked_clients(client: EngineClient) -> None:
     waiter = client.another()
     waiter.send("BZPOPMIN", "dst", 0)
     client("ZADD", "x", 1, "a", 2, "b")
@@ -145,7 +145,7 @@ def test_storing_wakes_waiters(client: EngineClient) -> None:
     assert waiter.replies() == [[b"dst", b"a", b"1"]]
 
 
-def test_events_and_propagation() -> None:
+def test_store_commands_emit_events_and_are_propagated() -> None:
     client = new_client(notify_keyspace_events="KEA")
     client("ZADD", "x", 1, "a", 2, "b")
     for name in ("zunionstore", "zinterstore", "zdiffstore"):
@@ -159,7 +159,7 @@ def test_events_and_propagation() -> None:
 
 
 @pytest.mark.parametrize("aggregate", ["SUM", "MIN", "MAX"])
-def test_sources_named_many_times(twin: Twin, aggregate: str) -> None:
+def test_repeated_sources_match_redis(twin: Twin, aggregate: str) -> None:
     rng = random.Random(aggregate)
     scores = ["1", "-2", "0.5", "3", "inf", "-inf", "0"]
     for key in ("a", "b", "c"):
@@ -175,7 +175,7 @@ def test_sources_named_many_times(twin: Twin, aggregate: str) -> None:
         twin("ZINTERCARD", len(keys), *keys)
 
 
-def test_a_source_named_thousands_of_times(client: EngineClient) -> None:
+def test_source_repeated_thousands_of_times_is_handled(client: EngineClient) -> None:
     client("ZADD", "a", *(word for number in range(1000) for word in (number / 8, number)))
     started_s = time.process_time()
     found = client("ZINTER", 5000, *["a"] * 5000, "WITHSCORES")

@@ -1,4 +1,4 @@
-"""Popping from sorted sets, also after waiting: against a real server where both agree."""
+"""Blocking and non-blocking pops from sorted sets, compared with redis-server where possible."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.support import EngineClient, NullArray, Twin, new_client
 
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("name", ["ZPOPMIN", "ZPOPMAX"])
-def test_pops(twin: Twin, name: str, protocol: int) -> None:
+def test_zpopmin_and_zpopmax_match_redis(twin: Twin, name: str, protocol: int) -> None:
     speak(twin, protocol)
     twin("SET", "text", "x")
     for key in ("z", "missing", "text"):
@@ -43,7 +43,7 @@ def test_pops(twin: Twin, name: str, protocol: int) -> None:
         "9223372036854775807 z MIN",
     ],
 )
-def test_multi_pops(twin: Twin, arguments: str, protocol: int) -> None:
+def test_zmpop_matches_redis(twin: Twin, arguments: str, protocol: int) -> None:
     twin("ZADD", "z", *A_TO_D)
     twin("SET", "text", "x")
     speak(twin, protocol)
@@ -56,7 +56,7 @@ def test_multi_pops(twin: Twin, arguments: str, protocol: int) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_blocking_pops_that_need_not_wait(twin: Twin, protocol: int) -> None:
+def test_blocking_pops_return_available_members_immediately(twin: Twin, protocol: int) -> None:
     twin("ZADD", "z", *A_TO_D)
     twin("SET", "text", "x")
     speak(twin, protocol)
@@ -69,7 +69,7 @@ def test_blocking_pops_that_need_not_wait(twin: Twin, protocol: int) -> None:
     twin("EXISTS", "z")
 
 
-def test_waiting_for_a_member(client: EngineClient) -> None:
+def test_blocked_client_receives_a_new_member(client: EngineClient) -> None:
     first, second, third = client.another(), client.another(), client.another()
     first.send("BZPOPMIN", "x", "z", 0)
     second.send("BZMPOP", 0, 1, "z", "MAX", "COUNT", 2)
@@ -81,7 +81,7 @@ def test_waiting_for_a_member(client: EngineClient) -> None:
     assert client("ZCARD", "z") == 0
 
 
-def test_waiting_is_ended_by_time_but_not_by_other_types(client: EngineClient) -> None:
+def test_blocking_ends_on_timeout_but_not_on_other_types(client: EngineClient) -> None:
     waiter = client.another()
     waiter.send("BZPOPMIN", "z", "1.5")
     client("SET", "z", "x")
@@ -94,7 +94,7 @@ def test_waiting_is_ended_by_time_but_not_by_other_types(client: EngineClient) -
     assert waiter.replies() == [NullArray()]
 
 
-def test_what_is_propagated(client: EngineClient) -> None:
+def test_pops_are_propagated(client: EngineClient) -> None:
     seen = follow(client)
     client("ZADD", "z", *A_TO_D, "5", "e", "6", "f")
     seen.clear()
@@ -113,7 +113,7 @@ def test_what_is_propagated(client: EngineClient) -> None:
     ]
 
 
-def test_a_served_waiter_is_propagated_behind_what_served_it(client: EngineClient) -> None:
+def test_served_pop_is_propagated_after_the_write_that_served_it(client: EngineClient) -> None:
     waiter = client.another()
     seen = follow(client)
     waiter.send("BZPOPMIN", "z", 0)
@@ -121,7 +121,7 @@ def test_a_served_waiter_is_propagated_behind_what_served_it(client: EngineClien
     assert [argv[0] for argv in seen] == [b"ZADD", b"ZPOPMIN"]
 
 
-def test_events() -> None:
+def test_pops_emit_events() -> None:
     client = new_client(notify_keyspace_events="KEA")
     client("ZADD", "z", *A_TO_D)
     assert events(client, "ZPOPMIN", "z") == [b"zpopmin"]

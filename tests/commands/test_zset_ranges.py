@@ -58,7 +58,7 @@ def filled(twin: Twin) -> Twin:
 
 
 @pytest.mark.parametrize("ends", RANKS)
-def test_by_rank(filled: Twin, ends: str) -> None:
+def test_ranges_by_rank_match_redis(filled: Twin, ends: str) -> None:
     for key in KEYS:
         for name in ("ZRANGE", "ZREVRANGE"):
             filled(name, key, *ends.split())
@@ -68,7 +68,7 @@ def test_by_rank(filled: Twin, ends: str) -> None:
 
 
 @pytest.mark.parametrize("ends", SCORES)
-def test_by_score(filled: Twin, ends: str) -> None:
+def test_ranges_by_score_match_redis(filled: Twin, ends: str) -> None:
     low, high = ends.split()
     for key in ("z", "missing", "text"):
         filled("ZCOUNT", key, low, high)
@@ -79,7 +79,7 @@ def test_by_score(filled: Twin, ends: str) -> None:
 
 
 @pytest.mark.parametrize("ends", LEXES)
-def test_by_lex(filled: Twin, ends: str) -> None:
+def test_ranges_by_lex_match_redis(filled: Twin, ends: str) -> None:
     low, high = ends.split()
     for key in ("lex", "missing", "text"):
         filled("ZLEXCOUNT", key, low, high)
@@ -89,8 +89,8 @@ def test_by_lex(filled: Twin, ends: str) -> None:
         filled("ZRANGE", key, high, low, "BYLEX", "REV")
 
 
-def test_by_lex_with_different_scores(filled: Twin) -> None:
-    """Members in the order of their scores are found by name, too."""
+def test_lex_ranges_with_different_scores_match_redis(filled: Twin) -> None:
+    """Members whose lexicographic order matches their score order are found by name too."""
     filled("ZADD", "mixed", 1, "a", 2, "b", 3, "c")
     for low, high in (("[b", "(c"), ("(a", "+"), ("-", "[b"), ("[bb", "[bc"), ("(c", "+")):
         filled("ZRANGEBYLEX", "mixed", low, high)
@@ -99,7 +99,7 @@ def test_by_lex_with_different_scores(filled: Twin) -> None:
 
 
 @pytest.mark.parametrize("limit", LIMITS)
-def test_limit(filled: Twin, limit: str) -> None:
+def test_limit_option_matches_redis(filled: Twin, limit: str) -> None:
     tail = ("LIMIT", *limit.split())
     filled("ZRANGEBYSCORE", "z", "(1", "inf", *tail, "WITHSCORES")
     filled("ZREVRANGEBYSCORE", "z", "inf", "(1", "WITHSCORES", *tail)
@@ -129,7 +129,7 @@ def test_limit(filled: Twin, limit: str) -> None:
         "BYSCORE LIMIT 0 1 LIMIT 1 1",
     ],
 )
-def test_which_options_go_together(filled: Twin, options: str) -> None:
+def test_option_combinations_match_redis(filled: Twin, options: str) -> None:
     for name in (
         "ZRANGE",
         "ZREVRANGE",
@@ -144,7 +144,7 @@ def test_which_options_go_together(filled: Twin, options: str) -> None:
         filled(*name.split(), "text", *ends, *options.split())
 
 
-def test_scores_in_resp3(filled: Twin) -> None:
+def test_resp3_scores_match_redis(filled: Twin) -> None:
     speak(filled, 3)
     filled("ZRANGE", "z", 0, -1)
     filled("ZRANGE", "z", 0, -1, "WITHSCORES")
@@ -153,7 +153,7 @@ def test_scores_in_resp3(filled: Twin) -> None:
     filled("ZRANGE", "missing", 0, -1, "WITHSCORES")
 
 
-def test_zrangestore(filled: Twin) -> None:
+def test_zrangestore_matches_redis(filled: Twin) -> None:
     for arguments in (
         "z 1 3",
         "z 0 1 REV",
@@ -176,7 +176,7 @@ def test_zrangestore(filled: Twin) -> None:
     filled("ZCARD", "z")
 
 
-def test_zrangestore_encodes_the_result_anew() -> None:
+def test_zrangestore_chooses_the_encoding_of_the_result() -> None:
     client = new_client(zset_max_listpack_entries=2)
     client("ZADD", "z", *SCORED)
     assert zset_of(client, b"z").skiplist
@@ -190,7 +190,7 @@ def test_zrangestore_encodes_the_result_anew() -> None:
     ("name", "key", "choices"),
     [("RANK", "z", RANKS), ("SCORE", "z", SCORES), ("LEX", "lex", LEXES)],
 )
-def test_removing_ranges(filled: Twin, name: str, key: str, choices: list[str]) -> None:
+def test_range_removal_matches_redis(filled: Twin, name: str, key: str, choices: list[str]) -> None:
     for ends in choices:
         filled("ZADD", "z", *SCORED)
         filled("ZADD", "lex", *EQUAL)
@@ -223,7 +223,7 @@ def test_ranges_of_large_sets_match_a_sorted_list(client: EngineClient, size: in
     zset_of(client, b"z")
 
 
-def test_events_and_propagation() -> None:
+def test_range_commands_emit_events_and_are_propagated() -> None:
     client = new_client(notify_keyspace_events="KEA")
     client("ZADD", "z", *SCORED)
     client("ZADD", "lex", *EQUAL)

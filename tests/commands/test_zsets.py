@@ -1,4 +1,4 @@
-"""Sorted sets member by member: against a real server where both agree."""
+"""Single-member sorted set commands, compared with redis-server where possible."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ A_TO_D = ("1", "a", "2", "b", "3", "c", "4", "d")
 
 
 def zset_of(client: EngineClient, key: bytes) -> ZSet:
-    """The stored set itself, checked."""
+    """Return the stored set after checking its invariants."""
     zset = client.session.db.data[key]
     assert isinstance(zset, ZSet)
     zset._check()
@@ -21,7 +21,7 @@ def zset_of(client: EngineClient, key: bytes) -> ZSet:
 
 
 def follow(client: EngineClient) -> list[tuple[bytes, ...]]:
-    """The list to which all commands go that replicas would get."""
+    """Return a list that collects the commands propagated from now on."""
     seen: list[tuple[bytes, ...]] = []
     client.engine.feeds.append(Listener(lambda commands: seen.extend(argv for _, argv in commands)))
     client.engine.update_observers()
@@ -58,7 +58,7 @@ def follow(client: EngineClient) -> list[tuple[bytes, ...]]:
         "0x10 a 1e3 b +5 c",
     ],
 )
-def test_zadd_options(twin: Twin, arguments: str) -> None:
+def test_zadd_options_match_redis(twin: Twin, arguments: str) -> None:
     twin("ZADD", "z", *A_TO_D)
     for key in ("z", "missing"):
         twin("ZADD", key, *arguments.split())
@@ -99,14 +99,14 @@ def test_zadd_errors_change_nothing(twin: Twin, arguments: str) -> None:
     twin("EXISTS", "missing")
 
 
-def test_zadd_to_another_type(twin: Twin) -> None:
+def test_zadd_to_a_wrong_type_matches_redis(twin: Twin) -> None:
     twin("SET", "text", "x")
     twin("ZADD", "text", "1", "a")
     twin("ZADD", "text", "NX", "1", "a")
     twin("ZINCRBY", "text", "1", "a")
 
 
-def test_zincrby(twin: Twin) -> None:
+def test_zincrby_matches_redis(twin: Twin) -> None:
     for increment in ("1.5", "-3", "inf", "1e3", "-inf", "x", "NX", "INCR", "nan"):
         twin("ZINCRBY", "z", increment, "a")
         twin("ZSCORE", "z", "a")
@@ -120,14 +120,14 @@ def test_zero_keeps_its_sign_only_in_a_large_set(client: EngineClient) -> None:
     assert client("ZSCORE", "z", "a" * 65) == b"-0"
 
 
-def test_scores_are_replied_by_their_shortest_digits(client: EngineClient) -> None:
+def test_scores_are_formatted_with_the_shortest_digits(client: EngineClient) -> None:
     client("ZADD", "z", "0.1", "a", "3.0", "b", "1e300", "c")
     assert client("ZMSCORE", "z", "a", "b", "c", "d") == [b"0.1", b"3", b"1e+300", None]
     assert client("ZINCRBY", "z", "0.2", "a") == b"0.30000000000000004"
     assert client("ZRANGE", "z", 0, 0, "WITHSCORES") == [b"a", b"0.30000000000000004"]
 
 
-def test_encodings(client: EngineClient) -> None:
+def test_encoding_depends_on_size(client: EngineClient) -> None:
     for number in range(128):
         client("ZADD", "z", "NX", number, number)
     assert zset_of(client, b"z").encoding(None) == b"listpack"
@@ -149,7 +149,7 @@ def test_many_pairs_make_a_new_set_large_at_once(client: EngineClient) -> None:
     assert zset_of(client, b"y").encoding(None) == b"listpack"
 
 
-def test_limits_are_configured() -> None:
+def test_encoding_limits_are_configurable() -> None:
     client = new_client(zset_max_listpack_entries=2, zset_max_listpack_value=3)
     client("ZADD", "z", 1, "a", 1, "b")
     assert zset_of(client, b"z").encoding(None) == b"listpack"
@@ -193,7 +193,7 @@ READS = [
 
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("read", READS, ids=" ".join)
-def test_reads(twin: Twin, read: tuple[str, ...], protocol: int) -> None:
+def test_read_commands_match_redis(twin: Twin, read: tuple[str, ...], protocol: int) -> None:
     twin("ZADD", "z", *A_TO_D)
     twin("SET", "text", "x")
     speak(twin, protocol)
@@ -208,7 +208,7 @@ def speak(twin: Twin, protocol: int) -> None:
         twin.ours.session.resp3 = True
 
 
-def test_rank_with_score(client: EngineClient) -> None:
+def test_zrank_can_return_the_score(client: EngineClient) -> None:
     client("ZADD", "z", *A_TO_D)
     assert client("ZRANK", "z", "b", "WITHSCORE") == [1, b"2"]
     assert client("ZREVRANK", "z", "b", "withscore") == [2, b"2"]
@@ -224,7 +224,7 @@ def test_rank_with_score(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize("size", [3, 400])
-def test_random_members(client: EngineClient, size: int) -> None:
+def test_zrandmember_returns_members(client: EngineClient, size: int) -> None:
     scores = {b"%d" % number: b"%d" % (number * 2) for number in range(size)}
     client("ZADD", "z", *(part for member, score in scores.items() for part in (score, member)))
     assert client("ZRANDMEMBER", "z") in scores
@@ -242,7 +242,7 @@ def test_random_members(client: EngineClient, size: int) -> None:
         assert score == ("double", scores[member])
 
 
-def test_scanning_a_large_set(client: EngineClient) -> None:
+def test_zscan_returns_all_members_of_a_large_set(client: EngineClient) -> None:
     members = {b"m%d" % number for number in range(300)}
     client("ZADD", "z", *(part for member in members for part in ("0.1", member)))
     found: set[bytes] = set()
@@ -263,7 +263,7 @@ def test_scanning_a_large_set(client: EngineClient) -> None:
 # Removing
 
 
-def test_zrem(twin: Twin) -> None:
+def test_zrem_matches_redis(twin: Twin) -> None:
     twin("ZADD", "z", *A_TO_D)
     twin("SET", "text", "x")
     twin("ZREM", "z", "a", "x", "a", "b")
@@ -278,7 +278,7 @@ def test_zrem(twin: Twin) -> None:
 
 
 def events(client: EngineClient, *request: Any) -> list[bytes]:
-    """The key events of a command, in order."""
+    """Return the keyspace events of a command, in order."""
     listener = client.another()
     listener.engine.pubsub.psubscribe(listener.session, b"__keyevent@0__:*")
     listener.replies()
@@ -288,7 +288,7 @@ def events(client: EngineClient, *request: Any) -> list[bytes]:
     return found
 
 
-def test_events() -> None:
+def test_zset_commands_emit_events() -> None:
     client = new_client(notify_keyspace_events="KEA")
     assert events(client, "ZADD", "z", *A_TO_D) == [b"zadd"]
     assert events(client, "ZADD", "z", "1", "a") == []
@@ -299,7 +299,7 @@ def test_events() -> None:
     assert events(client, "ZREM", "z", "c", "d") == [b"zrem", b"del"]
 
 
-def test_what_changes_nothing_is_not_propagated(client: EngineClient) -> None:
+def test_no_op_commands_are_not_propagated(client: EngineClient) -> None:
     client("ZADD", "z", *A_TO_D)
     seen = follow(client)
     client("ZADD", "z", "XX", "1", "a")
@@ -312,7 +312,7 @@ def test_what_changes_nothing_is_not_propagated(client: EngineClient) -> None:
     assert seen == [(b"ZINCRBY", b"z", b"1.5", b"a"), (b"ZREM", b"z", b"x", b"a")]
 
 
-def test_more_members_in_a_request_than_a_listpack_holds(client: EngineClient) -> None:
+def test_request_larger_than_a_listpack_is_handled(client: EngineClient) -> None:
     client("CONFIG", "SET", "zset-max-listpack-entries", "3")
     client("ZADD", "z", 1, "a", 1, "b")
     client("ZADD", "z", "XX", 1, "a", 1, "a", 1, "a", 1, "a")

@@ -21,7 +21,7 @@ FAILED = "CONFIG SET failed (possibly related to argument '{}') - {}"
 
 
 def refused(config: Config, *words: str, **allowed: bool) -> str:
-    """The message that CONFIG SET is refused with; nothing may have changed."""
+    """Return the error of a rejected CONFIG SET, asserting that nothing changed."""
     before = config.get(["*"])
     with pytest.raises(ConfigError) as caught:
         config.set(list(zip(words[::2], words[1::2], strict=True)), **allowed)
@@ -42,7 +42,7 @@ def test_the_table_is_consistent() -> None:
     assert config_docs()["io-threads"]
 
 
-def test_defaults() -> None:
+def test_defaults_have_the_expected_values() -> None:
     config = Config("/srv")
     assert config.show("save") == "3600 1 300 100 60 10000"
     assert config.show("client-output-buffer-limit") == (
