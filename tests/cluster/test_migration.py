@@ -226,7 +226,7 @@ def test_the_config_epoch_is_frozen_during_a_handoff() -> None:
     assert cluster.myself.config_epoch == 1
 
 
-@pytest.mark.parametrize(("vote_epoch", "state"), [(6, State.COMPLETED), (7, State.FAILED)])
+@pytest.mark.parametrize(("last_vote_epoch", "state"), [(6, State.COMPLETED), (7, State.FAILED)])
 def test_no_claim_follows_a_vote_in_the_promised_epoch(last_vote_epoch: int, state: State) -> None:
     node, client, _ = importing()
     (task,) = node.service.migration.tasks

@@ -25,7 +25,7 @@ ELSEWHERE = {
     "PSYNC": "replication/test_primary.py",
     "MONITOR": "commands/test_clients.py",
     "REPLICAOF": "replication/test_role.py",
-    "SLAVEOF": "replication/test_replication.py",
+    "SLAVEOF": "replication/test_standalone.py",
     "CLIENT PAUSE": "commands/test_clients.py",
     "QUIT": "commands/test_connection.py",
 }
