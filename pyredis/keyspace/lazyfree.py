@@ -43,7 +43,7 @@ _PLAIN: Final = STRING_TYPES | {float, str, bool, tuple, type(None)}
 _OWN_PACKAGE: Final = "pyredis.types."  # objects from this package own their containers exclusively
 
 
-_PUBLIC: Final = ("awaited", "done", "freed", "pending", "taken")
+_PUBLIC: Final = ("awaited", "freed", "freed_databases", "pending", "queued_databases")
 
 
 class LazyFree:
