@@ -1,6 +1,6 @@
-"""``python -m tests.traces``: the trace hashes of the shipped scenarios and of some random ones.
+"""``python -m tests.traces``: print the trace hashes of the shipped and some random scenarios.
 
-Two builds, or the trees before and after a change that is to mean nothing, must print the same.
+The output must be identical for both builds, and before and after a refactoring.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ SEEDS = range(1, 101)
 
 
 def main() -> None:
-    """Print them."""
+    """Print the hashes."""
     for path in sorted(Path(pyredis.lab.__file__).with_name("scenarios").glob("*.txt")):
         pyredis_main(["lab", "run", path.stem])
     runner = Runner()

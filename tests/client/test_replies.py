@@ -1,4 +1,4 @@
-"""Replies as a client reads them: any type, in any pieces."""
+"""Parsing replies in the client: every type, with any fragmentation."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ WIRE: list[tuple[bytes, Any]] = [
 
 
 @given(st.lists(st.integers(0, 250), max_size=8))
-def test_all_replies_come_whatever_the_pieces(cuts: list[int]) -> None:
+def test_replies_do_not_depend_on_fragmentation(cuts: list[int]) -> None:
     data = b"".join(wire for wire, _ in WIRE)
     reader, found, at = ReplyReader(), [], 0
     for cut in [*sorted(cuts), len(data)]:
@@ -56,14 +56,14 @@ def test_all_replies_come_whatever_the_pieces(cuts: list[int]) -> None:
     assert [type(reply) for reply in found] == [type(reply) for _, reply in WIRE]
 
 
-def test_what_is_no_reply_is_an_error() -> None:
+def test_invalid_reply_is_an_error() -> None:
     reader = ReplyReader()
     reader.receive(b"PING\r\n")
     with pytest.raises(ValueError, match="not a reply"):
         list(reader.replies())
 
 
-def test_replies_as_text() -> None:
+def test_replies_are_formatted_as_text() -> None:
     assert text([1, b"a", None, [Status("OK")]]) == "1 a (nil) OK"
     assert text({"k": 1.5}) == "k 1.5"
     assert show(Failure("ERR no")) == "(error) ERR no"

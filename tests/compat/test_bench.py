@@ -1,4 +1,4 @@
-"""The pure parts of the measurements: parsing, ratios, bounds, tables, plans. Nothing is timed."""
+"""The pure parts of the benchmarks: parsing, ratios, bounds, tables and plans. Nothing is timed."""
 
 import json
 from collections import Counter
@@ -66,7 +66,7 @@ def test_latency_names_both_percentiles_of_both_servers() -> None:
     assert list(line.figures.values()) == [0.2, 0.3, 0.4, 0.9, 2.25]
 
 
-def test_bounds() -> None:
+def test_bounds_compare_figures() -> None:
     assert [Bound(">=", 0.85).holds(figure) for figure in (0.85, 0.849)] == [True, False]
     assert [Bound("<=", 1.6).holds(figure) for figure in (1.6, 1.61)] == [True, False]
     assert str(memory.CEILING) == "<= 1.42"
@@ -83,7 +83,7 @@ def test_bounds() -> None:
         ("p100", "GET", 0.30),
     ],
 )
-def test_floors(key: str, name: str, floor: float) -> None:
+def test_benchmarks_have_their_floors(key: str, name: str, floor: float) -> None:
     chosen = section(key)
     assert chosen.bound(named(chosen, name)) == Bound(">=", floor)
 
@@ -118,7 +118,7 @@ def test_table_is_aligned_markdown() -> None:
     assert len({len(line) for line in text.render().splitlines() if "|" in line}) == 1
 
 
-def test_numbers_are_short() -> None:
+def test_numbers_are_formatted_compactly() -> None:
     numbers = [number(value) for value in (0.123, 12.5, 123.25, 12345.6)]
     assert numbers == ["0.12", "12.50", "123.2", "12,346"]
 
@@ -139,7 +139,7 @@ def test_target_needs_a_port() -> None:
         Target.parse("a", "srv")
 
 
-def test_status_field() -> None:
+def test_status_field_is_parsed() -> None:
     text = "VmHWM:\t    5000 kB\nVmRSS:\t    1234 kB\n"
     assert parse_status(text, "VmRSS") == 1234
     with pytest.raises(KeyError):
@@ -188,7 +188,7 @@ def test_loading_times_come_from_the_log() -> None:
         aof.parse_log(text)
 
 
-def test_the_cost_of_a_log_is_the_median_of_the_rounds() -> None:
+def test_aof_cost_is_the_median_of_the_rounds() -> None:
     plain = [Sample(rate, 0.2, 0.4, 8.0) for rate in (100, 200, 100)]
     logged = [Sample(rate, 0.2, 0.4, 10.0) for rate in (90, 100, 80)]
     line = aof.cost_line(aof.SECTIONS[0], plain, logged)

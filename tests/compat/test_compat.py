@@ -1,4 +1,4 @@
-"""The harness of ``compat/``: a short run of it, and its own parts."""
+"""The differential test harness in ``compat/``: a short run, and its components."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def judge(redis_server: str) -> Iterator[Judge]:
 
 
 def again_if_late(judge: Judge, steps: list[Step], small: bool) -> None:
-    """Run a sequence, once more if it fails: a machine under load can be late once."""
+    """Run a sequence, retrying once, because a loaded machine can miss a deadline."""
     try:
         judge.run(steps, small)
     except Difference:
@@ -44,13 +44,13 @@ def again_if_late(judge: Judge, steps: list[Step], small: bool) -> None:
         judge.run(steps, small)
 
 
-def test_corpus(judge: Judge) -> None:
+def test_corpus_sequences_match_redis(judge: Judge) -> None:
     for _source, steps in corpus(CORPUS):
         for small in (False, True):
             again_if_late(judge, steps, small)
 
 
-def test_generated(judge: Judge) -> None:
+def test_generated_sequences_match_redis(judge: Judge) -> None:
     generator = Generator(command_table().all())
     for number in range(SEQUENCES):
         rng = Random(f"tests.{number}")
@@ -72,7 +72,7 @@ def test_a_difference_is_found(judge: Judge) -> None:
     assert (found.value.expected, found.value.got) == (b"1", b"2")
 
 
-def test_a_wrong_command_for_replicas_is_found(judge: Judge) -> None:
+def test_wrong_propagated_command_is_detected(judge: Judge) -> None:
     steps = read("SET a 1")[0]
     judge.run(steps, small=False)
     tap = judge.leader.tap
@@ -103,14 +103,14 @@ def test_sequences_are_a_function_of_the_seed() -> None:
     assert first.sequence(Random("x")) == second.sequence(Random("x"))
 
 
-def test_text_form_is_read_back() -> None:
+def test_text_form_round_trips() -> None:
     generator = Generator(command_table().all())
     for number in range(20):
         steps = generator.sequence(Random(number))
         assert read(text(steps)) == [steps]
 
 
-def test_shrinking_leaves_what_matters() -> None:
+def test_shrinking_keeps_the_relevant_steps() -> None:
     steps = read("SET a 1\nGET b\nINCR a\nGET a\nDEL a")[0]
 
     def fails(candidate: list[Step]) -> bool:
@@ -120,7 +120,7 @@ def test_shrinking_leaves_what_matters() -> None:
     assert text(shrink(steps, fails)) == "INCR\nDEL"
 
 
-def test_rules() -> None:
+def test_comparison_rules_allow_undefined_behavior() -> None:
     assert undefined.same([b"SMEMBERS", b"s"], [b"a", b"b"], [b"b", b"a"])
     assert not undefined.same([b"LRANGE", b"l", b"0", b"1"], [b"a", b"b"], [b"b", b"a"])
     assert not undefined.same([b"SMEMBERS", b"s"], [b"a"], [b"a", b"b"])
@@ -136,7 +136,7 @@ def test_rules() -> None:
         assert sum(row.since <= version < row.before for row in differences.ROWS) <= rows_max
 
 
-def test_what_a_script_calls_is_found_again() -> None:
+def test_commands_called_by_a_script_are_recognized() -> None:
     get, incr = [b"GET", b"a"], [b"INCR", b"b"]
     assert inside([b"EVAL", CALL, b"0", *get]) == ([get], False)
     assert inside([b"fcall", b"call", b"1", b"key", *get]) == ([get], False)
@@ -145,7 +145,7 @@ def test_what_a_script_calls_is_found_again() -> None:
         assert inside(other) == ([], False)
 
 
-def test_rules_for_users() -> None:
+def test_known_acl_differences_are_explained() -> None:
     old, new = (b"NOPERM this user has", b"NOPERM User alice has")
     tail = b" no permissions to run the 'get' command"
     assert differences.explain([b"GET", b"a"], ("-", old + tail), ("-", new + tail))
@@ -157,7 +157,7 @@ def test_rules_for_users() -> None:
     assert not differences.explain([b"ACL", b"LIST"], [b"user a on ~b"], [b"user a on ~c"])
 
 
-def test_rules_for_payloads() -> None:
+def test_dump_payloads_are_compared_by_content() -> None:
     def same(one: Any, other: Any, compresses: bool = True) -> bool:
         argv = [b"DUMP", b"a"]
         return undefined.same(argv, dump(one, 10, compresses), dump(other, 10, not compresses))

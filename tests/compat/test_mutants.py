@@ -1,7 +1,7 @@
-"""The judge finds wrong commands, also where Redis leaves much open.
+"""The differential test detects wrong commands, even where Redis leaves much undefined.
 
-Each mutant is a command of the leader that lies in one way. A few random sequences of that command,
-and of one that makes data for it, have to give it away.
+Each mutant corrupts the reply of one command in one way. A few random sequences of that command,
+and of one that creates data for it, must expose it.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ Lie = Callable[[Any], Any]
 
 
 def invent(reply: Any) -> Any:
-    """One element is another."""
+    """Replace one element."""
     if isinstance(reply, (list, SetReply)):
         return type(reply)([INVENTED, *list(reply)[1:]]) if reply else reply
     return INVENTED if isinstance(reply, bytes) else reply
 
 
 def swap(reply: Any) -> Any:
-    """What belongs to the first member belongs to another one."""
+    """Swap the value of the first member with that of another."""
     if isinstance(reply, dict) and len(reply) > 1:
         return dict(
             zip(reply, [*list(reply.values())[1:], next(iter(reply.values()))], strict=True)
@@ -44,17 +44,17 @@ def swap(reply: Any) -> Any:
 
 
 def drop(reply: Any) -> Any:
-    """The last element is missing."""
+    """Drop the last element."""
     return type(reply)(list(reply)[:-1]) if isinstance(reply, (list, SetReply)) else reply
 
 
 def turn(reply: Any) -> Any:
-    """The wrong way round."""
+    """Reverse the order."""
     return reply[::-1] if isinstance(reply, list) else reply
 
 
 def later(reply: Any) -> Any:
-    """More than it is."""
+    """Increase the value."""
     return reply + 10_000 if isinstance(reply, int) and reply > 0 else reply
 
 
@@ -64,12 +64,12 @@ def one_more(reply: Any) -> Any:
 
 
 def in_scan(lie: Lie) -> Lie:
-    """The same with the elements of a scan."""
+    """Apply a mutation to the elements of a scan reply."""
     return lambda reply: [reply[0], lie(reply[1])] if isinstance(reply, list) else reply
 
 
 def always(value: Any) -> Lie:
-    """One reply for all."""
+    """Always give the same reply."""
     return lambda reply: value if isinstance(reply, type(value)) else reply
 
 
@@ -96,7 +96,7 @@ def judge(redis_server: str) -> Iterator[Judge]:
 
 
 def is_found(judge: Judge, commands: list[str]) -> bool:
-    """Whether random sequences of these commands show a difference."""
+    """Return whether random sequences of these commands show a difference."""
     generator = Generator(command_table().all(), commands)
     for number in range(SEQUENCES):
         try:
@@ -110,7 +110,7 @@ def is_found(judge: Judge, commands: list[str]) -> bool:
 @pytest.mark.parametrize(
     ("name", "maker", "lie"), MUTANTS, ids=[f"{row[0]}-{row[2].__name__}" for row in MUTANTS]
 )
-def test_a_command_that_lies_is_found(judge: Judge, name: str, maker: str, lie: Lie) -> None:
+def test_mutated_command_is_detected(judge: Judge, name: str, maker: str, lie: Lie) -> None:
     table = judge.leader.engine.table
     entry = table.find(name.encode().split())
     assert entry is not None
@@ -122,7 +122,7 @@ def test_a_command_that_lies_is_found(judge: Judge, name: str, maker: str, lie: 
         entry.handler = honest
 
 
-def test_a_sort_that_takes_any_text_for_a_number(
+def test_sort_that_accepts_any_text_as_a_number_is_detected(
     judge: Judge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     honest = sorting._number
@@ -137,7 +137,7 @@ def test_a_sort_that_takes_any_text_for_a_number(
     assert is_found(judge, ["SORT", "RPUSH", "SADD"])
 
 
-def test_honest_commands_are_left_alone(judge: Judge) -> None:
-    """Or the tests above would prove nothing."""
+def test_correct_commands_pass(judge: Judge) -> None:
+    """Otherwise the tests above would prove nothing."""
     names = sorted({word for row in MUTANTS for word in row[:2]})
     assert not is_found(judge, names)

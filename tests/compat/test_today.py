@@ -1,4 +1,4 @@
-"""What the page "Running it today" shows, as far as its programs are installed."""
+"""The sections of the page "Running it today", as far as their programs are installed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SECTIONS = today.sections()
 @pytest.mark.parametrize("section", SECTIONS, ids=lambda section: section.title)
 def test_a_section_does_what_it_says(section: today.Section) -> None:
     missing = {name for name in section.programs if shutil.which(name) is None}
-    if missing or "pytest" in section.programs:  # which needs a plug-in: python -m compat.today
+    if missing or "pytest" in section.programs:  # pytest needs a plugin: use python -m compat.today
         pytest.skip(f"not installed: {', '.join(missing) or 'pytest-redis'}")
     today.run(section)
 
@@ -31,7 +31,7 @@ def test_every_file_is_used() -> None:
         assert path.name in shown or path.name in includes or path.name == "README.md", path
 
 
-def test_the_table_of_own_directives() -> None:
+def test_table_of_pyredis_directives_is_complete() -> None:
     text = (today.EXAMPLES / "README.md").read_text()
     rows = dict(re.findall(r"^\| `([a-z -]+)(?: <group>)?` \| (\S+) \|", text, re.M))
     own = {name for name, since in NEW_SETTINGS.items() if since in ("pyredis", "valkey 9")}

@@ -1,4 +1,4 @@
-"""The parts of the judge that others use: sorting of a suite's results, the coverage matrix."""
+"""Compatibility tooling: classification of a test suite's results, and the coverage matrix."""
 
 from __future__ import annotations
 
@@ -27,7 +27,9 @@ from pyredis.commands.table import command_table
         (None, "failed", "failed_here_only"),
     ],
 )
-def test_a_result_has_one_place(there: str | None, here: str | None, where: str) -> None:
+def test_each_result_falls_into_one_category(
+    there: str | None, here: str | None, where: str
+) -> None:
     outcomes = {
         None: {},
         "by version": {"test": ("skipped", "Redis version required < 7.2.0")},
@@ -38,19 +40,19 @@ def test_a_result_has_one_place(there: str | None, here: str | None, where: str)
     assert counted == ({where} if where else set())
 
 
-def test_table_of_verdicts() -> None:
+def test_verdict_table_counts_the_results() -> None:
     lines = suites.table({"RESP2 sync": Verdict(same=3, broken=[("a", "b")])}).splitlines()
     assert lines[-1] == "| RESP2 sync | 3 | 1 | 0 | 0 | 0 | 0 |"
 
 
-def test_names_of_commands() -> None:
+def test_command_names_are_unique() -> None:
     names = coverage.names()
     assert len(names) == len(set(names)) == len({name for name, _ in names})
     assert ("CLIENT NO-TOUCH", "7.2") in names
     assert ("GET", "7.0") in names
 
 
-def test_every_command_of_ours_is_one_of_redis() -> None:
+def test_every_pyredis_command_exists_in_redis() -> None:
     names = {name for name, _ in coverage.names()}
     assert {entry.spec.name for entry in command_table().all()} <= names
 
@@ -63,7 +65,7 @@ def test_new_commands_have_the_version_of_their_spec() -> None:
 
 
 def test_the_matrix_is_up_to_date() -> None:
-    """Write it anew with ``make coverage``."""
+    """Regenerate it with ``make coverage``."""
     assert coverage.page(coverage.matrix()) == coverage.FILE.read_text()
 
 
@@ -88,7 +90,7 @@ def test_every_program_has_its_job() -> None:
         ("print('begun', flush=True); __import__('signal').pause()", False, "cut off"),
     ],
 )
-def test_a_job_ends(
+def test_job_result_is_reported(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, script: str, succeeded: bool, said: str
 ) -> None:
     job = tmp_path / "job.py"

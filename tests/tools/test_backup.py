@@ -1,4 +1,4 @@
-"""Backups of running nodes: made, verified, rotated, restored."""
+"""Creating, verifying, rotating and restoring backups of running nodes."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def run(*arguments: object) -> int:
 
 
 def fill(client: WireClient) -> bytes:
-    """Some data; returns their digest."""
+    """Write some data and return their digest."""
     for number in range(100):
         client("SET", f"key:{number}", "value" * number)
     client("RPUSH", "list", *range(50))
@@ -59,7 +59,7 @@ def only(store: Path) -> str:
     return found[0].path
 
 
-def test_a_real_node_with_aof_there_and_back(
+def test_backup_of_redis_with_an_aof_round_trips(
     real: RealRedis, store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     client = real.client()
@@ -73,7 +73,7 @@ def test_a_real_node_with_aof_there_and_back(
     assert "RDB and AOF" in capsys.readouterr().out
 
     folder = tmp_path / "new"
-    assert run("restore", path, "--to", real.folder, "--force") == 1, "the node is still there"
+    assert run("restore", path, "--to", real.folder, "--force") == 1, "the node is still running"
     assert f"uses {real.folder}. Stop it first" in capsys.readouterr().err
     real.process.kill()
     real.process.wait()
@@ -90,7 +90,7 @@ def test_a_real_node_with_aof_there_and_back(
 
 
 def started(folder: Path, *options: str) -> RealRedis:
-    """A real node with its data in a folder; it has loaded them."""
+    """Start redis-server on a data directory, and wait until it has loaded the data."""
     node = RealRedis(*options, "--dir", str(folder))
     while b"loading:1" in node.client()("INFO", "persistence"):
         pass
@@ -98,7 +98,7 @@ def started(folder: Path, *options: str) -> RealRedis:
 
 
 @pytest.mark.needs("redis-server")
-def test_our_node(node: Node, store: Path, tmp_path: Path) -> None:
+def test_backup_of_pyredis_round_trips(node: Node, store: Path, tmp_path: Path) -> None:
     client = node.client()
     digest = fill(client)
     assert run("create", store, "--port", node.port) == 0
@@ -111,7 +111,7 @@ def test_our_node(node: Node, store: Path, tmp_path: Path) -> None:
         again.close()
 
 
-def test_over_the_wire(real: RealRedis, store: Path, tmp_path: Path) -> None:
+def test_backup_over_the_network_round_trips(real: RealRedis, store: Path, tmp_path: Path) -> None:
     digest = fill(real.client())
     for diskless in (b"yes", b"no"):
         real.client()("CONFIG", "SET", "repl-diskless-sync", diskless)
@@ -130,14 +130,16 @@ def test_over_the_wire(real: RealRedis, store: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_rotation_and_names(node: Node, store: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_rotation_keeps_the_newest_backups(
+    node: Node, store: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     (store / "something-else").mkdir(parents=True)
     for _ in range(3):
         assert run("create", store, "--port", node.port, "--keep", 2) == 0
     names = [backup.name for backup in backups(str(store))]
     assert len(names) == 2
     assert capsys.readouterr().out.count("Removed ") == 1
-    assert {"something-else", *names} == set(os.listdir(store)), "nothing else is touched"
+    assert {"something-else", *names} == set(os.listdir(store)), "other files are not touched"
 
 
 @pytest.mark.slow
@@ -153,10 +155,10 @@ def test_each_node_keeps_its_own_backups(store: Path) -> None:
     assert kept == [node.port for node in nodes]
 
 
-def test_the_true_cause_is_named(
+def test_error_message_names_the_real_cause(
     node: Node, store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    (tmp_path / "dump.rdb").symlink_to("dump.rdb")  # nobody can read that, not even root
+    (tmp_path / "dump.rdb").symlink_to("dump.rdb")  # a symlink loop is unreadable even for root
     assert run("create", store, "--port", node.port, "--data-dir", tmp_path) == 1
     assert f"{tmp_path}/dump.rdb: Too many levels of symbolic links" in capsys.readouterr().err
     (store / "loop").mkdir(parents=True)
@@ -165,17 +167,17 @@ def test_the_true_cause_is_named(
     assert f"{store}/loop/{LISTING}: Too many levels" in capsys.readouterr().err
 
 
-def test_nothing_is_changed_at_the_node(real: RealRedis, store: Path) -> None:
-    """So a backup that is killed leaves nothing to put right."""
+def test_backup_does_not_change_the_node(real: RealRedis, store: Path) -> None:
+    """A backup that is killed therefore leaves nothing to clean up."""
     client = real.client()
     assert run("create", store, "--port", real.port) == 0
     assert b"cmdstat_config|set" not in client("INFO", "commandstats")
 
 
-def test_a_rewrite_while_files_are_opened(
+def test_backup_survives_a_concurrent_aof_rewrite(
     node: Node, store: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The manifest that was read names files that are gone."""
+    """The manifest that was read names files that have since been deleted."""
     client = node.client()
     client("CONFIG", "SET", "appendonly", "yes")
     until(lambda: info(client, "aof_rewrite_in_progress") == "0")
@@ -196,7 +198,7 @@ def test_a_rewrite_while_files_are_opened(
 
 
 @pytest.mark.slow
-def test_configuration_and_users_are_in_it(
+def test_backup_includes_configuration_and_users(
     store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     configuration = tmp_path / "my.conf"
@@ -210,7 +212,7 @@ def test_configuration_and_users_are_in_it(
         path = Path(only(store))
         assert (path / "redis.conf").read_bytes() == configuration.read_bytes()
         assert (path / "users.acl").read_bytes() == (data / "my.acl").read_bytes()
-        assert (path / "redis.conf").stat().st_mode & 0o077 == 0, "passwords are there"
+        assert (path / "redis.conf").stat().st_mode & 0o077 == 0, "the file contains passwords"
         assert run("restore", path, "--to", tmp_path / "new") == 0
         assert sorted(os.listdir(tmp_path / "new")) == ["dump.rdb", "my.acl", "my.conf"]
         assert (tmp_path / "new" / "my.conf").stat().st_mode & 0o077 == 0
@@ -226,18 +228,20 @@ def test_configuration_and_users_are_in_it(
         node.close()
 
 
-def test_names_of_nodes() -> None:
-    """One node has one name, however it is reached; another machine's has another."""
+def test_node_names_are_stable_and_distinct() -> None:
+    """A node has the same name however it is reached, and nodes on other machines have
+    other names.
+    """
     here = {node_name(Target(host, 7000)) for host in ("localhost", "127.0.0.1", "::1")}
     assert len(here) == 1
     others = [Target("10.0.0.1", 7000), Target(port=7001), Target(unix_path="/run/r.sock")]
     assert len(here | set(map(node_name, others))) == 4
 
 
-def test_a_node_elsewhere_is_no_obstacle(
+def test_node_in_another_directory_does_not_block_a_restore(
     node: Node, store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Its own folder is, whatever port it has."""
+    """A node that uses the target directory does block it, whatever its port."""
     other = Node("--save", "", "--requirepass", "secret")
     try:
         assert run("create", store, "--port", node.port) == 0
@@ -245,7 +249,7 @@ def test_a_node_elsewhere_is_no_obstacle(
         for port in (node.port, other.port, free_port()):
             to = ("--port", port, "--force", "--to")
             assert run("restore", only(store), *to, tmp_path / f"new-{port}") == 0
-            if port != other.port:  # it does not tell a stranger where it works
+            if port != other.port:  # this node does not reveal its directory without authentication
                 assert run("restore", only(store), *to, tmp_path / "there") == 0
             capsys.readouterr()
             assert run("restore", only(store), *to, other.folder) == 1
@@ -254,8 +258,10 @@ def test_a_node_elsewhere_is_no_obstacle(
         other.close()
 
 
-def test_a_node_that_cannot_be_looked_at(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It may be in a container: then a folder with files could be its own."""
+def test_node_that_cannot_be_inspected_blocks_a_restore(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The node may be in a container, so any non-empty directory could be its own."""
     target = Target(port=7000)
     monkeypatch.setattr("pyredis.tools.folder_users.is_listening", lambda target: True)
     for there, has_files, expected in (
@@ -270,7 +276,9 @@ def test_a_node_that_cannot_be_looked_at(tmp_path: Path, monkeypatch: pytest.Mon
         assert user_of(str(tmp_path), target) == expected
 
 
-def test_damage_is_found(node: Node, store: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_verification_detects_damage(
+    node: Node, store: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     fill(node.client())
     assert run("create", store, "--port", node.port) == 0
     path = Path(only(store))
@@ -292,10 +300,10 @@ ELSEWHERE = ["../evil", "/tmp/evil", "a/b", "..", ".", "", "a\0b"]
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ELSEWHERE)
-def test_no_name_leads_elsewhere(
+def test_file_names_cannot_escape_the_backup(
     node: Node, store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], name: str
 ) -> None:
-    """A list made to have files read or written outside of the two folders."""
+    """The listing is crafted to read or write files outside the two directories."""
     client = node.client()
     client("CONFIG", "SET", "appendonly", "yes")
     assert run("create", store, "--port", node.port) == 0
@@ -337,7 +345,7 @@ def test_restore_does_not_overwrite(
 def test_a_failure_leaves_nothing_behind(
     real: RealRedis, store: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    real.client()("PING")  # it has written its files
+    real.client()("PING")  # its files exist once it answers
     manifest = Path(real.folder) / AOF_FOLDER / "my.aof.manifest"
     manifest.write_text("nonsense\n")
     assert run("create", store, "--port", real.port) == 1
@@ -359,7 +367,7 @@ def test_a_failure_leaves_nothing_behind(
         (["restore", "x"], "the following arguments are required: --to"),
     ],
 )
-def test_wrong_arguments(
+def test_invalid_arguments_are_rejected(
     arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit) as caught:
@@ -369,7 +377,7 @@ def test_wrong_arguments(
 
 
 @pytest.mark.parametrize("reply", [b"HTTP/1.1 400 Bad Request\r\n", b":x\r\n", b"*\r\n"])
-def test_what_is_no_redis(reply: bytes, capsys: pytest.CaptureFixture[str]) -> None:
+def test_non_redis_server_is_reported(reply: bytes, capsys: pytest.CaptureFixture[str]) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
 
@@ -388,7 +396,7 @@ def test_what_is_no_redis(reply: bytes, capsys: pytest.CaptureFixture[str]) -> N
 
 
 @pytest.mark.needs("redis-server")
-def test_a_password(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_backup_authenticates_with_a_password(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     node = RealRedis("--requirepass", "secret")
     try:
         assert run("create", store, "--port", node.port) == 1
@@ -399,7 +407,7 @@ def test_a_password(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         node.close()
 
 
-def test_the_last_file_is_copied_as_far_as_it_is_good(real: RealRedis, store: Path) -> None:
+def test_last_aof_file_is_copied_up_to_its_last_valid_command(real: RealRedis, store: Path) -> None:
     client = real.client()
     fill(client)
     part = Path(real.folder) / AOF_FOLDER / "my.aof.1.incr.aof"
@@ -416,7 +424,9 @@ def test_the_last_file_is_copied_as_far_as_it_is_good(real: RealRedis, store: Pa
     assert done.returncode == 0
 
 
-def test_over_tls(store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_backup_works_over_tls(
+    store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     authority, port = trustme.CA(), free_port()
     issued = authority.issue_cert("localhost", "127.0.0.1")
     issued.private_key_and_cert_chain_pem.write_to_path(tmp_path / "both.pem")

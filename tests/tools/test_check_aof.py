@@ -19,7 +19,7 @@ TOOL = "redis-check-aof"
 
 
 def aof(*lines: str) -> bytes:
-    """Commands, and annotations, which begin with #."""
+    """Build an AOF from commands and annotations, which begin with #."""
     return b"".join(
         line.encode() + b"\r\n"
         if line.startswith("#")
@@ -49,7 +49,7 @@ FILES = {
 
 
 def both(path: Path, *options: str, answer: str = "") -> tuple[int, int, str, str]:
-    """Run the reference on a copy and ours on the file: exit statuses, outputs."""
+    """Run redis-check-aof on a copy and ours on the file; return exit statuses and outputs."""
     copy = path.with_name("copy-" + path.name)
     copy.write_bytes(path.read_bytes())
     reference = subprocess.run(
@@ -68,7 +68,7 @@ def both(path: Path, *options: str, answer: str = "") -> tuple[int, int, str, st
 
 
 def verdicts(out: str) -> list[str]:
-    """The lines that scripts go by, without the line numbers, which tell less."""
+    """Return the output lines that scripts rely on, without line numbers."""
     wanted = re.compile(
         r"AOF analyzed|is valid|is not valid|is empty|Successfully|Start checking|"
         r"because it is not|has nothing before|Truncate nothing|This will shrink"
@@ -79,7 +79,7 @@ def verdicts(out: str) -> list[str]:
 
 @pytest.mark.sample(4)
 @pytest.mark.parametrize("name", FILES)
-def test_verdict(name: str, tmp_path: Path) -> None:
+def test_verdict_matches_redis(name: str, tmp_path: Path) -> None:
     path = tmp_path / "appendonly.aof"
     path.write_bytes(FILES[name])
     expected, status, reference, out = both(path)
@@ -90,7 +90,7 @@ def test_verdict(name: str, tmp_path: Path) -> None:
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ["cut", "open", "zeros", "zeros in a value", "garbage"])
-def test_repair(name: str, tmp_path: Path) -> None:
+def test_repair_matches_redis(name: str, tmp_path: Path) -> None:
     path = tmp_path / "appendonly.aof"
     path.write_bytes(FILES[name])
     expected, status, reference, out = both(path, "--fix", answer="n\n")
@@ -104,7 +104,9 @@ def test_repair(name: str, tmp_path: Path) -> None:
     assert main(["check-aof", str(path)]) == 0
 
 
-def test_what_is_cut_is_kept(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_truncated_bytes_are_saved_to_a_file(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     path = tmp_path / "a.aof"
     for number, name in enumerate(("garbage within", "cut", "zeros")):
         path.write_bytes(FILES[name])
@@ -135,7 +137,7 @@ DAMAGED = {
 
 
 @pytest.mark.parametrize("name", DAMAGED)
-def test_what_is_behind_a_damage_is_kept(name: str, tmp_path: Path) -> None:
+def test_data_after_the_damage_can_be_kept(name: str, tmp_path: Path) -> None:
     path = tmp_path / "a.aof"
     before, damage, behind = DAMAGED[name]
     path.write_bytes(before + damage + behind)
@@ -148,7 +150,7 @@ def test_what_is_behind_a_damage_is_kept(name: str, tmp_path: Path) -> None:
     assert path.read_bytes() == b"root:x:0:0\n"
 
 
-def test_a_repair_that_fails_leaves_only_the_file(
+def test_failed_repair_leaves_only_the_original_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(*_: object) -> None:
@@ -163,7 +165,7 @@ def test_a_repair_that_fails_leaves_only_the_file(
 
 
 @pytest.mark.parametrize("text", [b"root:x:0:0\n", b"\x7fELF", RDB[1:], b"\r\n"])
-def test_a_file_that_is_no_aof_is_not_emptied(
+def test_non_aof_file_is_not_emptied(
     text: bytes, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "a.txt"
@@ -174,7 +176,7 @@ def test_a_file_that_is_no_aof_is_not_emptied(
 
 
 @pytest.mark.parametrize("until", ["300", "250", "100", "50"])
-def test_back_in_time(until: str, tmp_path: Path) -> None:
+def test_truncate_to_timestamp_matches_redis(until: str, tmp_path: Path) -> None:
     path = tmp_path / "appendonly.aof"
     path.write_bytes(TIMED)
     expected, status, reference, out = both(path, "--truncate-to-timestamp", until)
@@ -187,7 +189,7 @@ def ours(*arguments: object) -> int:
     return main(["check-aof", *map(str, arguments)])
 
 
-def test_contents(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_report_describes_the_contents(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "a.aof"
     path.write_bytes(TIMED + aof("CONFIG SET x y", "SELECT 1", "SET a 1", "nonsense") + bytes(50))
     assert ours(path) == 1
@@ -213,7 +215,7 @@ def folder(tmp_path: Path) -> Path:
     return made
 
 
-def test_multi_part(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_multi_part_aof_is_checked(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for path in (folder, folder / "a.manifest"):
         assert ours(path, "--quiet") == 0
         out = capsys.readouterr().out
@@ -228,7 +230,7 @@ def test_multi_part(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
             assert text in out
 
 
-def test_only_the_last_file_is_cut(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_only_the_last_file_is_truncated(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     last, first = folder / "a.2.incr.aof", folder / "a.1.incr.aof"
     last.write_bytes(TIMED[:-1])
     assert ours(folder) == 1
@@ -246,7 +248,7 @@ def test_only_the_last_file_is_cut(folder: Path, capsys: pytest.CaptureFixture[s
     assert ours(folder) == 1
 
 
-def test_a_transaction_is_not_cut_in_two(tmp_path: Path) -> None:
+def test_truncation_does_not_split_a_transaction(tmp_path: Path) -> None:
     path = tmp_path / "a.aof"
     whole = aof("#TS:100", "SET a 1")
     path.write_bytes(whole + aof("MULTI", "SET b 1", "#TS:300", "SET c 1", "EXEC"))
@@ -254,13 +256,13 @@ def test_a_transaction_is_not_cut_in_two(tmp_path: Path) -> None:
     assert path.read_bytes() == whole
 
 
-def test_a_base_of_commands(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_base_in_resp_format_is_checked(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (folder / "a.1.base.rdb").write_bytes(aof("SET a 1"))
     assert ours(folder) == 0
     assert "Start to check BASE AOF (RESP format)." in capsys.readouterr().out
 
 
-def test_bad_manifests(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_bad_manifests_are_reported(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (folder / "a.manifest").write_text("file a.1.base.rdb seq 1 type b\nfile x\n")
     assert ours(folder) == 1
     out = capsys.readouterr().out
@@ -271,7 +273,9 @@ def test_bad_manifests(folder: Path, capsys: pytest.CaptureFixture[str]) -> None
     assert "expected one manifest (*.manifest), found 0" in capsys.readouterr().err
 
 
-def test_a_data_folder_is_looked_into(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_aof_is_found_inside_a_data_directory(
+    folder: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     data = folder.parent
     (data / "dump.rdb").write_bytes(RDB)
     (data / "other").mkdir()
@@ -286,7 +290,7 @@ def test_a_data_folder_is_looked_into(folder: Path, capsys: pytest.CaptureFixtur
     assert ours(data, "--quiet") == 0
 
 
-def test_a_folder_that_cannot_be_read(
+def test_unreadable_directory_is_reported(
     folder: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(path: str) -> list[str]:
@@ -297,7 +301,9 @@ def test_a_folder_that_cannot_be_read(
     assert capsys.readouterr().err == f"Cannot read folder {folder}: Permission denied\n"
 
 
-def test_arguments(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_invalid_arguments_are_rejected(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("sys.stdin", io.StringIO(""))
     for wrong in ([], ["a", "b"], ["--what", "a"], ["--fix"]):
         with pytest.raises(SystemExit) as caught:

@@ -1,4 +1,4 @@
-"""check-rdb: the same verdict as redis-check-rdb, and what is in the file."""
+"""check-rdb: the same verdict as redis-check-rdb, and a summary of the contents."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def run(data: bytes, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> tupl
     return status, capsys.readouterr().out
 
 
-def test_contents(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_report_describes_the_contents(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     status, out = run(SMALL, tmp_path, capsys)
     assert status == 0
     for text in (
@@ -61,7 +61,7 @@ def test_contents(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert rows["module"][0] == "1"
 
 
-def test_every_sort_of_value_of_a_real_server(
+def test_every_value_type_written_by_redis_is_accepted(
     real_redis: RealRedis, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     real = real_redis.client()
@@ -89,7 +89,7 @@ def test_every_sort_of_value_of_a_real_server(
         (b"", ("Unexpected EOF",)),
     ],
 )
-def test_damage(
+def test_damage_is_reported_as_by_redis(
     data: bytes, words: tuple[str, ...], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     status, out = run(data, tmp_path, capsys)
@@ -103,13 +103,13 @@ def test_damage(
     assert reference.returncode == 1
 
 
-def test_no_such_file(capsys: pytest.CaptureFixture[str]) -> None:
+def test_missing_file_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["check-rdb", "/nowhere"]) == 1
     assert capsys.readouterr().err == "Cannot open file /nowhere: No such file or directory\n"
 
 
 @pytest.mark.parametrize("arguments", [[], ["a", "b"], ["--what"]])
-def test_wrong_arguments_end_with_redis_own_status(
+def test_invalid_arguments_exit_with_the_status_of_redis(
     arguments: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     reference = subprocess.run(["redis-check-rdb", *arguments], capture_output=True, check=False)
@@ -129,21 +129,23 @@ def test_wrong_arguments_end_with_redis_own_status(
         ("check-aof", "/proc/self/mem", "Cannot read file /proc/self/mem: Input/output error\n"),
     ],
 )
-def test_what_cannot_be_read(
+def test_unreadable_file_is_reported(
     tool: str, path: str, message: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main([tool, path]) == 1
     assert capsys.readouterr().err == message
 
 
-def test_version(capsys: pytest.CaptureFixture[str]) -> None:
+def test_version_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as caught:
         main(["--version"], "redis-check-rdb")
     assert caught.value.code == 0
     assert capsys.readouterr().out.startswith("redis-check-rdb 7.")
 
 
-def test_under_the_name_of_redis_own(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_tool_runs_under_the_name_of_the_redis_tool(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     (tmp_path / "dump.rdb").write_bytes(SMALL)
     assert main([str(tmp_path / "dump.rdb")], "/usr/bin/redis-check-rdb") == 0
     assert "RDB looks OK" in capsys.readouterr().out
@@ -158,12 +160,12 @@ class Terminal(io.StringIO):
         return True
 
 
-def test_progress_is_for_terminals() -> None:
+def test_progress_is_shown_only_on_terminals() -> None:
     times = iter([0.0, 0.1, 1.0])
     terminal = Terminal()
     progress = Progress(4 << 20, terminal, lambda: next(times))
     progress.show(1 << 20, 5)
-    assert not terminal.getvalue(), "not so often"
+    assert not terminal.getvalue(), "updates are rate-limited"
     progress.show(2 << 20, 7)
     assert terminal.getvalue() == "\r 50.0%  7 keys  2.0 MB/s"
     progress.clear()
@@ -173,7 +175,7 @@ def test_progress_is_for_terminals() -> None:
     assert not silent.getvalue()
 
 
-def test_words_for_people() -> None:
+def test_sizes_and_module_names_are_human_readable() -> None:
     assert [human(512), human(1536), human(5 << 20)] == ["512B", "1.5K", "5.0M"]
     assert [shown(b"plain"), shown(b"\xff\n"), shown("é".encode())] == ["plain", '"\\xff\\n"', "é"]
     assert module_name(int.from_bytes(bytes.fromhex("92f7db4e3c5bc400"), "big")) == "kvfbTjxbx"

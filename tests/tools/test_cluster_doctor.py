@@ -1,4 +1,4 @@
-"""Moves of slots that were cut off: each stage is named, and can be repaired by either tool."""
+"""Interrupted slot migrations: each stage is diagnosed, and either tool can repair it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def view(node_id: str, slots: int, **opened: dict[int, str]) -> View:
 
 
 def steps(views: list[View], **counts: int) -> list[str]:
-    """The steps for slot 0, in short."""
+    """Return the repair steps for slot 0 in short form."""
     found = diagnose(0, views, {name * 40: count for name, count in counts.items()})
     words = [found.stage]
     for step in found.steps:
@@ -36,7 +36,7 @@ def steps(views: list[View], **counts: int) -> list[str]:
     return words
 
 
-def test_how_to_go_on_at_each_stage() -> None:
+def test_each_stage_has_the_right_repair_steps() -> None:
     both = [view(A, 1, migrating={0: B}), view(B, 0, importing={0: A})]
     end = ["b NODE b", "a NODE b"]
     assert steps([view(A, 1), both[1]], a=2) == ["opened", "b STABLE"]
@@ -55,31 +55,31 @@ def test_how_to_go_on_at_each_stage() -> None:
     assert steps([view(A, 0), both[1]], b=1) == ["nobody", "b NODE b"]
 
 
-def test_nothing_is_done_while_keys_may_be_where_nobody_answers() -> None:
+def test_nothing_is_repaired_while_an_unreachable_node_may_hold_keys() -> None:
     source, target = view(A, 1, migrating={0: B}), view(B, 0, importing={0: A})
     source.lines[B], target.lines[A] = target.myself, source.myself
     assert steps([target], b=1) == ["silent"]  # the owner has the other keys
-    assert steps([source], a=1) == ["silent"]  # some may have arrived there
+    assert steps([source], a=1) == ["silent"]  # some keys may have reached the target
     heir = view(C, 1)
     assert steps([target, heir], c=1) == ["opened", "b STABLE"]  # the owner's replica has them
     source.lines[B] = Line(B, "h", 1, frozenset(("slave",)), C, 1, True)
     assert steps([source], a=1) == ["opened", "a STABLE"]
 
 
-def test_what_is_not_repaired_is_told(capsys: pytest.CaptureFixture[str]) -> None:
-    patient = cast(Patient, None)  # which nobody asks for anything
+def test_unrepaired_problems_are_reported(capsys: pytest.CaptureFixture[str]) -> None:
+    patient = cast(Patient, None)  # never used here
     assert repair(patient, [Diagnosis(0, "silent", ())]) == 1
     assert "does not answer" in capsys.readouterr().out
     assert repair(patient, []) == 0
 
 
 @pytest.mark.parametrize("address", ["here", "here:", "127.0.0.1:0", "127.0.0.1:65536"])
-def test_an_address_has_a_port(address: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_address_requires_a_port(address: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["cluster", "doctor", address], "pyredis") == 1
     assert capsys.readouterr().err == f"{address}: expected host:port\n"
 
 
-def test_views_are_read() -> None:
+def test_cluster_nodes_output_is_parsed() -> None:
     text = (
         f"{A} 127.0.0.1:7001@17001,name myself,master - 0 0 3 connected 0-5 7 [6->-{B}] [9-<-{B}]\n"
         f"{B} :0@0 master,noaddr - 1 1 2 disconnected 6 9\n"
@@ -96,7 +96,7 @@ TAGS = {0: "{3560}", 1: "{22179}", 2: "{48756}", 3: "{2977}", 4: "{4569}"}
 
 
 def leave_open(source: Process, target: Process) -> None:
-    """Five moves, each cut off behind another command."""
+    """Start five migrations, and interrupt each after a different command."""
     ends = source("CLUSTER", "MYID"), target("CLUSTER", "MYID")
     for slot, tag in TAGS.items():
         for number in range(4):
@@ -113,7 +113,7 @@ def leave_open(source: Process, target: Process) -> None:
 @needs_redis
 @pytest.mark.parametrize("kinds", [[OURS, OURS], [OURS, REDIS]], ids=["ours", "mixed"])
 @pytest.mark.parametrize("tool", ["doctor", "redis-cli"])
-def test_cut_moves_are_repaired(
+def test_interrupted_migrations_are_repaired(
     tmp_path: Path, kinds: list[str], tool: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
     with nodes(tmp_path, kinds) as (one, other):
@@ -125,7 +125,7 @@ def test_cut_moves_are_repaired(
         settle([one, other])
         place = f"{HOST}:{one.port}"
         if tool == "doctor":
-            other("ASKING")  # the source has died before it could delete what it had sent
+            other("ASKING")  # as if the source died before deleting the key it had sent
             assert other("SET", f"{TAGS[2]}3", "an old value") == b"OK"
             assert main(["cluster", "doctor", place], "pyredis") == 1
             told = capfd.readouterr().out
@@ -141,6 +141,6 @@ def test_cut_moves_are_repaired(
         found: dict[str, Any] = {}
         for node in (one, other):
             for key in node("KEYS", "*"):
-                assert key not in found, "a key is at both nodes"
+                assert key not in found, "the key exists on both nodes"
                 found[key] = node("GET", key)  # an error if the slot is elsewhere
         assert found == {f"{tag}{n}".encode(): b"%d" % n for tag in TAGS.values() for n in range(4)}

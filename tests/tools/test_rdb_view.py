@@ -1,4 +1,4 @@
-"""Looking into dumps: as keys, as JSON, by memory."""
+"""Inspecting RDB files: as a key list, as JSON, by memory usage, and as commands."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ LATE_MS = 9_000_000_000_000
 
 @pytest.fixture
 def dump(tmp_path: Path) -> Path:
-    """A file with a key of each type, some in another database, some with odd bytes."""
+    """A file with a key of each type, some in another database and some with binary content."""
     client = new_client()
     client("SET", "user:1", "Ada", "PXAT", LATE_MS)
     client("SET", "user:2", b"\xff\x00text")
@@ -53,7 +53,7 @@ def records(capsys: pytest.CaptureFixture[str], *arguments: object) -> dict[str,
     return {record["key"]: record for record in map(json.loads, lines)}
 
 
-def test_json(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_output_holds_every_type(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
     found = records(capsys, dump)
     assert found["user:1"] == {
         "db": 0, "key": "user:1", "type": "string", "expires_at_ms": LATE_MS, "value": "Ada",
@@ -72,13 +72,13 @@ def test_json(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert stream["groups"][0]["pending"][0][:2] == ["1-1", "c"]
 
 
-def test_json_in_base64(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_output_can_use_base64(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
     found = records(capsys, dump, "--base64")
     value = found[base64.b64encode(b"user:2").decode()]["value"]
     assert base64.b64decode(value) == b"\xff\x00text"
 
 
-def test_keys(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_key_listing_shows_names_and_sizes(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
     rows = [line.split("\t") for line in view(capsys, dump).splitlines()]
     names = [row[5] for row in rows]
     assert names == ["user:1", "user:2", "count", '"odd\\nname"', "h", "s", "z", "x"]
@@ -96,13 +96,13 @@ def test_keys(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
         (["--db", "7"], []),
     ],
 )
-def test_filters(
+def test_filters_select_keys(
     options: list[str], names: list[str], dump: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert [line.split("\t")[5] for line in view(capsys, dump, *options).splitlines()] == names
 
 
-def test_memory(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_memory_report_summarizes_keys(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
     out = view(capsys, "--memory", "--top", 2, dump)
     assert out.startswith("8 keys, about ")
     assert "user:" in out
@@ -111,7 +111,7 @@ def test_memory(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert "0 keys" in view(capsys, "--memory", "--db", 9, dump)
 
 
-def test_memory_as_csv(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_memory_report_can_be_csv(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
     head, *rows = view(capsys, "--memory", "--csv", dump).splitlines()
     assert head.startswith("database,type,key,size_in_bytes,encoding,")
     cells = {row.split(",")[2]: row.split(",") for row in rows}
@@ -121,7 +121,9 @@ def test_memory_as_csv(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert all(int(row[3]) > 0 for row in cells.values())
 
 
-def test_prefixes_of_several_parts(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_prefixes_can_have_several_parts(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     client = new_client()
     for name in ("a/b/1", "a/b/2", "a/c/1", "d/1", "e"):
         client("SET", name, "v")
@@ -133,7 +135,9 @@ def test_prefixes_of_several_parts(tmp_path: Path, capsys: pytest.CaptureFixture
     assert counts == {"a/b/": "2", "a/c/": "1", "d/": "1", "(none)": "1"}
 
 
-def test_modules_and_damage(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_module_values_and_damage_are_reported(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     path = tmp_path / "dump.rdb"
     path.write_bytes(SMALL)
     found = records(capsys, path)
@@ -143,7 +147,7 @@ def test_modules_and_damage(tmp_path: Path, capsys: pytest.CaptureFixture[str]) 
     path.write_bytes(SMALL[:-20])
     assert main(["rdb", str(path)]) == 1
     captured = capsys.readouterr()
-    assert captured.out.startswith("0\tstring"), "what is good comes first"
+    assert captured.out.startswith("0\tstring"), "the intact keys are printed first"
     assert "unexpected end of data" in captured.err
 
 
@@ -151,7 +155,7 @@ def test_modules_and_damage(tmp_path: Path, capsys: pytest.CaptureFixture[str]) 
 
 
 def again(data: bytes) -> EngineClient:
-    """A server that was fed these commands."""
+    """Return a server that has executed these commands."""
     client = new_client()
     for item in AofReader().feed(data):
         assert not isinstance(client(*item.argv), ReplyError), item.argv
@@ -168,7 +172,7 @@ def commands(path: Path) -> tuple[int, bytes, str]:
     return done.returncode, done.stdout, done.stderr.decode()
 
 
-def test_commands_make_the_same_data(dump: Path) -> None:
+def test_command_output_recreates_the_data(dump: Path) -> None:
     status, data, said = commands(dump)
     assert (status, said) == (0, "")
     made = again(data * 2)
@@ -181,8 +185,8 @@ def test_commands_make_the_same_data(dump: Path) -> None:
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("size", "least"), [(1, 598), (8, 594), (400, 480)])
-def test_what_survives_of_a_damaged_file(tmp_path: Path, size: int, least: int) -> None:
-    """Wherever it is damaged, most of 600 keys are there again, and few that never were."""
+def test_most_keys_of_a_damaged_file_are_recovered(tmp_path: Path, size: int, least: int) -> None:
+    """Wherever the damage is, most of the 600 keys are recovered, and few spurious keys appear."""
     client = new_client()
     for number in range(300):
         client("SET", f"key:{number}", "x" * (number % 50))
@@ -201,7 +205,7 @@ def test_what_survives_of_a_damaged_file(tmp_path: Path, size: int, least: int) 
         assert salvage.gaps
 
 
-def test_a_file_that_ends_too_early(dump: Path) -> None:
+def test_truncated_file_is_partially_recovered(dump: Path) -> None:
     dump.write_bytes(dump.read_bytes()[:-60])
     status, data, said = commands(dump)
     assert status == 1

@@ -31,7 +31,7 @@ def shared_node() -> Iterator[Node]:
 def run(
     program: list[str], *arguments: object, stdin: bytes | None = None
 ) -> tuple[int, bytes, bytes]:
-    """Exit status, output, errors."""
+    """Run a client and return its exit status, stdout and stderr."""
     end = subprocess.run(
         [*program, *map(str, arguments)],
         input=stdin or b"",
@@ -65,7 +65,9 @@ def run(
         (b"|1\r\n+a\r\n:1\r\n#f\r\n", "(false)", "(false)"),
     ],
 )
-def test_replies_as_text(wire: bytes, at_a_terminal: str | None, in_a_pipe: str | None) -> None:
+def test_replies_are_formatted_for_terminals_and_pipes(
+    wire: bytes, at_a_terminal: str | None, in_a_pipe: str | None
+) -> None:
     reader = ReplyReader()
     reader.receive(wire)
     (answer,) = reader.replies()
@@ -76,7 +78,7 @@ def test_replies_as_text(wire: bytes, at_a_terminal: str | None, in_a_pipe: str 
 
 
 @pytest.mark.needs("redis-cli")
-def test_output_as_of_redis_cli(shared_node: Node) -> None:
+def test_output_matches_redis_cli(shared_node: Node) -> None:
     script = "return {1, {2, 'a', {}}, false, {ok = 'fine'}, {err = 'ERR bad'}, 3, 4, 5, 6, 7}"
     commands: list[list[object]] = [
         ["SET", "k", 'x"y\\n é'],
@@ -105,13 +107,13 @@ def test_output_as_of_redis_cli(shared_node: Node) -> None:
         assert run(OURS, *given, stdin=lines)[:2] == expected[:2]
 
 
-def test_the_last_argument_from_stdin(shared_node: Node) -> None:
+def test_last_argument_can_come_from_stdin(shared_node: Node) -> None:
     value = bytes(range(256))
     assert run(OURS, "-p", shared_node.port, "-x", "SET", "bytes", stdin=value)[1] == b"OK\n"
     assert shared_node.client()("GET", "bytes") == value
 
 
-def test_the_ways_to_name_a_node(shared_node: Node, tmp_path: Path) -> None:
+def test_node_can_be_addressed_in_several_ways(shared_node: Node, tmp_path: Path) -> None:
     uri = f"redis://127.0.0.1:{shared_node.port}/7"
     assert run(OURS, "-u", uri, "CLIENT", "INFO")[1].count(b" db=7 ") == 1
     node = Node("--save", "", "--unixsocket", str(tmp_path / "s"), "--requirepass", "secret")
@@ -125,7 +127,7 @@ def test_the_ways_to_name_a_node(shared_node: Node, tmp_path: Path) -> None:
         node.close()
 
 
-def test_messages_between_replies(shared_node: Node) -> None:
+def test_push_messages_appear_between_replies(shared_node: Node) -> None:
     """With RESP3 an invalidation comes before the reply of the command that caused it."""
     lines = b"CLIENT TRACKING ON\nSET k 1\nGET k\nSET k 2\nGET k\n"
     output = run(OURS, "-p", shared_node.port, "-3", "--raw", stdin=lines)[1]
@@ -141,12 +143,12 @@ def test_a_shutdown_needs_no_reply() -> None:
         node.close()
 
 
-def test_h_alone_asks_for_help(capsys: pytest.CaptureFixture[str]) -> None:
+def test_h_alone_prints_help(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["cli", "-h"], "pyredis") == 0
     assert "usage: pyredis cli" in capsys.readouterr().out
 
 
-def test_nobody_there() -> None:
+def test_connection_failure_is_reported() -> None:
     port = free_port()
     text = f"Could not connect to Redis at 127.0.0.1:{port}: Connection refused\n".encode()
     assert run(OURS, "-p", port, "PING") == (1, b"", text)
@@ -175,7 +177,7 @@ def test_mistakes_are_reported_in_a_line(
 
 
 class Terminal:
-    """``pyredis cli`` at a terminal."""
+    """``pyredis cli`` running on a pseudo-terminal."""
 
     def __init__(self, home: Path, *arguments: object) -> None:
         self._terminal, inner = pty.openpty()
@@ -192,7 +194,7 @@ class Terminal:
         os.close(inner)
 
     def until(self, text: str) -> str:
-        """What is shown up to and with a text."""
+        """Return the output up to and including a text."""
         shown = ""
         while text not in shown:
             shown += os.read(self._terminal, 1 << 16).decode()
@@ -207,7 +209,7 @@ class Terminal:
         os.close(self._terminal)
 
 
-def test_a_session_at_a_terminal(shared_node: Node, tmp_path: Path) -> None:
+def test_interactive_session_works(shared_node: Node, tmp_path: Path) -> None:
     place = f"127.0.0.1:{shared_node.port}"
     terminal = Terminal(tmp_path, "-p", shared_node.port)
     try:

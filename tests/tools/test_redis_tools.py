@@ -1,4 +1,4 @@
-"""Redis' own tools against a node: redis-benchmark's default tests and redis-cli's modes."""
+"""Redis' own tools against pyredis: redis-benchmark's default tests and redis-cli's modes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.needs("redis-cli", "redis-benchmark")
 
 
 def cli(node: Node, *arguments: str, stdin: str = "", timeout_s: float = 60) -> str:
-    """What redis-cli prints; it must end well."""
+    """Run redis-cli, assert that it succeeds, and return its output."""
     result = subprocess.run(
         ["redis-cli", "-p", str(node.port), *arguments],
         input=stdin,
@@ -43,7 +43,7 @@ def test_all_default_benchmarks_run_without_an_error(node: Node, pipeline: str) 
     assert b"total_error_replies:0\r\n" in node.client()("INFO", "stats")
 
 
-def test_scanning_modes(node: Node) -> None:
+def test_scan_modes_work(node: Node) -> None:
     client = node.client()
     client("DEBUG", "POPULATE", 500, "key")
     client("RPUSH", "list", *range(30))
@@ -60,7 +60,7 @@ def test_scanning_modes(node: Node) -> None:
         assert '"zset"' in out
 
 
-def test_measuring_modes(node: Node) -> None:
+def test_measurement_modes_work(node: Node) -> None:
     assert "PONG" in cli(node, "ping")
     assert len(cli(node, "--latency", "-i", "1").split()) == 4
     with subprocess.Popen(
@@ -73,14 +73,14 @@ def test_measuring_modes(node: Node) -> None:
     assert lines[3].split()[0] == b"0"
 
 
-def test_pipe_mode(node: Node) -> None:
+def test_pipe_mode_works(node: Node) -> None:
     requests = "".join(f"SET key:{n} {n}\r\n" for n in range(5000))
     assert "errors: 0, replies: 5000" in cli(node, "--pipe", stdin=requests)
     assert node.client()("DBSIZE") == 5000
 
 
-def test_interactive_mode(node: Node) -> None:
-    """On a terminal of its own: prompt, completion data, RESP3, MULTI, an error, and goodbye."""
+def test_interactive_mode_works(node: Node) -> None:
+    """On a pseudo-terminal: prompt, completion data, RESP3, MULTI, an error, and exit."""
     controller, terminal = pty.openpty()
     process = subprocess.Popen(
         ["redis-cli", "-p", str(node.port)],

@@ -1,4 +1,4 @@
-"""``pyredis up`` without processes: what a group consists of, and what is shown of it."""
+"""``pyredis up`` without processes: the layout of a group, and its display."""
 
 from __future__ import annotations
 
@@ -33,7 +33,9 @@ def shown(renderable: RenderableType, width: int = 80) -> list[str]:
     return [line.rstrip() for line in text.getvalue().splitlines()]
 
 
-def test_nodes_share_a_port_where_there_are_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nodes_share_a_port_if_several_addresses_are_available(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     for has_many, addresses in (
         (True, "127.0.0.1:7000 127.0.0.2:7000 127.0.0.1:27000 127.0.0.2:27000"),
         (False, "127.0.0.1:7000 127.0.0.1:7001 127.0.0.1:27000 127.0.0.1:27001"),
@@ -73,7 +75,7 @@ def test_messages_of_sentinels_name_nodes(channel: str, message: str, line: str 
     assert (None if event is None else f"{event.subject} {event.text}") == line
 
 
-def test_what_several_sentinels_say_is_one_event() -> None:
+def test_same_message_from_several_sentinels_is_one_event() -> None:
     told = [Event(at_s, "node-1", "+sdown", (f"sentinel-{at_s}",)) for at_s in (3, 1, 2)]
     other = Event(2.5, "node-1", "killed")
     assert events.merged([told[0], other, *told[1:], other]) == [
@@ -93,7 +95,7 @@ def test_a_change_of_role_is_an_event() -> None:
     assert told == [[], ["is a primary now"], ["follows node-3"]]
 
 
-def test_what_a_node_of_a_cluster_sees() -> None:
+def test_view_of_a_cluster_node_is_parsed() -> None:
     lines = [
         "a 127.0.0.1:6379@16379,,shard-id=x master,fail - 1 2 1 disconnected",
         "b 127.0.0.2:6379@16379 myself,master - 0 0 4 connected 0-5 7 [9->-a]",
@@ -108,7 +110,7 @@ def test_what_a_node_of_a_cluster_sees() -> None:
     assert told == [("node-2", "is down"), ("node-3", "is back")]
 
 
-def test_the_screen_of_a_cluster() -> None:
+def test_screen_shows_a_cluster() -> None:
     group = layout.clustered(7000, shards=2, replicas=1, timeout_ms=2000)
     names = [node.name for node in group.nodes]
     assert names == ["node-1", "node-2", "node-3", "node-4"]
@@ -133,7 +135,7 @@ def test_the_screen_of_a_cluster() -> None:
     ]
 
 
-def test_a_replica_lags_behind_what_its_primary_had() -> None:
+def test_replica_lag_is_relative_to_the_primary_offset() -> None:
     fields = {"role": "slave", "master_host": "h", "master_port": "1", "slave_repl_offset": "90",
               "master_sync_in_progress": "0", "master_link_status": "up"}  # fmt: skip
     keyspace = {"db0": "keys=2,expires=0", "db3": "keys=1,expires=1"}
@@ -143,7 +145,7 @@ def test_a_replica_lags_behind_what_its_primary_had() -> None:
     assert server_seen({**fields, "master_sync_in_progress": "1"}, {}, {}).link == "sync"
 
 
-def test_a_sentinel_says_who_is_down() -> None:
+def test_sentinel_state_lists_the_nodes_that_are_down() -> None:
     def member(port: int, flags: str) -> list[bytes]:
         return f"ip h port {port} config-epoch 4 flags {flags}".encode().split()
 
@@ -152,7 +154,7 @@ def test_a_sentinel_says_who_is_down() -> None:
     assert seen == Sentinel("h:1", 4, ("h:1", "h:3"), is_agreed=True)
 
 
-def test_the_screen() -> None:
+def test_screen_shows_a_group() -> None:
     states = dict.fromkeys((node.name for node in GROUP.nodes), State.RUNNING)
     states |= {"node-1": State.KILLED, "sentinel-3": State.PAUSED}
     view = Sentinel("127.0.0.1:6379", 2, ("127.0.0.1:6379", "127.0.0.3:26379"), True)
@@ -177,7 +179,7 @@ def test_the_screen() -> None:
     ]
 
 
-def test_events_on_the_screen() -> None:
+def test_screen_shows_events() -> None:
     by_all = tuple(node.name for node in GROUP.sentinels)
     told = [
         Event(0.25, "node-1", "+sdown", by_all),

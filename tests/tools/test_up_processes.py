@@ -1,4 +1,4 @@
-"""``pyredis up`` with real processes: groups start, are played with, and leave nothing behind."""
+"""``pyredis up`` with real processes: groups start, can be operated, and leave nothing behind."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ LIMIT_S = 60
 
 
 class Up:
-    """A ``pyredis up`` in a pipe, with its temporary files in a folder of its own."""
+    """A ``pyredis up`` process with piped output and a private temporary directory."""
 
     def __init__(self, folder: Path, *arguments: str, port: int = 0) -> None:
-        self.port = port or random.randrange(10_000, 12_700)  # no outgoing connection takes these
+        self.port = port or random.randrange(10_000, 12_700)  # below the range of ephemeral ports
         self.folder = folder
         self.output = Path(tempfile.mkstemp(dir=folder)[1])
         with self.output.open("wb") as output:
@@ -75,7 +75,7 @@ Start = Callable[..., Up]
 
 @pytest.fixture
 def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
-    """Starts groups that are ended after the test. Commands in the test find these alone."""
+    """A factory for groups that are stopped after the test; commands see only these groups."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     started = []
 
@@ -98,17 +98,17 @@ def homes(folder: Path) -> list[Path]:
 
 
 def processes_of(folder: Path) -> list[int]:
-    """Process IDs of all that work in a folder."""
+    """Return the IDs of all processes whose working directory is inside a folder."""
     found = []
     for path in Path("/proc").glob("[0-9]*/cwd"):
-        with contextlib.suppress(OSError):  # it has ended meanwhile
+        with contextlib.suppress(OSError):  # the process has exited meanwhile
             if os.readlink(path).startswith(str(folder)):
                 found.append(int(path.parent.name))
     return found
 
 
 def pasted(group: Up, beginning: str) -> dict[str, object]:
-    """What comes of the lines for Python, typed as they are shown."""
+    """Execute the Python snippet exactly as displayed, and return its variables."""
     lines = group.text.splitlines()
     first = next(number for number, line in enumerate(lines) if line.startswith(beginning))
     names: dict[str, object] = {}
@@ -117,7 +117,9 @@ def pasted(group: Up, beginning: str) -> dict[str, object]:
 
 
 @pytest.mark.slow
-def test_a_group_with_sentinels(start: Start, capsys: pytest.CaptureFixture[str]) -> None:
+def test_sentinel_group_starts_fails_over_and_stops(
+    start: Start, capsys: pytest.CaptureFixture[str]
+) -> None:
     group = start("sentinel", "--down-after", "1500")
     client = pasted(group, "from redis.sentinel")["r"]
     assert client.set("a", "1")  # type: ignore[attr-defined]
@@ -152,7 +154,9 @@ def test_a_group_with_sentinels(start: Start, capsys: pytest.CaptureFixture[str]
 
 
 @pytest.mark.needs("redis-server")
-def test_a_cluster(start: Start, capsys: pytest.CaptureFixture[str]) -> None:
+def test_cluster_starts_and_can_be_operated(
+    start: Start, capsys: pytest.CaptureFixture[str]
+) -> None:
     group = start("cluster", "--server", REDIS_SERVER, "--node-timeout", "1500")
     client = pasted(group, "from redis.cluster")["r"]
     assert client.set("a", "1")  # type: ignore[attr-defined]
@@ -173,7 +177,7 @@ def test_a_cluster(start: Start, capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.slow
-def test_two_groups(start: Start, capsys: pytest.CaptureFixture[str]) -> None:
+def test_two_groups_run_side_by_side(start: Start, capsys: pytest.CaptureFixture[str]) -> None:
     groups = [start(), start()]
     assert pasted(groups[0], "import redis")["r"].set("a", "1")  # type: ignore[attr-defined]
     assert pyredis_up("kill", "node-1") == 1
@@ -192,7 +196,7 @@ def test_two_groups(start: Start, capsys: pytest.CaptureFixture[str]) -> None:
     assert "pyredis up --port" in str(raised.value)
 
 
-def test_a_node_that_dies_by_itself(start: Start) -> None:
+def test_unexpected_death_of_a_node_is_reported(start: Start) -> None:
     group = start()
     (pid,) = processes_of(group.folder)
     os.kill(pid, signal.SIGTERM)
@@ -201,7 +205,7 @@ def test_a_node_that_dies_by_itself(start: Start) -> None:
     assert group.process.poll() is None
 
 
-def test_nothing_stays_when_it_is_killed_itself(start: Start) -> None:
+def test_no_process_survives_when_up_is_killed(start: Start) -> None:
     group = start()
     assert group.end(signal.SIGKILL) == -signal.SIGKILL
     until(lambda: not processes_of(group.folder) and not homes(group.folder), LIMIT_S)

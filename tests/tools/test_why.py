@@ -12,7 +12,7 @@ from tests.cluster.groups import knows, my_id, nodes, place
 from tests.sentinel.groups import HOST, OURS, SENTINELS, Process, quiet_port, until
 
 
-def test_a_cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_why_queries_all_cluster_nodes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with nodes(tmp_path, [OURS, OURS]) as (one, other):
         one("CLUSTER", "MEET", HOST, other.port)
         until(lambda: knows(one, [my_id(other)]), 30)
@@ -25,7 +25,7 @@ def test_a_cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
         assert f"state\n  {place(one)}:\n" in told
 
 
-def test_sentinels(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_why_queries_all_sentinels(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     gone = quiet_port()
     lines = [
         f"sentinel monitor shop {HOST} {quiet_port()} 2",
