@@ -1,7 +1,7 @@
 """Run the lab's scenarios on real processes.
 
     python -m tests.soak real-scenarios                         all, several at a time
-    python -m tests.soak real-scenarios --only 'cut-*'          those with these names
+    python -m tests.soak real-scenarios --only 'loss-*'         those with these names
     python -m tests.soak real-scenarios --kind sentinels -- --server sentinels=redis-sentinel
     python -m tests.soak real-scenarios --only 'loss-*' --redis -- --patience 30
 
