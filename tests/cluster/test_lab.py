@@ -29,14 +29,17 @@ def run(text: str, seed: int = 1, cluster: str = CLUSTER) -> Simulation:
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
-        ("cluster 3 x 2", "expected one cluster only"),
+        ("cluster 3 x 2", "expected only one cluster"),
         ("load w to a1", "expected 'cluster' or 'slot N', found 'a1'"),
         ("load w to slot 16384", "expected a slot from 0 to 16383, found '16384'"),
-        ("load w to cluster mix databases", "expected commands that a cluster has: strings"),
+        (
+            "load w to cluster mix databases",
+            "expected command families that work in a cluster: strings",
+        ),
         ("at 1s reshard 7-3 to a1", "expected the smaller slot first, found '3'"),
         ("at 1s reshard 3 to x", "expected one of a1, a2, b1, b2, c1, c2, found 'x'"),
         ("expect owner 5", "expected one of == !="),
-        ("nodes a1", "expected a name not used before, found 'a1'"),
+        ("nodes a1", "expected an unused name, found 'a1'"),
     ],
 )
 def test_errors_name_the_line(line: str, expected: str) -> None:
@@ -58,7 +61,7 @@ def test_a_scenario_can_be_printed_and_read_again() -> None:
 def test_what_conditions_find() -> None:
     conditions = {
         "agree": "a2 is not connected to a1",
-        "served": "5461 slots are not served, from 0 on",
+        "served": "5461 slots are not served, starting with 0",
         "owner 0 == a2": "found 'a1'",
         'events "Failover election won:" == 1': "found '0'",
     }

@@ -67,13 +67,13 @@ def test_two_nodes_that_name_different_owners_are_found() -> None:
         give_slot_0_to_b1(cluster)
         cluster.assign = lambda slots, node: None  # type: ignore[method-assign]
 
-    assert failure("", c2=freeze_a_wrong_view).endswith("a1 and c2 differ about 0")
+    assert failure("", c2=freeze_a_wrong_view).endswith("a1 and c2 disagree about slots 0")
 
 
 def test_an_ask_circle_is_a_violation_unless_the_operator_made_it() -> None:
     opened = "at 3s reshard 0 to b1 steps 2\n"
     found = failure(opened, b1=lambda cluster: cluster.importing.clear())
-    assert found.endswith("for slot 0, a1 says ASK and b1 says MOVED")
+    assert found.endswith("slot 0: a1 replies ASK, b1 replies MOVED")
     run(f"{opened}at 3500ms b1: CLUSTER SETSLOT 0 STABLE\nend 11s\n")
 
 
@@ -83,7 +83,7 @@ def test_a_cluster_that_does_not_serve_again_is_found(monkeypatch: pytest.Monkey
 
     found = failure("at 4s kill a1\nat 4s start a1\n", a1=never_ready)
     assert found.startswith("served: ")
-    assert found.endswith("(the bound is 7.100 s): a1 serves no clients")
+    assert found.endswith("(the bound is 7.100 s): a1 is not in the state ok")
 
 
 def test_an_erased_primary_has_to_be_replaced(monkeypatch: pytest.MonkeyPatch) -> None:

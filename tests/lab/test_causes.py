@@ -1,7 +1,8 @@
-"""Each cause of a loss is found where it applies, and excuses nothing else.
+"""Each cause of a lost write is assigned where it applies, and nowhere else.
 
-Each test has a run with an excused loss, and runs that differ from it in one fact of the cause and
-must be violations. The servers do not lose writes in such ways, so a defect is planted.
+A typical test has one run whose loss has a valid cause, and runs that differ in one condition of
+that cause and must be violations. Correct servers do not lose writes in these ways, so the tests
+inject a defect (a ``Plant``).
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ def violation(outcome: Outcome, kind: str = "lost-write") -> str:
 
 
 def deletes(name: str) -> Plant:
-    """The server deletes the ledgers by itself, and tells its replicas."""
+    """Return a defect by which a server deletes the ledgers and propagates the deletion."""
 
     def plant(simulation: Simulation) -> None:
         node = simulation.nodes[name]
@@ -80,7 +81,7 @@ def deletes(name: str) -> Plant:
 
 
 def follows(name: str, primary: str | None) -> Plant:
-    """The server changes its role by itself."""
+    """Return a defect by which a server changes its role without a command."""
 
     def plant(simulation: Simulation) -> None:
         node = simulation.nodes[name]
@@ -93,8 +94,8 @@ def follows(name: str, primary: str | None) -> Plant:
 
 
 @pytest.fixture
-def b_is_chosen(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Sentinel promotes b whatever it knows about it."""
+def b_is_selected(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make Sentinel always select the replica b."""
 
     def only_b(group: Group, *_: object) -> list[Node]:
         return [each for each in group.replicas.values() if each.name.startswith("b")]
@@ -103,42 +104,42 @@ def b_is_chosen(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("cause", list(Cause)[3:], ids=lambda cause: cause.value)
-def test_each_property_of_the_protocol_has_a_scenario(cause: Cause) -> None:
+def test_each_protocol_cause_has_a_built_in_scenario(cause: Cause) -> None:
     assert cause in causes(run((SHIPPED / f"loss-{cause.value}.txt").read_text()))
 
 
 # not-replicated
 
 
-def test_a_write_that_reached_no_replica() -> None:
+def test_write_on_no_replica_is_not_replicated() -> None:
     text = GROUP + B_IS_BEHIND.replace("from b", "from {b,c}")
     assert causes(run(text)) == {Cause.NOT_REPLICATED}
 
 
-@pytest.mark.parametrize("hindrance", ["config c: replica-priority 0", "at 5500ms pause c"])
-def test_a_write_that_reached_only_a_replica_that_could_not_take_over(hindrance: str) -> None:
-    assert causes(run(f"{GROUP}{B_IS_BEHIND}{hindrance}")) == {Cause.NOT_REPLICATED}
+@pytest.mark.parametrize("obstacle", ["config c: replica-priority 0", "at 5500ms pause c"])
+def test_write_only_on_an_ineligible_replica_is_not_replicated(obstacle: str) -> None:
+    assert causes(run(f"{GROUP}{B_IS_BEHIND}{obstacle}")) == {Cause.NOT_REPLICATED}
 
 
-@pytest.mark.usefixtures("b_is_chosen")
-def test_a_replica_that_could_take_over_must_not_be_passed_over() -> None:
-    assert "though c had them and could take over" in violation(run(GROUP + B_IS_BEHIND))
+@pytest.mark.usefixtures("b_is_selected")
+def test_skipping_an_eligible_replica_is_a_violation() -> None:
+    assert "although c had them and could be promoted" in violation(run(GROUP + B_IS_BEHIND))
 
 
 def test_a_healthy_primary_must_not_be_replaced() -> None:
     text = GROUP.replace("until 5s", "until 5s rate 200") + "network delay 20ms..21ms\nend 7s"
     outcome = run(text, (4, follows("b", None)), (4.5, follows("a", "b")))
-    assert "though a was healthy" in violation(outcome)
+    assert "although a was healthy" in violation(outcome)
 
 
-def test_a_planned_switch_must_lose_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_manual_failover_must_lose_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     text = PAIR + "at 3s partition a -> b\nat 4s a: FAILOVER\n"
     text += "at 4000001us cut a b\nat 4001ms heal\nend 8s"
     assert not causes(run(text))
     monkeypatch.setattr(
         Failover, "_synced_replica", lambda self: next(iter(self._node.primary.replicas.values()))
     )
-    assert "though a had them" in violation(run(text))
+    assert "although a had them" in violation(run(text))
 
 
 # not-persisted
@@ -148,13 +149,13 @@ def test_a_planned_switch_must_lose_nothing(monkeypatch: pytest.MonkeyPatch) -> 
     ("lines", "why"),
     [
         ("config a: appendonly yes\nat 2900ms power-off a\nat 5s start a", "everysec: not synced"),
-        ('config a: save ""\nat 4s kill a\nat 5s start a', "without an append-only file or a snap"),
+        ('config a: save ""\nat 4s kill a\nat 5s start a', "without an AOF or a snap"),
         ("at 2s a: SAVE\nat 4s kill a\nat 5s start a", "after its last snapshot"),
         ("config a: appendonly yes\nat 4s kill a\nat 4500ms erase a\nat 5s start a", "was erased"),
-        ('config a: save ""\nat 4s kill a', "no file has them"),
+        ('config a: save ""\nat 4s kill a', "no file has the writes"),
     ],
 )
-def test_every_copy_died(lines: str, why: str) -> None:
+def test_write_in_no_file_is_not_persisted(lines: str, why: str) -> None:
     outcome = run(f"{SINGLE}{lines}\nend 6s")
     assert causes(outcome) == {Cause.NOT_PERSISTED}
     assert why in outcome.lost[0].why
@@ -169,7 +170,7 @@ def test_a_write_that_the_fsync_policy_guaranteed_must_survive(name: str) -> Non
 
     text = f"{PAIR}config *: appendonly yes\nat 6s kill {name}\nat 7s start {name}\nend 8s"
     assert not causes(run(text))
-    assert f"{name} has lost write" in violation(run(text, (6.5, truncate)), "restart")
+    assert f"{name} lost write" in violation(run(text, (6.5, truncate)), "restart")
 
 
 def test_a_later_crash_does_not_excuse_a_deletion() -> None:
@@ -189,7 +190,7 @@ def test_a_later_crash_does_not_excuse_a_deletion() -> None:
         "at 3s b: REPLICAOF NO ONE\nat 6s a: REPLICAOF b",
     ],
 )
-def test_an_operator_orders_the_loss(lines: str) -> None:
+def test_loss_by_an_operator_command_is_ordered(lines: str) -> None:
     assert causes(run(f"{PAIR}{lines}\nend 9s")) == {Cause.ORDERED}
 
 
@@ -197,27 +198,27 @@ def test_an_operator_orders_the_loss(lines: str) -> None:
     "order",
     ["at 500ms a: FLUSHALL", "at 6s a: DEL other", "at 6s b: FLUSHALL", "at 6s a: GET ledger:w"],
 )
-def test_an_order_about_other_data_excuses_no_deletion(order: str) -> None:
+def test_a_command_on_other_data_does_not_excuse_a_deletion(order: str) -> None:
     assert "a deleted them" in violation(run(f"{PAIR}{order}\nend 7s", (6, deletes("a"))))
 
 
-def test_only_an_order_excuses_following_a_foreign_primary() -> None:
+def test_only_a_command_excuses_following_an_unrelated_primary() -> None:
     text = f"{PAIR}nodes f\nconfig f: repl-diskless-sync-delay 0\nend 9s\n"
     assert causes(run(text + "at 6s a: REPLICAOF f")) == {Cause.ORDERED}
-    assert "no operator had ordered" in violation(run(text, (6, follows("a", "f"))))
+    assert "no operator had requested" in violation(run(text, (6, follows("a", "f"))))
 
 
-def test_only_an_order_excuses_the_promotion_of_a_replica_that_is_behind() -> None:
+def test_only_a_command_excuses_promoting_a_lagging_replica() -> None:
     text = f"{GROUP}{B_IS_BEHIND}at 6s kill s\n"
     assert causes(run(text + "at 6200ms b: REPLICAOF NO ONE")) == {Cause.ORDERED}
     outcome = run(text, (6.2, follows("b", None)))
-    assert "though c had them" in violation(outcome)
+    assert "although c had them" in violation(outcome)
 
 
-@pytest.mark.usefixtures("b_is_chosen")
-def test_an_order_to_fail_over_does_not_excuse_the_choice() -> None:
+@pytest.mark.usefixtures("b_is_selected")
+def test_sentinel_failover_does_not_excuse_a_wrong_selection() -> None:
     text = GROUP + "at 4s partition a from b\nat 6s s: SENTINEL FAILOVER mymaster\nend 10s"
-    assert "though c had them" in violation(run(text))
+    assert "although c had them" in violation(run(text))
 
 
 # restarted-primary
@@ -234,7 +235,7 @@ def test_only_the_restart_of_the_primary_excuses_its_replicas_loss() -> None:
 
 
 @pytest.mark.parametrize("asked", [True, False])
-def test_a_restart_after_a_handover_that_nobody_asked_for(asked: bool) -> None:
+def test_restart_after_an_unrequested_handover_is_a_violation(asked: bool) -> None:
     def hand_over(simulation: Simulation) -> None:
         simulation.nodes["a2"].on_request = None  # so the command is not an operator's
 
@@ -243,7 +244,7 @@ at 7s a2: CLUSTER FAILOVER\nat 7500ms kill a2\nat 7600ms start a2\nend 11s"""
     if asked:
         assert causes(run(text)) == {Cause.RESTARTED_PRIMARY}
     else:
-        assert "without an operator's order" in violation(run(text, (6.9, hand_over)))
+        assert "without an operator's command" in violation(run(text, (6.9, hand_over)))
 
 
 # two-primaries
@@ -253,7 +254,7 @@ def test_two_primaries_excuse_only_the_writes_after_the_takeover() -> None:
     outcome = run((SHIPPED / "loss-two-primaries.txt").read_text())
     before, after = outcome.lost
     assert (before.cause, after.cause) == ("not-replicated", "two-primaries")
-    assert f"took over at {before.last_us // US_PER_S}." in after.why
+    assert f"was promoted at {before.last_us // US_PER_S}." in after.why
 
 
 def test_two_primaries_do_not_excuse_a_deletion() -> None:
@@ -261,7 +262,7 @@ def test_two_primaries_do_not_excuse_a_deletion() -> None:
     assert "b deleted them" in violation(run(text, (12.5, deletes("b"))))
 
 
-def test_a_primary_of_another_shard_is_no_second_primary() -> None:
+def test_a_primary_of_another_shard_is_not_a_second_primary() -> None:
     def give_slots_away(simulation: Simulation) -> None:
         node = simulation.nodes["b1"]
         node.on_request = None  # so the commands are not an operator's
@@ -276,7 +277,7 @@ def test_a_primary_of_another_shard_is_no_second_primary() -> None:
 # priority
 
 
-@pytest.mark.usefixtures("b_is_chosen")
+@pytest.mark.usefixtures("b_is_selected")
 @pytest.mark.parametrize(
     "lines",
     [
@@ -288,7 +289,7 @@ def test_a_primary_of_another_shard_is_no_second_primary() -> None:
     ids=["worse priority", "empty", "foreign"],
 )
 def test_priority_excuses_only_a_better_replica_of_the_same_primary(lines: str) -> None:
-    assert "though c had them and could take over" in violation(run(GROUP + lines))
+    assert "although c had them and could be promoted" in violation(run(GROUP + lines))
 
 
 # interrupted-move
@@ -333,10 +334,10 @@ def test_a_deletion_is_not_excused_by_the_files_of_a_replica_that_is_down() -> N
 
 def test_a_replica_without_a_link_must_not_delete_data() -> None:
     text = f"{PAIR}at 1s a: SET other 1\nat 6s kill a\nend 8s"
-    assert "b has deleted write 0" in violation(run(text, (7, deletes("b"))))
+    assert "b deleted write 0" in violation(run(text, (7, deletes("b"))))
 
 
-def test_a_slot_that_an_operator_assigns_without_its_keys() -> None:
+def test_slot_assigned_without_its_keys_is_ordered() -> None:
     text = (
         f"{CLUSTER}at 7s b1: CLUSTER SETSLOT 0 NODE {{b1.id}}\nat 7s b1: CLUSTER BUMPEPOCH\nend 9s"
     )
@@ -345,10 +346,10 @@ def test_a_slot_that_an_operator_assigns_without_its_keys() -> None:
     assert "a1 deleted them" in violation(run(other, (8, deletes("a1"))))
 
 
-# Not a loss; a loss that is repaired
+# Temporary losses, and writes that are not lost
 
 
-def test_a_value_that_goes_back_is_seen_though_it_returns() -> None:
+def test_a_temporarily_lost_write_is_a_violation() -> None:
     def set_first_byte(value: int) -> Plant:
         def plant(simulation: Simulation) -> None:
             data = simulation.nodes["a"].engine.ks.dbs[0].data
@@ -357,11 +358,11 @@ def test_a_value_that_goes_back_is_seen_though_it_returns() -> None:
         return plant
 
     outcome = run(SINGLE, (2, set_first_byte(0)), (2.5, set_first_byte(255)))
-    assert "w sees its ledger go back on a" in violation(outcome)
+    assert "w would read an older ledger on a" in violation(outcome)
 
 
 @pytest.mark.parametrize("lines", ["", "config f: appendonly yes\nat 5900ms kill f"])
-def test_a_failover_loses_no_writes_of_a_foreign_primary(lines: str) -> None:
+def test_a_failover_loses_no_writes_of_an_unrelated_primary(lines: str) -> None:
     text = GROUP + "nodes f\nconfig f: repl-diskless-sync-delay 0\nload v to f until 5s mix none\n"
     assert not causes(run(f"{text}at 5500ms c: REPLICAOF f\nat 6s kill a\nend 10s\n{lines}"))
 
@@ -384,7 +385,7 @@ def test_unavailable_is_not_lost(text: str, where: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         (
             GROUP.replace("sentinels s", "sentinels s t") + "at 4s power-off a\nat 4s power-off s",
@@ -397,16 +398,16 @@ def test_unavailable_is_not_lost(text: str, where: str) -> None:
     ],
     ids=["sentinel", "cluster"],
 )
-def test_the_result_says_why_there_was_no_failover(text: str, said: str) -> None:
+def test_the_result_says_why_there_was_no_failover(text: str, message: str) -> None:
     text = text.replace("until 5s", "until 9s").replace("until 6s", "until 9s")
     remarks = run(f"{text}\nend 10s").remarks
-    assert f"no failover for w: {said}; no writes for 5.0 s; none lost" in remarks
+    assert f"no failover for w: {message}; no writes for 5.0 s; none lost" in remarks
 
 
 # Verdicts that must not be violations
 
 
-def test_a_replica_that_was_reset_is_no_successor_of_its_primary() -> None:
+def test_a_reset_replica_does_not_succeed_its_old_primary() -> None:
     text = """cluster {a1} {b1,b2} {c1,c2}
 config *: cluster-node-timeout 1000
 load w to slot 0 from 2500ms until 9s mix none
@@ -419,7 +420,7 @@ at 4500ms add-replica c2 to b1
 at 7500ms c2: CLUSTER FAILOVER TAKEOVER
 """
     assert causes(run(text + "end 12s"))
-    # Until its full sync b1 has the writes, but the result must not deny the failover.
+    # b1 has the writes until its full sync, but the result must not claim "no failover".
     assert not any("no failover" in each for each in run(text + "end 8s").remarks)
 
 

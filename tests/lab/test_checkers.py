@@ -1,4 +1,4 @@
-"""The checkers see what they are there for: each is shown a defect planted for it."""
+"""Each checker detects a defect that is injected into the state of a server."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ load w to a rate 20 until 8s mix strings,lists wait 1 100ms
 
 
 def broken(plant: Callable[[Simulation], None], text: str = "", at_s: int = 4) -> Violation:
-    """The first violation of a run in which ``plant`` is called after some seconds."""
+    """Return the first violation of a run in which ``plant`` is called at ``at_s`` seconds."""
     simulation = Simulation(parse_scenario(BASE + text + "\nend 12s"), 1)
     simulation.world.at(at_s * US_PER_S, plant, simulation)
     outcome = simulation.run()
-    assert outcome.violations, "nobody has noticed"
+    assert outcome.violations, "no check detected the defect"
     return outcome.violations[0]
 
 
@@ -36,7 +36,7 @@ def test_without_a_defect_there_is_no_violation() -> None:
     assert Simulation(parse_scenario(BASE + text), 1).run().succeeded
 
 
-def test_equal_data() -> None:
+def test_different_data_at_one_offset_is_detected() -> None:
     def plant(simulation: Simulation) -> None:
         simulation.nodes["b"].engine.ks.dbs[0].put(b"odd", b"one")
 
@@ -45,7 +45,7 @@ def test_equal_data() -> None:
     assert "held different data" in violation.text
 
 
-def test_same_stream() -> None:
+def test_different_stream_bytes_are_detected() -> None:
     def plant(simulation: Simulation) -> None:
         backlog: Any = simulation.nodes["c"].parts.replication.primary.backlog
         pieces = backlog._pieces
@@ -54,7 +54,7 @@ def test_same_stream() -> None:
     assert broken(plant).kind == "same-stream"
 
 
-def test_wait_counts_only_who_has_the_write() -> None:
+def test_wait_count_that_is_too_high_is_detected() -> None:
     def plant(simulation: Simulation) -> None:
         simulation.network.block("a", "b")
         simulation.network.block("a", "c")
@@ -63,20 +63,20 @@ def test_wait_counts_only_who_has_the_write() -> None:
 
     violation = broken(plant)
     assert violation.kind == "wait"
-    assert "only these have it: none" in violation.text
+    assert "replicas that have it: none" in violation.text
 
 
-def test_a_lost_write_that_nothing_explains() -> None:
+def test_unexplained_lost_write_is_detected() -> None:
     def plant(simulation: Simulation) -> None:
         for node in simulation.nodes.values():
             node.engine.ks.dbs[0].data[b"ledger:w"] = b"\x00\xff\xff"
 
     violation = broken(plant, at_s=9)
     assert violation.kind == "lost-write"
-    assert "has deleted write 0 of w while it ran" in violation.text
+    assert "deleted write 0 of w, but its primary" in violation.text
 
 
-def test_a_restart_that_loses_what_came_first() -> None:
+def test_restart_that_loses_an_early_write_is_detected() -> None:
     def plant(simulation: Simulation) -> None:
         a = simulation.nodes["a"]
         value = bytes(a.engine.ks.dbs[0].data[b"ledger:w"])
@@ -88,11 +88,11 @@ def test_a_restart_that_loses_what_came_first() -> None:
 
     violation = broken(plant)
     assert violation.kind == "restart"
-    assert "has lost write 0 of w in its restart, and kept" in violation.text
+    assert "lost write 0 of w in a restart, but kept" in violation.text
 
 
 @pytest.mark.parametrize("fault", ["kill", "power_off"])
-def test_a_restart_that_does_not_keep_what_fsync_promised(fault: str) -> None:
+def test_restart_that_violates_the_fsync_policy_is_detected(fault: str) -> None:
     def plant(simulation: Simulation) -> None:
         a = simulation.nodes["a"]
         getattr(a, fault)()
@@ -106,7 +106,7 @@ def test_a_restart_that_does_not_keep_what_fsync_promised(fault: str) -> None:
     assert "acknowledged" in violation.text
 
 
-def test_a_replica_that_saves_nothing_has_lost_its_copy_in_order() -> None:
+def test_replica_without_persistence_may_restart_empty() -> None:
     text = (
         'nodes a b\nconfig b: save ""\nconfig b: repl-diskless-load swapdb\n'
         "config a: repl-diskless-sync-delay 0\nload w to a until 3s\n"
@@ -116,7 +116,7 @@ def test_a_replica_that_saves_nothing_has_lost_its_copy_in_order() -> None:
     assert outcome.succeeded, outcome.violations
 
 
-def test_a_full_copy_that_was_not_needed() -> None:
+def test_unnecessary_full_sync_is_detected() -> None:
     def plant(simulation: Simulation) -> None:
         history: Any = simulation.nodes["a"].parts.replication.history
         simulation.nodes["a"].parts.replication.primary.history = _Refusing(history)
@@ -124,11 +124,11 @@ def test_a_full_copy_that_was_not_needed() -> None:
 
     violation = broken(plant)
     assert violation.kind == "full-sync"
-    assert "a gives b a full copy" in violation.text
+    assert "a gives b a full sync" in violation.text
 
 
 class _Refusing:
-    """A history that nobody can go on with."""
+    """A replication history that refuses every partial resynchronization."""
 
     def __init__(self, history: History) -> None:
         self.__dict__["_history"] = history
@@ -143,7 +143,7 @@ class _Refusing:
         return "no"
 
 
-def test_a_replica_that_refuses_the_stream() -> None:
+def test_replica_that_rejects_the_stream_is_a_defect() -> None:
     def plant(simulation: Simulation) -> None:
         simulation.nodes["b"].ask_now("CONFIG", "SET", "replica-read-only", "no")
         simulation.nodes["b"].ask_now("SET", "odd", "1")
@@ -154,14 +154,14 @@ def test_a_replica_that_refuses_the_stream() -> None:
     assert "CRITICAL" in violation.text
 
 
-# Their tools
+# Helpers of the checkers
 
 
-def test_holes_of_a_ledger() -> None:
+def test_missing_writes_are_the_zero_bits() -> None:
     assert missing_writes(b"\xa0", [0, 1, 2, 3, 9]) == [1, 3, 9]
     assert missing_writes(b"", [0]) == [0]
 
 
-def test_a_violation_shows_when_and_where() -> None:
+def test_violation_text_has_time_and_line() -> None:
     assert str(Violation("wait", "text", 1_500_000)) == "1.500000 wait: text"
     assert str(Violation("wait", "text", 1_500_000, 7)) == "1.500000 wait (line 7): text"

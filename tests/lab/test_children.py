@@ -1,4 +1,4 @@
-"""Children of a simulated server: jobs at once, files and pipes later, ends that are no ends."""
+"""Simulated child processes: deferred file writes, pipes, and termination by signals."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyredis.ports.system import ChildEnd, Report
 
 
 class Parent:
-    """A world with a disk and children."""
+    """The parent process: a world, a disk and ``SimChildren``."""
 
     def __init__(self) -> None:
         self.world = World(1)
@@ -24,7 +24,7 @@ class Parent:
         self.children = SimChildren(self.world, self.world.stream("x"), self.disk, 100, run)
 
     def job(self, process_id: int, report: Report) -> bool:
-        """Writes a file as servers do."""
+        """Write, sync and rename a file, as a snapshot does."""
         file = self.disk.create("temp")
         file.write(b"ab")
         file.write(b"cd")
@@ -50,7 +50,7 @@ def parent() -> Parent:
     return Parent()
 
 
-def test_what_a_job_writes_is_there_at_its_end(parent: Parent) -> None:
+def test_files_of_a_job_appear_when_the_child_exits(parent: Parent) -> None:
     assert parent.children.start("title", parent.job) == 101
     assert parent.disk.files() == {}
     assert parent.children.poll() is None
@@ -70,7 +70,7 @@ def test_a_full_disk_makes_the_child_fail(parent: Parent) -> None:
     assert parent.children.poll() == ChildEnd(1)
 
 
-def test_a_killed_child_does_nothing_more(parent: Parent) -> None:
+def test_a_killed_child_writes_nothing(parent: Parent) -> None:
     for signal, excused in ((9, False), (10, True)):
         parent.children.start("title", parent.job)
         parent.children.end(signal)
@@ -79,7 +79,7 @@ def test_a_killed_child_does_nothing_more(parent: Parent) -> None:
         assert parent.disk.files() == {}
 
 
-def test_when_the_parent_dies_part_of_the_work_is_done() -> None:
+def test_child_of_a_killed_parent_leaves_partial_work() -> None:
     found = set()
     for n in range(30):
         parent = Parent()
@@ -94,14 +94,14 @@ def test_when_the_parent_dies_part_of_the_work_is_done() -> None:
     assert len(found) >= 4
 
 
-def test_a_pipe_gives_its_bytes_little_by_little_and_waits_for_the_reader(parent: Parent) -> None:
+def test_pipe_delivers_in_pieces_with_backpressure(parent: Parent) -> None:
     children = parent.children
-    told: list[bool] = []
+    received: list[bool] = []
     children.start_stream("title", parent.stream)
-    children.watch_stream(lambda: told.append(True))
+    children.watch_stream(lambda: received.append(True))
     assert children.read_stream(10) is None
     parent.run_s(2)
-    assert told
+    assert received
     assert children.poll() is None  # it cannot end before all is read
     data = b""
     while (piece := children.read_stream(1 << 20)) is not None:

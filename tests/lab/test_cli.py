@@ -1,4 +1,4 @@
-"""``pyredis lab`` as a user types it."""
+"""The command line of ``pyredis lab``: output, exit status and error messages."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_run_prints_the_result(folder: Path, capsys: pytest.CaptureFixture[str])
     assert main(["run", f"{folder}/good.txt", "--seed", "3"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == "Two of them: seed 3, 4 s"
-    assert lines[1].startswith("  all as expected; full-syncs 1")
+    assert lines[1].startswith("  passed; full-syncs 1")
     assert lines[2].startswith("  trace ")
     assert main(["run", f"{folder}/good.txt", "--quiet"]) == 0
     assert capsys.readouterr().out == ""
@@ -38,9 +38,7 @@ def test_run_prints_the_result(folder: Path, capsys: pytest.CaptureFixture[str])
     assert "fault    kill b" in capsys.readouterr().out
 
 
-def test_a_refused_command_is_not_passed_over(
-    folder: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_refused_command_is_reported(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (folder / "typo.txt").write_text(f"{GOOD}at 1s a: SET k\nat 2s a: GET k\n")
     assert main(["run", f"{folder}/typo.txt"]) == 0
     out = capsys.readouterr().out
@@ -50,7 +48,9 @@ def test_a_refused_command_is_not_passed_over(
     ]
 
 
-def test_many_seeds_and_processes(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_several_seeds_run_in_worker_processes(
+    folder: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert main(["run", f"{folder}/good.txt", "--seeds", "1..3"]) == 0
     assert capsys.readouterr().out == "3 seeds, 0 failed\n"
     assert main(["run", f"{folder}/bad.txt", "--seeds", "1..2", "--jobs", "2"]) == 1
@@ -59,7 +59,7 @@ def test_many_seeds_and_processes(folder: Path, capsys: pytest.CaptureFixture[st
     assert "2 seeds, 2 failed" in out
 
 
-def test_traces_are_kept_shown_and_replayed(
+def test_traces_are_saved_shown_and_replayed(
     folder: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     trace = f"{folder}/t.lab"
@@ -78,7 +78,9 @@ def test_traces_are_kept_shown_and_replayed(
     assert "identical" in capsys.readouterr().out
 
 
-def test_replay_shows_where_runs_part(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_replay_shows_the_first_difference(
+    folder: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     path = folder / "t.lab"
     trace = Trace(keep=True)
     trace.add(0, "up", "z", 1)
@@ -99,7 +101,7 @@ def test_shrink_writes_a_scenario(folder: Path, capsys: pytest.CaptureFixture[st
     assert main(["shrink", f"{folder}/bad.txt"]) == 0
     assert "at 2s kill b\n" in capsys.readouterr().out
     assert main(["shrink", f"{folder}/good.txt"]) == 2
-    assert "nothing fails" in capsys.readouterr().err
+    assert "nothing to shrink" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
@@ -113,13 +115,13 @@ def test_shrink_writes_a_scenario(folder: Path, capsys: pytest.CaptureFixture[st
         (["run", "."], "cannot read .: Is a directory"),
         (["run", ""], "cannot read '': Is a directory"),
         (["show", "bare.lab"], "bare.lab: the header has no source"),
-        (["show", "newer.lab"], "newer.lab: a trace of version 2, wanted is 1"),
-        (["show", "odd.lab"], "odd.lab: damaged"),
+        (["show", "newer.lab"], "newer.lab: unsupported trace version 2, expected 1"),
+        (["show", "odd.lab"], "odd.lab: corrupt trace"),
         (["replay", "real.lab"], "real.lab: a run on real processes cannot be repeated"),
         (["run", "good.txt", "--trace", "none/t.lab"], "cannot write none/t.lab"),
     ],
 )
-def test_mistakes_in_files(
+def test_invalid_files_are_reported(
     folder: Path,
     arguments: list[str],
     message: str,
@@ -130,8 +132,8 @@ def test_mistakes_in_files(
     (folder / "wrong.txt").write_text("hello world\n")
     (folder / "latin.txt").write_bytes(b"nodes a\ntitle \xe4\n")
     (folder / "bare.lab").write_bytes(Trace(keep=True).encode())
-    told = {"source": "x", "seed": 1, "scenario": GOOD}
-    (folder / "real.lab").write_bytes(Trace(keep=True).encode(**told, real=True))
+    header = {"source": "x", "seed": 1, "scenario": GOOD}
+    (folder / "real.lab").write_bytes(Trace(keep=True).encode(**header, real=True))
     (folder / "newer.lab").write_bytes(msgpack.packb({"pyredis-trace": 2}))
     (folder / "odd.lab").write_bytes(msgpack.packb({"pyredis-trace": 1}) + b"\x05")
     assert main(arguments) == 2
@@ -150,7 +152,7 @@ def test_mistakes_in_files(
         (["shrink", "x", "--runs", "-3"], "--runs: expected a positive integer"),
     ],
 )
-def test_wrong_arguments(
+def test_invalid_arguments_are_reported(
     arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit) as caught:
@@ -159,7 +161,7 @@ def test_wrong_arguments(
     assert f"argument {message}" in capsys.readouterr().err
 
 
-def test_a_byte_order_mark_is_no_mistake(folder: Path) -> None:
+def test_a_byte_order_mark_is_accepted(folder: Path) -> None:
     (folder / "bom.txt").write_text(GOOD, "utf-8-sig")
     assert main(["run", f"{folder}/bom.txt", "--quiet"]) == 0
 
@@ -169,8 +171,8 @@ def test_campaigns(capsys: pytest.CaptureFixture[str]) -> None:
     assert capsys.readouterr().out.endswith("\n4 seeds, 0 failed\n")
     assert main(["campaign", "--seeds", "7..7", "--show"]) == 0
     assert "title campaign 7\nnodes" in capsys.readouterr().out
-    # A replica that confirmed a write and lost its power before the server could know of that;
-    # killed while writes to the log were put off behind a slow sync, as everysec may.
+    # Regression seeds: a replica acknowledges a write and loses power before the primary notices;
+    # a server is killed while everysec delays its AOF writes behind a slow fsync.
     assert all(
         outcome.succeeded
         for seed in (11824, 53657, 56351)
@@ -187,7 +189,7 @@ def test_the_lab_is_part_of_the_pyredis_command(capsys: pytest.CaptureFixture[st
 
 
 @pytest.mark.parametrize(
-    ("text", "arguments", "said"),
+    ("text", "arguments", "message"),
     [
         ("nodes a\nconfig a: maxmemry 1\n", [], "s.txt, line 2: maxmemry 1: Bad directive"),
         ("nodes a\nconfig a: maxmemry 1\n", ["--seeds", "1..40", "--jobs", "2"], "line 2: maxm"),
@@ -197,24 +199,24 @@ def test_the_lab_is_part_of_the_pyredis_command(capsys: pytest.CaptureFixture[st
         (GOOD, ["--real", "--server", "a=/no/such/program"], "cannot run /no/such/program"),
     ],
 )
-def test_mistakes_are_reported_in_one_or_two_lines(
+def test_invalid_scenarios_and_options_are_reported(
     tmp_path: Path,
     capsys: pytest.CaptureFixture[str],
     text: str,
     arguments: list[str],
-    said: str,
+    message: str,
 ) -> None:
     (tmp_path / "s.txt").write_text(text)
     assert main(["run", f"{tmp_path}/s.txt", *arguments]) == 2
-    assert said in capsys.readouterr().err
+    assert message in capsys.readouterr().err
 
 
-def test_plain_servers_have_no_safeguards_to_leave_out(capsys: pytest.CaptureFixture[str]) -> None:
+def test_plain_replication_has_no_safeguards_to_disable(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["campaign", "--without-each"]) == 2
     assert "--without-each requires --sentinels or --cluster" in capsys.readouterr().err
 
 
-def test_probable_mistakes_are_pointed_out(
+def test_probable_mistakes_cause_warnings(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "s.txt"
@@ -238,11 +240,11 @@ def test_steps_without_effect_are_listed(
     assert main(["run", str(path)]) == 1
     out = capsys.readouterr().out
     assert "  refused at 3s a: PING: a is down\n" in out
-    nobody = "none of the 10 ledger writes of w was acknowledged, the servers replied: NOAUTH"
-    assert f"  FAILED at 13.000000 client: {nobody}" in out
+    problem = "none of the 10 writes of w was acknowledged; error replies: NOAUTH"
+    assert f"  FAILED at 13.000000 client: {problem}" in out
     path.write_text(path.read_text() + "at 4s kill a\nexpect acked of w == 0\n")
     assert main(["run", str(path)]) == 0
-    assert "  without effect at 4s: kill a: a is down\n" in capsys.readouterr().out
+    assert "  no effect at 4s: kill a: a is down\n" in capsys.readouterr().out
 
 
 def test_show_names_unknown_kinds(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,4 +1,4 @@
-"""Clients of the simulation: what they send is understood, what they are promised is kept."""
+"""Simulated clients: their workload, ledger writes and reconnection."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ HARMLESS = (
 
 
 @pytest.mark.parametrize("family", FAMILIES)
-def test_every_operation_is_understood(family: str) -> None:
+def test_the_server_accepts_every_operation(family: str) -> None:
     client = new_client()
     pick = Picker(Random(1))
     errors: dict[bytes, int] = {}
@@ -32,7 +32,7 @@ def test_every_operation_is_understood(family: str) -> None:
     assert not errors
 
 
-def test_the_random_numbers_decide_the_workload() -> None:
+def test_the_seed_determines_the_workload() -> None:
     first, second = (Workload(Random(5)) for _ in range(2))
     assert [first.next() for _ in range(100)] == [second.next() for _ in range(100)]
 
@@ -54,7 +54,7 @@ def test_every_other_operation_is_a_ledger_write() -> None:
     assert 1_000_000 < mark.time_us < 1_500_000
 
 
-def test_a_client_finds_the_primary_and_looks_again_when_it_has_changed() -> None:
+def test_a_client_finds_the_new_primary_after_a_role_change() -> None:
     simulation = simulate(
         "nodes a b c\nconfig {b,c}: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"
         "load w to primary of {b,c,a} rate 10 until 12s\n"
@@ -67,7 +67,7 @@ def test_a_client_finds_the_primary_and_looks_again_when_it_has_changed() -> Non
     assert client.errors.get("READONLY") == 1
 
 
-def test_a_client_connects_again_after_a_timeout() -> None:
+def test_a_client_reconnects_after_a_timeout() -> None:
     simulation = simulate(
         "nodes a\nload w to a rate 10 until 12s mix none\n"
         "at 3s pause a\nat 6s resume a\nat 8s kill a\nat 9s start a\nend 14s"
@@ -79,7 +79,7 @@ def test_a_client_connects_again_after_a_timeout() -> None:
     assert len(client.acknowledged) < client.attempted
 
 
-def test_wait_and_busy() -> None:
+def test_busy_option_limits_the_operations() -> None:
     simulation = simulate(
         "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"
         "load w to a rate 20 from 1s until 9s mix none wait 1 100ms busy 1s of 4s\nend 10s"

@@ -1,4 +1,4 @@
-"""Configuration files of simulated machines: safe once synced, and only then."""
+"""Simulated configuration files are durable only after they have been synced."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PATH = "/etc/a.conf"
 
 
 def after_power_cuts() -> set[bytes]:
-    """What is found after a file was replaced and the power failed, at many seeds."""
+    """Return the contents that a power cut leaves after a file was replaced, over many seeds."""
     found = set()
     for seed in range(40):
         files = SimFiles()
@@ -24,7 +24,7 @@ def after_power_cuts() -> set[bytes]:
     return found
 
 
-def test_what_was_replaced_survives_a_power_cut() -> None:
+def test_a_replaced_file_survives_a_power_cut() -> None:
     assert after_power_cuts() == {b"new and longer"}
 
 
@@ -35,7 +35,7 @@ def test_without_a_sync_of_the_file_parts_of_it_are_lost(monkeypatch: pytest.Mon
     assert len(found) > 3
 
 
-def test_without_a_sync_of_the_folder_the_old_file_may_be_back(
+def test_without_a_directory_sync_the_old_file_may_return(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     files = SimFiles()

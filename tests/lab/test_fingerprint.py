@@ -1,4 +1,4 @@
-"""What DEBUG DIGEST leaves out shows in the fingerprint, and what is a server's own does not."""
+"""The fingerprint covers replicated state that DEBUG DIGEST omits, and ignores local state."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ def client(*more: str) -> EngineClient:
         "XSETID s 3-1",
     ],
 )
-def test_what_the_digest_leaves_out(line: str) -> None:
+def test_fingerprint_covers_what_the_digest_omits(line: str) -> None:
     first, second = client(), client(line)
     dbs, others = first.engine.ks.dbs, second.engine.ks.dbs
     assert data_digest(dbs) == data_digest(others)
     assert fingerprint(dbs) != fingerprint(others)
 
 
-def test_neither_the_order_of_what_was_done_matters_nor_who_has_nothing() -> None:
+def test_fingerprint_ignores_command_order_and_idle_consumers() -> None:
     first = client("SET x 1 PXAT 2000000000000", "XADD t 1-1 a b")
     second = client("XGROUP CREATECONSUMER s grp two")
     for line in ("XADD t 1-1 a b", "SET x 1 PXAT 2000000000000", "OBJECT FREQ k"):

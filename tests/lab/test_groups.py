@@ -23,7 +23,7 @@ monitor mymaster a quorum 2 down-after 500ms
 
 
 def run(text: str, seed: int = 1) -> Simulation:
-    """A run that must go well."""
+    """Run a scenario that must succeed, and return the simulation."""
     simulation = Simulation(parse_scenario(GROUP + text), seed, kind=SENTINELS)
     outcome = simulation.run()
     assert outcome.succeeded, outcome.violations[0]
@@ -34,17 +34,17 @@ def run(text: str, seed: int = 1) -> Simulation:
     ("line", "expected"),
     [
         ("monitor other a", "expected a quorum"),
-        ("monitor other a quorum 0", "expected a number from 1 on, found '0'"),
+        ("monitor other a quorum 0", "expected a positive integer, found '0'"),
         ("monitor other a quorum 2 speed 3", "expected quorum or down-after or"),
-        ("monitor mymaster a quorum 2", "expected a name not used before, found 'mymaster'"),
+        ("monitor mymaster a quorum 2", "expected an unused name, found 'mymaster'"),
         ("monitor other s quorum 2", "expected one of a, b, c, found 's'"),
-        ("sentinels a", "expected a name not used before, found 'a'"),
+        ("sentinels a", "expected an unused name, found 'a'"),
         ("load x to yourmaster", "expected one of a, b, c, found 'yourmaster'"),
         ("expect agree yourmaster", "expected one of mymaster, found 'yourmaster'"),
         ("expect primary mymaster b", "expected one of == !="),
         ("expect equal a s", "expected one of a, b, c, found 's'"),
-        ("at 1s cut-write s x", "expected the number of a step, or 0 for none, found 'x'"),
-        ("faults random every 1s..2s until 9s: promote", "expected only servers with data"),
+        ("at 1s cut-write s x", "expected a step number, or 0 for none, found 'x'"),
+        ("faults random every 1s..2s until 9s: promote", "expected only data nodes"),
         ("config sentinels: port 7", "expected a directive that the lab does not set itself"),
     ],
 )
@@ -54,7 +54,7 @@ def test_errors_name_the_line(line: str, expected: str) -> None:
     assert str(caught.value).startswith(f"some.txt, line 6: {expected}")
 
 
-def test_a_line_that_sentinel_cannot_use_is_found_before_the_run() -> None:
+def test_invalid_sentinel_directive_is_found_before_the_run() -> None:
     scenario = parse_scenario(f"{GROUP}config s: sentinel quorum mymaster 3\n", "some.txt")
     with pytest.raises(ScenarioError, match=r"line 6: sentinel quorum .* Unrecognized"):
         check_config(scenario, scenario.machines, SENTINELS)
@@ -65,9 +65,9 @@ def test_a_simulation_rejects_a_scenario_of_another_kind() -> None:
         Simulation(parse_scenario(GROUP), 1)
 
 
-def test_what_conditions_find() -> None:
+def test_failed_conditions_report_what_they_found() -> None:
     conditions = {
-        "agree mymaster": "a is to be the primary, and says NOANSWER",
+        "agree mymaster": "a should be the primary, but its ROLE is NOANSWER",
         "primary mymaster == b": "found 'a'",
         "config-epoch mymaster > 0": "found '0'",
         "events +sdown == 1": "found '0'",
@@ -86,7 +86,7 @@ def test_clients_ask_sentinels_again_when_the_primary_is_lost() -> None:
     assert {mark.node for mark in y.acknowledged.values()} == {"a"}
 
 
-def test_the_file_of_a_sentinel_outlives_it_unless_the_machine_is_erased() -> None:
+def test_sentinel_keeps_its_id_unless_the_disk_is_erased() -> None:
     simulation = run(
         """\
 at 3s s: SENTINEL MYID -> first
@@ -112,7 +112,7 @@ def test_runs_repeat_byte_for_byte() -> None:
     assert len(hashes) == 2
 
 
-def test_a_safeguard_is_back_after_the_run() -> None:
+def test_a_safeguard_is_restored_after_the_run() -> None:
     import pyredis.sentinel.model.votes as place
 
     def never(*asked: object) -> bool:

@@ -1,4 +1,4 @@
-"""Lost writes are listed with their reasons, and a run that looked at nothing does not pass."""
+"""Lost writes are reported with their causes, and a run that checks nothing fails."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def kinds(outcome: Outcome) -> list[str]:
 # The ledger
 
 
-def test_lost_writes_are_told_with_their_facts() -> None:
+def test_lost_writes_are_reported_with_details() -> None:
     (lost,) = run(FAILOVER).lost
     assert (lost.client, lost.key, lost.nodes, lost.confirmed) == ("w", "ledger:w", ("a",), 0)
     assert 5 * US_PER_S <= lost.first_us < lost.last_us <= 7 * US_PER_S
@@ -56,12 +56,12 @@ def test_ranges() -> None:
     assert list(ranges([0, 1, 2, 5, 7, 8])) == [(0, 2), (5, 5), (7, 8)]
 
 
-def test_a_run_that_fails_tells_its_lost_writes_too() -> None:
-    well, failed = run(FAILOVER + "expect down a"), run(FAILOVER + "expect down a\nexpect down b")
+def test_a_failed_run_also_reports_its_lost_writes() -> None:
+    passed, failed = run(FAILOVER + "expect down a"), run(FAILOVER + "expect down a\nexpect down b")
     assert kinds(failed) == ["expectation"]
-    assert failed.counters == well.counters | {"events": failed.counters["events"]}
-    assert failed.lost == well.lost
-    assert failed.checks_made["lost-write"] == well.checks_made["lost-write"] > 0
+    assert failed.counters == passed.counters | {"events": failed.counters["events"]}
+    assert failed.lost == passed.lost
+    assert failed.checks_made["lost-write"] == passed.checks_made["lost-write"] > 0
 
 
 def test_losses_are_grouped_in_text_trace_and_json(
@@ -91,26 +91,26 @@ def forget_the_ledger(simulation: Simulation) -> None:
     del simulation.nodes["a"].engine.ks.dbs[0].data[b"ledger:w"]
 
 
-def test_a_write_lost_on_one_of_two_primaries() -> None:
+def test_deletion_on_one_of_two_primaries_is_a_violation() -> None:
     text = PAIR + "load w to primary until 4s\nat 5s b: REPLICAOF NO ONE\n"
     assert run(text).succeeded
     outcome = run(text, forget_the_ledger, at_s=6)
     assert kinds(outcome)[-1] == "lost-write"
-    assert "while it ran as a primary" in outcome.violations[-1].text
+    assert "while running as a primary" in outcome.violations[-1].text
 
 
-def test_two_primaries_that_have_drifted_apart() -> None:
+def test_diverged_primaries_count_as_split_writes() -> None:
     text = PAIR + "load w to a until 8s\nat 4s b: REPLICAOF NO ONE\n"
     outcome = run(text)
     assert outcome.succeeded, outcome.violations
     assert outcome.counters["lost-writes"] == 0
     assert outcome.counters["split-writes"] > 30
-    assert "several primaries of the same data" in outcome.remarks[0]
+    assert "several primaries descend from the same data" in outcome.remarks[0]
     assert kinds(run(text + "expect split-writes of w == 0")) == ["expectation"]
     assert run(text + "at 9s b: REPLICAOF a\nexpect split-writes == 0").succeeded
 
 
-def test_groups_of_their_own_do_not_answer_for_each_other() -> None:
+def test_independent_primaries_are_checked_separately() -> None:
     text = "nodes a b\nload w to a until 4s\nload v to b until 4s\nend 6s\n"
     outcome = run(text)
     assert outcome.succeeded, outcome.violations
@@ -120,13 +120,17 @@ def test_groups_of_their_own_do_not_answer_for_each_other() -> None:
     assert kinds(lost) == ["lost-write"]
 
 
-# What was not there to be looked at
+# Runs with nothing to check
 
 
 @pytest.mark.parametrize(
-    ("text", "kind", "said"),
+    ("text", "kind", "message"),
     [
-        ("nodes a\nload w to a from 1s until 2s\nat 100ms kill a", "client", "w never got a conn"),
+        (
+            "nodes a\nload w to a from 1s until 2s\nat 100ms kill a",
+            "client",
+            "w could never connect",
+        ),
         ("nodes a\nload w to a from 9s until 10s\nend 5s", "client", "w did nothing: the run end"),
         (PAIR + "load w to primary of {b} until 3s", "client", "w could not write anything"),
         ("nodes a\nexpect lost-writes == 0", "expectation", "no write was acknowledged"),
@@ -144,13 +148,13 @@ def test_groups_of_their_own_do_not_answer_for_each_other() -> None:
         ("nodes a b\nexpect checks of equal-data > 0", "expectation", "found '0'"),
     ],
 )
-def test_missing_subjects_are_reported(text: str, kind: str, said: str) -> None:
+def test_a_run_with_nothing_to_check_fails(text: str, kind: str, message: str) -> None:
     outcome = run(text)
     assert kinds(outcome)[:1] == [kind]
-    assert said in outcome.violations[0].text
+    assert message in outcome.violations[0].text
 
 
-def test_a_server_that_cannot_start_again() -> None:
+def test_a_server_that_fails_to_restart_is_reported() -> None:
     def damage(simulation: Simulation) -> None:
         disk = simulation.nodes["a"].disk
         disk._names["appendonlydir/appendonly.aof.1.base.rdb"].data[:9] = b"nonsense."
@@ -159,26 +163,26 @@ def test_a_server_that_cannot_start_again() -> None:
     assert run(text).succeeded
     outcome = run(text, damage)
     assert kinds(outcome) == ["down"]
-    assert "a has ended by itself at 5.0" in outcome.violations[0].text
+    assert "a exited unexpectedly at 5.0" in outcome.violations[0].text
     assert "cannot load its data" in outcome.violations[0].text
     assert run(text + "expect down a", damage).succeeded
 
 
 @pytest.mark.parametrize(
-    ("lines", "said"),
+    ("lines", "message"),
     [
         ("at 3s a: CONFIG SET requirepass x\nat 3s cut a b", "b has no link to its primary"),
         ("at 2s partition a -> b", "b has not caught up with a"),
         ("at 2s pause b\nat 3s a: FAILOVER", "a still pauses writes"),
     ],
 )
-def test_replication_that_has_not_settled(lines: str, said: str) -> None:
+def test_settled_fails_until_replication_has_recovered(lines: str, message: str) -> None:
     text = PAIR + "load w to a until 2500ms mix none\nexpect settled\nend 5s\n"
     assert run(text).succeeded
-    assert said in run(text + lines).violations[0].text
+    assert message in run(text + lines).violations[0].text
 
 
-def test_a_client_whose_waits_are_never_answered(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unanswered_waits_fail_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         "pyredis.lab.clients.client.SimClient._on_wait_reply", lambda client, reply: None
     )
@@ -191,17 +195,17 @@ def test_expectations_that_were_not_checked_are_listed() -> None:
     outcome = run("nodes a\nat 3s kill a\nexpect at 1s down a\nexpect at 2s up a\nexpect up a")
     assert kinds(outcome) == ["expectation"]
     assert outcome.remarks == [
-        "steps that were not reached: 1",
-        "not checked, since the run was stopped: expect at 2s up a",
-        "not checked, since the run was stopped: expect up a",
+        "steps not reached: 1",
+        "not checked because the run stopped: expect at 2s up a",
+        "not checked because the run stopped: expect up a",
     ]
 
 
 def test_a_block_without_any_fault_is_reported() -> None:
     outcome = run("nodes a\nfaults random every 8s..9s from 1s until 2s: kill\nend 3s")
-    assert outcome.remarks == ["there was no random fault: their time is too short"]
+    assert outcome.remarks == ["no random fault occurred: the period of 'faults' is too short"]
 
 
-def test_data_are_compared_often() -> None:
+def test_data_is_compared_often() -> None:
     outcome = run(PAIR + "load w to a rate 20 until 10s\nend 12s")
     assert outcome.checks_made["equal-data"] > 30

@@ -28,8 +28,8 @@ from tests.lab.test_causes import (
 )
 
 
-def secretly(name: str, *argv: str) -> Plant:
-    """The server executes a command that no operator has given."""
+def unobserved(name: str, *argv: str) -> Plant:
+    """Return a defect by which a server executes a command that the checkers do not see."""
 
     def plant(simulation: Simulation) -> None:
         node = simulation.machines[name]
@@ -41,7 +41,7 @@ def secretly(name: str, *argv: str) -> Plant:
 
 
 def stops_replicating(name: str) -> Plant:
-    """The server sends nothing more to its replicas, and keeps the connections open."""
+    """Return a defect by which a server's stream stops although the connections stay open."""
 
     def plant(simulation: Simulation) -> None:
         for side in simulation.nodes[name].host.sides:
@@ -74,24 +74,26 @@ def test_a_crash_does_not_excuse_a_primary_that_had_stopped_replicating() -> Non
 def test_an_unrelated_fault_does_not_excuse_replacing_a_healthy_primary(old_fault: str) -> None:
     text = GROUP.replace("until 5s", "until 9s") + f"{old_fault}\nend 10s"
     outcome = run(
-        text, (7.5, stops_replicating("a")), (8, secretly("s", "SENTINEL", "FAILOVER", "mymaster"))
+        text,
+        (7.5, stops_replicating("a")),
+        (8, unobserved("s", "SENTINEL", "FAILOVER", "mymaster")),
     )
-    assert "though a was healthy" in violation(outcome)
+    assert "although a was healthy" in violation(outcome)
 
 
-def test_a_failover_that_was_aborted_long_ago_is_no_order() -> None:
+def test_a_failover_aborted_long_ago_excuses_nothing() -> None:
     text = PAIR + "at 1s pause b\nat 1200ms a: FAILOVER\nat 1300ms a: FAILOVER ABORT\n"
     text += "at 1400ms resume b\nend 9s"
-    outcome = run(text, (4, follows("b", None)), (6, secretly("a", "REPLICAOF", "b", "6379")))
-    assert "b took over" in violation(outcome)
+    outcome = run(text, (4, follows("b", None)), (6, unobserved("a", "REPLICAOF", "b", "6379")))
+    assert "b was promoted" in violation(outcome)
 
 
-def test_a_planned_switch_in_a_cluster_must_not_skip_the_pause() -> None:
+def test_a_manual_cluster_failover_must_not_skip_the_pause() -> None:
     def force(simulation: Simulation) -> None:
         node = simulation.nodes["a2"]
         assert node.on_request is not None
         node.on_request(node, [b"CLUSTER", b"FAILOVER"])
-        secretly("a2", "CLUSTER", "FAILOVER", "FORCE")(simulation)
+        unobserved("a2", "CLUSTER", "FAILOVER", "FORCE")(simulation)
 
     text = CLUSTER + "at 4s delay a1 -> a2 300ms\nend 9s\n"
     assert not causes(run(text + "at 5s a2: CLUSTER FAILOVER"))
@@ -106,7 +108,7 @@ def test_a_planned_switch_in_a_cluster_must_not_skip_the_pause() -> None:
 def test_a_cluster_must_not_elect_the_replica_that_is_behind(
     mask: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def keep_back(simulation: Simulation) -> None:
+    def rank_last(simulation: Simulation) -> None:
         node = simulation.nodes["a3"]
         assert isinstance(node, SimClusterNode)
         monkeypatch.setattr(
@@ -120,7 +122,7 @@ config *: cluster-require-full-coverage no
 load w to slot 0 from 2500ms until 6s mix none
 at 5500ms delay a1 -> a2 2s\nat 6100ms power-off a1\nat 6100ms cut a1 a2\n{mask}\nend 10s"""
     assert not causes(run(text))
-    assert "though a3 had them" in violation(run(text, (6, keep_back)))
+    assert "although a3 had them" in violation(run(text, (6, rank_last)))
 
 
 def test_a_restart_of_the_target_does_not_excuse_a_key_that_was_never_sent() -> None:
@@ -138,11 +140,11 @@ def test_a_restart_of_the_target_does_not_excuse_a_key_that_was_never_sent() -> 
     ],
     ids=["replication", "after a move"],
 )
-def test_the_loss_of_a_key_other_than_the_ledger(text: str, name: str, key: str) -> None:
+def test_loss_of_a_key_other_than_the_ledger_is_detected(text: str, name: str, key: str) -> None:
     text = text.replace("mix none", "rate 200 mix strings") + "end 7s\n"
     keys = [key.format(number) for number in range(6)]
     assert not causes(run(text + f"at 4500ms {name}: DEL {' '.join(keys)}"))
-    assert "has lost the key ns" in violation(run(text, (4.5, secretly(name, "DEL", *keys))))
+    assert "lost the key ns" in violation(run(text, (4.5, unobserved(name, "DEL", *keys))))
 
 
 @pytest.mark.slow
@@ -167,7 +169,7 @@ end 14s"""
     assert "another node serves their slot without them" in violation(run(text))
 
 
-def test_a_stale_value_that_is_served() -> None:
+def test_a_stale_read_is_detected() -> None:
     def serve_old(simulation: Simulation) -> None:
         simulation.nodes["a"].ask_now = lambda *args: b"\x80"  # type: ignore[method-assign]
 
@@ -178,5 +180,5 @@ def test_appendfsync_always_must_sync() -> None:
     text = SINGLE + "config a: appendonly yes\nconfig a: appendfsync always\n"
     text += "at 2500ms power-off a\nat 3s start a\nend 4s"
     assert not causes(run(text))
-    outcome = run(text, (2, secretly("a", "CONFIG", "SET", "appendfsync", "no")))
+    outcome = run(text, (2, unobserved("a", "CONFIG", "SET", "appendfsync", "no")))
     assert "with appendfsync always" in violation(outcome, "restart")

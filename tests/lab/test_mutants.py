@@ -1,7 +1,7 @@
-"""Servers with a defect: each is found, by the checker whose affair it is.
+"""Each defect in a server's code is detected by the checker that is responsible for it.
 
-Where ``test_checkers.py`` plants wrong *states*, the code itself is wrong here, as it would
-be, and nobody says when it will matter: the seeds of a campaign, or a scenario, have to find it.
+``test_checkers.py`` corrupts state at a known time. Here the code itself is wrong, so the seeds of
+a campaign or a scenario must first reach a situation in which the defect matters.
 """
 
 from __future__ import annotations
@@ -37,54 +37,52 @@ at 7s b: REPLICAOF NO ONE
 """
 
 
-def nobody_may_go_on(history: History, *asked: Any) -> str:
+def refuse_every_psync(history: History, *asked: Any) -> str:
     return "no"
 
 
-def whoever_asks_may_go_on(history: History, backlog: Any, replid: str, offset: int) -> str:
+def accept_any_replication_id(history: History, backlog: Any, replid: str, offset: int) -> str:
     return "" if backlog is not None and backlog.holds(offset) else "no"
 
 
-def the_old_name_stays_valid_for_too_long(history: History, replid: str) -> None:
+def extend_old_replication_id(history: History, replid: str) -> None:
     history.replid2, history.second_offset = history.replid, history.offset + 500
     history.replid = replid
 
 
-def whoever_is_online_counts(primary: Primary, offset: int) -> int:
+def count_all_online_replicas(primary: Primary, offset: int) -> int:
     return sum(each.phase is Phase.ONLINE for each in primary.replicas.values())
 
 
-def nothing_is_synced(feed: AofFeed, file: Output) -> None:
+def skip_fsync(feed: AofFeed, file: Output) -> None:
     feed._record_synced(feed.good_size, feed.offset_source())
 
 
-def deletions_are_not_passed_on(
+def drop_propagated_deletions(
     primary: Primary, db_index: int, wire: bytes, head: bytes = b""
 ) -> None:
     if b"\r\nDEL\r\n" not in wire:
         take(primary, db_index, wire, head)
 
 
-def ttls_are_passed_on_a_little_wrong(
-    primary: Primary, db_index: int, wire: bytes, head: bytes = b""
-) -> None:
+def propagate_wrong_ttls(primary: Primary, db_index: int, wire: bytes, head: bytes = b"") -> None:
     wrong = re.sub(rb"(\$4\r\nPXAT\r\n\$13\r\n\d{12})\d", rb"\g<1>7", wire)
     take(primary, db_index, wrong, head)
 
 
-def a_promotion_forgets_ledgers(replication: Replication) -> None:
+def delete_ledgers_on_promotion(replication: Replication) -> None:
     unfollow(replication)
     data = replication.engine.ks.dbs[0].data
     for key in [key for key in data if key.startswith(b"ledger:")]:
         del data[key]
 
 
-def work_goes_on_after_the_end(work: JobRunner, status: int, send_replies: bool = True) -> None:
+def keep_running_after_shutdown(work: JobRunner, status: int, send_replies: bool = True) -> None:
     work.exit_status = status
     work._engine.run = JobRunner(work._engine).run
 
 
-def a_steady_clock_that_is_set_with_the_calendar(clock: SimClock) -> int:
+def monotonic_clock_that_jumps(clock: SimClock) -> int:
     return (clock.monotonic_us() + clock.offset_us) * 1000
 
 
@@ -117,29 +115,29 @@ def failover() -> Iterator[tuple[int, Scenario]]:
 @pytest.mark.parametrize(
     ("place", "mutant", "runs", "kinds"),
     [
-        ((History, "refusal"), nobody_may_go_on, campaign, {"full-sync"}),
+        ((History, "refusal"), refuse_every_psync, campaign, {"full-sync"}),
         (
             (History, "refusal"),
-            whoever_asks_may_go_on,
+            accept_any_replication_id,
             campaign,
             {"same-stream", "equal-data", "defect"},
         ),
         (
             (History, "rename"),
-            the_old_name_stays_valid_for_too_long,
+            extend_old_replication_id,
             campaign,
             {"same-stream", "equal-data", "lost-write"},
         ),
-        ((Primary, "count_acked"), whoever_is_online_counts, campaign, {"wait"}),
-        ((AofFeed, "_sync_if_due"), nothing_is_synced, power_cuts, {"restart"}),
-        ((Primary, "take"), deletions_are_not_passed_on, campaign, {"equal-data"}),
-        ((Primary, "take"), ttls_are_passed_on_a_little_wrong, campaign, {"equal-data"}),
-        ((Replication, "unfollow"), a_promotion_forgets_ledgers, failover, {"lost-write"}),
-        ((JobRunner, "end"), work_goes_on_after_the_end, orderly_stops, {"restart", "wait"}),
+        ((Primary, "count_acked"), count_all_online_replicas, campaign, {"wait"}),
+        ((AofFeed, "_sync_if_due"), skip_fsync, power_cuts, {"restart"}),
+        ((Primary, "take"), drop_propagated_deletions, campaign, {"equal-data"}),
+        ((Primary, "take"), propagate_wrong_ttls, campaign, {"equal-data"}),
+        ((Replication, "unfollow"), delete_ledgers_on_promotion, failover, {"lost-write"}),
+        ((JobRunner, "end"), keep_running_after_shutdown, orderly_stops, {"restart", "wait"}),
         ((Primary, "cron"), failing, campaign, {"defect"}),
         (
             (SimClock, "monotonic_ns"),
-            a_steady_clock_that_is_set_with_the_calendar,
+            monotonic_clock_that_jumps,
             campaign,
             {"expectation"},
         ),
@@ -156,13 +154,13 @@ def test_a_defect_is_found(
     monkeypatch.setattr(*place, mutant)
     outcomes = (Simulation(scenario, seed).run() for seed, scenario in runs())
     violation = next((each.violations[0] for each in outcomes if not each.succeeded), None)
-    assert violation is not None, "nobody has noticed"
+    assert violation is not None, "no check detected the defect"
     assert violation.kind in kinds, str(violation)
 
 
 @pytest.mark.slow
-def test_a_check_that_has_lost_its_subject_shows_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """WAIT is never above the truth if it always says 0: no violation, but nothing looked at."""
+def test_a_check_with_nothing_to_compare_is_not_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A WAIT that always replies 0 is no violation, but must not count as checked."""
 
     def waits() -> int:
         runs = list(campaign())[:12]

@@ -18,12 +18,12 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
 
 class Program:
-    """Notes what happens to its connections."""
+    """An endpoint owner that records the data and events of its connections."""
 
     def __init__(self, reads: bool = True) -> None:
         self.reads = reads
         self.data = b""
-        self.ends: list[int] = []  # of the pieces
+        self.ends: list[int] = []  # the offset after each delivery
         self.events: list[str] = []
         self.sides: list[Endpoint] = []
 
@@ -88,7 +88,7 @@ def test_bytes_arrive_in_order_in_any_pieces() -> None:
     assert cut > 15
 
 
-def test_what_has_overtaken_others_is_read_with_them() -> None:
+def test_reordered_packets_are_delivered_together() -> None:
     net = Net()
     for n in range(50):
         net.side.send(b"%05d" % n)
@@ -98,7 +98,7 @@ def test_what_has_overtaken_others_is_read_with_them() -> None:
     assert len(net.server.ends) < 20
 
 
-def test_the_peer_hears_of_a_close_after_the_last_byte(net: Net) -> None:
+def test_close_reaches_the_peer_after_the_last_byte(net: Net) -> None:
     net.side.send(b"bye")
     net.side.close()
     net.run_ms(100)
@@ -110,7 +110,7 @@ def test_the_peer_hears_of_a_close_after_the_last_byte(net: Net) -> None:
     assert net.client.data == b""
 
 
-def test_both_sides_hear_of_a_reset_at_once_and_nothing_more_arrives(net: Net) -> None:
+def test_reset_notifies_both_ends_and_drops_data_in_flight(net: Net) -> None:
     net.side.send(b"lost")
     assert net.network.cut("c", "s") == 1
     assert net.client.events == ["opened", RESET]
@@ -119,7 +119,7 @@ def test_both_sides_hear_of_a_reset_at_once_and_nothing_more_arrives(net: Net) -
     assert net.server.data == b""
 
 
-def test_a_port_without_a_program_and_an_unknown_host(net: Net) -> None:
+def test_connecting_to_a_closed_port_or_unknown_host_fails(net: Net) -> None:
     net.connect(port=1)
     net.connect("elsewhere")
     net.run_ms(100)
@@ -149,7 +149,7 @@ def test_a_partition_may_be_one_way(net: Net) -> None:
     assert net.server.data == b""
 
 
-def test_connections_that_get_nothing_through_are_given_up(net: Net) -> None:
+def test_a_blocked_connection_times_out(net: Net) -> None:
     net.network.settings.give_up_us = 20 * US_PER_S
     net.network.block("c", "s")
     net.side.send(b"x")
@@ -159,7 +159,7 @@ def test_connections_that_get_nothing_through_are_given_up(net: Net) -> None:
     assert net.client.events == ["opened", TIMED_OUT]
 
 
-def test_a_sender_without_acknowledgements_gives_up(net: Net) -> None:
+def test_a_sender_without_acknowledgements_times_out(net: Net) -> None:
     net.network.settings.give_up_us = 5 * US_PER_S
     net.network.block(["s"], ["c"])
     net.side.send(b"x")
@@ -170,7 +170,7 @@ def test_a_sender_without_acknowledgements_gives_up(net: Net) -> None:
     assert net.client.events == ["opened", TIMED_OUT]
 
 
-def test_a_machine_that_goes_off_while_a_connection_is_opened_refuses_nothing(net: Net) -> None:
+def test_syn_is_retried_if_the_host_loses_power(net: Net) -> None:
     server = net.network.host("s")
     ports = dict(server.ports)
     net.connect()
@@ -183,7 +183,7 @@ def test_a_machine_that_goes_off_while_a_connection_is_opened_refuses_nothing(ne
     assert net.client.events == ["opened", "opened"]
 
 
-def test_opening_waits_for_the_partition_to_end_or_gives_up(net: Net) -> None:
+def test_connect_waits_for_the_partition_to_end_or_times_out(net: Net) -> None:
     net.network.block("c", "s")
     net.connect()
     net.run_ms(2000)
@@ -196,7 +196,7 @@ def test_opening_waits_for_the_partition_to_end_or_gives_up(net: Net) -> None:
     assert net.client.events[2:] == [TIMED_OUT]
 
 
-def test_peers_hear_of_a_power_cut_when_the_machine_is_back(net: Net) -> None:
+def test_peers_get_a_reset_when_the_host_has_power_again(net: Net) -> None:
     host = net.network.host("s")
     net.other.vanish()
     host.powered = False
@@ -210,7 +210,7 @@ def test_peers_hear_of_a_power_cut_when_the_machine_is_back(net: Net) -> None:
     assert net.client.events == ["opened", RESET]
 
 
-def test_who_does_not_read_is_sent_no_more_than_the_window(net: Net) -> None:
+def test_a_slow_reader_gets_no_more_than_the_window(net: Net) -> None:
     net.network.settings.window_bytes = 100
     net.server.reads = False
     net.side.send(b"a" * 250)

@@ -1,7 +1,7 @@
-"""A simulated machine runs any program: here one that asks a data server for its role.
+"""A simulated host can run any ``SimProgram``, here one that polls a data server for its role.
 
-It is the skeleton of whatever watches servers: a machine's link, a file that must be safe before
-anybody relies on it, a port of its own.
+The example has the parts of any monitoring program: an outgoing link, a durable file and a
+listening port.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ WATCHER_PORT = 26379
 
 
 class Watcher:
-    """A ``Program``: asks for the role ten times a second, and serves it to whoever connects."""
+    """A program that sends ROLE ten times a second, and serves the last result to clients."""
 
     hz = 10
 
@@ -30,7 +30,7 @@ class Watcher:
         self.links = SimLinks(node, self.step)
         self.link = 0
         self.up = False
-        self.heard = 0
+        self.reply_count = 0
         self.replies = ReplyReader()
 
     def start(self) -> None:
@@ -38,13 +38,13 @@ class Watcher:
         self.cron()
 
     def begin_batch(self) -> None:
-        """Nothing to prepare."""
+        """Do nothing."""
 
     def end_batch(self) -> None:
-        """Nothing is put off."""
+        """Do nothing."""
 
     def emit(self) -> None:
-        """Nothing is put off."""
+        """Do nothing: output is sent at once."""
 
     def cron(self) -> None:
         if self.up:
@@ -66,7 +66,7 @@ class Watcher:
                 self.note(role)
 
     def note(self, role: bytes) -> None:
-        self.heard += 1
+        self.reply_count += 1
         if self.node.files.read(self.node.path) != role:
             self.node.files.replace(self.node.path, role)
             self.node.log("notice", f"a is a {role.decode()}")
@@ -84,35 +84,35 @@ class Watcher:
         self.links.lost(side, reason)
 
     def drained(self, side: Endpoint) -> None:
-        """It sends little."""
+        """Do nothing: the send queue never fills."""
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
-        on_reply(self.heard)
+        on_reply(self.reply_count)
 
     def ended(self) -> None:
         self.up = False
 
     def release(self) -> None:
-        """It shares nothing."""
+        """Do nothing: no objects are shared between runs."""
 
 
-class Visitor:
-    """Somebody who connects from elsewhere, and keeps what he is told."""
+class Client:
+    """A client on another host that records what it receives."""
 
     def __init__(self) -> None:
-        self.told = b""
+        self.data = b""
 
     def opened(self, side: Endpoint) -> None:
-        """There."""
+        """Do nothing."""
 
     def received(self, side: Endpoint, data: bytes) -> None:
-        self.told += data
+        self.data += data
 
     def lost(self, side: Endpoint, reason: str) -> None:
-        self.told += reason.encode()
+        self.data += reason.encode()
 
     def drained(self, side: Endpoint) -> None:
-        """He sends nothing."""
+        """Do nothing: the client sends no data."""
 
 
 class Pair:
@@ -136,7 +136,7 @@ class Pair:
         self.world.run(self.world.now_us + duration_ms * US_PER_MS)
 
     @property
-    def said(self) -> list[str]:
+    def log(self) -> list[str]:
         return [text for _, _, text in self.watcher.lines]
 
 
@@ -145,35 +145,35 @@ def pair() -> Pair:
     return Pair()
 
 
-def test_it_talks_to_servers_and_others_talk_to_it(pair: Pair) -> None:
-    assert pair.said == ["a is a master"]
-    assert pair.watcher.ask_now("HEARD") >= 5
-    visitor = Visitor()
-    pair.network.connect(visitor, pair.network.host("v"), "s", WATCHER_PORT)
+def test_a_program_opens_and_accepts_connections(pair: Pair) -> None:
+    assert pair.log == ["a is a master"]
+    assert pair.watcher.ask_now("COUNT") >= 5
+    client = Client()
+    pair.network.connect(client, pair.network.host("v"), "s", WATCHER_PORT)
     pair.run_ms(100)
-    assert visitor.told == b"master"
+    assert client.data == b"master"
 
 
-def test_it_lives_and_dies_like_any_process(pair: Pair) -> None:
+def test_a_program_can_be_paused_and_restarted(pair: Pair) -> None:
     pair.watcher.pause()
     pair.run_ms(1000)
     pair.server.ask_now("REPLICAOF", "b", "6379")
     pair.run_ms(1000)
-    assert pair.said == ["a is a master"]
+    assert pair.log == ["a is a master"]
     pair.watcher.resume()
     pair.run_ms(1000)
-    assert pair.said == ["a is a master", "a is a slave"]
+    assert pair.log == ["a is a master", "a is a slave"]
     first = pair.watcher.program
     pair.watcher.power_off()
     assert pair.watcher.state is ProcessState.DOWN
     pair.watcher.boot()
     pair.run_ms(1000)
     assert pair.watcher.program is not first
-    assert pair.said == ["a is a master", "a is a slave"]  # it has found that in its file
+    assert pair.log == ["a is a master", "a is a slave"]  # the role was in its file
     assert pair.watcher.life == 2
 
 
-def test_its_defects_are_reported(pair: Pair) -> None:
+def test_exceptions_of_a_program_are_reported_as_defects(pair: Pair) -> None:
     defects: list[str] = []
     pair.watcher.on_defect = defects.append
     pair.watcher.files.disk.faults["create"] = 5

@@ -1,7 +1,7 @@
-"""The examples in the README of the simulator are run, and must print what it shows.
+"""The examples in the lab's README print what the README shows.
 
-Numbers may differ: they change with every detail of the server. ``...`` stands for any text, or for
-any lines.
+Numbers may differ, since they change with every detail of the server. ``...`` stands for any text
+or any lines.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ FIRST_STEPS = (SHIPPED / "first-steps.txt").read_text()
 
 
 def blocks() -> Iterator[list[str]]:
-    """The indented blocks of the README, without their indentation."""
+    """Yield the README's indented blocks, without their indentation."""
     for found in re.findall(r"(?:^    .*\n)+", README, re.MULTILINE):
         yield [line[4:] for line in found.splitlines()]
 
 
 def pattern(lines: list[str]) -> str:
-    """A regular expression for the output that the README shows."""
+    """Return a regular expression for the output that the README shows."""
     parts = []
     for line in lines:
         if line == "...":
@@ -39,7 +39,7 @@ def pattern(lines: list[str]) -> str:
 
 
 def run(command: str, folder: Path, capsys: pytest.CaptureFixture[str]) -> str:
-    """What a command of the README prints."""
+    """Run a command from the README and return its output."""
     program, *arguments = shlex.split(command)
     if program == "cat":
         return (folder / arguments[0]).read_text()
@@ -63,7 +63,7 @@ def test_the_examples_print_what_the_readme_shows(
         text = "\n".join(block)
         for command, shown in re.findall(r"^\$ (.*)\n?((?:(?!\$ ).*\n?)*)", text, re.MULTILINE):
             if "--real" in command:
-                continue  # it takes its time, see test_real.py
+                continue  # too slow here; see test_real.py
             commands += 1
             printed = run(command, tmp_path, capsys)
             assert re.fullmatch(pattern(shown.splitlines()), printed), f"{command}\n{printed}"

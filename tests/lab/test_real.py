@@ -1,4 +1,4 @@
-"""Scenarios on real processes: short ones, since time is real here."""
+"""Scenarios on real processes. They are short, because they run in real time."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def test_the_same_scenario_holds_on_real_processes_and_in_the_simulator(tmp_path
 
 
 def run(text: str, patience_s: float = PATIENCE_S) -> Outcome:
-    """On Redis if it is there, which starts faster: these tests are about the lab."""
+    """Run a scenario, on redis-server if available: it starts faster, and the lab is under test."""
     scenario = parse_scenario(text)
     programs = dict.fromkeys(scenario.nodes, (REDIS_SERVER,)) if REDIS_SERVER else {}
     return run_real(scenario, 1, Setup(programs=programs, patience_s=patience_s))
@@ -85,7 +85,7 @@ def holds(text: str, folder: Path, *servers: str) -> bool:
 
 
 @needs_redis
-def test_sentinels_of_both_kinds_replace_a_primary_that_is_cut_off(
+def test_pyredis_and_redis_sentinels_fail_over_together(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     text = """
@@ -112,7 +112,7 @@ def test_sentinels_of_both_kinds_replace_a_primary_that_is_cut_off(
 
 
 @needs_redis
-def test_a_cluster_of_both_kinds_is_repaired(tmp_path: Path) -> None:
+def test_a_cluster_of_pyredis_and_redis_is_repaired(tmp_path: Path) -> None:
     text = """
         cluster 2 x 1
         load w to slot 0 rate 20 from 0s mix none
@@ -130,7 +130,7 @@ def test_a_cluster_of_both_kinds_is_repaired(tmp_path: Path) -> None:
 
 
 def test_lost_writes_are_those_that_the_primary_lacks() -> None:
-    """The client's server is a replica in the end, and the other one has its first writes only."""
+    """The client writes to a replica, and the only primary has just its first three writes."""
     scenario = """
         nodes a b
         load w to a rate 100 from 0s mix none
@@ -145,7 +145,7 @@ def test_lost_writes_are_those_that_the_primary_lacks() -> None:
     assert outcome.counters["lost-writes"] == outcome.counters["acked"] - 3
 
 
-def test_without_a_primary_nothing_is_known_of_lost_writes() -> None:
+def test_lost_writes_cannot_be_checked_without_a_primary() -> None:
     text = """
         nodes a
         config a: replicaof 127.0.0.1 1
@@ -155,7 +155,7 @@ def test_without_a_primary_nothing_is_known_of_lost_writes() -> None:
         expect lost-writes == 0
         end 1ms
     """
-    assert "no primary can be asked for the writes of w" in run(text, 0).violations[0].text
+    assert "cannot check the writes of w" in run(text, 0).violations[0].text
 
 
 def test_a_disk_is_filled_and_erased() -> None:
@@ -223,13 +223,13 @@ def test_a_server_that_crashed_is_reported() -> None:
     text = "nodes a\nconfig a: crash-log-enabled no\nat 0s a: DEBUG SEGFAULT\nend 1ms"
     assert run(f"{text}\nexpect down a").succeeded
     outcome = run(f"{text}\nalways until 30s up a")
-    assert "a has ended by itself" in outcome.violations[-1].text
+    assert "a exited unexpectedly" in outcome.violations[-1].text
 
 
 @pytest.mark.parametrize(
-    "place", [(RealRun, "_take"), (RealRun, "_on_reply"), (ProxyLink, "_pass")]
+    "place", [(RealRun, "_run_action"), (RealRun, "_on_reply"), (ProxyLink, "_transit")]
 )
-def test_a_lab_that_fails_itself_is_no_success(
+def test_an_internal_error_fails_the_run(
     place: tuple[type, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(*arguments: object) -> None:
@@ -237,24 +237,24 @@ def test_a_lab_that_fails_itself_is_no_success(
 
     monkeypatch.setattr(*place, fail)
     outcome = run("nodes a\nload w to a rate 20 from 0s\nat 0s heal\nat 0s a: PING\nend 30s")
-    assert "the lab itself failed: ArithmeticError('planted')" in str(outcome.violations[0])
+    assert "internal error in the lab: ArithmeticError('planted')" in str(outcome.violations[0])
 
 
 @pytest.mark.parametrize(
     ("text", "options", "message"),
     [
-        ("at 1s clock a +1h", [], "line 2: no 'clock' on real processes: all processes have the"),
-        ("", ["--without", "majority"], "--without goes without --real"),
+        ("at 1s clock a +1h", [], "line 2: 'clock' is not supported on real processes: all"),
+        ("", ["--without", "majority"], "--without cannot be combined with --real"),
         ("config a: no-such-directive 1", [], "s.txt, line 2: no-such-directive 1: Bad directive"),
-        ("config a: no-such-directive 1", ["--server", "false"], "a does not start"),
-        ("", ["--server", "z=redis-server"], "there is no node 'z'"),
-        ("", ["--server", ""], "--server : there is no program"),
+        ("config a: no-such-directive 1", ["--server", "false"], "a failed to start"),
+        ("", ["--server", "z=redis-server"], "unknown node 'z'"),
+        ("", ["--server", ""], "--server : no program given"),
         ("", ["--server", 'a="'], '--server a=": No closing quotation'),
-        ("", ["--keep", "kept"], "--keep kept: a is there already"),
+        ("", ["--keep", "kept"], "--keep kept: a already exists"),
         ("", ["--keep", "s.txt"], "s.txt/a: Not a directory"),
     ],
 )
-def test_what_cannot_be_real_is_refused(
+def test_unsupported_scenarios_and_options_are_rejected(
     text: str,
     options: list[str],
     message: str,

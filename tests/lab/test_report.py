@@ -9,7 +9,7 @@ from pyredis.lab.scenario.model import Scenario
 
 
 def report_of(seeds: int, applied: int) -> Report:
-    """The check "rare" is made 1,000 times in each of the first seeds; the first one has a loss."""
+    """Return a report in which the check "rare" applies in ``applied`` seeds; seed 0 has losses."""
     report = Report()
     for seed in range(seeds):
         outcome = Outcome(seed, Scenario(""))

@@ -1,4 +1,4 @@
-"""Scenario files: what they say, what is wrong with them, and back to text."""
+"""Scenario files: parsing, error messages and rendering."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ eventually within 10s down b
 """
 
 
-def test_all_statements_are_understood() -> None:
+def test_all_statements_are_parsed() -> None:
     scenario = parse_scenario(EXAMPLE)
     assert scenario.nodes == ("a", "b", "c")
     assert scenario.directives("b") == ["replicaof {a}", 'save ""']
@@ -88,7 +88,7 @@ def test_all_statements_are_understood() -> None:
 
 
 @pytest.mark.parametrize("text", [EXAMPLE, *(path.read_text() for path in FILES)])
-def test_the_text_of_a_scenario_is_the_same_scenario(text: str) -> None:
+def test_render_and_parse_round_trip(text: str) -> None:
     rendered = render(parse_scenario(text))
     again = parse_scenario(rendered)
     assert render(again) == rendered
@@ -98,7 +98,7 @@ def test_the_text_of_a_scenario_is_the_same_scenario(text: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_drawn_scenarios_can_be_written_down(seed: int) -> None:
+def test_random_scenarios_round_trip(seed: int) -> None:
     scenario = random_scenario(seed)
     again = parse_scenario(render(scenario))
     assert [(s.time_us, s.words) for s in again.steps] == [
@@ -116,9 +116,9 @@ def test_drawn_scenarios_can_be_written_down(seed: int) -> None:
     ("line", "message"),
     [
         ("frobnicate", "line 3: expected one of title, nodes"),
-        ("at 5 heal", "line 3: expected a time, as 5s, 200ms or 1.5m, found '5'"),
+        ("at 5 heal", "line 3: expected a time such as 5s, 200ms or 1.5m, found '5'"),
         ("at 5s", "expected an action, found 'the end of the line'"),
-        ("at 5s explode a", "expected an action (NODE: COMMAND, partition, heal"),
+        ("at 5s explode a", "expected an action (NODE: COMMAND, partition, delay, heal"),
         ("at 5s kill z", "expected one of a, b, found 'z'"),
         ("at 5s kill", "expected a node"),
         ("at 5s heal now", "expected the end of the line, found 'now'"),
@@ -127,18 +127,18 @@ def test_drawn_scenarios_can_be_written_down(seed: int) -> None:
         ("at 5s drift a fast", "expected parts per million"),
         ("every 0s until 5s heal", "expected a time greater than 0"),
         ("every 1s heal", "expected 'until', found 'heal'"),
-        ("nodes a", "expected a name not used before, found 'a'"),
+        ("nodes a", "expected an unused name, found 'a'"),
         ("nodes 5", "expected a name made of letters"),
         ("config a:", "expected a directive and its value"),
         ("config z: save 1 1", "expected one of a, b"),
         ("network loss much", "expected a percentage"),
-        ("network delay 5ms", "expected a range of times"),
+        ("network delay 5ms", "expected a time range"),
         ("network delay 5ms..1ms", "expected the smaller time first"),
         ("network speed 5", "expected delay, loss, rate, buffer or timeout"),
         ("network rate fast", "expected a size"),
-        ("load a to b", "expected a name not used before, found 'a'"),
+        ("load a to b", "expected an unused name, found 'a'"),
         ("load w to z", "expected one of a, b"),
-        ("load w to a rate none", "expected operations a second"),
+        ("load w to a rate none", "expected operations per second"),
         ("load w to a mix poetry", "expected all, none, or some of strings"),
         ("load w to a often", "expected rate, from, until"),
         ("faults random every 1s..2s until 5s", "expected 'for', 'on' or ':'"),
@@ -149,10 +149,10 @@ def test_drawn_scenarios_can_be_written_down(seed: int) -> None:
         ("expect full-syncs ==", "expected a value after =="),
         ("expect a: GET k", "expected a command, one of =="),
         ("expect a ROLE", "expected 'INFO', found 'ROLE'"),
-        ('at 1s a: SET k "open', "expected every quote to be closed"),
-        ('at 1s a: SET k "a"b', "blanks around what is quoted"),
-        ("title again", "expected one title only"),
-        # What only a node can be or do
+        ('at 1s a: SET k "open', "expected closed quotes"),
+        ('at 1s a: SET k "a"b', "spaces around each quoted string"),
+        ("title again", "expected only one title"),
+        # A client where a node is required
         ("load w to a\nat 1s kill w", "line 4: expected one of a, b, found 'w'"),
         ("load w to a\nat 1s w: PING", "line 4: expected one of a, b, found 'w'"),
         ("load w to a\nload v to w", "line 4: expected one of a, b, found 'w'"),
@@ -160,25 +160,25 @@ def test_drawn_scenarios_can_be_written_down(seed: int) -> None:
         ("load w to a\nexpect up w", "line 4: expected one of a, b, found 'w'"),
         ("load w to a\nfaults random every 1s..2s until 9s on {w}: kill", "found 'w'"),
         # Names
-        ("load w to a\nload w to b", "line 4: expected a name not used before, found 'w'"),
-        ("load w to a\nnodes w", "line 4: expected a name not used before, found 'w'"),
-        ("nodes equal", "expected a name that is no keyword, found 'equal'"),
+        ("load w to a\nload w to b", "line 4: expected an unused name, found 'w'"),
+        ("load w to a\nnodes w", "line 4: expected an unused name, found 'w'"),
+        ("nodes equal", "expected a name that is not a keyword, found 'equal'"),
         ("config {a,b: hz 10", "expected one of a, b, found '{a'"),
         # Times and numbers
         ("at -5s heal", "expected a time from 0s to 10000h, found '-5s'"),
         ("at 10001h heal", "expected a time from 0s to 10000h"),
-        (f"at {'9' * 5000}s heal", "expected a time, as 5s"),
+        (f"at {'9' * 5000}s heal", "expected a time such as 5s"),
         ("end 0s", "expected a time greater than 0"),
-        ("end 5s\nend 6s", "line 4: expected one end only"),
+        ("end 5s\nend 6s", "line 4: expected only one 'end'"),
         ("every 1s from 5s until 3s heal", "expected an end that is not before the start"),
         ("every 1us until 1s heal", "expected at most 100000 times, found '1000000'"),
         ("faults random every 1s..3s from 9s until 2s: cut", "an end that is not before"),
         ("faults random every 0s..0s until 2s: cut", "expected fewer than 100000 faults"),
         ("faults random every 1s..3s until 9s on a: partition", "at least two nodes"),
         ("always from 5s until 2s up a", "expected an end that is not before the start"),
-        ("load w to a rate 0", "expected operations a second, up to 10000, found '0'"),
-        ("load w to a rate 10001", "expected operations a second, up to 10000"),
-        ("load w to a rate 5 rate 6", "expected 'rate' once only"),
+        ("load w to a rate 0", "expected operations per second, up to 10000, found '0'"),
+        ("load w to a rate 10001", "expected operations per second, up to 10000"),
+        ("load w to a rate 5 rate 6", "expected 'rate' at most once"),
         ("load w to a from 5s until 2s", "expected an end that is not before the start"),
         ("load w to a busy 0s of 1s", "expected a time greater than 0"),
         ("load w to a busy 2s of 1s", "expected a period that is not shorter"),
@@ -187,15 +187,15 @@ def test_drawn_scenarios_can_be_written_down(seed: int) -> None:
         ("network buffer 0", "expected a size"),
         ("network timeout 0s", "expected a time greater than 0"),
         ("at 1s drift a -500001", "expected parts per million up to 500000"),
-        # What says nothing
+        # Meaningless statements
         ("config a: port 7000", "expected a directive that the lab does not set itself"),
-        ("at 1s partition {a,b}", "expected a name on the other side"),
+        ("at 1s partition {a,b}", "expected at least one host on the other side"),
         ("at 1s partition {a,b} from b", "expected different names on both sides, found 'b'"),
         ("at 1s cut a a", "expected two different nodes"),
         ("at 1s a: PING ->", "expected one label at the end"),
         ("at 1s a: PING -> x y", "expected one label at the end"),
-        ("expect equal a", "expected two nodes at least, to be compared, found 'a'"),
-        ("expect offsets a a", "expected two nodes at least"),
+        ("expect equal a", "expected at least two different nodes, found 'a'"),
+        ("expect offsets a a", "expected at least two different nodes"),
         ("expect full-syncs == few", "expected a number, found 'few'"),
         ("expect full-syncs contains 1x", "expected a number"),
         ('expect a: GET k < ""', "expected a number"),
@@ -213,18 +213,20 @@ def test_errors_name_the_line_and_what_was_expected(line: str, message: str) -> 
 
 
 @pytest.mark.parametrize("text", ["", "# nothing", "title x"])
-def test_a_file_without_nodes_says_nothing(text: str) -> None:
-    with pytest.raises(ScenarioError, match=r"some.txt: expected a line 'nodes"):
+def test_a_file_without_nodes_is_rejected(text: str) -> None:
+    with pytest.raises(ScenarioError, match=r"some.txt: expected a 'nodes' statement"):
         parse_scenario(text, "some.txt")
 
 
 @pytest.mark.parametrize("line", ["config *: hz 10", "at 1s kill a", "load w to primary"])
-def test_nodes_come_first(line: str) -> None:
-    with pytest.raises(ScenarioError, match=r"line 1: expected a line 'nodes ...' before this one"):
+def test_nodes_must_be_declared_first(line: str) -> None:
+    with pytest.raises(
+        ScenarioError, match=r"line 1: expected a 'nodes' statement before this line"
+    ):
         parse_scenario(f"{line}\nnodes a", "some.txt")
 
 
-def test_braces_belong_to_the_word_that_they_stand_in() -> None:
+def test_braces_are_part_of_a_word() -> None:
     scenario = parse_scenario(
         'nodes a b\nconfig {a, b} : hz 20\nat 1s a: SET {user}1 {"x": 1}\n'
         'at 1s a/c: SET "->" {b.port}\n'
@@ -236,7 +238,7 @@ def test_braces_belong_to_the_word_that_they_stand_in() -> None:
     ]
 
 
-def test_an_expectation_from_the_start_on_has_its_time_too() -> None:
+def test_an_expectation_from_0s_extends_the_default_end() -> None:
     assert parse_scenario("nodes a\neventually from 0s within 30s up a").end_us == 40 * US_PER_S
 
 

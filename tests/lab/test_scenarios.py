@@ -1,4 +1,4 @@
-"""The situations of replication and of Sentinel, one scenario each, and all that are shipped."""
+"""Every scenario in ``tests/scenarios`` and every built-in scenario succeeds."""
 
 from __future__ import annotations
 

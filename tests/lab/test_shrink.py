@@ -1,4 +1,4 @@
-"""The shrinker: what is left fails alike and has nothing to spare."""
+"""The shrinker returns a minimal scenario that fails in the same way."""
 
 from __future__ import annotations
 
@@ -43,12 +43,12 @@ def test_a_failing_run_shrinks_to_its_cause() -> None:
     assert shrinker.runs <= 150
 
 
-def test_what_does_not_fail_cannot_be_shrunk() -> None:
-    with pytest.raises(ValueError, match="nothing fails"):
+def test_a_successful_run_cannot_be_shrunk() -> None:
+    with pytest.raises(ValueError, match="nothing to shrink"):
         Shrinker(parse_scenario("nodes a\nend 1s"), 1, simulate)
 
 
-def test_what_is_shrunk_can_be_read_again() -> None:
+def test_a_shrunk_scenario_can_be_parsed() -> None:
     text = (
         "nodes a ab c\nconfig c: replicaof {a.host} {a.port}\nconfig c: masteruser {ab}\n"
         "load w to ab\nload v to c\nload x to a\n"
@@ -72,7 +72,7 @@ def test_what_is_shrunk_can_be_read_again() -> None:
 
 
 def planted(scenario: Scenario) -> Outcome:
-    """Fails if b is killed while a is paused, and a client is there."""
+    """Return a failure if the scenario pauses a, kills b and has a client."""
     words = [step.words for step in scenario.steps]
     outcome = Outcome(5, scenario)
     if ("pause", "a") in words and ("kill", "b") in words and scenario.loads:
@@ -92,7 +92,7 @@ def test_several_faults_may_be_needed() -> None:
     assert found.end_us == 9_000_000
 
 
-def test_failures_are_alike_by_kind_and_reason_not_by_numbers() -> None:
+def test_signature_has_kind_and_reason_but_no_numbers() -> None:
     scenario = parse_scenario("nodes a b\nexpect equal a b\nexpect a: GET k == 1")
 
     def shape(text: str, line: int) -> tuple[str, ...]:
@@ -100,7 +100,7 @@ def test_failures_are_alike_by_kind_and_reason_not_by_numbers() -> None:
 
     differ = shape("expect equal a b: digests differ: a 0123456789, b fedcba9876", 2)
     assert differ == shape("expect equal a b: digests differ: a fedcba9876, b 0123456789", 2)
-    assert differ != shape("expect equal a b: no answer from b", 2)
+    assert differ != shape("expect equal a b: no reply from b", 2)
     assert differ != shape("expect a: GET k == 1: found '2'", 3)
     fewer = shape("expect a: GET k == 1: found '0'", 3)
     assert shape("expect a: GET k == 1: found '2'", 3) == shape(

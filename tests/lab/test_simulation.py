@@ -1,4 +1,4 @@
-"""Whole runs: determinism above all, and what the steps and expectations of a scenario do."""
+"""Complete runs: determinism, and the effects of a scenario's steps and expectations."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ HASHES = (
     "print([Simulation(random_scenario(n), n).run().trace_hash for n in (3, 4, 5)])\n"
 )
 OTHERS = os.environ.get("PYREDIS_PYTHONS", "").split()
-"""Interpreters of other versions that have the libraries, if there are any."""
+"""Other Python versions with the dependencies installed, to compare hashes with."""
 
 
 def run(text: str, seed: int = 1) -> Outcome:
@@ -68,7 +68,7 @@ def test_the_version_of_the_interpreter_does_not_matter() -> None:
         assert hashes(python, "3") == here()
 
 
-def test_a_quiet_run() -> None:
+def test_a_run_without_faults_succeeds() -> None:
     outcome = run("expect equal a b\nexpect offsets a b\nexpect full-syncs == 1\nexpect acked > 60")
     assert outcome.succeeded, outcome.violations
     assert outcome.counters["full-syncs"] == 1
@@ -80,19 +80,19 @@ def test_a_quiet_run() -> None:
         ("expect full-syncs == 7", "found '1'"),
         ("expect at 3s b INFO replication role == master", "found 'slave'"),
         ("expect a: GET none == 1", "found '(nil)'"),
-        ("expect log a contains nonsense", "no line of a's log has it"),
-        ("at 13s a: PING -> late\nexpect reply late == 1", "there is no reply late yet"),
+        ("expect log a contains nonsense", "no line of a's log contains the text"),
+        ("at 13s a: PING -> late\nexpect reply late == 1", "the reply late has not arrived yet"),
         ("expect down a", "a is up"),
         ("eventually from 2s within 1s up a\neventually within 1s down a", "a is up"),
         ("at 9s a: SET x 1\nat 9s pause b\nexpect at 10s equal a b", "digests differ"),
         ("at 5s kill b\nalways from 4s until 6s up b", "b is down"),
-        ("at 5s kill b\nexpect at 6s equal a b", "no answer from b"),
-        ("at 5s kill b\nexpect at 6s b: GET k != 1", "the server does not answer"),
-        ("at 5s kill b\nexpect at 6s b INFO server run_id lacks x", "the server does not answer"),
-        ("expect a INFO server no_such_field != 1", "there is no such field"),
+        ("at 5s kill b\nexpect at 6s equal a b", "no reply from b"),
+        ("at 5s kill b\nexpect at 6s b: GET k != 1", "the server does not reply"),
+        ("at 5s kill b\nexpect at 6s b INFO server run_id lacks x", "the server does not reply"),
+        ("expect a INFO server no_such_field != 1", "INFO has no such field"),
     ],
 )
-def test_disappointed_expectations_say_what_was_found(text: str, reason: str) -> None:
+def test_failed_expectations_report_what_was_found(text: str, reason: str) -> None:
     outcome = run(text + "\nend 12s")
     assert len(outcome.violations) == 1
     violation = outcome.violations[0]
@@ -102,7 +102,7 @@ def test_disappointed_expectations_say_what_was_found(text: str, reason: str) ->
     assert f"(line {violation.line})" in str(violation)
 
 
-def test_steps_do_what_they_say() -> None:
+def test_every_action_has_its_effect() -> None:
     outcome = run(
         """
         at 2s a/one: SELECT 3 -> selected

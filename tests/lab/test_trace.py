@@ -16,7 +16,7 @@ def filled(keep: bool = True) -> Trace:
     return trace
 
 
-def test_the_hash_tells_any_difference_and_does_not_depend_on_keeping() -> None:
+def test_hash_depends_on_the_records_and_not_on_keep() -> None:
     first, second = filled(), filled(keep=False)
     assert first.digest() == second.digest()
     assert first.count == 3001
@@ -24,7 +24,7 @@ def test_the_hash_tells_any_difference_and_does_not_depend_on_keeping() -> None:
     assert first.digest() != second.digest()
 
 
-def test_a_file_gives_back_header_and_records() -> None:
+def test_a_trace_file_round_trips() -> None:
     header, records = read_trace(filled().encode(seed=7, scenario="nodes a"))
     assert (header["seed"], header["scenario"]) == (7, "nodes a")
     assert records[0] == (0, "data", "a-b#1", "b", b"\xff0")
@@ -32,21 +32,21 @@ def test_a_file_gives_back_header_and_records() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", b"no trace", b"\x80", b"\xc1", b"\x81\xa1a\xa1b"])
-def test_what_is_no_trace_is_refused(data: bytes) -> None:
+def test_data_that_is_not_a_trace_is_rejected(data: bytes) -> None:
     with pytest.raises(ValueError, match="not a trace"):
         read_trace(data)
 
 
-def test_a_damaged_trace_is_refused() -> None:
+def test_a_corrupt_trace_is_rejected() -> None:
     data = filled().encode()
-    with pytest.raises(ValueError, match="damaged"):
+    with pytest.raises(ValueError, match="corrupt trace"):
         read_trace(data.replace(b"\xff77\x95", b"\xff78\x95", 1))
 
 
 def test_on_record_gets_every_record_at_once() -> None:
-    told: list[Record] = []
-    Trace(on_record=told.append).add(5, "heal")
-    assert told == [(5, "heal")]
+    received: list[Record] = []
+    Trace(on_record=received.append).add(5, "heal")
+    assert received == [(5, "heal")]
 
 
 def test_records_are_shown_as_lines() -> None:

@@ -1,4 +1,4 @@
-"""Virtual time: order, chance, and clocks that are wrong."""
+"""Virtual time: event order, random streams, clock drift and jumps."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pyredis.lab.world.clock import EPOCH_MS, SimClock
 from pyredis.lab.world.world import US_PER_S, World
 
 
-def test_events_come_in_the_order_of_time_and_then_of_their_making() -> None:
+def test_events_run_by_time_and_then_in_scheduling_order() -> None:
     world = World(1)
     seen: list[str] = []
     world.at(20, seen.append, "c")
@@ -26,7 +26,7 @@ def test_events_come_in_the_order_of_time_and_then_of_their_making() -> None:
     assert world.now_us == 100
 
 
-def test_a_run_can_be_stopped_and_goes_on_where_it_was() -> None:
+def test_a_stopped_run_can_be_continued() -> None:
     world = World(1)
     seen: list[int] = []
     for time_us in (1, 2, 3):
@@ -39,7 +39,7 @@ def test_a_run_can_be_stopped_and_goes_on_where_it_was() -> None:
     assert seen == [1, 2, 3]
 
 
-def test_streams_of_chance_do_not_touch_one_another() -> None:
+def test_random_streams_are_independent() -> None:
     alone = [World(7).stream("load").getrandbits(32) for _ in range(1)]
     world = World(7)
     world.stream("faults").getrandbits(1000)
@@ -47,7 +47,7 @@ def test_streams_of_chance_do_not_touch_one_another() -> None:
     assert World(8).stream("load").getrandbits(32) != alone[0]
 
 
-def test_chance_is_the_same_on_all_versions() -> None:
+def test_random_numbers_are_the_same_on_all_python_versions() -> None:
     rng = World(1).stream("test")
     assert [rng.randrange(1000) for _ in range(6)] == [776, 420, 547, 693, 164, 321]
 
@@ -66,7 +66,7 @@ def test_a_clock_can_jump_and_drift() -> None:
     assert clock.now_us() == EPOCH_MS * 1000 + 2_100_000 - 3_600_000_000
 
 
-def test_when_the_steady_clock_will_show_a_time() -> None:
+def test_until_us_inverts_the_monotonic_clock() -> None:
     for ppm in (0, 333, -12_345, 250_000):
         world = World(1)
         clock = SimClock(world)

@@ -1,4 +1,4 @@
-"""What the tests of safeguards share, of Sentinels and of clusters."""
+"""Assertions shared by the safeguard tests of Sentinel and cluster."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from pyredis.lab.scenario.parser import parse_scenario
 
 
 def assert_needed(kind: Kind, name: str, check: str, text: str, seeds: Sequence[int]) -> None:
-    """A scenario goes well with a safeguard; without it, that check fails for one of the seeds."""
+    """Assert that a scenario succeeds, but fails ``check`` without the safeguard ``name``."""
     scenario = parse_scenario(text)
     outcome = Runner(kind).run(scenario, 1)
     assert outcome.succeeded, outcome.violations[0]
     outcomes = Runner(kind, (name,)).run_seeds(scenario, seeds)
     violation = next((each.violations[0] for each in outcomes if not each.succeeded), None)
-    assert violation is not None, "nobody has noticed"
+    assert violation is not None, "no check failed without the safeguard"
     assert violation.kind == check, str(violation)
 
 
 def assert_complete(kind: Kind, tested: Iterable[str]) -> None:
-    """All safeguards are tested and explained."""
+    """Assert that every safeguard of a kind is tested and documented."""
     names = [each.name for each in kind.safeguards]
     assert len(names) >= 12
     assert sorted(names) == sorted(tested), names

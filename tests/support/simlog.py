@@ -1,4 +1,4 @@
-"""The append-only log of a server on a simulated disk: its files, and starting from it again."""
+"""Helpers for AOF tests on a simulated disk: inspecting files, rewriting and restarting."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def names(disk: SimDisk) -> list[str]:
 
 
 def put(disk: SimDisk, name: str, data: bytes) -> None:
-    """A file that somebody else has left there."""
+    """Create a synced file, as if another program had written it."""
     disk.sub("appendonlydir").make()
     output = disk.create(name)
     output.write(data)
@@ -33,13 +33,13 @@ def manifest(disk: SimDisk) -> str:
 
 
 def again(made: SimServer, **settings: Any) -> SimServer:
-    """The process is killed, and another one starts."""
+    """Kill the server, and return a new one that has loaded the same disk."""
     made.disk.kill()
     return SimServer(made.disk, made.clock, **settings)
 
 
 def rewrite(made: SimServer) -> None:
-    """A whole rewrite."""
+    """Run an AOF rewrite to completion."""
     made("BGREWRITEAOF")
     made.children.finish()
     made.tick()

@@ -19,7 +19,7 @@ from tests.support.disks import InlineChildren
 
 
 class SimServer:
-    """Call it like a client. ``log`` is what it has said."""
+    """An in-process server. Calling it runs a command; ``log`` has its log lines."""
 
     def __init__(
         self,
@@ -29,10 +29,9 @@ class SimServer:
         before: Callable[[EngineClient], object] = lambda client: None,
         **settings: Any,
     ) -> None:
-        """Starts it and loads the files of the disk. ``before`` is called first. Raises LoadError.
+        """Start the server and load its files; ``before`` runs during loading. Raises LoadError.
 
-        Making a command table takes longer than the rest. Tests with thousands of servers can share
-        one ``table``, if they do not need its counters.
+        Tests with thousands of servers can share one ``table`` if they do not need its counters.
         """
         self.disk = disk
         self.clock = clock or ManualClock()
@@ -65,7 +64,7 @@ class SimServer:
         return self.client(*args)
 
     def feed(self, *commands: tuple[Any, ...]) -> list[Any]:
-        """Several commands in one batch; their replies."""
+        """Run several commands in one batch, and return their replies."""
         self.engine.begin_batch()
         wire = b"".join(encode_command(to_argv(command)) for command in commands)
         self.engine.feed(self.client.session, wire)
@@ -74,12 +73,12 @@ class SimServer:
         return self.client.replies()
 
     def tick(self, duration_ms: int = 100) -> None:
-        """Let time pass, and run the cron."""
+        """Advance the clock, and run the periodic tasks."""
         self.clock.advance(duration_ms)
         self.engine.begin_batch()
         self.engine.cron()
         self.engine.end_batch()
 
     def connect(self) -> EngineClient:
-        """Another client."""
+        """Return a new client."""
         return EngineClient(self.node, self.clock)

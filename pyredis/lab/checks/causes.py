@@ -1,10 +1,10 @@
 """Why a primary does not have an acknowledged write: the rules for each ``Cause``.
 
-The rules find the event at which the write dropped out of the primary's data, and judge that event
-by the facts that ``copies.py`` recorded when it happened:
+The rules find the event at which the write dropped out of the primary's data, and classify that
+event by the facts that ``copies.py`` recorded when it happened:
 
-    deletion    A running primary removed the write. Only an operator's command excuses that, or an
-                interrupted move. (A key that was moved is followed to its new node.)
+    deletion    A running primary removed the write. Only an operator's command or an interrupted
+                migration justifies that. (A migrated key is followed to its new node.)
     restart     The primary came back without the write.
     promotion   A server without the write took over. That is a violation if the old primary handed
                 over or was healthy, or if a replica that could take over had the write.
@@ -82,17 +82,18 @@ class LossAnalysis:
                 return verdict
         node = self._copies.of[end.term.node].node
         if node.ended_us < end.term.start_us or not node.ended_us:
-            return Verdict(None, f"{node.name} has not ended, and no server has the data")
+            return Verdict(None, f"{node.name} has not exited, but no server has the writes")
         return Verdict(
             Cause.NOT_PERSISTED,
-            f"{node.name} went down at {seconds(node.ended_us)} ({node.end}), and no file has them",
+            f"{node.name} went down at {seconds(node.ended_us)} ({node.end}), "
+            "and no file has the writes",
         )
 
     def _never_executed(self) -> Verdict:
         node = self._copies.of[self._client.acknowledged[self._number].node].node
         if not node.engine.config.replica_read_only:
             return Verdict(Cause.ORDERED, f"the operator made the replica {node.name} writable")
-        return Verdict(None, f"{node.name} acknowledged them, and no primary executed them")
+        return Verdict(None, f"{node.name} acknowledged them, but no primary executed them")
 
     def _is_in(self, writes: Writes) -> bool:
         return bool(writes.get(self._client.name, 0) >> self._number & 1)
@@ -100,7 +101,7 @@ class LossAnalysis:
     # The write was in the lineage of the primary
 
     def _after(self, holder: Term, since: list[Term]) -> Verdict | None:
-        """Judge the event that followed the term of the last primary with the write."""
+        """Classify the event that followed the term of the last primary with the write."""
         deletion = holder.deleted.get(self._write)
         if deletion is not None and (not since or deletion.time_us <= since[0].start_us):
             return self._by_move() if self._failover_model.moves_keys else self._deletion(holder)
@@ -116,44 +117,44 @@ class LossAnalysis:
     def _deletion(self, term: Term) -> Verdict:
         time_us, excuse = term.deleted[self._write]
         return excuse or Verdict(
-            None, f"{term.node} deleted them at {seconds(time_us)} while it ran as a primary"
+            None, f"{term.node} deleted them at {seconds(time_us)} while running as a primary"
         )
 
     def _restart(self, term: Term) -> Verdict:
-        holders = [name for name, each in term.witnesses.items() if self._is_in(each.held)]
+        holders = [name for name, each in term.peers.items() if self._is_in(each.held)]
         if not holders:
             return Verdict(Cause.NOT_PERSISTED, term.restart)
         why = f"{term.restart}, and came back as the primary of {' and '.join(holders)}"
         promoted = _before_restarts(term)
         election, old = promoted.election, promoted.parent
-        is_unasked = election is not None and election.is_handover and election.order is None
-        if is_unasked and old is not None and old.node in holders:
-            return Verdict(None, f"{why}; {old.node} had handed over without an operator's order")
+        is_unrequested = election is not None and election.is_handover and election.order is None
+        if is_unrequested and old is not None and old.node in holders:
+            return Verdict(None, f"{why}; {old.node} had handed over without an operator's command")
         return Verdict(Cause.RESTARTED_PRIMARY, why)
 
     def _promotion(self, term: Term) -> Verdict:
         election = term.election
         assert election is not None
-        promoted = f"{term.node} took over at {seconds(term.start_us)}"
+        promoted = f"{term.node} was promoted at {seconds(term.start_us)}"
         owner = self._owner_before(term)
-        old = term.witnesses.get(owner.node)
+        old = term.peers.get(owner.node)
         order = election.order
 
-        passed = [name for name, each in term.witnesses.items() if self._is_in(each.offered)]
+        passed = [name for name, each in term.peers.items() if self._is_in(each.offered)]
         if passed:
-            why = f"{promoted}, though {' and '.join(passed)} had them and could take over"
+            why = f"{promoted}, although {' and '.join(passed)} had them and could be promoted"
             if election.is_named:
-                return Verdict(Cause.ORDERED, f"{order}, though {' and '.join(passed)} had them")
+                return Verdict(Cause.ORDERED, f"{order}, although {' and '.join(passed)} had them")
             if election.outranked.issuperset(passed) and term.was_synced and term.parent is owner:
                 return Verdict(Cause.PRIORITY, f"{why}: its replica-priority is better")
             return Verdict(None, why)
         if old is None:  # the same server: it lost the write while it was a replica
             return Verdict(Cause.NOT_REPLICATED, f"{promoted} again; no other replica had them")
         if election.is_handover and term.parent is owner and self._is_in(old.held):
-            return Verdict(None, f"{owner.node} handed over, and {promoted} without them")
+            return Verdict(None, f"{owner.node} handed over, but {promoted} without them")
         if not old.trouble:
             if order is None and old.demotion is None:
-                return Verdict(None, f"{promoted} without them, though {owner.node} was healthy")
+                return Verdict(None, f"{promoted} without them, although {owner.node} was healthy")
             return Verdict(Cause.ORDERED, f"{order or old.demotion}, and {promoted} without them")
         if self._client.acknowledged[self._number].time_us > term.start_us:
             why = f"{promoted}, and {owner.node} still accepted writes"
@@ -171,41 +172,41 @@ class LossAnalysis:
             return inherited
         owner = next((t for t in reversed(self._trail) if t.start_us < term.start_us), None)
         owner = owner or self._trail[0]
-        while heirs := [
+        while successors := [
             each
             for each in owner.children
             if each.start_us < term.start_us and self._is_in(each.held)
         ]:
-            owner = heirs[-1]
+            owner = successors[-1]
         return owner
 
     # The write was never in the lineage of the primary
 
     def _by_other_primary(self, since: list[Term]) -> Verdict | None:
-        """Judge how these primaries, which never had the write, displaced a primary that had it."""
+        """Classify how these primaries, which never had the write, displaced one that had it."""
         writer = self._trail[-1]
-        victor = next((each for each in since if self._write in each.overwrote), None)
-        if victor is None or victor.shard != writer.shard:
+        winner = next((each for each in since if self._write in each.overwrote), None)
+        if winner is None or winner.shard != writer.shard:
             return self._by_move() if self._failover_model.moves_keys else None
         # If the primary itself was overwritten, that decides. The overwritten data of a replica
         # matter only if no later failover passed over the write.
-        node, time_us, order, is_configured = victor.overwrote[self._write]
+        node, time_us, order, is_configured = winner.overwrote[self._write]
         later = [each for each in since if each.start_us > writer.start_us and self._concerns(each)]
         if later and (order is None or later[0].start_us > time_us):
             return self._promotion(later[0])
-        why = f"{node} made a full sync from {victor.node} at {seconds(time_us)}"
+        why = f"{node} completed a full sync from {winner.node} at {seconds(time_us)}"
         if order is not None:
             return Verdict(Cause.ORDERED, f"{order}; {why}")
         if not self._failover_model.is_automatic:
             if is_configured:
-                return Verdict(Cause.ORDERED, f"{why}, as the operator had configured it")
-            return Verdict(None, f"{why}, which no operator had ordered")
+                return Verdict(Cause.ORDERED, f"{why}, as configured by the operator")
+            return Verdict(None, f"{why}, which no operator had requested")
         end = self._last_end()
         copy = self._copies.of[end.term.node]
         if end.verdict is None and copy.term is end.term and self._is_in(copy.available):
-            return None  # only a replica gave it up, and its primary was not replaced
-        was_primary = any(each.node == victor.node for each in writer.lineage())
-        chosen = _before_restarts(victor)
+            return None  # only a replica discarded it, and its primary was not replaced
+        was_primary = any(each.node == winner.node for each in writer.lineage())
+        chosen = _before_restarts(winner)
         is_older = chosen.start_us < self._client.acknowledged[self._number].time_us
         # A server restarted as a second primary, and a later failover replaced the first one.
         # An elected primary is the second one only if it was deposed, or was never followed
@@ -216,8 +217,7 @@ class LossAnalysis:
             for each in since
         )
         is_followed = any(
-            each.term is not None and own in each.term.lineage()
-            for each in writer.witnesses.values()
+            each.term is not None and own in each.term.lineage() for each in writer.peers.values()
         )
         is_second = own.start is TermStart.BOOT or is_deposed or not is_followed
         is_successor = is_second and writer.start not in _ELECTED and chosen.start in _ELECTED
@@ -230,7 +230,7 @@ class LossAnalysis:
         if term.start not in _ELECTED or term.election is None:
             return False
         holders = list(self._trail)
-        for holder in holders:  # the list grows by the heirs of each
+        for holder in holders:  # the list grows by the successors of each
             holders += (each for each in holder.children if self._is_in(each.held))
         return term.election.replaced in ("", *(each.node for each in holders))
 
@@ -245,7 +245,7 @@ class LossAnalysis:
         joined = end.term.joined
         if joined is not None and joined.shard != end.term.shard:
             return end.term.excuses.get(self._client.name) or Verdict(
-                None, f"{end.term.node} gave them up to follow {joined.node} of another shard"
+                None, f"{end.term.node} discarded them to follow {joined.node} of another shard"
             )
         if copy.term is not end.term:
             return Verdict(Cause.TWO_PRIMARIES, f"{end.term.node} was a second primary")
@@ -254,7 +254,7 @@ class LossAnalysis:
         if self._failover_model.serves(copy.node, self._client):
             return None
         return self._failover_model.migration_verdict(self._client, None) or Verdict(
-            None, f"{end.term.node} has them, and another node serves their slot without them"
+            None, f"{end.term.node} has them, but another node serves their slot without them"
         )
 
     def _last_end(self) -> _End:
@@ -264,12 +264,14 @@ class LossAnalysis:
         """Follow the write from one primary through its successors, and return the last event."""
         while True:
             deletion = term.deleted.get(self._write)
-            heirs = [each for each in term.children if each.start is not TermStart.BOOT]
-            heir = max(heirs, key=_rank, default=None)
-            if heir is not None and self._is_in(heir.held):
-                term = heir
-            elif heir is not None and (deletion is None or heir.start_us < deletion.time_us):
-                return _End(heir.start_us, heir, self._after(term, [heir]))
+            successors = [each for each in term.children if each.start is not TermStart.BOOT]
+            successor = max(successors, key=_rank, default=None)
+            if successor is not None and self._is_in(successor.held):
+                term = successor
+            elif successor is not None and (
+                deletion is None or successor.start_us < deletion.time_us
+            ):
+                return _End(successor.start_us, successor, self._after(term, [successor]))
             elif deletion is not None:
                 return _End(deletion.time_us, term, self._deletion(term))
             else:
@@ -281,6 +283,6 @@ def _before_restarts(term: Term) -> Term:
     return next(each for each in term.lineage() if each.start is not TermStart.RESTART)
 
 
-def _rank(heir: Term) -> tuple[bool, int]:
+def _rank(successor: Term) -> tuple[bool, int]:
     """Return the sort key among a primary's successors: a promoted replica beats a restart."""
-    return heir.start in _ELECTED, heir.start_us
+    return successor.start in _ELECTED, successor.start_us

@@ -69,12 +69,12 @@ class Checkers:
         self._streams: dict[str, tuple[int, bytearray]] = {}
         self._streamed: dict[str, tuple[str, int]] = {}
         self._has_lost = False  # a violation of lost-write has been reported
-        self._before: dict[str, dict[str, bytes]] = {}  # ledgers at the end of a life
-        self._disks: dict[str, object] = {}  # the disk that it had then
-        self._failing: dict[str, bool] = {}  # its append-only file could not be written at its end
-        self._delayed: dict[str, bool] = {}  # some writes were not in the append-only file then
-        self._copied: dict[str, int] = {}  # the life in which a server got a full copy
-        self._on_disk: dict[str, bool] = {}  # whether the files belonged to the data then
+        self._before: dict[str, dict[str, bytes]] = {}  # ledgers at the last exit
+        self._disks: dict[str, object] = {}  # the disk at the last exit
+        self._failing: dict[str, bool] = {}  # AOF writes were failing at the last exit
+        self._delayed: dict[str, bool] = {}  # the AOF buffer was not empty at the last exit
+        self._copied: dict[str, int] = {}  # the boot number of the last full sync
+        self._on_disk: dict[str, bool] = {}  # the files matched the data at the last exit
         self._full_syncs: dict[str, int] = {}
         self._full_syncs_checked: dict[tuple[str, int, int], None] = {}  # node, life, session
         for node in nodes.values():
@@ -110,25 +110,25 @@ class Checkers:
         for session, downstream in primary.replicas.items():
             if type(session.wire) is not Endpoint or not session.wire.peer.open:
                 continue  # the replica has closed this connection since then
-            asker = self._nodes.get(session.wire.peer.host.name)
-            if downstream.phase not in (Phase.WAIT_START, Phase.WAIT_END) or asker is None:
+            replica = self._nodes.get(session.wire.peer.host.name)
+            if downstream.phase not in (Phase.WAIT_START, Phase.WAIT_END) or replica is None:
                 continue
             case = node.name, node.life, session.id
-            if case in self._full_syncs_checked or asker.state is ProcessState.DOWN:
+            if case in self._full_syncs_checked or replica.state is ProcessState.DOWN:
                 continue
             self._full_syncs_checked[case] = None
             self.checks_made["full-sync"] += 1
-            had = asker.parts.replication
-            offset = had.history.offset
-            if not had.has_history or backlog is None or not backlog.holds(offset + 1):
+            state = replica.parts.replication
+            offset = state.history.offset
+            if not state.has_history or backlog is None or not backlog.holds(offset + 1):
                 continue
-            if had.history.replid == history.replid or (
-                had.history.replid == history.replid2 and offset < history.second_offset
+            if state.history.replid == history.replid or (
+                state.history.replid == history.replid2 and offset < history.second_offset
             ):
                 self.fail(
                     "full-sync",
-                    f"{node.name} gives {asker.name} a full copy, though it has "
-                    f"{had.history.replid[:8]}:{offset} and the rest is in the backlog",
+                    f"{node.name} gives {replica.name} a full sync, although it is at "
+                    f"{state.history.replid[:8]}:{offset} and the rest is in the backlog",
                 )
 
     def on_end(self, node: SimDataNode) -> None:
@@ -166,14 +166,14 @@ class Checkers:
             if missing and _numbers(now)[-1:] > missing[:1]:
                 self.fail(
                     "restart",
-                    f"{node.name} has lost write {missing[0]} of {client} in its restart, and "
+                    f"{node.name} lost write {missing[0]} of {client} in a restart, but "
                     f"kept write {_numbers(now)[-1]}",
                 )
             if missing and node.saved_all:
                 self.fail(
                     "restart",
-                    f"{node.name} has lost write {missing[0]} of {client} though it ended in order "
-                    "and its data were saved",
+                    f"{node.name} lost write {missing[0]} of {client}, although it saved its data "
+                    "and shut down cleanly",
                 )
             self._check_fsync_policy(node, client, missing, power)
 
@@ -189,9 +189,9 @@ class Checkers:
             left = "not synced" if node.lost_power else "not written yet"
             policy = f"with appendfsync {config.appendfsync}: {left}"
         elif node.disk.exists(config.dbfilename):
-            policy = "without an append-only file, after its last snapshot"
+            policy = "without an AOF, after its last snapshot"
         else:
-            policy = "without an append-only file or a snapshot"
+            policy = "without an AOF or a snapshot"
         return f"{node.name} went down at {seconds(node.ended_us)} ({node.end}) {policy}"
 
     def _check_fsync_policy(
@@ -206,7 +206,7 @@ class Checkers:
         limit_us = node.ended_us
         if config.appendfsync == "everysec" and (power or self._delayed[node.name]):
             limit_us -= EVERYSEC_US + node.sync_us
-            if node.resumed_us > limit_us:  # a process that stands still cannot sync
+            if node.resumed_us > limit_us:  # a paused process cannot sync
                 limit_us -= node.resumed_us - node.paused_us
         acknowledged = self._clients[client].acknowledged if client in self._clients else {}
         arrived_us = self.judge.copies.of[node.name].arrived_us.get(client, {})
@@ -223,8 +223,8 @@ class Checkers:
             if (mark.time_us if is_own else arrived_us[number] + node.sync_us + 1) <= limit_us:
                 self.fail(
                     "restart",
-                    f"{node.name} has lost write {number} of {client}, acknowledged "
-                    f"{(node.ended_us - mark.time_us) / US_PER_S:.3f} s before its end "
+                    f"{node.name} lost write {number} of {client}, acknowledged "
+                    f"{(node.ended_us - mark.time_us) / US_PER_S:.3f} s before it went down "
                     f"with appendfsync {config.appendfsync}",
                 )
                 return
@@ -243,7 +243,7 @@ class Checkers:
         know that.
         """
         key = client.ledger
-        self.checks_made["wait"] += count > 0  # 0 is never too many
+        self.checks_made["wait"] += count > 0  # a count of 0 cannot be too high
         lost = self._lost_replicas(self._nodes[node])
         holding = [
             name
@@ -258,7 +258,7 @@ class Checkers:
             self.fail(
                 "wait",
                 f"{node} replied to {client.name} that {count} replicas have write {number}; "
-                f"only these have it: {', '.join(holding) or 'none'}",
+                f"replicas that have it: {', '.join(holding) or 'none'}",
             )
 
     def _holds(self, node: SimDataNode, key: bytes, number: int) -> bool:
@@ -355,8 +355,8 @@ class Checkers:
         if known[at : at + common] != data[:common]:
             self.fail(
                 "same-stream",
-                f"{node.name} keeps other bytes of history {replid[:8]} from offset {first} than "
-                "another server",
+                f"{node.name} and another server have different bytes in stream {replid[:8]} "
+                f"from offset {first}",
             )
         known += data[common:]
 
@@ -385,7 +385,7 @@ class Checkers:
             self._check_clients(exempt)
 
     def _check_reads(self) -> None:
-        """Check that GET returns the ledger that the judge has seen in a server's memory."""
+        """Check that GET returns the ledger that the loss checker has seen in a server's memory."""
         for node in self._nodes.values():
             for client in self._clients.values() if node.state is ProcessState.UP else ():
                 value = node.engine.ks.dbs[0].data.get(client.ledger)
@@ -406,7 +406,7 @@ class Checkers:
             ):
                 self.fail(
                     "down",
-                    f"{node.name} has ended by itself at {seconds(node.ended_us)}: {node.end}",
+                    f"{node.name} exited unexpectedly at {seconds(node.ended_us)}: {node.end}",
                 )
 
     def _check_clients(self, exempt: Collection[str]) -> None:

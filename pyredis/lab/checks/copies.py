@@ -55,11 +55,11 @@ class PeerSnapshot(NamedTuple):
     """The state of another server at the time when a primary's term began."""
 
     held: Writes  # in its memory or, if it is down, possibly in its files
-    offered: Writes  # what the election had to consider; empty if it could not take over
-    term: Term | None  # whose data it had
-    is_primary: bool  # it ran, as a primary
-    trouble: str  # how it was lost or cut off; "" if it was not
-    demotion: OperatorCommand | None  # that made it a replica
+    offered: Writes  # the writes that the election had to consider; empty if not eligible
+    term: Term | None  # the term that its data came from
+    is_primary: bool  # running as a primary
+    trouble: str  # how it had failed or was cut off; "" if it was healthy
+    demotion: OperatorCommand | None  # the command that made it a replica
 
 
 class Deletion(NamedTuple):
@@ -74,8 +74,8 @@ class Overwrite(NamedTuple):
 
     node: str
     time_us: int
-    order: OperatorCommand | None  # that made the node a replica of this primary
-    is_configured: bool  # its configuration file or a FAILOVER did that
+    order: OperatorCommand | None  # the command that made the node a replica of this primary
+    is_configured: bool  # made a replica by its configuration file or a FAILOVER
 
 
 @dataclass(eq=False, slots=True)
@@ -89,16 +89,16 @@ class Term:
     start: TermStart
     start_us: int
     parent: Term | None
-    held: Writes  # at any time
-    witnesses: dict[str, PeerSnapshot]
+    held: Writes  # all writes that it held during the term
+    peers: dict[str, PeerSnapshot]
     shard: str = ""
     election: ElectionRecord | None = None
     was_synced: bool = False  # the process had been in sync with its parent's primary
     restart: str = ""  # how the process before it ended, and which files it left
-    joined: Term | None = None  # whose data its server took when it had become a replica
-    excuses: dict[str, Verdict | None] = field(default_factory=dict)  # of moves then, by client
+    joined: Term | None = None  # the term whose data the server loaded after its demotion
+    excuses: dict[str, Verdict | None] = field(default_factory=dict)  # at demotion
     children: list[Term] = field(default_factory=list)
-    dropped: Writes = field(default_factory=dict)  # at any time
+    dropped: Writes = field(default_factory=dict)  # all writes that it ever deleted
     deleted: dict[tuple[str, int], Deletion] = field(default_factory=dict)  # and not regained
     overwrote: dict[tuple[str, int], Overwrite] = field(default_factory=dict)
 
@@ -115,23 +115,23 @@ class DataCopy:
 
     def __init__(self, node: SimDataNode) -> None:
         self.node = node
-        self.held: Writes = {}  # in memory; while it is down or loading, at its last end
+        self.held: Writes = {}  # in memory; as of the last exit while down or loading
         self.arrived_us: dict[str, dict[int, int]] = {}  # by client and number
-        self.term: Term | None = None  # whose data it has
-        self.is_ready = False  # it runs, and has loaded its files
-        self.ready_us = 0  # since when
+        self.term: Term | None = None  # the term that its data came from
+        self.is_ready = False  # running, and its files are loaded
+        self.ready_us = 0  # when it finished loading
         self.is_primary = False
-        self.role_us = 0  # since when
+        self.role_us = 0  # when its role last changed
         self.position_us = 0  # when its role, its history or its link last changed
-        self.was_synced = False  # in this life, with the primary of ``term``
-        self.order: OperatorCommand | None = None  # that told it which primary to follow
-        self.is_configured = False  # its configuration file or a FAILOVER did that
-        self.flushed: Writes = {}  # given up for a full sync that is not complete
+        self.was_synced = False  # since this boot, with the primary of ``term``
+        self.order: OperatorCommand | None = None  # the REPLICAOF that set its primary
+        self.is_configured = False  # made a replica by its configuration file or a FAILOVER
+        self.flushed: Writes = {}  # discarded for a full sync that is still in progress
         self.ending = ""  # how its last process ended, and which files it left
         self.disk: object = None  # the disk with these files; None if there were none
         self.values: dict[bytes, Any] = {}  # the ledgers that ``held`` was made from
         self.position: _Position = ()
-        self.commands: list[OperatorCommand] = []  # of the present batch
+        self.commands: list[OperatorCommand] = []  # of the current batch
 
     @property
     def available(self) -> Writes:
@@ -285,19 +285,19 @@ class Copies:
         candidates = {} if election is None else election.candidates
         self.takeovers += bool(candidates or (election is not None and election.is_handover))
         since = {} if election is None or election.order else dict([election.suspect])
-        witnesses = {
-            name: self._witness(other, candidates.get(name), since.get(name, 0))
+        peers = {
+            name: self._snapshot(other, candidates.get(name), since.get(name, 0))
             for name, other in self.of.items()
             if other is not copy and other.node.life
         }
-        term = Term(node.name, start, self._world.now_us, parent, dict(copy.held), witnesses)
+        term = Term(node.name, start, self._world.now_us, parent, dict(copy.held), peers)
         term.election, term.was_synced, term.restart = election, copy.was_synced, copy.ending
         term.shard = shard
         if parent is not None:
             parent.children.append(term)
         copy.term = self._terms[node.parts.replication.history.replid] = term
 
-    def _witness(self, copy: DataCopy, offered_us: int | None, since_us: int) -> PeerSnapshot:
+    def _snapshot(self, copy: DataCopy, offered_us: int | None, since_us: int) -> PeerSnapshot:
         held = dict(copy.available)
         offered: Writes = {}
         if offered_us is not None:
@@ -330,7 +330,9 @@ class Copies:
         if not copy.is_primary and copy.order is None:
             return f"{node.name} had become a replica"
         if self._failover_model.is_automatic and self.is_stalled(node, since_us):
-            return f"{node.name} was disturbed by a command at {seconds(node.last_command_us)}"
+            return (
+                f"{node.name} may have been stalled by a command at {seconds(node.last_command_us)}"
+            )
         return ""
 
     def _steps(self, copy: DataCopy) -> Iterator[Step]:
@@ -428,8 +430,8 @@ class Copies:
             writes &= ~each.dropped.get(client.name, 0)
         if writes:
             self._on_violation(
-                f"{copy.node.name} has deleted write {next(numbers(writes))} of {client.name} "
-                f"while it ran; its primary {term.node} has not"
+                f"{copy.node.name} deleted write {next(numbers(writes))} of {client.name}, "
+                f"but its primary {term.node} did not"
             )
 
     def _note_full_sync(self, copy: DataCopy) -> None:

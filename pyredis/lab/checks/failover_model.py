@@ -1,4 +1,4 @@
-"""What the judge of lost writes must know about how a kind of deployment replaces its primaries.
+"""What the checker of lost writes must know about how a kind of deployment replaces its primaries.
 
 ``FailoverModel`` describes plain replication, where only an operator changes roles. Sentinel and
 cluster derive from it, in ``pyredis/lab/sentinel/failover_model.py`` and
@@ -30,7 +30,7 @@ class OperatorCommand(NamedTuple):
     words: tuple[str, ...]
 
     def __str__(self) -> str:
-        return f"{self.node} was told {' '.join(self.words)} at {seconds(self.time_us)}"
+        return f"{self.node} received {' '.join(self.words)} at {seconds(self.time_us)}"
 
 
 class ElectionRecord(NamedTuple):
@@ -39,14 +39,14 @@ class ElectionRecord(NamedTuple):
     candidates: Mapping[str, int]
     """The other servers that could have been chosen. Each has a time: the choice had to consider
     the writes that the server had received by then."""
-    order: OperatorCommand | None = None  # that asked for this change of the primary
+    order: OperatorCommand | None = None  # the command that requested this failover
     is_named: bool = False  # the order named the server, so there was no choice
-    is_handover: bool = False  # the old primary paused its writes, and promised to lose none
+    is_handover: bool = False  # the old primary paused writes first, so none may be lost
     is_detached: bool = False  # the server has left its primary, and does not replace it
     replaced: str = ""  # the primary that the failover was about, if the failover names one
     outranked: frozenset[str] = frozenset()  # candidates with a worse priority
     suspect: tuple[str, int] = ("", 0)
-    """The primary that was taken for failed, and a time: no earlier fault can be the reason."""
+    """The primary that was considered failed, and the earliest time of a fault that explains it."""
 
 
 class FailoverModel:
@@ -60,7 +60,7 @@ class FailoverModel:
     def __init__(self, run: CheckedRun) -> None:
         self.run = run
         self.calm = FaultHistory(run.machines, run.network)
-        self.commands: list[OperatorCommand] = []  # all that operators gave, oldest first
+        self.commands: list[OperatorCommand] = []  # all operator commands, oldest first
         self._in_failover: set[str] = set()  # servers that are executing a FAILOVER
         self._failover_ended_us: dict[str, int] = {}  # by server
 
@@ -94,11 +94,11 @@ class FailoverModel:
         """Return whether a FAILOVER ended so long ago that no request of it is in flight."""
         if old.engine.role != "master" or old.parts.replication.failover.active:
             return False
-        felt_us = max(
+        fault_us = max(
             self.calm.reliable_since_us(old, [node]), node.fault_free_us, node.last_command_us
         )
         ended_us = self._failover_ended_us.get(old.name, 0)
-        return max(failover.time_us, ended_us, felt_us) < self.run.world.now_us - US_PER_S
+        return max(failover.time_us, ended_us, fault_us) < self.run.world.now_us - US_PER_S
 
     def reelection(self, node: SimDataNode, since_us: int) -> ElectionRecord | None:
         """Return the election that chose a server that was already a primary, or None.
@@ -126,9 +126,7 @@ class FailoverModel:
         return None
 
     def on_term(self, node: SimDataNode, old: SimDataNode | None) -> None:
-        """Hook called when a server becomes a primary, by promotion or restart, with ``old``'s
-        data.
-        """
+        """Hook called when a promotion or restart makes a server a primary with ``old``'s data."""
 
     def on_batch(self, node: SimDataNode) -> None:
         """Record when a FAILOVER command ends. Called after each batch of a data server."""

@@ -47,11 +47,11 @@ class FaultHistory:
         now_us = node.world.now_us
         if node.state is not ProcessState.UP:
             return now_us
-        felt = self._routes(node, others)
+        routes = self._routes(node, others)
         return max(
             [
                 node.fault_free_us,
-                *(now_us if each.is_faulty else each.fault_free_us for each in felt),
+                *(now_us if each.is_faulty else each.fault_free_us for each in routes),
             ]
         )
 

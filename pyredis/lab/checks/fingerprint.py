@@ -28,13 +28,13 @@ if TYPE_CHECKING:
 def fingerprint(dbs: Iterable[Database]) -> str:
     """Return the hex SHA-256 of all state in these databases that replication must preserve."""
     every = [db for db in dbs if db.data]
-    print_ = sha256(data_digest(every))
+    hasher = sha256(data_digest(every))
     for db in every:
-        print_.update(repr((db.index, sorted(db.expires.items()), *_left_out(db))).encode())
-    return print_.hexdigest()
+        hasher.update(repr((db.index, sorted(db.expires.items()), *_not_in_digest(db))).encode())
+    return hasher.hexdigest()
 
 
-def _left_out(db: Database) -> Iterator[Any]:
+def _not_in_digest(db: Database) -> Iterator[Any]:
     data = db.data
     for key in sorted(db.field_deadlines.when):
         value = data.get(key)

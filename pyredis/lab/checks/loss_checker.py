@@ -1,4 +1,4 @@
-"""The judge of lost writes: which acknowledged writes are gone, and whether a cause excuses it.
+"""The checker of lost writes: which acknowledged writes are gone, and whether each has a cause.
 
 An acknowledged write is in one of three states:
 
@@ -8,10 +8,10 @@ An acknowledged write is in one of three states:
                   ``causes.py`` gives the verdict.
     unavailable   Neither: a replica has it, or a server that is down may have it in its files.
 
-The judge decides that at the end of a run. It also looks at the ledger each time a primary executes
-a client's write, and so sees what a GET of that client would return. A value that goes back without
-a cause is a violation at that moment, even if the writes come back later. At such a write it also
-requires two facts that a later failover would hide:
+The checker decides that at the end of a run. It also looks at the ledger each time a primary
+executes a client's write, and so sees what a GET of that client would return. A value that goes
+back without a cause is a violation at that moment, even if the writes come back later. At such a
+write it also requires two facts that a later failover would hide:
 
     - A replica with a healthy link has all writes that are older than a second.
     - The primary has the client's other keys that existed at an earlier write in its ledger, as far
@@ -53,9 +53,11 @@ class LossChecker:
         self.copies = Copies(succession, self._on_write, fail)
         self._failover_model = succession
         self._fail = fail
-        self._seen: dict[tuple[Term, str], int] = {}  # missing writes that were judged, by client
+        self._seen: dict[tuple[Term, str], int] = {}  # missing writes already classified, by client
         self._excused: dict[tuple[str, int], Verdict] = {}  # by client and number
-        self._keys: dict[str, dict[int, frozenset[bytes]]] = {}  # lasting, by client and write
+        self._keys: dict[
+            str, dict[int, frozenset[bytes]]
+        ] = {}  # permanent keys, by client and write
 
     def _on_write(self, copy: DataCopy, client: SimClient) -> None:
         """Run the checks that are due whenever a primary has executed a client's write."""
@@ -92,7 +94,7 @@ class LossChecker:
                 and replica.disk.room_bytes != 0
             ):
                 self._fail(
-                    f"{replica.name} lacks write {number} of {name}, though its link to "
+                    f"{replica.name} lacks write {number} of {name}, although its link to "
                     f"{node.name} has been healthy since {seconds(since_us)}"
                 )
 
@@ -114,11 +116,11 @@ class LossChecker:
         named = {word for words in commands for word in words}
         for key in sorted(before - present):
             if key.decode().upper() not in named:
-                self._fail(f"{copy.node.name} has lost the key {key.decode()} of {client.name}")
+                self._fail(f"{copy.node.name} lost the key {key.decode()} of {client.name}")
                 return
 
     def _check_value(self, copy: DataCopy, client: SimClient) -> None:
-        """Judge the client's earlier acknowledged writes that are missing from this primary."""
+        """Classify the client's earlier acknowledged writes that are missing from this primary."""
         assert copy.term is not None
         key = copy.term, client.name
         seen = self._seen.get(key, 0)
@@ -129,7 +131,7 @@ class LossChecker:
         verdicts = {n: self._verdict(copy.term, client, n) for n in numbers(missing)}
         for lost in _grouped(client, verdicts):
             if lost.cause == VIOLATION:
-                self._fail(f"{client.name} sees its ledger go back on {copy.node.name}: {lost}")
+                self._fail(f"{client.name} would read an older ledger on {copy.node.name}: {lost}")
                 return
 
     def _verdict(self, primary: Term, client: SimClient, number: int) -> Verdict | None:
@@ -165,17 +167,17 @@ class LossChecker:
             keeping = [copy for copy in serving if copy in having]
             lacking = [copy for copy in serving if copy not in having]
             split += any(_root(one) is _root(other) for one in keeping for other in lacking)
-            verdict = self._judge(client, number, lacking, bool(keeping))
+            verdict = self._classify(client, number, lacking, bool(keeping))
             if verdict is None and not keeping:
-                inquiry = LossAnalysis(self.copies, self._failover_model, client, number)
-                verdict = inquiry.deleted() if having else inquiry.missing_everywhere()
+                analysis = LossAnalysis(self.copies, self._failover_model, client, number)
+                verdict = analysis.deleted() if having else analysis.missing_everywhere()
             verdicts[number] = verdict
             if verdict is None and not keeping:
                 where = ", ".join(map(_describe, having))
                 unavailable[where] = unavailable.get(where, 0) + 1
         return Findings(list(_grouped(client, verdicts)), unavailable, split)
 
-    def _judge(
+    def _classify(
         self, client: SimClient, number: int, lacking: list[DataCopy], is_kept: bool
     ) -> Verdict | None:
         """Return the verdict on a write that these primaries lack, or None if that is no loss.
@@ -210,5 +212,5 @@ def _root(copy: DataCopy) -> Term:
 
 def _describe(copy: DataCopy) -> str:
     if not copy.is_ready:
-        return f"{copy.node.name} (down, as far as its files go)"
+        return f"{copy.node.name} (down, possibly in its files)"
     return f"{copy.node.name} ({'a primary' if copy.is_primary else 'a replica'})"

@@ -35,7 +35,7 @@ class Outcome:
     """The result of a run."""
 
     seed: int
-    scenario: Scenario  # its random faults are steps now
+    scenario: Scenario  # with its random faults expanded into steps
     violations: list[Violation] = field(default_factory=list)
     trace_hash: str = ""
     counters: dict[str, int] = field(default_factory=dict)
@@ -60,7 +60,7 @@ class Outcome:
             yield f"  FAILED at {violation}"
         for remark in self.remarks:
             yield f"  {remark}"
-        yield f"  {'all as expected' if self.succeeded else 'see above'}; {_listed(self.counters)}"
+        yield f"  {'passed' if self.succeeded else 'failed'}; {_listed(self.counters)}"
         yield f"  trace {self.trace_hash}"
         if self.checks_made:
             yield f"  checks made: {_listed(self.checks_made)}"

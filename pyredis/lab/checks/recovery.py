@@ -1,6 +1,6 @@
 """Whether plain replication has recovered: the condition ``settled`` without Sentinels or cluster.
 
-Nothing changes the roles here but an operator, so recovery means only this: no FAILOVER still
+Only an operator changes roles here, so recovery means only this: no FAILOVER still
 pauses writes, and each replica that leads to a running primary has that primary's data.
 """
 

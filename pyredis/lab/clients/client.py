@@ -184,19 +184,19 @@ class SimClient:
 
     def opened(self, side: Endpoint) -> None:
         """Start using a new connection, after checking the server's ROLE if a primary is needed."""
-        self._greet(side)
+        self._on_connected(side)
         if self.load.finds_primary:
-            self._ask([[b"ROLE"]], self._learn_role)
+            self._ask([[b"ROLE"]], self._on_role_reply)
         else:
             self._ready = True
 
-    def _greet(self, side: Endpoint) -> None:
+    def _on_connected(self, side: Endpoint) -> None:
         """Count a new connection to a data server, and start observing the server's replies."""
         self.connected += 1
         side.peer.on_send = self._on_reply_sent
         self._awaited = []
 
-    def _learn_role(self, reply: Reply) -> None:
+    def _on_role_reply(self, reply: Reply) -> None:
         if isinstance(reply, list) and reply and reply[0] == b"master":
             self._ready = True
         else:
@@ -232,7 +232,7 @@ class SimClient:
             if self._awaited:
                 self._awaited.pop(0)(reply)
             if side is not self._side:
-                return  # it has left this server
+                return  # the callback has closed the connection
 
     def _on_reply_sent(self, side: Endpoint, data: bytes) -> None:
         """Record the server's state as it sends a reply, and check a WAIT count right then."""
@@ -274,19 +274,17 @@ class SimClient:
     def problem(self) -> str:
         """Return the reason why the client was never served, or "" if it was."""
         if self._world.now_us < self.load.start_us:
-            return f"{self.name} did nothing: the run ended before its start"
+            return f"{self.name} did nothing: the run ended before its start time"
         if not self.connected:
-            return f"{self.name} never got a connection to {' or '.join(self.load.targets)}"
+            return f"{self.name} could never connect to {' or '.join(self.load.targets)}"
         errors = ", ".join(f"{kind} {count}" for kind, count in self.errors.items())
-        said = f", the servers replied: {errors}" if errors else ""
+        suffix = f"; error replies: {errors}" if errors else ""
         if not self.attempted:
-            return f"{self.name} could not write anything{said}"
+            return f"{self.name} could not write anything{suffix}"
         if not self.acknowledged:
-            return (
-                f"none of the {self.attempted} ledger writes of {self.name} was acknowledged{said}"
-            )
+            return f"none of the {self.attempted} writes of {self.name} was acknowledged{suffix}"
         if self.waits_asked > _UNANSWERED_WAITS_MAX and not self.waits:
-            return f"none of the {self.waits_asked} WAITs of {self.name} got a reply{said}"
+            return f"none of the {self.waits_asked} WAITs of {self.name} got a reply{suffix}"
         return ""
 
 

@@ -51,10 +51,10 @@ class Theme(enum.Enum):
 def random_scenario(seed: int) -> Scenario:
     """Return the random scenario for a seed. It must be run with that seed."""
     theme = next(theme for theme in Theme if seed % 10 in theme.value)
-    return _Draw(World(seed).stream("cluster"), theme).scenario(seed)
+    return _ScenarioGenerator(World(seed).stream("cluster"), theme).scenario(seed)
 
 
-class _Draw(Maintenance):
+class _ScenarioGenerator(Maintenance):
     """The random generator of one cluster scenario."""
 
     def __init__(self, rng: Random, theme: Theme) -> None:
@@ -152,9 +152,9 @@ class _Draw(Maintenance):
                 self.lag, self.lag, self.lose_permanently, *[self.lose_source] * 2
             )(time_us)
             return
-        moves: list[Episode] = [self.trade, *[self.rebalance] * 3, self.give_up]
+        moves: list[Episode] = [self.swap_slots, *[self.rebalance] * 3, self.cancel_migration]
         maintenance: list[Episode] = [
-            *(self.switch, self.rolling_restart) * 2,
+            *(self.manual_failover, self.rolling_restart) * 2,
             *(self.grow, self.shrink, self.rejoin, self.replace_disk, self.relocate),
             *(self.drain, self.move_and_lose, self.bump_epoch),
         ]
@@ -176,8 +176,8 @@ class _Draw(Maintenance):
         """Yield a real or apparent loss of a primary, and further faults during the election."""
         yield from self.one_of(
             *(self.lose_one, self.cut_off_one, self.isolate, self.move_and_lose) * 2,
-            *(self.lose_several, self.freeze, self.hang, self.rivals, self.lag),
-            *(self.switch, self.lose_source),
+            *(self.lose_several, self.freeze, self.hang, self.competing_failovers, self.lag),
+            *(self.manual_failover, self.lose_source),
         )(time_us)
         election_us = time_us + self.timeout_ms * US_PER_MS
         if self.chance(4):

@@ -1,7 +1,7 @@
 """A simulated cluster client that, like redis-py, learns slot owners and follows redirections.
 
 It uses the keys of one slot, and asks any node for CLUSTER SLOTS to find their owner. MOVED sends
-it to another node for good, and ASK for one operation; the redirected operation is sent again
+it to another node permanently, and ASK for one operation; the redirected operation is sent again
 there. If the connection is lost or the node cannot serve, it asks the next node.
 """
 
@@ -34,7 +34,7 @@ class SimClusterClient(SimClient):
     _follows_ask = False  # connected here because of an ASK
     _redirections = 0  # since the last operation that was served
     _sent: tuple[Operation, Callable[[Reply], None]]  # the last operation, and its callback
-    _again: Operation | None = None  # to resend once connected
+    _resend: Operation | None = None  # to resend once connected
     on_served: Callable[[SimClusterClient, ReplyPosition], None] | None = (
         None  # a write was acknowledged
     )
@@ -56,15 +56,15 @@ class SimClusterClient(SimClient):
     def opened(self, side: Endpoint) -> None:
         """Handle a new connection: ask for the slot's owner, or resend a redirected operation."""
         if self._owner is None:
-            self._ask([[b"CLUSTER", b"SLOTS"]], self._learn_owner)
+            self._ask([[b"CLUSTER", b"SLOTS"]], self._on_slots_reply)
             return
-        self._greet(side)
+        self._on_connected(side)
         self._ready = True
-        if self._again is not None:
-            again, self._again = self._again, None
-            self._ask(again, self._sent[1])
+        if self._resend is not None:
+            requests, self._resend = self._resend, None
+            self._ask(requests, self._sent[1])
 
-    def _learn_owner(self, reply: Reply) -> None:
+    def _on_slots_reply(self, reply: Reply) -> None:
         self._leave()
         for first, last, primary, *_ in reply if isinstance(reply, list) else ():
             if first <= self.load.slot <= last:
@@ -83,7 +83,7 @@ class SimClusterClient(SimClient):
         super().lost(side, reason)
 
     def _forget(self) -> None:
-        self._owner = self._again = None
+        self._owner = self._resend = None
         self._redirections = 0
 
     # Following redirections
@@ -126,5 +126,5 @@ class SimClusterClient(SimClient):
         self._leave()
         self._redirections, self._follows_ask = redirections, kind == "ASK"
         self._owner = owner if self._follows_ask else address
-        self._again = [_ASKING, *self._sent[0]] if self._follows_ask else self._sent[0]
+        self._resend = [_ASKING, *self._sent[0]] if self._follows_ask else self._sent[0]
         self._open(*address)

@@ -45,12 +45,12 @@ class ClusterFaults(FaultGenerator):
         """Kill several nodes at once: primaries, or a shard whose replicas return first."""
         if self.one_of(True, False, False):
             primary, *replicas = self.one_of(*self.shards)
-            yield from self.hurt(primary, "kill", time_us, 8000)
+            yield from self.inject(primary, "kill", time_us, 8000)
             for replica in replicas:
-                yield from self.hurt(replica, "kill", time_us, 500)
+                yield from self.inject(replica, "kill", time_us, 500)
             return
         for primary in {self.likely_primary(): None for _ in range(self.one_of(2, 2, 3))}:
-            yield from self.hurt(primary, "kill", time_us, 3000, 8000)
+            yield from self.inject(primary, "kill", time_us, 3000, 8000)
 
     def cut_off_one(self, time_us: int) -> Iterator[Step]:
         """Cut some links of one node, in one or both directions; its client still reaches it."""
@@ -81,7 +81,7 @@ class ClusterFaults(FaultGenerator):
             yield Step(time_us, ("partition", primary, ",".join(others)))
             yield Step(self.until(back_us, 1000), ("heal",))
 
-    def rivals(self, time_us: int) -> Iterator[Step]:
+    def competing_failovers(self, time_us: int) -> Iterator[Step]:
         """Force two replicas to fail over at once; sometimes crash a voter meanwhile."""
         mode = self.one_of("FORCE", "FORCE", "TAKEOVER")
         for node in self.rng.sample([node for shard in self.shards for node in shard[1:]], 2):
@@ -114,7 +114,7 @@ class ClusterFaults(FaultGenerator):
         """Briefly crash a likely voter or fill its disk, possibly while it saves its vote."""
         node = self.likely_primary()
         how = self.one_of("kill", "power-off", "cut-write", "fill-disk")
-        yield from self.hurt(node, how, time_us, 40, 400, 4000)
+        yield from self.inject(node, how, time_us, 40, 400, 4000)
 
     def slow_links(self, time_us: int) -> Iterator[Step]:
         """Delay traffic from other shards to some nodes, then between some primaries."""

@@ -23,7 +23,7 @@ all routes work, and the operator sends nothing. ``repair`` waits until the firs
 
 At T = 5 s that is 13.75 s for the owners and 23.75 s for service. Two cases add to a bound:
 
-- A primary is gone for good, so an election is needed: 1.5 T to detect it, 2 T for which voters
+- A primary is lost permanently, so an election is needed: 1.5 T to detect it, 2 T for which voters
   refuse a second replica, and the longest backoff between attempts, 4 max(2 s, 2 T).
 - Writes are paused for a planned failover or a slot migration: the limit of that pause.
 
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
 
 _SLACK_MS: Final = 600  # for the delays of the network, and the period of these checks
-_AGAIN_US: Final = 2 * US_PER_S  # how often a cluster that is in order is checked
+_HEALTHY_PERIOD_US: Final = 2 * US_PER_S  # how often a cluster that is healthy is checked
 _HARMLESS: Final = ("start", "resume", "repair")  # steps that count by their effect only
 
 
@@ -87,8 +87,8 @@ class Liveness:
         self._checked_us = -1
         self._held_us: dict[str, int] = {}  # when each property was last true
         self._unassigned = 0 if run.scenario.shards else ALL  # slots that need no owner
-        self._expelled: set[str] = set()  # IDs that some node was told to forget
-        self._invited: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
+        self._forgotten: set[str] = set()  # IDs that some node was told to forget
+        self._introduced: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
         self._imports: dict[tuple[str, int], int] = {}  # by node and slot: the life of the mark
         for node in self._nodes.values():
             node.on_command = self._on_command
@@ -116,14 +116,14 @@ class Liveness:
         self._disturb()
         cluster = node.cluster
         if verb == b"MEET":
-            self._invited.add(cluster.myself.id)
+            self._introduced.add(cluster.myself.id)
         elif verb == b"SETSLOT" and args[1:] and args[0].isdigit():
             if args[1] == b"IMPORTING" and not cluster.myself.is_replica:
                 self._imports[node.name, int(args[0])] = node.life
             elif args[1] == b"STABLE":
                 self._imports.pop((node.name, int(args[0])), None)
         elif verb == b"FORGET" and args:
-            self._expelled.add(node_id := argv[2].decode("latin-1"))
+            self._forgotten.add(node_id := argv[2].decode("latin-1"))
             self._unassigned |= cluster.nodes[node_id].slots if node_id in cluster.nodes else 0
         elif verb in (b"FLUSHSLOTS", b"RESET"):
             self._unassigned |= cluster.myself.slots
@@ -141,7 +141,7 @@ class Liveness:
                 del self._imports[name, slot]
         if not self._faults.is_whole or any(node.booted_us > self._checked_us for node in nodes):
             self._disturb()
-        elif self.healthy_since_us >= 0 and now_us < self._checked_us + _AGAIN_US:
+        elif self.healthy_since_us >= 0 and now_us < self._checked_us + _HEALTHY_PERIOD_US:
             return
         self._checked_us = now_us
         if self._disturbed_us == now_us or not (members := self._members()):
@@ -153,24 +153,24 @@ class Liveness:
             "agreement": survey.agreement(),
         }
         for kind, problem in problems.items():
-            self._judge(kind, problem, survey)
+            self._check_bound(kind, problem, survey)
         if any(problems.values()):
             self.healthy_since_us = self.last_healthy_since_us = -1
         elif self.healthy_since_us < 0:
             self.healthy_since_us = self.last_healthy_since_us = now_us
             self._unassigned &= survey.unclaimed
 
-    def _judge(self, kind: str, problem: str, survey: _Survey) -> None:
+    def _check_bound(self, kind: str, problem: str, survey: _Survey) -> None:
         now_us, held_us = self._world.now_us, self._held_us.get(kind, -1)
         if not problem:
             self._run.checkers.checks_made[kind] += held_us < self._disturbed_us
-            self._held_us[kind] = now_us + (_AGAIN_US if self.healthy_since_us >= 0 else 0)
+            self._held_us[kind] = now_us + (_HEALTHY_PERIOD_US if self.healthy_since_us >= 0 else 0)
             return
         spent_us = now_us - max(held_us, self._disturbed_us)
         bound_us = (survey.bound_ms(kind) + _SLACK_MS) * US_PER_MS
         if spent_us > bound_us:
-            said = f"for {seconds(spent_us)} without a fault (the bound is {seconds(bound_us)})"
-            self._run.checkers.fail(kind, f"{said}: {problem}")
+            duration = f"for {seconds(spent_us)} without a fault (the bound is {seconds(bound_us)})"
+            self._run.checkers.fail(kind, f"{duration}: {problem}")
 
     def _members(self) -> dict[str, SimClusterNode]:
         """Return the running nodes that belong to the cluster, by ID."""
@@ -179,13 +179,15 @@ class Liveness:
         def has_joined(node_id: str) -> bool:
             # A MEET whose handshake is cut by a fault has to be repeated by the operator.
             others = (node for other_id, node in nodes.items() if other_id != node_id)
-            return node_id not in self._invited or any(node_id in n.cluster.nodes for n in others)
+            return node_id not in self._introduced or any(
+                node_id in n.cluster.nodes for n in others
+            )
 
         return {
             node_id: node
             for node_id, node in nodes.items()
             if node.state is ProcessState.UP
-            and node_id not in self._expelled
+            and node_id not in self._forgotten
             and has_joined(node_id)
         }
 
@@ -193,7 +195,7 @@ class Liveness:
         """Return the slots that may stay unclaimed, because only an operator can assign them."""
         exempt, electable = self._unassigned, 0
         for node in self._nodes.values():
-            if node.cluster.myself.id in self._expelled:
+            if node.cluster.myself.id in self._forgotten:
                 exempt |= node.cluster.myself.slots
         for node in members.values():
             voters = node.cluster.voters()
@@ -251,11 +253,13 @@ class _Survey:
                 known = node.cluster.nodes.get(myself.id)
                 believed = 0 if known is None else known.slots & ~self.unclaimed
                 if differing := believed ^ myself.slots:
-                    return f"{owner.name} and {node.name} differ about {describe(differing)}"
+                    return (
+                        f"{owner.name} and {node.name} disagree about slots {describe(differing)}"
+                    )
             for slot, member in owner.cluster.migrating.items():
                 target = self._members.get(member.id)
                 if target and self._has_mark(target, slot) and slot not in target.cluster.importing:
-                    return f"for slot {slot}, {owner.name} says ASK and {target.name} says MOVED"
+                    return f"slot {slot}: {owner.name} replies ASK, {target.name} replies MOVED"
         return ""
 
     def service(self) -> str:
@@ -267,7 +271,7 @@ class _Survey:
                 node.engine.config.cluster_require_full_coverage or present < majority(len(voters))
             )
             if not cluster.is_ok and not is_blocked:
-                return f"{node.name} serves no clients"
+                return f"{node.name} is not in the state ok"
             if cluster.myself.is_voter and not is_blocked and _pause_ms(node):
                 return f"{node.name} pauses writes"
         return ""

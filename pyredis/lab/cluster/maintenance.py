@@ -42,11 +42,11 @@ class Maintenance(ClusterFaults):
 
     # Slots
 
-    def _move(self, time_us: int, slot: int, target: str, is_whole: bool) -> Step:
-        """Migrate a client's slot, sometimes with its neighbors: atomically if ``is_whole``."""
+    def _move(self, time_us: int, slot: int, target: str, is_atomic: bool) -> Step:
+        """Migrate a client's slot, sometimes with its neighbors: atomically if ``is_atomic``."""
         self.owners[slot] = target
         last = slot + self.chance(8) * self.one_of(1, 3)
-        if is_whole:
+        if is_atomic:
             return _command(time_us, target, f"CLUSTER MIGRATION IMPORT {slot} {last}")
         return Step(time_us, ("reshard", f"{slot}-{last}", "to", target))
 
@@ -66,13 +66,13 @@ class Maintenance(ClusterFaults):
         if self.chance(2):
             yield from self.bump_epoch(self.soon(time_us, gap_ms, 300))
 
-    def trade(self, time_us: int) -> Iterator[Step]:
+    def swap_slots(self, time_us: int) -> Iterator[Step]:
         """Start atomic migrations in parallel that swap or rotate slots between primaries."""
         slots = self.rng.sample(sorted(self.owners), self.one_of(2, 2, 3))
         targets = [self.owners[slot] for slot in (slots[-1], *slots[:-1])]
         owners = dict(self.owners)
         for slot, target in zip(slots, targets, strict=True):
-            yield self._move(time_us, slot, target, is_whole=True)
+            yield self._move(time_us, slot, target, is_atomic=True)
         self.owners = owners  # nodes that are asked in both directions at once may refuse
 
     def move_and_lose(self, time_us: int) -> Iterator[Step]:
@@ -92,12 +92,12 @@ class Maintenance(ClusterFaults):
         words = "reshard", f"{slot}-{slot}", "to", self._other_primary(slot)
         return Step(time_us, (*words, "steps", str(self.one_of(*commands))))
 
-    def give_up(self, time_us: int) -> Iterator[Step]:
+    def cancel_migration(self, time_us: int) -> Iterator[Step]:
         """Cancel a migration; or interrupt one, and then abort it, fix it, or leave it open."""
         slot = self.one_of(*self.owners)
         if self.chance(4):
             source, target = self.owners[slot], self._other_primary(slot)
-            yield self._move(time_us, slot, target, is_whole=True)
+            yield self._move(time_us, slot, target, is_atomic=True)
             canceler = self.one_of(source, target)
             yield _command(self.soon(time_us, 5, 40), canceler, "CLUSTER MIGRATION CANCEL ALL")
             return
@@ -109,7 +109,7 @@ class Maintenance(ClusterFaults):
         """Kill a primary after it has migrated keys of a slot that it still owns."""
         slot = self.one_of(*self.owners)
         yield self._interrupt(time_us, slot, 4)
-        yield from self.hurt(self.owners[slot], "kill", time_us + 100 * US_PER_MS, 8000)
+        yield from self.inject(self.owners[slot], "kill", time_us + 100 * US_PER_MS, 8000)
 
     def bump_epoch(self, time_us: int) -> Iterator[Step]:
         """Send CLUSTER BUMPEPOCH to one or two primaries."""
@@ -118,7 +118,7 @@ class Maintenance(ClusterFaults):
 
     # Roles
 
-    def switch(self, time_us: int) -> Iterator[Step]:
+    def manual_failover(self, time_us: int) -> Iterator[Step]:
         """Start one or two manual failovers, sometimes with a slow network or a fault."""
         primary, *replicas = self.one_of(*self.shards)
         replica = self.one_of(*replicas)
@@ -132,7 +132,7 @@ class Maintenance(ClusterFaults):
         fault = self.one_of("", "", "", "node", "link")
         if fault == "node":
             how = self.one_of("kill", "pause", "power-off")
-            yield from self.hurt(self.one_of(primary, replica), how, fault_us, 1000, 7000)
+            yield from self.inject(self.one_of(primary, replica), how, fault_us, 1000, 7000)
         elif fault == "link":
             yield from self.cut_off(self.one_of(primary, replica), fault_us, (1000, 7000))
 
@@ -200,7 +200,7 @@ class Maintenance(ClusterFaults):
         """Give one or two hosts new addresses, while they run or with a restart."""
         for node in self.rng.sample(self.nodes, self.one_of(1, 1, 2)):
             if self.chance(2):
-                yield from self.hurt(node, "kill", time_us, 200, 3000)
+                yield from self.inject(node, "kill", time_us, 200, 3000)
             yield from self._readdress(time_us, node)
 
     def _readdress(self, time_us: int, node: str) -> Iterator[Step]:

@@ -1,12 +1,12 @@
 """The operator of a cluster: the actions of a scenario that consist of many commands.
 
     reshard 0-99 to b1    moves slots key by key to the shard of b1
-    abort 0-99            gives up such moves, if no key has moved yet
+    abort 0-99            cancels such moves, if no key has moved yet
     fix                   redis-cli --cluster fix
     add-node x            introduces x as a primary without slots
     add-replica x to b1   introduces x as a replica in the shard of b1
     del-node x            has all nodes forget x, and resets x
-    repair                waits for the liveness checks, then puts everything in order
+    repair                waits for the liveness checks, then fixes what is left
     ... steps 3           sends only the first three commands, as if the tool had been killed
 
 Each command is sent when the one before has been answered. If a node refuses or does not answer,
@@ -48,7 +48,7 @@ _REPAIR_ROUNDS: Final = 8
 
 
 def plan(site: OperatorContext, words: tuple[str, ...]) -> Work:
-    """Return the procedure for a scenario action. It raises Stop if it cannot finish."""
+    """Return the procedure for a scenario action. It raises ProcedureError if it cannot finish."""
     verb, *args = words
     procedures: dict[str, Callable[[], Work]] = {
         "reshard": lambda: resharding.reshard(site, members(parse(args[0])), args[2]),
@@ -105,7 +105,7 @@ def _add_node(site: OperatorContext, name: str) -> Work:
         raise ProcedureError("there is no other primary")
     view = site.view(name)
     if len(view.known) > 1:
-        raise ProcedureError(f"{name} is not empty")
+        raise ProcedureError(f"{name} already knows other nodes")
     yield name, f"CLUSTER MEET {site.address(others[0])}"
     for _ in range(_JOIN_WAITS):
         yield WAIT
@@ -126,7 +126,7 @@ def _delete_node(site: OperatorContext, name: str) -> Work:
     leaving, others = site.view(name), site.members()
     others.pop(name, None)
     if leaving.slots:
-        raise ProcedureError(f"{name} is not empty")
+        raise ProcedureError(f"{name} still has slots")
     for other, view in others.items():
         if view.primary_id == leaving.id:
             yield from _attach(site, other)
@@ -195,7 +195,7 @@ def _repair(site: OperatorContext) -> Work:
         except ProcedureError as error:
             site.run.remark(f"repair: {error}")
         yield WAIT
-    raise ProcedureError(f"the cluster is not in order after {_REPAIR_ROUNDS} rounds")
+    raise ProcedureError(f"the cluster is not repaired after {_REPAIR_ROUNDS} rounds")
 
 
 def _replace_lost_nodes(site: OperatorContext, stale: dict[str, int]) -> Work:

@@ -19,7 +19,7 @@ Request = tuple[str, ...]
 """The name of a node, then one or more commands. They are pipelined; the last reply counts."""
 
 Work = Generator[Request, Any, None]
-"""A procedure. If a node replies with an error or not at all, its ``yield`` raises an error."""
+"""A procedure. Its ``yield`` raises ProcedureError after an error reply or a timeout."""
 
 WAIT: Final[Request] = ()
 """Sends nothing, and resumes the procedure ``WAIT_MS`` later."""
@@ -64,13 +64,15 @@ class OperatorContext(NamedTuple):
         return {name: view for name, view in self.members().items() if not view.is_replica}
 
     def view(self, name: str) -> NodeView:
-        """Return the view of a node. Raises Stop if the node is down."""
+        """Return the view of a node. Raises ProcedureError if the node is down."""
         if (view := self.views().get(name)) is None:
             raise ProcedureError(f"{name} is down")
         return view
 
     def primary_of(self, name: str) -> str:
-        """Return the name of the primary of a node's shard. Raises Stop if it is not running."""
+        """Return the name of the primary of a node's shard. Raises ProcedureError if it is not
+        running.
+        """
         view = self.view(name)
         for primary, other in self.primaries().items():
             if other.id == (view.primary_id or view.id):

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 def initial_files(run: RealRun, name: str) -> dict[str, str]:
     """Return a node's initial files by name: a ``nodes.conf`` if it is in the initial cluster."""
     content = bootstrap.initial_nodes_conf(run, name, PORT)
-    if name in run.setup.programs:  # Redis 7.0 would take the id of a shard for a host name
+    if name in run.setup.programs:  # Redis 7.0 would read the shard ID as a host name
         content = re.sub(r",,shard-id=\w+", "", content)
     return {"nodes.conf": content} if content else {}
 

@@ -37,7 +37,7 @@ def reshard(site: OperatorContext, slots: Iterable[int], node: str) -> Work:
         views = site.primaries()
         owners = _owners(views, slot)
         if any(slot in view.importing for name, view in views.items() if name != target):
-            site.run.remark(f"reshard: slot {slot} is on its way to another node, and is left out")
+            site.run.remark(f"reshard: slot {slot} is migrating to another node, and is skipped")
         elif len(owners) == 1 and owners != [target]:
             yield from _move_slot(site, slot, owners[0], target)
 
@@ -76,7 +76,7 @@ def _move_slot(
 def _move_keys(
     site: OperatorContext, slot: int, source: str, target: str, replaces: bool = False
 ) -> Work:
-    """Move all keys of a slot. Without ``replaces``, a key with two values raises Stop."""
+    """Move all keys of a slot. Without ``replaces``, conflicting values raise ProcedureError."""
     migrate = f'MIGRATE {site.address(target)} "" 0 1000'
     while keys := (yield from _keys(source, slot, _KEYS_AT_ONCE)):
         names = " ".join(keys)
@@ -97,7 +97,7 @@ def _keys(node: str, slot: int, count: int) -> Generator[Request, Any, list[str]
 
 
 def _compare_values(source: str, target: str, names: str) -> Work:
-    """Raise Stop if a key exists on both nodes with different values."""
+    """Raise ProcedureError if a key exists on both nodes with different values."""
     ours = yield source, f"DEBUG DIGEST-VALUE {names}"
     theirs = yield target, f"DEBUG DIGEST-VALUE {names}"
     for pair in zip(ours, theirs, strict=True):
@@ -127,7 +127,7 @@ def _fix_slot(site: OperatorContext, views: Mapping[str, NodeView], slot: int) -
     counts: dict[str, int] = {}
     for name in views:
         counts[name] = yield name, f"CLUSTER COUNTKEYSINSLOT {slot}"
-    # The tool takes every node with keys for an owner.
+    # The tool treats every node with keys as an owner.
     owners = [name for name, view in views.items() if view.slots >> slot & 1 or counts[name]]
     migrating = [name for name, view in views.items() if slot in view.migrating]
     importing = [name for name, view in views.items() if slot in view.importing]
@@ -183,7 +183,7 @@ def _finish_move(
             yield name, f"CLUSTER SETSLOT {slot} STABLE"
 
 
-# By hand
+# Manual repair
 
 
 def close_open_slots(site: OperatorContext) -> Work:
@@ -194,25 +194,25 @@ def close_open_slots(site: OperatorContext) -> Work:
         if len(owners) != 1:
             continue  # the nodes have not agreed yet
         (owner,) = owners
-        strangers = [
+        non_owners = [
             name
             for name, view in views.items()
             if name != owner and (slot in view.importing or view.count_keys(slot))
         ]
-        if len(strangers) == 1 and slot in views[owner].migrating:
-            yield from _move_slot(site, slot, owner, strangers[0], replaces=True)
+        if len(non_owners) == 1 and slot in views[owner].migrating:
+            yield from _move_slot(site, slot, owner, non_owners[0], replaces=True)
             continue
         yield owner, f"CLUSTER SETSLOT {slot} STABLE"  # a migrating node accepts no keys
-        for name in strangers:
+        for name in non_owners:
             yield name, f"CLUSTER SETSLOT {slot} IMPORTING {views[owner].id}"
             yield from _drop_duplicates(slot, name, owner)
             yield from _move_keys(site, slot, name, owner, replaces=True)
             yield name, f"CLUSTER SETSLOT {slot} STABLE"
 
 
-def _drop_duplicates(slot: int, stranger: str, owner: str) -> Work:
-    """Delete from the non-owner ``stranger`` each key of the slot that the owner also has."""
-    theirs = yield from _keys(stranger, slot, _ALL_KEYS)
+def _drop_duplicates(slot: int, non_owner: str, owner: str) -> Work:
+    """Delete from ``non_owner`` each key of the slot that the owner also has."""
+    theirs = yield from _keys(non_owner, slot, _ALL_KEYS)
     used = yield from _keys(owner, slot, _ALL_KEYS)
     for key in sorted(set(theirs) & set(used)):
-        yield stranger, "ASKING", f"DEL {key}"
+        yield non_owner, "ASKING", f"DEL {key}"

@@ -172,14 +172,14 @@ class SimChildren:
             self._world.after(wait_us, self._progress, number, piece + 1)
             return
         self._number = 0
-        well = self._succeeded
+        succeeded = self._succeeded
         try:
             steps, self._steps = self._steps, []
             for step in steps:
                 step()
         except OSError:
-            well = False
-        self._end = ChildEnd(0 if well else 1)
+            succeeded = False
+        self._end = ChildEnd(0 if succeeded else 1)
         if pipe is not None:
             self._call_reader_soon()
 

@@ -148,7 +148,7 @@ class SimNode:
         self.booted_us = 0  # when the last life began
         self.ended_us = 0  # when it ended
         self.paused_us = self.resumed_us = 0  # when its last pause began, and ended
-        self.end = "it was never started"  # how the last life ended
+        self.end = "never started"  # how the last life ended
         self.last_command_us = -1  # when the scenario last gave it a command
         self.fault_free_us = 0  # the time from which no fault affects it; during a fault, its start
         self.exited_unexpectedly = False  # no fault, command or signal has ended it
@@ -327,9 +327,7 @@ class SimNode:
     # Batches
 
     def later(self, call: Callable[..., None], *args: Any) -> None:
-        """Run ``call(*args)`` in a batch as soon as the process can run; drop it if the process
-        ends.
-        """
+        """Run ``call(*args)`` in a batch as soon as the process can run, unless it exits first."""
         if self.state is _UP and not self._is_held:
             if not self._in_batch:
                 self._run_batch(call, *args)

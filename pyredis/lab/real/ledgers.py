@@ -19,7 +19,7 @@ from pyredis.lab.real.servers import Servers
 
 def lost_writes(servers: Servers, client: SimClient) -> list[LostWrites] | None:
     """Return a client's lost writes, or None if no primary can be queried."""
-    marks = dict(client.acknowledged)  # it goes on writing while the servers are asked
+    marks = dict(client.acknowledged)  # the client keeps writing during the queries
     if not marks:
         return []
     key = client.ledger.decode()
@@ -37,7 +37,7 @@ def lost_writes(servers: Servers, client: SimClient) -> list[LostWrites] | None:
 
 
 def _read_on_primaries(servers: Servers, key: str) -> dict[str, bytes]:
-    asking = [["ASKING"]] if servers.scenario.is_cluster else []  # its slot may be on its way
+    asking = [["ASKING"]] if servers.scenario.is_cluster else []  # the slot may be migrating
     found = {}
     for name in servers.scenario.nodes:
         role, *_, value = servers.ask_all(name, [["ROLE"], *asking, ["GET", key]])

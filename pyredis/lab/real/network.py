@@ -19,7 +19,7 @@ from pyredis.lab.world.world import World
 
 
 class RealNetwork:
-    """All proxies and their connections; the counterpart of the simulator's ``Network``."""
+    """All proxies and their connections; the counterpart of ``SimNetwork``."""
 
     def __init__(
         self,
@@ -96,16 +96,14 @@ class RealNetwork:
         for side in list(self.sides):
             side.close()
 
-    # What clients use
+    # The interface that clients use
 
     def host(self, name: str) -> RealHost:
         """Return the host with this name."""
         return self.addresses[name]
 
     def connect(self, client: Any, source: RealHost, target: str, port: int) -> RealEndpoint:
-        """Connect a client to a node name from the scenario, or to an address from a server's
-        reply.
-        """
+        """Connect a client to a node, given by name or by an address from a server's reply."""
         host = self.addresses.find(target)
         return RealEndpoint(
             self, client, source, host, PORT if host and host.name == target else port
@@ -113,7 +111,7 @@ class RealNetwork:
 
 
 class RealEndpoint(asyncio.Protocol):
-    """A client's real connection; it stands in for the simulator's ``Side`` at both ends."""
+    """A client's real connection; it stands in for both ends of a simulated connection."""
 
     def __init__(
         self, network: RealNetwork, client: Any, source: RealHost, host: RealHost | None, port: int

@@ -69,13 +69,13 @@ class ProxyLink:
     """One connection through a proxy."""
 
     def __init__(
-        self, network: RealNetwork, proxy: Proxy, near: socket.socket, address: str
+        self, network: RealNetwork, proxy: Proxy, downstream: socket.socket, address: str
     ) -> None:
         caller = network.addresses.find(address)
         self.ends = (caller.name if caller else address, proxy.host.name)
         self._name = f"{'-'.join(self.ends)}#{next(network.numbers)}"
         self._network = network
-        self._sockets = near, socket.socket()
+        self._sockets = downstream, socket.socket()
         for sock in self._sockets:
             sock.setblocking(False)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -94,27 +94,29 @@ class ProxyLink:
         for sock in self._sockets:
             sock.close()
         if not task.cancelled():
-            task.result()  # a defect of the lab goes to the handler of the loop
+            task.result()  # pass a bug in the lab to the loop's exception handler
 
     async def _serve(self, proxy: Proxy, address: str) -> None:
-        (near, far), (source, target) = self._sockets, self.ends
-        proxy.limit(far)
-        far.bind((address, 0))
+        (downstream, upstream), (source, target) = self._sockets, self.ends
+        proxy.limit(upstream)
+        upstream.bind((address, 0))
         try:
-            await self._pass(source, target, 0)
-            await self._pass(target, source, 0)
-            await self._network.loop.sock_connect(far, (proxy.host.private_address, proxy.port))
+            await self._transit(source, target, 0)
+            await self._transit(target, source, 0)
+            await self._network.loop.sock_connect(
+                upstream, (proxy.host.private_address, proxy.port)
+            )
             self._network.note("open", self._name, source, target)
             async with asyncio.TaskGroup() as both:
-                both.create_task(self._copy(near, far, source, target))
-                both.create_task(self._copy(far, near, target, source))
+                both.create_task(self._copy(downstream, upstream, source, target))
+                both.create_task(self._copy(upstream, downstream, target, source))
         except* (ConnectionError, TimeoutError):
             self.reset()
 
     async def _copy(
         self, reader: socket.socket, writer: socket.socket, source: str, target: str
     ) -> None:
-        """Copy one direction. Its end travels behind the last byte, and ends the connection."""
+        """Forward one direction. EOF is delayed like data, and then closes the connection."""
         network = self._network
         size = min(_CHUNK_BYTES, network.settings.window_bytes)
         while True:
@@ -122,7 +124,7 @@ class ProxyLink:
                 data = await network.loop.sock_recv(reader, size)
             except ConnectionError:
                 data = b""
-            await self._pass(source, target, len(data))
+            await self._transit(source, target, len(data))
             if not data:
                 self._task.cancel()
                 return
@@ -132,8 +134,8 @@ class ProxyLink:
             except ConnectionError:
                 return  # the other direction ends when it has delivered what was sent before
 
-    async def _pass(self, source: str, target: str, size: int) -> None:
-        """Wait until so many bytes have come over a route. Raises TimeoutError."""
+    async def _transit(self, source: str, target: str, size: int) -> None:
+        """Wait for as long as ``size`` bytes need on a route. Raises TimeoutError."""
         network = self._network
         route = network.route(source, target)
         retry_s, left_s = _FIRST_RETRY_S, network.settings.give_up_us / US_PER_S

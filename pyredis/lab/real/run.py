@@ -38,7 +38,7 @@ from pyredis.lab.real.servers import CONFIG_FILE, START_S, Servers
 from pyredis.lab.real.world import RealWorld
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
-from pyredis.lab.scenario.groups import aimed
+from pyredis.lab.scenario.groups import resolve_target
 from pyredis.lab.scenario.model import CLIENT_COUNTERS, OPERATIONS, Expectation, Scenario, Step
 from pyredis.lab.scenario.render import render, show_action, show_expectation
 from pyredis.lab.scenario.shards import disagreement
@@ -46,27 +46,33 @@ from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_S, World
 
-_IMPOSSIBLE: Final = {
+_UNSUPPORTED: Final = {
     "clock": "all processes have the same clock",
     "drift": "all processes have the same clock",
     "slow-disk": "the disk cannot be slowed down",
     "cut-write": "the disk cannot lose power",
-    "delay": "the proxies delay all routes alike",
+    "delay": "the proxies apply the same delay to all routes",
     "new-address": "a process keeps the address that it listens on",
     **dict.fromkeys(
         ("slow-resolver", "break-resolver", "repair-resolver"), "the hosts have no names"
     ),
 }
-_UNKNOWN: Final = ("unexplained-writes", "unavailable-writes", "split-writes", "checks", "settled")
+_SIMULATOR_ONLY: Final = (
+    "unexplained-writes",
+    "unavailable-writes",
+    "split-writes",
+    "checks",
+    "settled",
+)
 """Conditions that only the simulator can evaluate."""
-_FOLLOWING: Final = ("replicaof", "slaveof")
+_REPLICA_DIRECTIVES: Final = ("replicaof", "slaveof")
 _STOPPING_ACTIONS: Final = ("kill", "power-off", "stop", "restart", "pause")
 """The actions before which a server's sync counters are read."""
 _POLL_S: Final = 0.1
 _PROGRESS_S: Final = 5.0
 _HANDSHAKE_S: Final = 10.0
 _OPERATION_S: Final = 10.0
-_NO_PRIMARY: Final = "no primary can be asked for the writes of {}"
+_NO_PRIMARY: Final = "cannot check the writes of {}: no primary is reachable"
 
 
 class SimulationOnlyError(Exception):
@@ -90,10 +96,10 @@ class Setup:
     """The options for running a scenario on real processes."""
 
     kind: RealKind | None = None  # not needed for plain replication
-    programs: Mapping[str, Sequence[str]] = field(default_factory=dict)  # other than pyredis
-    keep: Path | None = None  # the folder in which the files of the servers stay
+    programs: Mapping[str, Sequence[str]] = field(default_factory=dict)  # by host name
+    keep: Path | None = None  # the directory in which to keep the servers' files
     patience_s: float = 0.0
-    on_progress: Callable[[str], None] | None = None  # gets a line every few seconds
+    on_progress: Callable[[str], None] | None = None  # called with a status every few seconds
 
 
 def check_possible(scenario: Scenario) -> None:
@@ -101,18 +107,20 @@ def check_possible(scenario: Scenario) -> None:
     if sys.platform != "linux":
         raise SimulationOnlyError("real processes need Linux, where all of 127.0.0.0/8 can be used")
     if len(scenario.machines) + len(scenario.loads) > HOSTS_MAX:
-        raise SimulationOnlyError(f"there are real addresses for {HOSTS_MAX} servers and clients")
+        raise SimulationOnlyError(f"real processes support at most {HOSTS_MAX} servers and clients")
     if re.search(r"\{\w+\.(ip6|host\}\.)", render(scenario)):
         raise SimulationOnlyError(
             "the hosts of real processes have neither names nor IPv6 addresses"
         )
     for step in scenario.steps:
-        what, why = step.words[0], _IMPOSSIBLE.get(step.words[0])
+        what, why = step.words[0], _UNSUPPORTED.get(step.words[0])
         if "announce-hostnames" in step.words:
             what, why = "announce-hostnames", "the hosts have no names that could be resolved"
         if why:
             place = f"line {step.line}" if step.line else "random faults"
-            raise SimulationOnlyError(f"{place}: no {what!r} on real processes: {why}")
+            raise SimulationOnlyError(
+                f"{place}: {what!r} is not supported on real processes: {why}"
+            )
 
 
 def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = None) -> Outcome:
@@ -141,9 +149,7 @@ def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = 
 
 
 class RealRun(Servers):
-    """A run of a scenario on real processes, with its steps and clients. It implements
-    ``RunQueries``.
-    """
+    """A run of a scenario on real processes. It implements ``RunQueries``."""
 
     def __init__(
         self,
@@ -161,13 +167,15 @@ class RealRun(Servers):
         self._outcome = Outcome(seed, scenario)
         self._clients: list[SimClient] = []
         self._replies: dict[str, Reply] = {}
-        self._connections: dict[str, Connection] = {}  # those that have a name
-        self._commands: set[asyncio.Task[None]] = set()  # that wait for replies
+        self._connections: dict[str, Connection] = {}  # named connections, such as a/me
+        self._commands: set[asyncio.Task[None]] = set()  # commands that await replies
         self._operations: deque[Iterator[None]] = deque()
-        self._restarting: set[str] = set()  # are started as soon as they are down
-        self._undecided = [each for each in scenario.expectations if each.words[0] not in _UNKNOWN]
+        self._restarting: set[str] = set()  # servers to start as soon as they have exited
+        self._undecided = [
+            each for each in scenario.expectations if each.words[0] not in _SIMULATOR_ONLY
+        ]
         self._outcome.remarks += (
-            f"not known of real processes: {show_expectation(each)}"
+            f"cannot be checked on real processes: {show_expectation(each)}"
             for each in scenario.expectations
             if each not in self._undecided
         )
@@ -184,7 +192,7 @@ class RealRun(Servers):
             self._start_servers()
             self._start_clients()
         try:
-            self._play()
+            self._run_timeline()
         except StartError as error:
             self._report("start", str(error))
         except Exception as error:
@@ -200,7 +208,7 @@ class RealRun(Servers):
         for connection in self._connections.values():
             connection.close()
 
-    # The beginning
+    # Startup
 
     def _start_servers(self) -> None:
         """Start primaries first and Sentinels last, so that a slow start causes no failover."""
@@ -211,13 +219,17 @@ class RealRun(Servers):
             self._install(name, is_first=True)
         members = [name for shard in scenario.shards for name in shard]
         replicas = [name for shard in scenario.shards for name in shard[1:]] + [
-            each.node for each in scenario.config if each.text.split()[0] in _FOLLOWING
+            each.node for each in scenario.config if each.text.split()[0] in _REPLICA_DIRECTIVES
         ]
         for names in ([name for name in scenario.nodes if name not in replicas], replicas):
-            is_whole = self._start_together(names)
-            if members and is_whole and (why := self._await(lambda: disagreement(self, members))):
-                raise StartError(f"the cluster does not come together: {why}")
-        if scenario.sentinels:  # those of Redis look for new replicas only every ten seconds
+            is_complete = self._start_together(names)
+            if (
+                members
+                and is_complete
+                and (why := self._await(lambda: disagreement(self, members)))
+            ):
+                raise StartError(f"the cluster did not form: {why}")
+        if scenario.sentinels:  # Redis' Sentinel looks for new replicas only every ten seconds
             self._await(lambda: self._unconnected(replicas), _HANDSHAKE_S)
             self._start_together(scenario.sentinels)
 
@@ -256,7 +268,7 @@ class RealRun(Servers):
 
     # Time
 
-    def _play(self) -> None:
+    def _run_timeline(self) -> None:
         """Advance through the scenario; at each time, run the steps, then check conditions."""
         end_us = self.scenario.end_us
         spans = [_span(each) for each in self._undecided if each.time_us is not None]
@@ -266,34 +278,32 @@ class RealRun(Servers):
         for time_us in sorted(steps):
             coming = (at for at in steps if at >= time_us and steps[at])
             self.world.next_step_us = min(coming, default=NEVER_US)
-            if not self._go_to(time_us):
+            if not self._advance_to(time_us):
                 break
-            self._take_steps(steps[time_us])
+            self._run_steps(steps[time_us])
             self._check(time_us)
         self.world.next_step_us = NEVER_US
         last, self._undecided = self._undecided, []
         while last and self._outcome.succeeded:
             each = last.pop(0)
-            self._await(partial(self._why_not, each), (each.within_us or 0) / US_PER_S)
+            self._await(partial(self._failure_reason, each), (each.within_us or 0) / US_PER_S)
             self._decide(each)
         self._undecided = last
 
-    def _go_to(self, time_us: int) -> bool:
-        """Wait until ``time_us``, checking conditions meanwhile. Return False if the run ends
-        first.
-        """
+    def _advance_to(self, time_us: int) -> bool:
+        """Wait until ``time_us`` while checking conditions. Return False if the run ends first."""
         while self._outcome.succeeded:
             is_open = any(each.time_us is not None for each in self._undecided)
             if time_us > self.scenario.end_us and not is_open:
                 break
             left_s = (time_us - self.world.now_us) / US_PER_S
-            self._pass(min(left_s, _POLL_S))
+            self._wait(min(left_s, _POLL_S))
             if self.world.now_us >= time_us:
                 return True
             self._check(min(self.world.now_us, time_us - 1))
         return False
 
-    def _pass(self, seconds: float) -> None:
+    def _wait(self, seconds: float) -> None:
         """Wait for ``seconds`` of real time, advancing operator actions and pending restarts."""
         end_s = self._loop.time() + seconds
         while self._operations:
@@ -310,31 +320,33 @@ class RealRun(Servers):
         with self.world.stopped():
             self.await_starts()
 
-    def _await(self, why_not: Callable[[], str], seconds: float = START_S) -> str:
-        """Poll ``why_not`` until it returns "" or ``seconds`` pass; return its last result."""
+    def _await(self, failure_reason: Callable[[], str], seconds: float = START_S) -> str:
+        """Poll ``failure_reason`` for up to ``seconds`` until it is ""; return its last result."""
         end_s = self._loop.time() + seconds
-        while (reason := why_not()) and self._loop.time() < end_s and self._outcome.succeeded:
-            self._pass(min(_POLL_S, end_s - self._loop.time()))
+        while (
+            (reason := failure_reason()) and self._loop.time() < end_s and self._outcome.succeeded
+        ):
+            self._wait(min(_POLL_S, end_s - self._loop.time()))
         return reason
 
     def _show_progress(self) -> None:
         if self.setup.on_progress is not None:
             self.setup.on_progress(
                 f"{self.world.now_us / US_PER_S:.0f} of {self.scenario.end_us / US_PER_S:g} s: "
-                f"{sum(map(self.is_up, self.processes))} of {len(self.processes)} servers run, "
+                f"{sum(map(self.is_up, self.processes))} of {len(self.processes)} servers running, "
                 f"{self.count('acked')} writes acknowledged"
             )
             self._loop.call_later(_PROGRESS_S, self._show_progress)
 
     # Steps
 
-    def _take_steps(self, steps: Sequence[Step]) -> None:
+    def _run_steps(self, steps: Sequence[Step]) -> None:
         """Run the steps of one instant, batching consecutive starts or commands to ``a/me``."""
 
         def batch(words: tuple[str, ...]) -> tuple[str, ...]:
             return words[: 2 if words[0] == "command" else 1]
 
-        taken = [words for step in steps if (words := aimed(self, step.words))]
+        taken = [words for step in steps if (words := resolve_target(self, step.words))]
         self.count_syncs(words[1] for words in taken if words[0] in _STOPPING_ACTIONS)
         for (verb, *place), group in itertools.groupby(taken, batch):
             actions = list(group)
@@ -344,13 +356,13 @@ class RealRun(Servers):
                 if place and "/" in place[0]:
                     self._send(place[0], [(words[2], words[3:]) for words in actions])
                     continue
-                if verb in OPERATIONS:  # in the simulator those before are over by now
-                    self._await(lambda: "at work" if self._operations else "", _OPERATION_S)
+                if verb in OPERATIONS:  # in the simulator, earlier procedures have ended by now
+                    self._await(lambda: "in progress" if self._operations else "", _OPERATION_S)
                 for words in actions:
-                    self._take(*words)
+                    self._run_action(*words)
                 self.await_starts()
 
-    def _take(self, verb: str, *args: str) -> None:
+    def _run_action(self, verb: str, *args: str) -> None:
         network = self.network
         if verb == "command":
             self._send(args[0], [(args[1], args[2:])])
@@ -432,7 +444,7 @@ class RealRun(Servers):
         if reply is NO_ANSWER:
             return
         self._note("ask", name, " ".join(argv), show(reply))
-        if argv[0] == "SHUTDOWN":  # it has refused
+        if argv[0] == "SHUTDOWN":  # a reply means that the shutdown was refused
             self.processes[name].is_stopping = False
             self._restarting.discard(name)
         if label:
@@ -449,27 +461,27 @@ class RealRun(Servers):
                 continue
             is_decided = time_us >= _span(each)[1]
             if each.until_us is not None:
-                if reason := self._why_not(each):
+                if reason := self._failure_reason(each):
                     self._fail(each, reason)
                     is_decided = True
             elif is_decided:
                 self._decide(each)
             else:
-                is_decided = not self._why_not(each)
+                is_decided = not self._failure_reason(each)
             if is_decided:
                 self._undecided.remove(each)
 
-    def _why_not(self, each: Expectation) -> str:
+    def _failure_reason(self, each: Expectation) -> str:
         return check_condition(each.words, self)
 
     def _decide(self, each: Expectation) -> None:
         """Decide an expectation at its deadline, allowing for the grace period."""
-        due_s, reason = self._loop.time(), self._why_not(each)
+        due_s, reason = self._loop.time(), self._failure_reason(each)
         if not reason:
             return
         with self.world.stopped():
             patience_s = self.setup.patience_s
-            if not patience_s or self._await(partial(self._why_not, each), patience_s):
+            if not patience_s or self._await(partial(self._failure_reason, each), patience_s):
                 self._fail(each, reason)
             else:
                 late_s = self._loop.time() - due_s
@@ -495,7 +507,7 @@ class RealRun(Servers):
         """Return the reply that an earlier command stored under ``label``. Raises KeyError."""
         return self._replies[label]
 
-    # The observer of the clients
+    # The ``Observer`` interface, used by clients
 
     def mark(self, side: Any) -> ReplyPosition:
         """Return the replying server and the time; its replication state is not visible."""
@@ -521,22 +533,22 @@ class RealRun(Servers):
         self._report("expectation", f"{show_expectation(each)}: {reason}", each.line)
 
     def _report_lab_error(self, error: object) -> None:
-        self._report("lab", f"the lab itself failed: {error!r}")
+        self._report("lab", f"internal error in the lab: {error!r}")
 
     def _collect_results(self) -> None:
         """Make the last checks and collect all results, also after a violation."""
         outcome = self._outcome
         outcome.remarks += (
-            f"not checked, since the run was stopped: {show_expectation(each)}"
+            f"not checked because the run stopped: {show_expectation(each)}"
             for each in self._undecided
         )
-        excused = self.scenario.exempt_from_final_checks()
+        exempt = self.scenario.exempt_from_final_checks()
         for client in self._clients if outcome.succeeded else ():
-            if client.problem() and client.name not in excused:
+            if client.problem() and client.name not in exempt:
                 self._report("client", client.problem())
         for name, process in self.processes.items():
-            if process.failure and name not in excused:
-                self._report("down", f"{name} has ended by itself: {process.failure}")
+            if process.failure and name not in exempt:
+                self._report("down", f"{name} exited unexpectedly: {process.failure}")
             if defects := [line for line in process.log() if "BUG REPORT:" in line]:
                 self._report("defect", f"{name}: {defects[0]}")
         self.world.end()

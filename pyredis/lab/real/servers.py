@@ -38,7 +38,9 @@ class Servers:
         self.processes: dict[str, ServerProcess] = {}
         self._loop = network.loop
         self._starting: list[str] = []
-        self._lives: dict[str, dict[str, str]] = {}  # the last INFO of each process, by its run id
+        self._last_info: dict[
+            str, dict[str, str]
+        ] = {}  # the last INFO of each process, by its run id
 
     def sleep(self, seconds: float) -> None:
         """Run the event loop for ``seconds``, then close the proxies of exited servers."""
@@ -92,10 +94,12 @@ class Servers:
                 raise self.start_error(self._starting[0])
             self.sleep(0.02)
             self._starting = [
-                name for name in self._starting if self.is_up(name) and not self._admit(name)
+                name
+                for name in self._starting
+                if self.is_up(name) and not self._open_if_ready(name)
             ]
 
-    def _admit(self, name: str) -> bool:
+    def _open_if_ready(self, name: str) -> bool:
         """Open a server's proxies if it replies to PING, and return whether it does."""
         if self.ask_all(name, [["PING"]]) == [NO_ANSWER]:
             return False
@@ -105,9 +109,9 @@ class Servers:
     def start_error(self, name: str) -> StartError:
         """Return a StartError with the last lines of the server's log."""
         lines = self.processes[name].log()[-_LOG_LINES_SHOWN:]
-        return StartError("\n".join([f"{name} does not start:", *lines]))
+        return StartError("\n".join([f"{name} failed to start:", *lines]))
 
-    # Asking
+    # Queries
 
     def arguments(self, argv: Sequence[str]) -> list[str]:
         """Return a command's arguments with node names replaced by real addresses and node IDs."""
@@ -155,9 +159,9 @@ class Servers:
         """Refresh these servers' sync counters; return the totals of all processes seen."""
         for name in set(names) & set(self.scenario.nodes):
             if fields := self.info(name, "server", "stats"):
-                self._lives[fields["run_id"]] = fields
+                self._last_info[fields["run_id"]] = fields
         sums = Counter(dict.fromkeys(_SYNCS, 0))
-        for fields in self._lives.values():
+        for fields in self._last_info.values():
             sums.update({counter: int(fields[field]) for counter, field in _SYNCS.items()})
         return sums
 

@@ -26,14 +26,12 @@ class RealWorld:
         self._loop = loop
         self._start_s = loop.time()
         self._stopped_us: int | None = None
-        self._due_us = 0  # of the last call
+        self._due_us = 0  # the scheduled time of the last callback
         self._is_over = False
 
     @property
     def now_us(self) -> int:
-        """The microseconds since the start of the run, excluding periods when the clock was
-        stopped.
-        """
+        """The microseconds since the start of the run, not counting stops of the clock."""
         if self._stopped_us is not None:
             return self._stopped_us
         return min(round((self._loop.time() - self._start_s) * US_PER_S), self.next_step_us)
@@ -56,7 +54,7 @@ class RealWorld:
     def at(self, time_us: int, call: Callable[..., None], *args: Any) -> None:
         """Schedule ``call(*args)`` on the event loop for the scenario time ``time_us``."""
 
-        def look() -> None:
+        def run_if_due() -> None:
             if self._is_over:
                 return
             left_us = time_us - self.now_us
@@ -65,9 +63,9 @@ class RealWorld:
                 call(*args)
             else:
                 least_us = 0 if self._stopped_us is None else 20 * US_PER_MS
-                self._loop.call_later(max(left_us, least_us) / US_PER_S, look)
+                self._loop.call_later(max(left_us, least_us) / US_PER_S, run_if_due)
 
-        self._loop.call_soon(look)
+        self._loop.call_soon(run_if_due)
 
     def after(self, delay_us: int, call: Callable[..., None], *args: Any) -> None:
         """Schedule a callback relative to the current one's due time, to keep rates exact."""

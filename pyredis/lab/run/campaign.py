@@ -3,7 +3,7 @@
 A campaign runs thousands of them. Each is short, since many short runs cover more combinations than
 a few long ones. Each server has its own persistence settings. A run has three phases:
 
-1. Faults and, in most runs, operator actions: planned switches (FAILOVER) that may fail, rolling
+1. Faults and, in most runs, operator actions: manual failovers (FAILOVER) that may fail, rolling
    restarts, erased disks.
 2. The faults are over. Within a bound that follows from the settings, each replica must have the
    data of its primary again (``recovery.py``), without any repair by the operator.
@@ -86,13 +86,13 @@ def _bound_us(config: Iterable[Directive], count: int) -> int:
 
 def _operations(nodes: tuple[str, ...], rng: Random, end_us: int) -> Iterator[Step]:
     """Yield up to two random operator procedures that overlap with the faults."""
-    operations = (_switch, _switch, _rolling_restart, _replace_disk)
+    operations = (_manual_failover, _manual_failover, _rolling_restart, _replace_disk)
     for _ in range(rng.randrange(3)):
         time_us = rng.randrange(_FAULTS_FROM_US, end_us - 2 * US_PER_S)
         yield from operations[rng.randrange(len(operations))](nodes, rng, time_us)
 
 
-def _switch(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
+def _manual_failover(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
     """Yield a FAILOVER to a replica that may stall or die; it may be forced or aborted."""
     primary, target = nodes[:2]
     timeout = "TIMEOUT", str(rng.randrange(50, 1000))
@@ -190,8 +190,8 @@ def _repair(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]
     order = list(nodes)
     rng.shuffle(order)
     yield Step(time_us, ("heal",))
-    above = {node: order[rng.randrange(number)] for number, node in enumerate(order) if number}
-    for delay_us in _REPEATS_US:  # a server that is loading refuses
+    upstream = {node: order[rng.randrange(number)] for number, node in enumerate(order) if number}
+    for delay_us in _REPEATS_US:  # a server rejects REPLICAOF while it is loading
         yield Step(time_us + delay_us, ("command", order[0], "", "REPLICAOF", "NO", "ONE"))
-        for node, its in above.items():
-            yield Step(time_us + delay_us, ("command", node, "", "REPLICAOF", its))
+        for node, primary in upstream.items():
+            yield Step(time_us + delay_us, ("command", node, "", "REPLICAOF", primary))

@@ -1,9 +1,9 @@
-"""Makes a failing scenario smaller: fewer faults, nodes and clients, but the same failure.
+"""Minimization of a failing scenario: fewer faults, nodes and clients, but the same failure.
 
 The method is delta debugging (Zeller and Hildebrandt, 2002): remove a part, run again with the same
 seed, and keep the smaller scenario if it still fails in the same way. Two failures are the same if
 they break the same invariant, or the same expectation, for the same reason; names and numbers may
-be others.
+differ.
 
 It removes, in this order and again until nothing more can be removed:
 
@@ -33,7 +33,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 T = TypeVar("T")
 Run = Callable[[Scenario], Outcome]
 
-_ENDS: Final = {
+_REPAIRS: Final = {
     "kill": ("start", "restart"),
     "power-off": ("start", "restart"),
     "stop": ("start", "restart"),
@@ -54,8 +54,8 @@ def signature(violation: Violation, scenario: Scenario) -> tuple[str, ...]:
     """Return a key that identifies a failure regardless of the names and numbers in its message."""
     if violation.kind != "expectation":
         names = {*scenario.machines, *(load.name for load in scenario.loads)}
-        said = [word.strip(",:;()") for word in violation.text.split()]
-        left = [word for word in said if word not in names and not re.search(r"\d", word)]
+        tokens = [word.strip(",:;()") for word in violation.text.split()]
+        left = [word for word in tokens if word not in names and not re.search(r"\d", word)]
         return (violation.kind, " ".join(left))
     words = next((each.words for each in scenario.expectations if each.line == violation.line), ())
     reason = violation.text.rsplit(": ", 1)[0] if "differ: " in violation.text else violation.text
@@ -63,7 +63,7 @@ def signature(violation: Violation, scenario: Scenario) -> tuple[str, ...]:
     found = _NUMBER.fullmatch(tail)
     wanted = words[3] if words[:1] == ("command",) else words[-1] if words else ""
     if found is not None and _is_number(wanted):
-        # Too many of something is another failure than too few.
+        # A value that is too large is a different failure from one that is too small.
         tail = "more" if float(found[1]) > float(wanted) else "less"
     return ("expectation", " ".join(words), re.sub(r"[0-9a-f]{6,}|\d+", "", tail))
 
@@ -86,7 +86,7 @@ class Shrinker:
         self.scenario = draw_faults(scenario, seed)
         outcome = run(self.scenario)
         if outcome.succeeded:
-            raise ValueError("nothing fails, so there is nothing to shrink")
+            raise ValueError("the run succeeds, so there is nothing to shrink")
         self.violation = outcome.violations[0]
         self._wanted = signature(self.violation, self.scenario)
 
@@ -112,14 +112,14 @@ class Shrinker:
         self.runs += 1
         try:
             outcome = self._run(scenario)
-        except FatalConfigError:  # a line is missing that another needs
+        except FatalConfigError:  # a remaining line depends on a removed one
             return False
         if outcome.succeeded or signature(outcome.violations[0], scenario) != self._wanted:
             return False
         self.scenario, self.violation = scenario, outcome.violations[0]
         return True
 
-    # What is removed
+    # Reductions
 
     def _drop_after_failure(self) -> None:
         kept = tuple(
@@ -222,7 +222,7 @@ def _units(steps: Iterable[Step]) -> Iterator[tuple[Step, ...]]:
     left = list(steps)
     while left:
         first = left.pop(0)
-        ends = _ENDS.get(first.words[0], ())
+        ends = _REPAIRS.get(first.words[0], ())
         end = next(
             (
                 step

@@ -26,7 +26,7 @@ from pyredis.lab.run.kinds import REPLICATION, Kind
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, directives, resolve
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
-from pyredis.lab.scenario.groups import aimed
+from pyredis.lab.scenario.groups import resolve_target
 from pyredis.lab.scenario.model import (
     CLIENT_COUNTERS,
     OPERATIONS,
@@ -81,8 +81,10 @@ class Simulation:
         self._kind = kind
         self._outcome = Outcome(seed, self.scenario)
         if scenario.faults and len(self.scenario.steps) == len(scenario.steps):
-            self._outcome.remarks.append("there was no random fault: their time is too short")
-        self._undecided: list[Expectation] = []  # not decided yet
+            self._outcome.remarks.append(
+                "no random fault occurred: the period of 'faults' is too short"
+            )
+        self._undecided: list[Expectation] = []
         self._without_effect: set[int] = set()  # lines whose steps had no effect
         self._digests: dict[str, tuple[object, str]] = {}  # by node, with the version of its data
         for words in self.scenario.network:
@@ -115,7 +117,7 @@ class Simulation:
         for node in self.machines.values():
             node.boot()
         for step in scenario.steps:
-            world.at(step.time_us, self._take, step)
+            world.at(step.time_us, self._run_step, step)
         period_us = max(US_PER_S, scenario.end_us // _SAMPLES)
         world.at(period_us, self._sample, period_us)
         world.at(_COMPARE_US, self._compare)
@@ -148,9 +150,9 @@ class Simulation:
         outcome, checkers = self._outcome, self.checkers
         late = sum(step.time_us > self.world.now_us for step in self.scenario.steps)
         if late:
-            outcome.remarks.append(f"steps that were not reached: {late}")
+            outcome.remarks.append(f"steps not reached: {late}")
         outcome.remarks += (
-            f"not checked, since the run was stopped: {show_expectation(each)}"
+            f"not checked because the run stopped: {show_expectation(each)}"
             for each in self._undecided
         )
         complete = outcome.succeeded
@@ -170,7 +172,7 @@ class Simulation:
                 outcome.remarks.append(self._outage(self.clients[client], bool(found.lost)))
             if found.split:
                 outcome.remarks.append(
-                    f"there are several primaries of the same data, and {found.split} acknowledged "
+                    f"several primaries descend from the same data, and {found.split} acknowledged "
                     f"writes of {client} are not on all of them"
                 )
         outcome.checks_made = checkers.checks_made
@@ -201,9 +203,9 @@ class Simulation:
 
     # Steps
 
-    def _take(self, step: Step) -> None:
+    def _run_step(self, step: Step) -> None:
         """Carry out a step of the scenario."""
-        step = replace(step, words=aimed(self, step.words))
+        step = replace(step, words=resolve_target(self, step.words))
         if not step.words:
             return
         verb, *args = step.words
@@ -216,7 +218,7 @@ class Simulation:
             self._without_effect.add(step.line)  # random faults have no line
             if step.line:
                 self._outcome.remarks.append(
-                    f"without effect at {self.world.now_us / US_PER_S:g}s: "
+                    f"no effect at {self.world.now_us / US_PER_S:g}s: "
                     f"{show_action(step.words)}: {args[0]} is {state.value}"
                 )
         self.trace.add(self.world.now_us, "fault", show_action(step.words))

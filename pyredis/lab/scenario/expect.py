@@ -51,9 +51,9 @@ def check_condition(words: tuple[str, ...], lab: RunQueries) -> str:
     """Evaluate a parsed condition. Return "" if it holds, and the reason otherwise."""
     kind, *args = words
     if kind == "equal":
-        return _alike("digests", [(name, lab.digest(name)) for name in args])
+        return _all_equal("digests", [(name, lab.digest(name)) for name in args])
     if kind == "offsets":
-        return _alike("positions", [(name, _shown(lab.position(name))) for name in args])
+        return _all_equal("positions", [(name, _shown(lab.position(name))) for name in args])
     if kind in ("up", "down"):
         if lab.is_up(args[0]) == (kind == "up"):
             return ""
@@ -71,7 +71,7 @@ def check_condition(words: tuple[str, ...], lab: RunQueries) -> str:
         try:
             return _check_reply(lab.labelled(label), operator, value)
         except KeyError:
-            return f"there is no reply {label} yet"
+            return f"the reply {label} has not arrived yet"
     if kind == "agree":
         return disagreement(lab, args[0]) if args else shards.disagreement(lab, lab.watchers())
     if kind == "settled":
@@ -80,18 +80,18 @@ def check_condition(words: tuple[str, ...], lab: RunQueries) -> str:
         return shards.unserved(lab, lab.watchers())
     if kind == "owner":
         slot, operator, value = args
-        said, problem = shards.owner(lab, lab.watchers(), int(slot))
-        return problem or compare(said, operator, value)
+        found, problem = shards.owner(lab, lab.watchers(), int(slot))
+        return problem or compare(found, operator, value)
     if kind in ("primary", "config-epoch"):
         group, operator, value = args
-        said, problem = describe(lab, kind, group)
-        return problem or compare(said, operator, value)
+        found, problem = describe(lab, kind, group)
+        return problem or compare(found, operator, value)
     if kind == "events":
         event, *of, operator, value = args
         return compare(str(count_events(lab, event, of[1:] or lab.watchers())), operator, value)
     *of, operator, value = args
-    found = lab.count(kind, *of[1:])
-    return found if isinstance(found, str) else compare(str(found), operator, value)
+    count = lab.count(kind, *of[1:])
+    return count if isinstance(count, str) else compare(str(count), operator, value)
 
 
 def compare(found: str, operator: str, value: str) -> str:
@@ -114,10 +114,10 @@ def compare(found: str, operator: str, value: str) -> str:
     return "" if holds else f"found {show(found)!r}"
 
 
-def _alike(what: str, found: list[tuple[str, str]]) -> str:
+def _all_equal(what: str, found: list[tuple[str, str]]) -> str:
     silent = [name for name, value in found if not value]
     if silent:
-        return f"no answer from {', '.join(silent)}"
+        return f"no reply from {', '.join(silent)}"
     if len({value for _, value in found}) == 1:
         return ""
     return f"{what} differ: " + ", ".join(f"{name} {value[:40]}" for name, value in found)
@@ -133,7 +133,7 @@ def _check_log(lines: list[str], node: str, operator: str, value: str) -> str:
     found = any(value in line for line in lines)
     if found == (operator == "contains"):
         return ""
-    return f"{'a' if found else 'no'} line of {node}'s log has it"
+    return f"{'a' if found else 'no'} line of {node}'s log contains the text"
 
 
 def _check_reply(reply: Reply, operator: str, value: str) -> str:
@@ -143,7 +143,7 @@ def _check_reply(reply: Reply, operator: str, value: str) -> str:
     error reply satisfies ``!=`` and ``lacks`` only if the value contains "(error)".
     """
     if reply is NO_ANSWER and "NOANSWER" not in value:
-        return "the server does not answer"
+        return "the server does not reply"
     if isinstance(reply, Failure) and operator in ("!=", "lacks") and "(error)" not in value:
         return f"found {show(reply)!r}"
     return compare(
@@ -156,4 +156,4 @@ def _check_field(reply: Reply, field: str, operator: str, value: str) -> str:
         return _check_reply(reply, operator, value)
     if (found := parse_info(text(reply)).get(field)) is not None:
         return compare(found, operator, value)
-    return "there is no such field"
+    return "INFO has no such field"

@@ -26,7 +26,7 @@ class FaultGenerator:
     """A generator of random fault steps. All faults end by ``end_us``."""
 
     nodes: tuple[str, ...]  # the servers with data
-    machines: tuple[str, ...]  # these and all others
+    machines: tuple[str, ...]  # the data nodes and the Sentinels
     end_us: int
 
     def __init__(self, rng: Random) -> None:
@@ -44,7 +44,7 @@ class FaultGenerator:
         lasts_us = self.rng.randrange(20, self.one_of(*longest_ms)) * US_PER_MS
         return max(time_us, min(self.end_us, time_us + lasts_us))
 
-    def hurt(self, name: str, how: str, time_us: int, *longest_ms: int) -> Iterator[Step]:
+    def inject(self, name: str, how: str, time_us: int, *longest_ms: int) -> Iterator[Step]:
         """Yield the fault ``how`` (such as "kill") for one host, and its later repair."""
         step = (str(1 + self.rng.randrange(_WRITE_STEPS)),) if how == "cut-write" else ()
         yield Step(time_us, (how, name, *step))
@@ -58,7 +58,7 @@ class FaultGenerator:
             yield Step(time_us - lag_us, ("block", primary, behind))
             yield Step(time_us + 1, ("heal",))
         how = self.one_of("kill", "kill", "power-off", "stop", "pause")
-        yield from self.hurt(primary, how, time_us, 1000, 8000)
+        yield from self.inject(primary, how, time_us, 1000, 8000)
 
     def cut_off(
         self, primary: str, time_us: int, longest_ms: tuple[int, ...] = (8000,)

@@ -49,21 +49,21 @@ def describe(lab: GroupQueries, kind: str, group: str) -> tuple[str, str]:
 
     Return ``(value, "")`` if they agree, and ``("", reason)`` otherwise.
     """
-    said: dict[str, str] = {}
+    reported: dict[str, str] = {}
     for sentinel in filter(lab.is_up, lab.watchers()):
         fields = _fields(lab.ask(sentinel, ["SENTINEL", "MASTER", group]))
         if not fields:
-            return "", f"{sentinel} says nothing of {group}"
+            return "", f"{sentinel} does not report the group {group}"
         primary = lab.node_at(fields["ip"], fields["port"])
-        said[sentinel] = fields["config-epoch"] if kind == "config-epoch" else primary
-    if not said:
-        return "", "no Sentinel runs"
-    if len(set(said.values())) > 1:
-        return "", ", ".join(f"{name} says {value}" for name, value in said.items())
-    return next(iter(said.values())), ""
+        reported[sentinel] = fields["config-epoch"] if kind == "config-epoch" else primary
+    if not reported:
+        return "", "no Sentinel is running"
+    if len(set(reported.values())) > 1:
+        return "", ", ".join(f"{name} reports {value}" for name, value in reported.items())
+    return next(iter(reported.values())), ""
 
 
-def aimed(lab: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]:
+def resolve_target(lab: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]:
     """Replace ``primary of GROUP`` in an action with the server that most Sentinels name.
 
     Return an empty tuple if they name no server, or one that is down.
@@ -89,14 +89,14 @@ def disagreement(lab: GroupQueries, group: str) -> str:
         return problem
     role = lab.ask(primary, ["ROLE"])
     if not isinstance(role, list) or role[0] != b"master":
-        return f"{primary} is to be the primary, and says {text(role)}"
+        return f"{primary} should be the primary, but its ROLE is {text(role)}"
     sentinel = next(filter(lab.is_up, lab.watchers()))
     for replica in map(_fields, lab.ask(sentinel, ["SENTINEL", "REPLICAS", group])):
         name = lab.node_at(replica["ip"], replica["port"])
         if lab.is_up(name):
             role = lab.ask(name, ["ROLE"])
             if not isinstance(role, list) or role[0] != b"slave":
-                return f"{name} is to be a replica, and says {text(role)}"
+                return f"{name} should be a replica, but its ROLE is {text(role)}"
             followed = lab.node_at(text(role[1]), text(role[2]))
             if followed != primary or role[3] != b"connected":
                 return f"{name} follows {followed} ({text(role[3])}), not {primary}"

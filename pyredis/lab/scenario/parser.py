@@ -59,11 +59,11 @@ _GROUP_OPTIONS: Final = {
 }
 """Options of ``monitor``, and the directives of Sentinel that they stand for."""
 _NETWORK: Final = "delay, loss, rate, buffer or timeout"
-_DEFAULT_TAIL_US: Final = 10 * US_PER_S  # the run goes on for so long after the last step
+_DEFAULT_TAIL_US: Final = 10 * US_PER_S  # without ``end``, the time after the last step
 _STEPS_MAX: Final = 100_000
 _SHARD_LETTERS: Final = "abcdefghijklmnopqrstuvwxyz"
 _SHARD_MAX: Final = 50
-_SHOWN: Final = 60  # characters of what was found instead
+_QUOTED_MAX: Final = 60  # the maximum length of the input quoted in an error
 _RATE_MAX: Final = 10_000
 _LOSS_MAX_PERCENT: Final = 90
 _DRIFT_MAX_PPM: Final = 500_000
@@ -96,7 +96,7 @@ class _Parser:
         self.faults: list[Faults] = []
         self.expectations: list[Expectation] = []
         self.end_us: int | None = None
-        self.labels: set[str] = set()  # given to replies
+        self.labels: set[str] = set()  # labels of replies
         self.counted: list[tuple[str, int]] = []  # clients named in conditions, with the line
 
     def parse(self, text: str) -> Scenario:
@@ -120,7 +120,7 @@ class _Parser:
         for self.line, line in enumerate(text.split("\n"), 1):
             found = split_words(line)
             if found is None:
-                self._fail("every quote to be closed, and blanks around what is quoted")
+                self._fail("closed quotes, with spaces around each quoted string")
             if found:
                 words = Words(found, self._fail)
                 name = words.next("a statement")
@@ -131,7 +131,7 @@ class _Parser:
         self._check_names()
         if not self.nodes:
             self.line = 0
-            self._fail("a line 'nodes ...'")
+            self._fail("a 'nodes' statement")
         if self.is_cluster and self.sentinels:
             self._fail("a cluster or Sentinels, not both")
         return Scenario(
@@ -176,14 +176,14 @@ class _Parser:
 
     def _fail(self, expected: str, found: str = "") -> NoReturn:
         place = f"{self.source}, line {self.line}" if self.line else self.source
-        but = f", found {found[:_SHOWN]!r}" if found else ""
+        but = f", found {found[:_QUOTED_MAX]!r}" if found else ""
         raise ScenarioError(f"{place}: expected {expected}{but}")
 
     # Statements
 
     def _title(self, words: Words) -> None:
         if self.title is not None:
-            self._fail("one title only")
+            self._fail("only one title")
         self.title = " ".join(words.rest())
 
     def _nodes(self, words: Words) -> None:
@@ -193,7 +193,7 @@ class _Parser:
     def _cluster(self, words: Words) -> None:
         """Parse a ``cluster`` statement: ``3 x 2``, shards such as ``{a1,a2} {b1}``, or nothing."""
         if self.is_cluster:
-            self._fail("one cluster only")
+            self._fail("only one cluster")
         self.is_cluster = True
         if words.peek().startswith("{"):
             while words.left:
@@ -221,12 +221,12 @@ class _Parser:
 
     def _monitor(self, words: Words) -> None:
         """Parse a ``monitor`` statement into directives for all Sentinels declared so far."""
-        group = self._new_name(words.next("a group's name"))
+        group = self._new_name(words.next("a group name"))
         if group in self._groups():
-            self._fail("a name not used before", group)
+            self._fail("an unused name", group)
         primary = self._node(words.next("the node that is the primary"))
         if not self.sentinels:
-            self._fail("a line 'sentinels ...' before this one")
+            self._fail("a 'sentinels' statement before this line")
         lines: list[str] = []
         while words.left:
             option = words.next("")
@@ -235,7 +235,7 @@ class _Parser:
             if option.startswith(("quorum", "parallel")):
                 value = words.next("a number")
                 if not re.fullmatch(r"[1-9]\d{0,8}", value):
-                    self._fail("a number from 1 on", value)
+                    self._fail("a positive integer", value)
             else:
                 value = str(max(1, words.positive_time() // US_PER_MS))
             if option == "quorum":
@@ -251,16 +251,16 @@ class _Parser:
         if not _NAME.fullmatch(name):
             self._fail("a name made of letters and digits", name)
         if name in _KEYWORDS:
-            self._fail("a name that is no keyword", name)
+            self._fail("a name that is not a keyword", name)
         if name in self._hosts():
-            self._fail("a name not used before", name)
+            self._fail("an unused name", name)
         return name
 
     def _config(self, words: Words) -> None:
         words.split_colon()
         name = words.next("a node, {nodes} or *")
-        everybody = {"*": self._known_nodes(), "sentinels": self.sentinels}
-        nodes = tuple(everybody.get(name) or self._group(name, self._machine))
+        aliases = {"*": self._known_nodes(), "sentinels": self.sentinels}
+        nodes = tuple(aliases.get(name) or self._group(name, self._machine))
         words.require(":")
         text = " ".join(words.rest())
         if not text:
@@ -281,24 +281,24 @@ class _Parser:
         if what == "timeout":
             return what, str(words.positive_time())
         if what == "loss":
-            value = words.next("a percentage, as 2% or 0.1%")
+            value = words.next("a percentage such as 2% or 0.1%")
             percent = self._number(value.removesuffix("%"))
             if not value.endswith("%") or not 0 <= percent <= _LOSS_MAX_PERCENT:
-                self._fail(f"a percentage up to {_LOSS_MAX_PERCENT}%, as 2% or 0.1%", value)
+                self._fail(f"a percentage up to {_LOSS_MAX_PERCENT}%, such as 2% or 0.1%", value)
             return what, str(round(percent * 10_000))
         if what not in ("rate", "buffer"):
             self._fail(_NETWORK, what)
-        value = words.next("a size, as 64kb or 10mb")
+        value = words.next("a size such as 64kb or 10mb")
         try:
             size = parse_memory(value)
         except ValueError:
             size = -1
         if size < (what == "buffer"):
-            self._fail("a size, as 64kb or 10mb", value)
+            self._fail("a size such as 64kb or 10mb", value)
         return what, str(size)
 
     def _load(self, words: Words) -> None:
-        name = self._new_name(words.next("a client's name"))
+        name = self._new_name(words.next("a client name"))
         words.require("to")
         target = words.next("a node or 'primary'")
         if self.is_cluster:
@@ -338,7 +338,7 @@ class _Parser:
         while words.left:
             what = words.next("")
             if what in given:
-                self._fail(f"'{what}' once only", what)
+                self._fail(f"'{what}' at most once", what)
             given.append(what)
             load = self._with_option(load, what, words)
         if load.end_us < load.start_us:
@@ -347,16 +347,16 @@ class _Parser:
 
     def _with_option(self, load: Load, what: str, words: Words) -> Load:
         if what == "rate":
-            rate = words.next("operations a second, as 20")
+            rate = words.next("operations per second, such as 20")
             if not 0 < self._number(rate) <= _RATE_MAX:
-                self._fail(f"operations a second, up to {_RATE_MAX}", rate)
+                self._fail(f"operations per second, up to {_RATE_MAX}", rate)
             return load._replace(interval_us=round(US_PER_S / float(rate)))
         if what == "from":
             return load._replace(start_us=words.time())
         if what == "until":
             return load._replace(end_us=words.time())
         if what == "mix":
-            return load._replace(mix=self._mix(words.next("families of commands")))
+            return load._replace(mix=self._mix(words.next("command families")))
         if what == "wait":
             count = words.next("a number of replicas")
             if not re.fullmatch(r"\d{1,9}", count):
@@ -381,7 +381,9 @@ class _Parser:
             if each not in FAMILIES:
                 self._fail("all, none, or some of " + ",".join(FAMILIES), each)
             if self.is_cluster and each not in (*CLUSTER_MIX, "scripts"):
-                self._fail("commands that a cluster has: " + ",".join(CLUSTER_MIX), each)
+                self._fail(
+                    "command families that work in a cluster: " + ",".join(CLUSTER_MIX), each
+                )
         return names
 
     def _at(self, words: Words) -> None:
@@ -428,7 +430,7 @@ class _Parser:
         if len(nodes) < 2 and {"partition", "one-way"}.intersection(kinds):
             self._fail("at least two nodes for a partition")
         if "promote" in kinds and not set(nodes) <= set(self.nodes):
-            self._fail("only servers with data behind 'on', since one is to be promoted")
+            self._fail("only data nodes after 'on', because of 'promote'")
         self.faults.append(Faults(kinds, every_us, start_us, end_us, last_us, nodes))
 
     def _expect(self, words: Words) -> None:
@@ -450,7 +452,7 @@ class _Parser:
 
     def _end(self, words: Words) -> None:
         if self.end_us is not None:
-            self._fail("one end only")
+            self._fail("only one 'end' statement")
         self.end_us = words.positive_time()
 
     # Actions
@@ -476,29 +478,29 @@ class _Parser:
             return ("cut", one, *other)
         if verb in _ACTIONS_ON_NODE and words.accept("primary"):
             words.require("of")
-            return verb, "primary", "of", self._group_name(words.next("a group's name"))
+            return verb, "primary", "of", self._group_name(words.next("a group name"))
         if verb in _ACTIONS_ON_NODE:
             return verb, self._machine(words.next("a node"))
         if verb == "clock":
             return verb, self._machine(words.next("a node")), str(words.change())
         if verb == "cut-write":
             name = self._machine(words.next("a node"))
-            step = words.next("the number of a step")
+            step = words.next("a step number")
             if not re.fullmatch(r"\d{1,2}", step):
-                self._fail("the number of a step, or 0 for none", step)
+                self._fail("a step number, or 0 for none", step)
             return verb, name, step
         if verb in ("slow-disk", "slow-resolver"):
             return verb, self._machine(words.next("a node")), str(words.time())
         if verb == "drift":
             name, ppm = self._machine(words.next("a node")), words.next("parts per million")
             if not re.fullmatch(r"[+-]?\d{1,6}", ppm) or abs(int(ppm)) > _DRIFT_MAX_PPM:
-                self._fail(f"parts per million up to {_DRIFT_MAX_PPM}, as 200 or -50", ppm)
+                self._fail(f"parts per million up to {_DRIFT_MAX_PPM}, such as 200 or -50", ppm)
             return verb, name, str(int(ppm))
         if verb == "network":
             return ("network", *self._settings(words))
         if verb in OPERATIONS and self.is_cluster:
             return self._operation(verb, words)
-        known = ", ".join(("NODE: COMMAND", "partition", "heal", "cut", *_ACTIONS_ON_NODE))
+        known = ", ".join(("NODE: COMMAND", "partition", "delay", "heal", "cut", *_ACTIONS_ON_NODE))
         rest = "cut-write, clock, drift, slow-disk, slow-resolver, network"
         self._fail(f"an action ({known}, {rest})", verb)
 
@@ -507,7 +509,7 @@ class _Parser:
         found = [verb]
         for part in OPERATIONS[verb]:
             if part == "SLOTS":
-                first, _, last = words.next("slots, as 0-99").partition("-")
+                first, _, last = words.next("a slot range such as 0-99").partition("-")
                 if self._slot(first) > self._slot(last or first):
                     self._fail("the smaller slot first", last)
                 found.append(f"{int(first)}-{int(last or first)}")
@@ -531,7 +533,7 @@ class _Parser:
         else:
             others = tuple(each for each in self._hosts() if each not in ones)
         if not others:
-            self._fail("a name on the other side")
+            self._fail("at least one host on the other side")
         for each in ones:
             if each in others:
                 self._fail("different names on both sides", each)
@@ -566,7 +568,7 @@ class _Parser:
         if first in ("equal", "offsets"):
             nodes = tuple(map(self._node, words.rest()))
             if len(set(nodes)) < 2:
-                self._fail("two nodes at least, to be compared", " ".join(nodes))
+                self._fail("at least two different nodes", " ".join(nodes))
             return (first, *nodes)
         if first in ("up", "down"):
             return first, self._machine(words.next("a node"))
@@ -576,10 +578,10 @@ class _Parser:
             slot = str(self._slot(words.next("a slot")))
             return first, slot, *self._comparison(words.rest())
         if first in GROUP_CONDITIONS:
-            group = self._group_name(words.next("a group's name"))
+            group = self._group_name(words.next("a group name"))
             return first, group, *(() if first == "agree" else self._comparison(words.rest()))
         if first == "events":
-            (event,) = self._arguments([words.next("an event, as +switch-master")])
+            (event,) = self._arguments([words.next("an event such as +switch-master")])
             of = ("of", self._machine(words.next("a Sentinel"))) if words.accept("of") else ()
             return first, event, *of, *self._comparison(words.rest(), counter=True)
         if first in COUNTERS:
@@ -592,7 +594,7 @@ class _Parser:
             return self._reply_condition(self._machine(first[:-1]), words.rest())
         if first in self._machines():
             words.require("INFO")
-            section = words.next("a section of INFO")
+            section = words.next("an INFO section")
             name = words.next("a field")
             return ("info", first, section, name, *self._comparison(words.rest()))
         self._fail(
@@ -606,13 +608,13 @@ class _Parser:
         """Parse the optional ``of NAME`` that follows a counter."""
         if counter == "checks":
             words.require("of")
-            name = words.next("the kind of a check")
+            name = words.next("the name of a check")
             known = CHECKS + (GROUP_CHECKS if self.sentinels else ())
             known += CLUSTER_CHECKS if self.is_cluster else ()
             if name not in known:
                 self._fail("one of " + ", ".join(known), name)
         elif counter in CLIENT_COUNTERS and words.accept("of"):
-            name = words.next("a client's name")
+            name = words.next("a client name")
             self.counted.append((name, self.line))
         else:
             return ()
@@ -660,7 +662,7 @@ class _Parser:
 
     def _known_nodes(self) -> list[str]:
         if not self.nodes:
-            self._fail("a line 'nodes ...' before this one")
+            self._fail("a 'nodes' statement before this line")
         return self.nodes
 
     def _node(self, name: str) -> str:

@@ -18,7 +18,7 @@ class Member(NamedTuple):
 
     name: str
     flags: tuple[str, ...]
-    primary: str  # the name of the one it follows, or ""
+    primary: str  # the name of its primary, or ""
     slots: int
     ranges: tuple[str, ...]
 
@@ -50,7 +50,7 @@ def unserved(lab: GroupQueries, nodes: list[str]) -> str:
             if "myself" in member.flags and "master" in member.flags:
                 missing &= ~member.slots
     first = (missing & -missing).bit_length() - 1
-    return f"{missing.bit_count()} slots are not served, from {first} on" if missing else ""
+    return f"{missing.bit_count()} slots are not served, starting with {first}" if missing else ""
 
 
 def _is_ok(reply: Reply) -> bool:
@@ -63,25 +63,25 @@ def disagreement(lab: GroupQueries, nodes: list[str]) -> str:
     It holds if all running nodes report ``cluster_state:ok`` and have the same view of each other,
     and all running replicas are connected.
     """
-    living = list(filter(lab.is_up, nodes))
+    running = list(filter(lab.is_up, nodes))
     known: dict[str, tuple[str, Member]] = {}
-    for node in living:
+    for node in running:
         if not _is_ok(lab.ask(node, ["CLUSTER", "INFO"])):
-            return f"{node} serves no clients"
+            return f"{node} is not in the state ok"
         found = {member.name: member for member in members(lab, node)}
-        for name in living:
+        for name in running:
             if name not in found:
                 return f"{node} does not know {name}"
             flags = tuple(each for each in found[name].flags if each != "myself")
-            said = found[name]._replace(flags=flags)
-            first, before = known.setdefault(name, (node, said))
-            if said != before:
-                return f"{first} says {_shown(before)}, {node} says {_shown(said)}"
+            reported = found[name]._replace(flags=flags)
+            first, before = known.setdefault(name, (node, reported))
+            if reported != before:
+                return f"{first} reports {_shown(before)}, {node} reports {_shown(reported)}"
     for name, (_, member) in known.items():
         role = lab.ask(name, ["ROLE"])
         if member.primary and (not isinstance(role, list) or role[3] != b"connected"):
             return f"{name} is not connected to {member.primary}"
-    return "" if living else "no node runs"
+    return "" if running else "no node is running"
 
 
 def _shown(member: Member) -> str:
@@ -91,10 +91,12 @@ def _shown(member: Member) -> str:
 
 def owner(lab: GroupQueries, nodes: list[str], slot: int) -> tuple[str, str]:
     """Return ``(name, "")`` if all running nodes agree on a slot's owner, else ``("", reason)``."""
-    said: dict[str, str] = {}
+    reported: dict[str, str] = {}
     for node in filter(lab.is_up, nodes):
         found = [member.name for member in members(lab, node) if member.slots >> slot & 1]
-        said[node] = found[0] if found else "nobody"
-    if len(set(said.values())) == 1:
-        return next(iter(said.values())), ""
-    return "", ", ".join(f"{node} says {name}" for node, name in said.items()) or "no node runs"
+        reported[node] = found[0] if found else "none"
+    if len(set(reported.values())) == 1:
+        return next(iter(reported.values())), ""
+    return "", ", ".join(
+        f"{node} reports {name}" for node, name in reported.items()
+    ) or "no node is running"

@@ -104,7 +104,7 @@ class Words:
 
     def time(self) -> int:
         """Parse the next word as a time or duration, in microseconds."""
-        return self._time(self.next("a time, as 5s or 200ms"))
+        return self._time(self.next("a time such as 5s or 200ms"))
 
     def positive_time(self) -> int:
         """Parse the next word as a duration greater than zero, in microseconds."""
@@ -115,7 +115,7 @@ class Words:
 
     def change(self) -> int:
         """Parse the next word as a signed duration such as ``-5s``, in microseconds."""
-        word = self.next("a change, as +1h or -5s")
+        word = self.next("an offset such as +1h or -5s")
         if word[:1] in ("+", "-"):
             return self._time(word[1:]) * (-1 if word[0] == "-" else 1)
         return self._time(word)
@@ -130,10 +130,10 @@ class Words:
 
     def range(self) -> tuple[int, int]:
         """Parse the next word as a range such as ``1s..3s``; return its bounds in microseconds."""
-        word = self.next("a range of times, as 1s..3s")
+        word = self.next("a time range such as 1s..3s")
         low, dots, high = word.partition("..")
         if not dots:
-            self._fail("a range of times, as 1s..3s", word)
+            self._fail("a time range such as 1s..3s", word)
         low_us, high_us = self._time(low), self._time(high)
         if high_us < low_us:
             self._fail("the smaller time first", word)
@@ -142,7 +142,7 @@ class Words:
     def _time(self, word: str) -> int:
         match = _TIME.fullmatch(word)
         if match is None:
-            self._fail("a time, as 5s, 200ms or 1.5m", word)
+            self._fail("a time such as 5s, 200ms or 1.5m", word)
         sign, whole, part, unit = match.groups()
         time_us = int(whole) * UNITS_US[unit]
         if part:

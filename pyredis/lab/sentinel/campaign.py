@@ -38,7 +38,7 @@ _OBSTACLES: Final = {
     "promotion": ((*_ACL, "-slaveof", "-replicaof"), (*_ACL, "+@all")),
     "masterauth": (("CONFIG", "SET", "masterauth", "wrong"), ("CONFIG", "SET", "masterauth", "")),
 }
-"""Commands for all servers that make a planned switch fail, and those that undo them."""
+"""Commands for all servers that make a manual failover fail, and those that undo them."""
 
 Episode = Callable[[int], Iterator[Step]]
 """A function that generates the steps of one operation or fault, given its start time."""
@@ -46,10 +46,10 @@ Episode = Callable[[int], Iterator[Step]]
 
 def random_scenario(seed: int) -> Scenario:
     """Return the random scenario for ``seed``. Run it with the same seed."""
-    return _Draw(World(seed).stream("group")).scenario(seed)
+    return _ScenarioGenerator(World(seed).stream("group")).scenario(seed)
 
 
-class _Draw(Deployment):
+class _ScenarioGenerator(Deployment):
     """The generator of one random scenario. ``end_us`` is the end of the current phase."""
 
     def __init__(self, rng: Random) -> None:
@@ -192,7 +192,7 @@ class _Draw(Deployment):
         time_us = self.end_us
         self.end_us += self.rng.randrange(4, 12) * US_PER_S
         causes: list[Episode] = [self._lose, self._lose, self._outage, self._outage]
-        causes += (self._cut_off, self._switch, self._freeze)
+        causes += (self._cut_off, self._manual_failover, self._freeze)
         if len(self.sentinels) > 2:
             causes.append(self._compete)
         steps: list[Step] = []
@@ -256,7 +256,7 @@ class _Draw(Deployment):
     def _request_failover(self, time_us: int, sentinel: str, *mode: str) -> Step:
         return command(time_us, sentinel, "SENTINEL", "FAILOVER", self.name, *mode)
 
-    def _switch(self, time_us: int) -> Iterator[Step]:
+    def _manual_failover(self, time_us: int) -> Iterator[Step]:
         """Request one or two manual failovers at once, and possibly crash a Sentinel meanwhile."""
         for _ in range(self.one_of(1, 2, 2)):
             sentinel, mode = self.one_of(*self.sentinels), self.one_of((), ("COORDINATED",))
@@ -290,7 +290,7 @@ class _Draw(Deployment):
                 else:
                     change_us = self.rng.randrange(-3600, 3600) * US_PER_S
                     yield Step(time_us, ("clock", sentinel, str(change_us)))
-            time_us = until_us + self.rng.randrange(1, 4) * round_us  # the rounds begin anew
+            time_us = until_us + self.rng.randrange(1, 4) * round_us  # the PING schedule restarts
 
     def _crash_sentinel(self, time_us: int) -> Iterator[Step]:
         yield from self._crash(self.one_of(*self.sentinels), time_us, 40, 400, 4000)
@@ -298,7 +298,7 @@ class _Draw(Deployment):
     def _crash(self, sentinel: str, time_us: int, *longest_ms: int) -> Iterator[Step]:
         """Crash a Sentinel, possibly while it saves its vote, and restart it soon."""
         how = self.one_of("kill", "power-off", "cut-write")
-        yield from self.hurt(sentinel, how, time_us, *longest_ms)
+        yield from self.inject(sentinel, how, time_us, *longest_ms)
 
     # The last two phases
 
@@ -313,7 +313,7 @@ class _Draw(Deployment):
             mode = self.one_of((), mode)
             how = self.one_of("kill", "power-off", "pause")
             fails_us = time_us + self.rng.randrange(12 * self.delay_us)
-            yield from self.hurt(self.one_of(*self.nodes[1:]), how, fails_us, 1000, 7000)
+            yield from self.inject(self.one_of(*self.nodes[1:]), how, fails_us, 1000, 7000)
         else:
             mode = () if obstacle == "promotion" else mode
             begin, end = _OBSTACLES[obstacle]

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 class SimSentinelClient(SimClient):
     """A client that asks Sentinels for the address of a monitored primary."""
 
-    _has_address = False  # the present connection is one to the server that a Sentinel has named
+    _has_address = False  # connected to the server that a Sentinel named, not to a Sentinel
 
     def _connect(self) -> None:
         self._has_address = False
@@ -29,13 +29,13 @@ class SimSentinelClient(SimClient):
     def opened(self, side: Endpoint) -> None:
         """Ask a newly connected Sentinel for the primary, or start work if this is the primary."""
         if self._has_address:
-            self._greet(side)
+            self._on_connected(side)
             self._ready = True
         else:
             group = self.load.group.encode()
-            self._ask([[b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", group]], self._learn_address)
+            self._ask([[b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", group]], self._on_address_reply)
 
-    def _learn_address(self, reply: Reply) -> None:
+    def _on_address_reply(self, reply: Reply) -> None:
         self._leave()
         if isinstance(reply, list) and len(reply) == 2:
             self._has_address = True

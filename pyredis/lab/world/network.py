@@ -144,7 +144,7 @@ class Route:
         self.blocked = False
         self.lag_us = 0  # added to every delay while the route is slow
         self.fault_free_us = 0  # the time from which no fault affects this route
-        self.late_us = 0  # when the last bytes arrive that took longer than SLOW_US
+        self.late_us = 0  # the last arrival of data that took longer than SLOW_US
         self.stalled: dict[Endpoint, None] = {}
         self._bits = world.stream(f"route {source} {target}").getrandbits
         # 32 random bits: the lower half is for the delay, the upper half for other choices.
@@ -221,12 +221,10 @@ class Endpoint:
         self.flight_bytes = 0  # sent, and not acknowledged by the peer's program
         self.unsent_bytes = 0
         self.state: object = None  # for the owner
-        self.on_send: Callable[[Endpoint, bytes], None] | None = (
-            None  # called with all that is sent
-        )
+        self.on_send: Callable[[Endpoint, bytes], None] | None = None  # observes sent data
         self._queue: list[bytes] = []
         self._arrival_us = 0  # when the last bytes sent will arrive
-        self._arriving: list[bytes] | None = None  # ... and these bytes, once some were sent
+        self._arriving: list[bytes] | None = None  # the data that arrives at that time
         self._stalled: list[bytes | None] | None = None  # held back by a block; None means close
         self._since_us = 0  # when that began
         self._unacknowledged_bytes = 0  # read here while the route to the peer was blocked
@@ -368,7 +366,7 @@ class Endpoint:
             bits = self.route.draw()
             self._schedule(data, self.route.delay_us(bits, len(data or b"")))
 
-    # Ends
+    # Closing
 
     def close(self) -> None:
         """Close the connection. The owner gets no more events for it."""
@@ -557,9 +555,7 @@ class SimNetwork:
                         route.blocked, route.fault_free_us = True, self.world.now_us
 
     def delay(self, sources: Iterable[str], targets: Iterable[str], lag_us: int) -> None:
-        """Add ``lag_us`` to the delay of the routes from each of ``sources`` to each of
-        ``targets``.
-        """
+        """Add ``lag_us`` to the delay of every route from ``sources`` to ``targets``."""
         for source, target in product(sources, targets):
             self.route(self.host(source), self.host(target)).lag_us = lag_us
 

@@ -90,16 +90,16 @@ def read_trace(data: bytes) -> tuple[dict[str, Any], list[Record]]:
         raise ValueError(f"not a trace: {error}") from error
     header = values.pop(0) if values else None
     if not isinstance(header, dict) or "pyredis-trace" not in header:
-        raise ValueError("not a trace: there is no header")
+        raise ValueError("not a trace: the header is missing")
     if header["pyredis-trace"] != VERSION:
-        raise ValueError(f"a trace of version {header['pyredis-trace']}, wanted is {VERSION}")
+        raise ValueError(f"unsupported trace version {header['pyredis-trace']}, expected {VERSION}")
     trace = Trace()
     for record in values:
         if not isinstance(record, tuple):
             break
         trace.add(*record)
     if trace.digest() != header.get("hash"):
-        raise ValueError("damaged: the records do not give the hash in the header")
+        raise ValueError("corrupt trace: the records do not match the hash in the header")
     return header, values
 
 
@@ -135,7 +135,9 @@ def _wire(data: bytes) -> str:
     commands: list[str] = []
     try:
         while len(commands) < 8 and (argv := reader.next(1 << 29, True)) is not None:
-            commands.append(" ".join(_short(arg) if _odd(arg) else arg.decode() for arg in argv))
+            commands.append(
+                " ".join(_short(arg) if _needs_quotes(arg) else arg.decode() for arg in argv)
+            )
     except ProtocolError:
         return _short(data)
     if not commands:
@@ -143,5 +145,5 @@ def _wire(data: bytes) -> str:
     return " | ".join(commands) + (" ..." if reader.busy else "")
 
 
-def _odd(arg: bytes) -> bool:
+def _needs_quotes(arg: bytes) -> bool:
     return _PLAIN.fullmatch(arg) is None

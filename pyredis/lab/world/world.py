@@ -69,7 +69,7 @@ class World:
         """Make ``run`` return after the current event."""
         self._stopped = True
 
-    def stream(self, concern: str) -> random.Random:
-        """Return a new random generator determined by the run's seed and the name ``concern``."""
-        digest = sha256(f"{self.seed}/{concern}".encode()).digest()
+    def stream(self, purpose: str) -> random.Random:
+        """Return a new random generator determined by the run's seed and the name ``purpose``."""
+        digest = sha256(f"{self.seed}/{purpose}".encode()).digest()
         return random.Random(int.from_bytes(digest[:8], "big"))

@@ -1,4 +1,4 @@
-"""Wrong lines of configuration are told with the line of the scenario, before anything runs."""
+"""Invalid ``config`` lines are reported with their scenario line before the run starts."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_the_line_and_the_reason_are_named(text: str, message: str) -> None:
     assert message in str(caught.value)
 
 
-def test_good_lines_pass() -> None:
+def test_valid_directives_pass() -> None:
     check(
         'config b: replicaof {a}\nconfig *: save ""\nconfig a: rename-command GET G\n'
         "config *: user bob on >secret ~* +@all\nconfig b: repl-diskless-sync-delay 0"

@@ -1,4 +1,4 @@
-"""Spellings of a host, and resolvers that are slow or fail."""
+"""The names and addresses of a simulated host, and resolvers that are slow or fail."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def run(text: str) -> None:
         ("{a.ip6-long}", "fd00::a00:2"),
     ],
 )
-def test_every_spelling_reaches_the_machine(spelling: str, seen_as: str) -> None:
+def test_every_name_and_address_reaches_the_host(spelling: str, seen_as: str) -> None:
     run(
         f"config b: replicaof {spelling} 6379\n"
         f"expect a INFO replication slave0 contains ip={seen_as},\nend 2s"
@@ -52,7 +52,7 @@ def test_a_lookup_that_outlasts_repl_timeout_serves_the_next_attempt() -> None:
     )
 
 
-def test_a_broken_resolver_hides_a_new_name() -> None:
+def test_a_broken_resolver_prevents_a_new_connection() -> None:
     run(
         "at 1s break-resolver b\nat 1s b: REPLICAOF a\nat 4s repair-resolver b\n"
         f"expect at 3900ms {LINK} == down\neventually from 4s within 2s {LINK} == up\nend 6s"
