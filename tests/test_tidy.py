@@ -27,7 +27,7 @@ SHELL = {
     "sentinel/server/process.py",
 }
 SHELL_ROOMS = tuple(
-    f"pyredis/{room}/" for room in "net process programs lab/real local tools".split()
+    f"pyredis/{room}/" for room in "net process programs lab/real local testing tools".split()
 )
 FORBIDDEN_IMPORTS = {"socket", "asyncio", "select", "selectors", "subprocess", "threading", "ssl"}
 FORBIDDEN_CALLS = re.compile(

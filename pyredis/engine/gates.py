@@ -191,6 +191,7 @@ def admit_all(engine: Engine, session: Session, entry: Entry, argv: list[bytes])
 class GateOrder(IntEnum):
     """The order of the server-wide gates in ``Engine.gates``."""
 
+    INJECTED = -1  # a test has asked for a fault
     REDIRECT = 0  # another node serves the key
     MEMORY = 1  # maxmemory is exceeded
     SNAPSHOT = 2  # saving has failed

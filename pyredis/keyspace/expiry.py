@@ -112,6 +112,23 @@ class ActiveExpire:
         self.spent_ns += self.clock.monotonic_ns() - start_ns
         return dead
 
+    def run_to_completion(self) -> None:
+        """Delete all expired keys, earliest first, and all expired fields. O(keys with a TTL).
+
+        This is for a test that has moved the clock. A server only runs cycles, which take samples.
+        """
+        ks = self.ks
+        if not self.enabled or not ks.may_expire:
+            return
+        for db in ks.dbs:
+            due = [(when_ms, key) for key, when_ms in db.expires.items() if when_ms < ks.now_ms]
+            for when_ms, key in sorted(due):
+                is_hidden = db.hidden is not None and key in db.hidden
+                if db.expires.get(key) == when_ms and not is_hidden:
+                    db.delete_expired(key)
+                    self.close_unit()
+        self._walk_fields(self.clock.monotonic_ns(), 1 << 60)
+
     def _walk(self, page_keys: int, tolerated: float, end_ns: int) -> tuple[int, int]:
         """Expire keys in each database until ``end_ns``; return (keys deleted, keys checked)."""
         dbs = self.ks.dbs

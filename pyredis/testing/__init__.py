@@ -1,0 +1,68 @@
+"""The real server inside a test: no process to start, and nothing to install but this package.
+
+From fakeredis, change only the import::
+
+    from pyredis.testing import FakeRedis, FakeAsyncRedis, FakeServer
+
+``Server`` adds a real port, a clock that the test moves, and failures on demand::
+
+    with Server() as server:
+        client = server.client()
+        server.faults.lose_next_reply()
+        client.incr("visits")  # redis-py retries, so this counts twice
+
+Importing this package is cheap: each name is imported when it is first used. The clients need
+redis-py 4.6 or later (``pip install 'pyredis-server[testing]'``), or valkey-py.
+"""
+
+from __future__ import annotations
+
+import importlib
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from pyredis.testing import aioredis as aioredis
+    from pyredis.testing.errors import UsageError as UsageError
+    from pyredis.testing.fake_server import FakeServer as FakeServer
+    from pyredis.testing.fake_server import TcpFakeServer as TcpFakeServer
+    from pyredis.testing.faults import Fault as Fault
+    from pyredis.testing.faults import Faults as Faults
+    from pyredis.testing.history import Command as Command
+    from pyredis.testing.redis_clients import FakeAsyncConnection as FakeAsyncConnection
+    from pyredis.testing.redis_clients import FakeAsyncRedis as FakeAsyncRedis
+    from pyredis.testing.redis_clients import FakeAsyncRedisConnection as FakeAsyncRedisConnection
+    from pyredis.testing.redis_clients import FakeConnection as FakeConnection
+    from pyredis.testing.redis_clients import FakeRedis as FakeRedis
+    from pyredis.testing.redis_clients import FakeRedisConnection as FakeRedisConnection
+    from pyredis.testing.redis_clients import FakeStrictRedis as FakeStrictRedis
+    from pyredis.testing.runtime import Time as Time
+    from pyredis.testing.server import Server as Server
+    from pyredis.testing.valkey_clients import FakeAsyncValkey as FakeAsyncValkey
+    from pyredis.testing.valkey_clients import FakeStrictValkey as FakeStrictValkey
+    from pyredis.testing.valkey_clients import FakeValkey as FakeValkey
+
+_NAMES_BY_MODULE = {
+    "errors": "UsageError",
+    "fake_server": "FakeServer TcpFakeServer",
+    "faults": "Fault Faults",
+    "history": "Command",
+    "redis_clients": "FakeRedis FakeStrictRedis FakeAsyncRedis FakeConnection FakeRedisConnection "
+    "FakeAsyncConnection FakeAsyncRedisConnection",
+    "runtime": "Time",
+    "server": "Server",
+    "valkey_clients": "FakeValkey FakeStrictValkey FakeAsyncValkey",
+}
+_MODULE_OF = {name: module for module, names in _NAMES_BY_MODULE.items() for name in names.split()}
+
+# Without the Valkey clients, so that ``import *`` does not need valkey-py.
+__all__ = [name for name, module in _MODULE_OF.items() if module != "valkey_clients"]
+
+
+def __getattr__(name: str) -> Any:
+    if name == "aioredis":
+        return importlib.import_module(f"{__name__}.aioredis")
+    if name not in _MODULE_OF:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    value = getattr(importlib.import_module(f"{__name__}.{_MODULE_OF[name]}"), name)
+    globals()[name] = value
+    return value

@@ -1,0 +1,307 @@
+"""Mixins that make the connections and clients of redis-py or valkey-py use an in-process node.
+
+This module imports neither library. ``redis_clients.py`` and ``valkey_clients.py`` combine the
+mixins with the library's classes. The arguments of those classes differ between versions, so they
+are discovered from the installed version's signatures.
+"""
+
+from __future__ import annotations
+
+import copy
+import functools
+import inspect
+import sys
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
+
+from pyredis.testing.fake_server import FakeServer, Version
+from pyredis.testing.listener import NODES_BY_PORT
+from pyredis.testing.transport import MemorySocket, MemoryStream
+
+if TYPE_CHECKING:
+    from pyredis.testing.channel import Channel
+    from pyredis.testing.node import InProcessNode
+
+_EMULATED_ERROR: Final = "FakeRedis is emulating a connection error."
+
+
+class _Connection:
+    """The part of a connection that is the same with and without asyncio."""
+
+    if TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any: ...  # the library's class has the rest
+
+    library_error: ClassVar[type[Exception]]  # the library's ConnectionError
+
+    def _node(self) -> InProcessNode | None:
+        """Return the node to connect to, or None to use a real socket."""
+        raise NotImplementedError
+
+    def _explain_eof(self) -> None:
+        """Raise a more specific error than "connection closed", if there is one."""
+
+    @staticmethod
+    def _open_channel(node: InProcessNode) -> Channel:
+        with node.runtime.lock:
+            node.runtime.check_open()
+            channel = node.connect()
+            node.runtime.run()
+        return channel
+
+
+class SyncTransport(_Connection):
+    """Replaces the socket of a blocking connection."""
+
+    def _connect(self) -> Any:
+        node = self._node()
+        if node is None:
+            return super()._connect()  # type: ignore[misc]
+        return MemorySocket(self._open_channel(node), self._explain_eof, self.socket_timeout)
+
+    def can_read(self, timeout: float | None = 0) -> bool:
+        """Return whether a reply can be read within ``timeout`` seconds."""
+        if self._sock is None:
+            self.connect()
+        sock = self._sock
+        hiredis = getattr(self._parser, "_reader", None)
+        if hiredis is not None and isinstance(sock, MemorySocket):
+            # The library's own check would poll a file descriptor, which this socket lacks.
+            if hiredis.has_data():
+                return True
+            if not sock.wait_readable(timeout):
+                return False
+            return bool(self._parser.read_from_socket())  # raises at EOF
+        return bool(super().can_read(timeout))  # type: ignore[misc]
+
+
+class AsyncTransport(_Connection):
+    """Replaces the streams of an asynchronous connection."""
+
+    yields: ClassVar[bool] = False
+    _reader: Any
+    _writer: Any
+
+    async def _connect(self) -> None:
+        node = self._node()
+        if node is None:
+            await super()._connect()  # type: ignore[misc]
+        else:
+            stream = MemoryStream(self._open_channel(node), self._explain_eof, self.yields)
+            self._reader = self._writer = stream
+
+    def __del__(self) -> None:
+        # The library warns about an unclosed socket, but a channel holds no system resource.
+        stream = getattr(self, "_writer", None)
+        if isinstance(stream, MemoryStream):
+            stream.close()
+        elif finalize := getattr(super(), "__del__", None):
+            finalize()
+
+
+class ByPort(_Connection):
+    """Connects to the ``Server`` on this connection's port; by TCP if another process has it.
+
+    So a forked or spawned child that has the same connection settings shares the parent's data.
+    """
+
+    _check_open: Callable[[], None] | None = None  # of the node that it last connected to
+
+    def connect(self, *args: Any, **kwargs: Any) -> Any:
+        """Connect if necessary. Raises UsageError if the server has been closed."""
+        if self._check_open is None:
+            self._node()
+        if self._check_open is not None:
+            self._check_open()
+        return super().connect(*args, **kwargs)  # type: ignore[misc]
+
+    def _node(self) -> InProcessNode | None:
+        node = NODES_BY_PORT.get(self.port)
+        if node is not None:
+            self._check_open = node.runtime.check_open
+        return node
+
+
+class ToFakeServer(_Connection):
+    """Connects to a ``FakeServer``, and accepts the arguments of fakeredis' connections."""
+
+    credential_provider: Any
+
+    def __init__(
+        self,
+        *args: Any,
+        server: FakeServer | None = None,
+        version: Version = (7,),
+        server_type: str = "redis",
+        connected: bool = True,
+        **options: Any,
+    ) -> None:
+        """Use ``server``, or else the process-wide server of this host and port, or path.
+
+        Options that the library's connection does not know, such as those for TLS, are ignored.
+        """
+        path = options.get("path")
+        options.setdefault("socket_timeout", None)  # as in fakeredis, a BLPOP may take any time
+        known = _init_parameters(type(self).__mro__)
+        super().__init__(*args, **{name: options[name] for name in options if name in known})
+        if path is not None:
+            self.path = path
+        if server is None:
+            server = FakeServer.at(path or (self.host, self.port), version, server_type)
+            if not connected:
+                server.connected = False
+        self.server = server
+        if self.credential_provider is None and (self.username or self.password):
+            self.credential_provider = _CredentialsIfNeeded(server, self.username, self.password)
+
+    def _node(self) -> InProcessNode:
+        self._explain_eof()
+        return self.server.started_node()
+
+    def _explain_eof(self) -> None:
+        if not self.server.connected:
+            raise self.library_error(_EMULATED_ERROR)
+
+
+class _CredentialsIfNeeded:
+    """A credential provider that skips authentication while the server has no users or password.
+
+    Programs pass their production credentials in tests, and fakeredis accepts them.
+    """
+
+    def __init__(self, server: FakeServer, username: str | None, password: str | None) -> None:
+        self._server = server
+        self._credentials = (username, password or "") if username else (password,)
+
+    def get_credentials(self) -> tuple[str | None, ...]:
+        acl = self._server.started_node().parts.acl
+        return () if acl.open and len(acl.users) == 1 else self._credentials
+
+    async def get_credentials_async(self) -> tuple[str | None, ...]:
+        return self.get_credentials()
+
+
+class FakeClient:
+    """Gives a client the constructor of fakeredis' clients."""
+
+    if TYPE_CHECKING:
+        connection_pool: Any
+
+    library_client: ClassVar[type]
+    library_pool: ClassVar[Any]
+    fake_connection: ClassVar[type]
+
+    def __init__(
+        self,
+        *args: Any,
+        server: FakeServer | None = None,
+        version: Version = (7,),
+        server_type: str = "redis",
+        lua_modules: set[str] | None = None,
+        connected: bool = True,
+        **options: Any,
+    ) -> None:
+        """Create a client of ``server``, or of the server that the address selects.
+
+        Without ``server``, ``host`` or ``unix_socket_path``, the client gets a new, empty server.
+        All clients in the process with the same host and port, or path, share one.
+
+        All arguments of the library's client are accepted, also by position, and unknown ones are
+        ignored. Unlike there, ``socket_timeout`` and ``retry`` default to None. See ``FakeServer``
+        for ``version``, ``server_type`` and ``connected``. ``lua_modules`` is not needed: cjson,
+        cmsgpack, struct and bit are always available, and as in Redis no others can be loaded.
+        """
+        names = client_parameters(self.library_client)
+        if len(args) > len(names) or not options.keys().isdisjoint(names[: len(args)]):
+            super().__init__(*args, **options)  # raises the usual TypeError
+        connection_class = options.get("connection_class", self.fake_connection)
+        options = {
+            **dict(zip(names, args, strict=False)),
+            **{name: options[name] for name in options if name in names},
+        }
+        if options.get("connection_pool") is not None:
+            super().__init__(**options)
+            return
+        path = options.get("unix_socket_path")
+        if server is None and path is None and "host" not in options:
+            # The unique host name lets a program reach the same server by copying the address.
+            server, options["host"] = FakeServer.anonymous(
+                options.get("port", 6379), version, server_type
+            )
+        if server is not None and not connected:
+            server.connected = False
+        options.setdefault("socket_timeout", None)
+        options.setdefault("retry", None)
+        extra = {"server": server, "version": version, "server_type": server_type}
+        if not connected and server is None:
+            extra["connected"] = False
+        initialize(self, self.library_client, connection_class, options, extra)
+
+    @classmethod
+    def from_url(cls, url: str, **options: Any) -> Self:
+        """Return a client of the process-wide server at a redis://, rediss:// or unix:// URL."""
+        single = options.pop("single_connection_client", False)
+        closes_pool = options.pop("auto_close_connection_pool", None)
+        connection_class = options.pop("connection_class", cls.fake_connection)
+        pool = cls.library_pool.from_url(url, **options)
+        pool.connection_class = connection_class
+        client = cls(connection_pool=pool, single_connection_client=single)
+        client.auto_close_connection_pool = closes_pool is not False  # type: ignore[attr-defined]
+        return client
+
+
+def initialize(
+    client: Any,
+    library_client: Any,
+    connection_class: type,
+    options: dict[str, Any],
+    connection_options: dict[str, Any],
+) -> None:
+    """Run the library's constructor on ``client``, but with another class of connections.
+
+    The library builds the pool, so ``connection_kwargs`` has the entries that programs expect.
+    """
+    options = {**_default_driver_info(library_client, options), **options}
+    single = options.pop("single_connection_client", False)
+    library_client.__init__(client, **options)
+    pool = client.connection_pool
+    pool.connection_class = connection_class
+    pool.connection_kwargs.update(connection_options)
+    if single:
+        # Such a client connects in its constructor, so the pool had to be prepared first.
+        options |= {"connection_pool": pool, "single_connection_client": True}
+        library_client.__init__(client, **options)
+        client.auto_close_connection_pool = True
+
+
+def _default_driver_info(library_client: type, options: dict[str, Any]) -> dict[str, Any]:
+    """Return the default ``driver_info`` option, which redis-py would read from the disk."""
+    if "driver_info" not in client_parameters(library_client):
+        return {}
+    if "lib_name" in options or "lib_version" in options:
+        return {}
+    return {"driver_info": copy.deepcopy(_driver_info(library_client.__module__.split(".")[0]))}
+
+
+@functools.cache
+def _driver_info(package: str) -> Any:
+    return sys.modules[f"{package}.driver_info"].DriverInfo()
+
+
+@functools.cache
+def client_parameters(client_class: Any) -> tuple[str, ...]:
+    """Return the names of the arguments of a library's client, in order."""
+    return tuple(inspect.signature(client_class.__init__).parameters)[1:]
+
+
+@functools.cache
+def _init_parameters(mro: tuple[type, ...]) -> frozenset[str]:
+    """Return the keywords that the constructors after ``ToFakeServer`` in the MRO accept."""
+    names: set[str] = set()
+    for each in mro[mro.index(ToFakeServer) + 1 :]:
+        if "__init__" in vars(each):
+            parameters = inspect.signature(vars(each)["__init__"]).parameters.values()
+            names.update(parameter.name for parameter in parameters)
+            if not any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):
+                break
+    return frozenset(names - {"self", "kwargs"})

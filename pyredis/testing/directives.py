@@ -1,0 +1,65 @@
+"""Conversion of a test's Python options to the text of a redis.conf file."""
+
+from __future__ import annotations
+
+import difflib
+import os
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from pyredis.config.config import BY_NAME, decode, encode
+from pyredis.protocol.quoting import quote
+from pyredis.testing.errors import UsageError
+
+_REPEATABLE: Final = ("user", "rename-command", "sentinel")
+
+_NEED_A_PROCESS: Final = frozenset(
+    "daemonize supervised pidfile logfile syslog-enabled unixsocket include loadmodule".split()
+)
+
+
+def directive_name(key: str | bytes) -> str:
+    """Return the directive that a keyword names: ``maxmemory_policy`` is ``maxmemory-policy``."""
+    name = (decode(key) if isinstance(key, bytes) else str(key)).lower()
+    return name if name in BY_NAME else name.replace("_", "-")
+
+
+def config_text(directives: Mapping[Any, Any]) -> str:
+    """Return redis.conf lines for a mapping of directives. Raises UsageError for unknown names.
+
+    A value is a string, bytes, a number, a path, a bool (yes or no) or a sequence of words. For the
+    repeatable ``user`` and ``rename-command``, a sequence holds the arguments of one line each.
+    """
+    lines: list[str] = []
+    for key, value in directives.items():
+        name = directive_name(key)
+        _check_name(name)
+        values = value if isinstance(value, (list, tuple)) else [value]
+        if name in _REPEATABLE:
+            lines += [f"{name} {_text(each)}" for each in values]
+        else:
+            lines.append(f"{name} {_quoted(map(_text, values))}")
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _check_name(name: str) -> None:
+    if name in _NEED_A_PROCESS:
+        raise UsageError(f"The directive {name!r} needs a server process; see pyredis.local.")
+    if name not in BY_NAME and name not in _REPEATABLE:
+        similar = difflib.get_close_matches(name, [*BY_NAME, "password", "users", "tls"], n=1)
+        hint = f"; did you mean {similar[0]!r}?" if similar else "."
+        raise UsageError(f"There is no option or directive {name!r}{hint}")
+
+
+def _text(value: Any) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    if isinstance(value, os.PathLike):
+        value = os.fspath(value)
+    if value is None:
+        return ""
+    return decode(value) if isinstance(value, bytes) else str(value)
+
+
+def _quoted(words: Iterable[str]) -> str:
+    return " ".join(decode(quote(encode(word))) for word in words) or '""'

@@ -1,0 +1,149 @@
+"""``FakeServer`` and ``TcpFakeServer``: the servers of the fakeredis-compatible clients."""
+
+from __future__ import annotations
+
+import os
+import socketserver
+import threading
+import weakref
+from collections.abc import Mapping
+from typing import Any, Final
+
+from pyredis.testing.directives import config_text
+from pyredis.testing.errors import UsageError
+from pyredis.testing.faults import Fault
+from pyredis.testing.listener import Port
+from pyredis.testing.node import InProcessNode
+from pyredis.testing.runtime import Runtime
+
+Version = tuple[int, ...] | int | str
+
+_SHARED: Final[dict[object, FakeServer]] = {}
+"""The servers that clients have selected by address. They live as long as the process."""
+
+_ANONYMOUS: Final[weakref.WeakValueDictionary[object, FakeServer]] = weakref.WeakValueDictionary()
+"""The servers of clients without an address. Each lives as long as its clients."""
+
+
+class FakeServer:
+    """The data that clients share when they are created with ``server=``.
+
+    This is the complete server, without a port or a thread. It boots at the first command.
+
+    ``config`` maps redis.conf directives to values, as ``str`` or ``bytes``; an invalid one raises
+    UsageError. ``version`` and ``server_type`` are kept as attributes and, as in fakeredis, tell
+    apart servers with the same address. They do not change the commands or the replies, which are
+    always those of ``pyredis.REDIS_VERSION``.
+    """
+
+    def __init__(
+        self,
+        version: Version = (7,),
+        server_type: str = "redis",
+        config: Mapping[Any, Any] | None = None,
+    ) -> None:
+        self.version = _parsed(version)
+        self.server_type = server_type
+        self._node = InProcessNode(Runtime(), config_text(config or {}), records=False)
+        self._has_booted = False
+        self._outage: Fault | None = None
+        if config:
+            self.started_node()  # report a mistake here, not at the first command
+
+    @property
+    def connected(self) -> bool:
+        """Set this to False to make all commands raise ``ConnectionError``. The data is kept."""
+        return self._outage is None
+
+    @connected.setter
+    def connected(self, value: bool) -> None:
+        with self._node.runtime.lock:
+            if value and self._outage is not None:
+                self._outage.end()
+                self._outage = None
+            elif not value and self._outage is None:
+                self._outage = self._node.faults.refuse_connections()
+                self._node.faults.drop_connections()
+
+    def started_node(self) -> InProcessNode:
+        """Return the node, which is booted by the first call."""
+        node = self._node
+        with node.runtime.lock:
+            if not self._has_booted:
+                node.start()
+                self._has_booted = True
+        return node
+
+    @classmethod
+    def at(cls, address: object, version: Version, server_type: str) -> FakeServer:
+        """Return the process-wide server at a (host, port) or a path, creating it if necessary."""
+        key = address, _parsed(version)[0], server_type
+        found = _ANONYMOUS.get(address) or _SHARED.get(key)
+        return found or _SHARED.setdefault(key, cls(version, server_type))
+
+    @classmethod
+    def anonymous(cls, port: int, version: Version, server_type: str) -> tuple[FakeServer, str]:
+        """Return a new server, and a unique host name under which ``at`` finds it."""
+        host = os.urandom(16).hex()
+        server = _ANONYMOUS[host, int(port)] = cls(version, server_type)
+        return server, host
+
+
+def _parsed(version: Version) -> tuple[int, ...]:
+    try:
+        parts = version if isinstance(version, tuple) else str(version).split(".")
+        return (int(parts[0]), *map(int, parts[1:]))
+    except (ValueError, TypeError, IndexError):
+        raise UsageError(f"A version looks like 7, '7.4' or (7, 4), not {version!r}.") from None
+
+
+class TcpFakeServer(socketserver.TCPServer):
+    """A ``FakeServer`` on a real port, with the interface of ``socketserver``::
+
+        server = TcpFakeServer(("127.0.0.1", 0))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        client = redis.Redis(*server.server_address)
+        ...
+        server.shutdown()
+        server.server_close()
+
+    ``FakeRedis(server=server.fake_server)`` sees the same data. New code is simpler with
+    ``Server``, which needs no thread from the test.
+    """
+
+    allow_reuse_address = os.name == "posix"
+    request_queue_size = 511
+
+    def __init__(
+        self,
+        server_address: tuple[str, int],
+        bind_and_activate: bool = True,
+        server_type: str = "redis",
+        server_version: Version = (7,),
+    ) -> None:
+        self.fake_server = FakeServer(server_version, server_type)
+        self._stop = threading.Event()
+        super().__init__(server_address, socketserver.BaseRequestHandler, bind_and_activate)
+
+    def serve_forever(self, poll_interval: float = 0.5) -> None:
+        """Serve clients until ``shutdown``. It takes effect at once, whatever ``poll_interval``."""
+        node = self.fake_server.started_node()
+        try:
+            with node.runtime.lock:
+                if not self._stop.is_set():
+                    Port(node, self.socket.dup(), owns_address=False)
+                    node.faults_changed()
+            self._stop.wait()
+        finally:
+            node.runtime.stop_listening()
+            self._stop.clear()
+
+    def shutdown(self) -> None:
+        """Close all connections and end ``serve_forever``. Does not hang if that never ran."""
+        self._stop.set()
+        self.fake_server.started_node().runtime.stop_listening()
+
+    def server_close(self) -> None:
+        """Shut down and release the port."""
+        self.shutdown()
+        super().server_close()

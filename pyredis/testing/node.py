@@ -1,0 +1,435 @@
+"""A server inside the process of a test: the unchanged engine, with channels instead of sockets.
+
+This is the counterpart of ``net/server.py``. All work is queued with ``later`` and executed by
+``run_batch``, under the runtime's lock. The disk and the configuration file are in memory and
+outlive the engine, so a node can be killed and started again.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import random
+import time
+from collections import deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.assembly import (
+    DataKind,
+    NodeKind,
+    Ports,
+    StartError,
+    build_node,
+    load_and_start,
+    load_config,
+)
+from pyredis.config.config import Config, encode
+from pyredis.config.file import CommandLine, FatalConfigError
+from pyredis.inmemory.children import InlineChildren
+from pyredis.inmemory.disk import SimDisk
+from pyredis.inmemory.files import MemoryFiles
+from pyredis.ports.host import Host
+from pyredis.ports.machine import Address, Connect, Lost
+from pyredis.testing.channel import Channel
+from pyredis.testing.errors import UsageError
+from pyredis.testing.faults import Faults
+from pyredis.testing.history import Command, History
+
+if TYPE_CHECKING:
+    from pyredis.clients.session import Session
+    from pyredis.engine.engine import Engine
+    from pyredis.node.node import Node
+    from pyredis.testing.listener import Port
+    from pyredis.testing.runtime import Runtime
+
+HOST: Final = "127.0.0.1"
+CONFIG_PATH: Final = "/etc/redis.conf"
+_LOG_LINES: Final = 200
+_LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
+
+
+class InProcessHost(Host):
+    """The host of a node that shares its process with a test."""
+
+    def sleep(self, duration_s: float) -> None:
+        """Block the node, and every client that needs its lock (DEBUG SLEEP)."""
+        time.sleep(duration_s)
+
+
+class _Killed(BaseException):
+    """Unwinds a slow script whose node another thread has killed."""
+
+
+class InProcessNode:
+    """One node of a ``Runtime``. It is down until ``start`` is called.
+
+    ``config_text`` is the content of its configuration file. ``make_kind`` returns the kind of
+    server for each start. With ``records``, the node keeps a history of client commands.
+    """
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        config_text: str = "",
+        make_kind: Callable[[], NodeKind[Node]] = DataKind,
+        host: Host | None = None,
+        records: bool = True,
+    ) -> None:
+        self.runtime = runtime
+        self.config_text = config_text
+        self.make_kind = make_kind
+        self.initial_files: dict[str, bytes] = {}  # more files to install, by path
+        self.host = host or InProcessHost()
+        self.history = History() if records else None
+        self.faults = Faults(self)
+        self.log: deque[str] = deque(maxlen=_LOG_LINES)
+        self.port: Port | None = None  # its real port, if it has one
+        self.after_batch: list[Callable[[], None]] = [self._refuse_links]
+        self.on_stop: list[Callable[[], None]] = []
+        self.is_up = False
+        self.is_running = False  # up and not paused
+        self.due_ms = 0  # the monotonic time of its next timer or cron tick
+        self.channels: dict[Channel, None] = {}
+        self.parts: Node  # the components of the current or last start
+        self.engine: Engine
+        self.disk: SimDisk
+        self.files: MemoryFiles
+        self._is_installed = False
+        self._inbox: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
+        self._delayed: dict[Channel, None] = {}  # channels with delayed output
+        self._delay_ms = 0
+        self._cron_ms = self._cron_wall_ms = 0  # the next cron tick, on both clocks
+        self._connections = 0
+        runtime.nodes.append(self)
+
+    # Lifecycle
+
+    def start(self) -> None:
+        """Boot from the node's files, unless it is up. Raises UsageError if that is impossible."""
+        self.runtime.check_open()
+        if self.is_up:
+            return
+        if not self._is_installed:
+            self._install()
+        self._inbox.clear()
+        kind, config = self.make_kind(), Config("/data")
+        ports = Ports(
+            self.runtime.clock,
+            random.Random(int.from_bytes(os.urandom(8))),
+            self.disk,
+            InlineChildren(self.later),
+            self.files,
+            host=self.host,
+            log=lambda level, text: self._log(config, level, text),
+            config_path=CONFIG_PATH,
+        )
+        try:
+            load_config(kind, config, self.files, CommandLine(path=CONFIG_PATH))
+            self.parts = build_node(kind, config, ports)
+            engine = self.engine = self.parts.engine
+            engine.poll_clients = lambda: self._serve_while_busy(engine)
+            load_and_start(self.parts)
+        except FatalConfigError as error:
+            lines = self.files.read(CONFIG_PATH).decode(errors="replace").split("\n")
+            name = lines[error.line_number - 1].partition(" ")[0] if error.line_number else ""
+            what = f"directive {name!r}" if name else "configuration"
+            raise UsageError(f"Invalid {what}: {error.reason.rstrip('.')}.") from None
+        except StartError as error:
+            raise UsageError(f"The server cannot start: {str(error).rstrip('.')}.") from None
+        self.faults.install(engine, is_new=True)
+        self.is_up = self.is_running = True
+        self._schedule_cron()
+        self._update_port()
+        self.runtime.ready.append(self)
+
+    def kill(self) -> None:
+        """Stop at once, like SIGKILL: connections close, and only the files remain."""
+        if not self.is_up:
+            return
+        self.is_up = self.is_running = False
+        self._update_port()
+        for channel in list(self.channels):
+            self._drop(channel)
+        self._inbox.clear()
+        self.disk.kill()
+        for callback in self.on_stop:
+            callback()
+
+    def erase(self) -> None:
+        """Kill the node, and give it an empty disk and its initial configuration file."""
+        self.kill()
+        self._is_installed = False
+
+    def reset(self) -> None:
+        """Start again like a new node: without data, faults, history or log."""
+        self.erase()
+        self.faults.clear()
+        self.log.clear()
+        if self.history is not None:
+            self.history.clear()
+        self.start()
+
+    def pause(self) -> None:
+        """Suspend the node, like SIGSTOP. Connections and input are accepted and queued."""
+        self.is_running = False
+
+    def resume(self) -> None:
+        """Continue after ``pause``."""
+        self.is_running = self.is_up
+        self.runtime.ready.append(self)
+
+    def _install(self) -> None:
+        self.disk = SimDisk()
+        self.files = MemoryFiles()
+        self.files.install(CONFIG_PATH, encode(self.config_text))
+        for path, content in self.initial_files.items():
+            self.files.install(path, content)
+        self._is_installed = True
+
+    def _update_port(self) -> None:
+        if self.port is not None:
+            self.port.set_accepting(self.is_up and not self.faults.refuses)
+
+    def _log(self, config: Config, level: str, text: str) -> None:
+        if _LEVELS.index(level) >= _LEVELS.index(config.loglevel):
+            self.log.append(text)
+
+    @property
+    def commands(self) -> list[Command]:
+        """The last commands from clients, oldest first."""
+        return [] if self.history is None else self.history.commands(self.engine.table)
+
+    # Connections
+
+    def connect(self, address: Address | None = None, is_client: bool = True) -> Channel:
+        """Open a connection. Raises ConnectionRefusedError if the node is down or refuses it."""
+        if not self.is_up or (is_client and self.faults.refuses):
+            raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
+        if address is None:
+            # CLIENT KILL needs distinct addresses. These ports are below the ephemeral range.
+            self._connections += 1
+            peer = f"{HOST}:{10_000 + self._connections % 20_000}"
+            address = Address(peer, f"{HOST}:{self.engine.config.port}")
+        channel = Channel(self, address, is_client)
+        self.channels[channel] = None
+        self.later(self._accept, channel)
+        return channel
+
+    def _accept(self, channel: Channel) -> None:
+        engine = self.engine
+        if channel not in self.channels:
+            return
+        if len(engine.sessions) >= engine.config.maxclients:
+            engine.stats.rejected_connections += 1
+            channel.deliver(b"-ERR max number of clients reached\r\n")
+            self._drop(channel)
+            return
+        channel.session = engine.connect(channel.address)
+        channel.session.wire = channel
+
+    def receive(self, channel: Channel, data: bytes) -> None:
+        """Execute a connection's input. Runs inside a batch."""
+        session, engine = channel.session, self.engine
+        if session is None:
+            return
+        if self.history is not None and channel.is_client:
+            self.history.record(channel, session.id, data)
+        engine.stats.reads += 1
+        engine.stats.input_bytes += len(data)
+        try:
+            engine.feed(session, data)
+        except Exception:
+            engine.jobs.on_failure(session, "serving a client")
+        except BaseException:
+            # Ctrl-C or a test's timeout: the reply is incomplete, but other clients can continue.
+            engine.running = None
+            engine.close(session, "now")
+            raise
+
+    def disconnect(self, channel: Channel) -> None:
+        """Handle a client's closing of its connection. Runs inside a batch."""
+        session = channel.session
+        if session is not None and session.queued:
+            self.engine.close(session)  # it may have closed only its sending side
+        else:
+            self._drop(channel)
+
+    def drop_clients(self) -> None:
+        """Close all client connections, discarding their delayed output."""
+        for channel in [each for each in self.channels if each.is_client]:
+            self._drop(channel)
+        self.runtime.ready.append(self)
+
+    def _drop(self, channel: Channel) -> None:
+        self._end_session(channel)
+        self._delayed.pop(channel, None)
+        if self.channels.pop(channel, False) is None:
+            channel.deliver(None)
+
+    def _end_session(self, channel: Channel) -> None:
+        session, channel.session = channel.session, None
+        if session is not None:
+            session.wire = None
+            if self.is_up:
+                self.engine.run(self.engine.disconnect, session)
+
+    # Batches
+
+    def later(self, job: Callable[..., object], *args: Any) -> None:
+        """Queue ``job(*args)`` for the node's next batch. This alone needs no lock.
+
+        The job is discarded if the node is down, or is killed first.
+        """
+        self._inbox.append((job, args))
+        self.runtime.ready.append(self)
+
+    def is_due(self) -> bool:
+        """Return whether a timer or the cron needs a batch now."""
+        clock = self.runtime.clock
+        return self.is_running and (
+            clock.monotonic_ms() >= self.due_ms or clock.now_ms() >= self._cron_wall_ms
+        )
+
+    def run_batch(self) -> None:
+        """Run the cron if it is due, then the queued jobs, and deliver the output."""
+        if not self.is_running:
+            return
+        engine, inbox = self.engine, self._inbox
+        ks = engine.ks
+        engine.begin_batch()
+        if ks.now_ms >= self._cron_wall_ms:
+            # Cron ticks were skipped, because the clock has jumped or nothing has driven the node.
+            engine.run(engine.expire.run_to_completion)
+            self._cron()
+        elif ks.monotonic_ms >= self._cron_ms:
+            self._cron()
+        try:
+            for _ in range(len(inbox)):  # jobs that these jobs queue belong to the next batch
+                if inbox and self.is_running:
+                    job, args = inbox.popleft()
+                    job(*args)
+            engine.end_batch()
+        except _Killed:
+            return
+        if not self.is_up:
+            return
+        if self.disk.pending:
+            self.disk.finish_syncs()
+        self._send_output()
+        for callback in self.after_batch:
+            callback()
+        if engine.exit_status is not None:
+            self.kill()
+            return
+        deadline_ms = engine.deadline_ms()
+        self.due_ms = self._cron_ms if deadline_ms is None else min(deadline_ms, self._cron_ms)
+        for channel in self._delayed:
+            self.due_ms = min(self.due_ms, channel.delayed[0][0])
+
+    def request_full_expiry(self) -> None:
+        """Make a batch due that deletes all expired keys, not only a sample as a cron tick does."""
+        self._cron_wall_ms = 0
+
+    def faults_changed(self) -> None:
+        """Apply the current ``faults`` to the port, the output and the engine."""
+        self._update_port()
+        self._delay_ms = self.faults.delay_ms
+        if self.is_up:
+            self.later(self.faults.install, self.engine)
+
+    def _schedule_cron(self) -> None:
+        engine = self.engine
+        period_ms = 1000 // engine.config.hz
+        self._cron_ms = engine.ks.monotonic_ms + period_ms
+        # One period more, so that rounding never lets this clock trigger an ordinary tick.
+        self._cron_wall_ms = engine.ks.now_ms + 2 * period_ms
+
+    def _cron(self) -> None:
+        engine = self.engine
+        self._schedule_cron()
+        engine.cron()
+        if engine.config.timeout:
+            oldest_ms = engine.ks.monotonic_ms - engine.config.timeout * 1000
+            for session in engine.sessions.values():
+                is_waiting = session.blocked or session.monitor or session.kind != "normal"
+                if session.last_ms < oldest_ms and not is_waiting:
+                    engine.close(session, "now")
+
+    def _serve_while_busy(self, engine: Engine) -> None:
+        """Serve the other clients from inside a slow script, so that they can kill it."""
+        self.runtime.admit_input()
+        if not self.is_up or engine is not self.engine:
+            raise _Killed
+        running, inbox = engine.running, self._inbox
+        own = None if running is None else running.wire
+        for _ in range(len(inbox)):
+            job, args = inbox.popleft()
+            if args and isinstance(args[0], Channel) and args[0] is not own:
+                job(*args)
+            else:
+                inbox.append((job, args))
+        engine.run(self.parts.flush)
+        self._send_output(running)
+
+    def _refuse_links(self) -> None:
+        """Fail the outgoing connections (REPLICAOF) of a node that belongs to no network."""
+        for user in self.parts.link_users:
+            for action in user.take_actions():
+                if isinstance(action, Connect):
+                    self.later(user.deliver, Lost(action.link, "Network is unreachable"))
+
+    # Output
+
+    def _send_output(self, running: Session | None = None) -> None:
+        """Deliver pending output, and close the sessions marked for closing except ``running``."""
+        engine = self.engine
+        while engine.with_output:  # a file transfer refills its session
+            for session in engine.take_output():
+                channel = session.wire
+                if channel is None or session.closing == "now":
+                    continue
+                data = b"".join(session.out[: channel.sendable_chunks])
+                session.out.clear()
+                if channel.sendable_chunks is not None:
+                    channel.sendable_chunks = 0
+                    if session.blocked is None:  # otherwise, the reply to lose is still to come
+                        engine.close(session)
+                engine.stats.writes += 1
+                engine.stats.output_bytes += len(data)
+                self._send(channel, data)
+                if session.refill is not None:
+                    engine.refill(session)
+        if engine.to_close:
+            for session in engine.take_closing():
+                if session is running:
+                    engine.to_close.append(session)
+                elif (channel := session.wire) is not None:
+                    self._end_session(channel)
+                    self._send(channel, None)
+                    self.runtime.ready.append(self)  # a disconnection can cause more output
+        if self._delayed:
+            self._release_delayed()
+
+    def _send(self, channel: Channel, data: bytes | None) -> None:
+        """Deliver data, or EOF if it is None, after the current delay."""
+        if channel.delayed or (self._delay_ms and channel.is_client):
+            channel.delayed.append((self.engine.ks.monotonic_ms + self._delay_ms, data))
+            self._delayed[channel] = None
+        elif data is None:
+            self._drop(channel)
+        else:
+            channel.deliver(data)
+
+    def _release_delayed(self) -> None:
+        now_ms = self.engine.ks.monotonic_ms
+        for channel in list(self._delayed):
+            queue = channel.delayed
+            while queue and (queue[0][0] <= now_ms or not self._delay_ms):
+                data = queue.popleft()[1]
+                if data is None:
+                    self._drop(channel)
+                else:
+                    channel.deliver(data)
+            if not queue:
+                self._delayed.pop(channel, None)

@@ -1,0 +1,241 @@
+"""The scheduler of in-process nodes: one lock, one clock, and at most one thread.
+
+There is no event loop. A caller takes the lock, queues work for a node (``InProcessNode.later``)
+and calls ``run``, which executes batches until no node has work left. So a command runs in the
+thread of the client that sent it.
+
+Timers are driven by the clients that wait. Each sleeps for at most ``idle_s`` and then calls
+``poll``, which runs the nodes whose deadline or cron tick is due. A runtime with real ports has one
+thread for all of them (``listener.py``), which polls in the same way.
+"""
+
+from __future__ import annotations
+
+import datetime
+import os
+import threading
+import weakref
+from collections import deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from pyredis.testing.clock import MovableClock, real_ns
+from pyredis.testing.errors import UsageError
+
+if TYPE_CHECKING:
+    from pyredis.testing.listener import Listener
+    from pyredis.testing.node import InProcessNode
+
+IDLE_MAX_MS: Final = 100
+"""The longest sleep between two polls. A patched wall clock is noticed within this time."""
+
+
+class Runtime:
+    """The state that the nodes of one server or group share.
+
+    Unless stated otherwise, methods of the runtime and of its nodes require ``lock``.
+
+    With ``stepwise``, ``advance`` stops at every deadline and cron tick. Nodes that exchange
+    heartbeats need that, because a jump would look like a failure of all their peers.
+    """
+
+    def __init__(self, stepwise: bool = False) -> None:
+        self.lock = threading.RLock()
+        self.clock = MovableClock()
+        self.stepwise = stepwise
+        self.nodes: list[InProcessNode] = []
+        self.ready: deque[InProcessNode] = deque()  # nodes with queued work; may repeat
+        self.listener: Listener | None = None
+        self.closed = False
+        self._changed = threading.Condition(self.lock)
+        self._sleepers = 0
+        self._running = False
+        _RUNTIMES.add(self)
+
+    @property
+    def time(self) -> Time:
+        """The public interface to the clock."""
+        return Time(self)
+
+    def check_open(self) -> None:
+        """Raise UsageError if the runtime has been closed."""
+        if self.closed:
+            raise UsageError("This server has been closed.")
+
+    def run(self) -> None:
+        """Run batches until no node has queued work. A nested call returns at once."""
+        if self._running:
+            return
+        ready = self.ready
+        try:
+            self._running = True
+            while ready:
+                ready.popleft().run_batch()
+        finally:
+            self._running = False
+            if self._sleepers:
+                self._changed.notify_all()
+            if self.listener is not None:
+                self.listener.reschedule()
+
+    def poll(self) -> None:
+        """Run queued work, and the nodes whose timers are due."""
+        if self._running:
+            return
+        for node in self.nodes:
+            if node.is_due():
+                self.ready.append(node)
+        if self.ready:
+            self.run()
+
+    def due_ms(self) -> int | None:
+        """Return the monotonic time of the next timer or cron tick of any node, or None."""
+        return min((node.due_ms for node in self.nodes if node.is_running), default=None)
+
+    def idle_s(self) -> float:
+        """Return how long a waiting client may sleep before it must call ``poll``, in seconds."""
+        due_ms = self.due_ms()
+        if due_ms is None or self._running:
+            return IDLE_MAX_MS / 1000
+        return max(0, min(due_ms - self.clock.monotonic_ms(), IDLE_MAX_MS)) / 1000
+
+    def wait(self, is_done: Callable[[], object], timeout_s: float | None) -> bool:
+        """Drive the timers until ``is_done()`` is true; return False after ``timeout_s``.
+
+        The lock is released while sleeping. The timeout is in real time; None means no timeout.
+        """
+        start_ns = real_ns()
+        while True:
+            self.poll()
+            if is_done():
+                return True
+            sleep_s = self.idle_s()
+            if timeout_s is not None:
+                left_s = timeout_s - (real_ns() - start_ns) / 1e9
+                if left_s <= 0:
+                    return False
+                sleep_s = min(sleep_s, left_s)
+            self._sleepers += 1
+            try:
+                self._changed.wait(sleep_s)
+            finally:
+                self._sleepers -= 1
+
+    def admit_input(self) -> None:
+        """Let other threads and sockets queue input in the middle of a batch (a slow script)."""
+        self._changed.notify_all()
+        self._changed.wait(0.001)
+        if self.listener is not None:
+            self.listener.serve_nested()
+
+    def advance(self, duration_ms: int) -> None:
+        """Move the clock forward, and run everything that becomes due."""
+        self.poll()
+        left_ms = duration_ms
+        while left_ms > 0:
+            due_ms = self.due_ms() if self.stepwise else None
+            step_ms = left_ms
+            if due_ms is not None:
+                step_ms = max(1, min(due_ms - self.clock.monotonic_ms(), left_ms))
+            self.clock.advance(step_ms)
+            left_ms -= step_ms
+            self.poll()
+        for node in self.nodes:
+            node.request_full_expiry()
+        self.poll()
+
+    def close(self) -> None:
+        """Stop all nodes, close all sockets and join the thread. Call this without the lock."""
+        with self.lock:
+            self.closed = True
+            for node in self.nodes:
+                node.kill()
+            self.run()
+        self.stop_listening()
+
+    def stop_listening(self) -> None:
+        """Close all sockets and join the thread. Call this without the lock."""
+        with self.lock:
+            listener, self.listener = self.listener, None
+        if listener is not None:
+            listener.close()
+
+    def _after_fork_in_child(self) -> None:
+        self._running = False
+        if self.listener is not None:
+            self.listener.abandon()
+            self.listener = None
+
+
+class Time:
+    """The clock of a server or a group. It runs in real time, and a test can move it forward."""
+
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+
+    def advance(self, duration: datetime.timedelta | float = 0, /, **units: float) -> None:
+        """Move the server's time forward without sleeping.
+
+        Give a ``timedelta``, a number of seconds, or the keywords of ``timedelta``::
+
+            server.time.advance(seconds=3600)
+            server.time.advance(days=1, minutes=5)
+
+        When this returns, expired keys have been deleted and their ``expired`` events published,
+        and blocking commands whose timeout has passed have their reply. TTLs, idle times, TIME and
+        new stream IDs reflect the new time. The clock of the test's own process does not move.
+
+        The resolution is one millisecond. Raises UsageError for a negative duration.
+        """
+        runtime = self._runtime
+        with runtime.lock:
+            runtime.check_open()
+            runtime.advance(milliseconds(duration, units))
+
+    def now(self) -> datetime.datetime:
+        """Return the server's current time, in UTC."""
+        return datetime.datetime.fromtimestamp(self._runtime.clock.now_us() / 1e6, datetime.UTC)
+
+
+def milliseconds(duration: datetime.timedelta | float, units: dict[str, float]) -> int:
+    """Add a ``timedelta`` or seconds and ``timedelta`` keywords. Raises UsageError if invalid."""
+    try:
+        if not isinstance(duration, datetime.timedelta):
+            duration = datetime.timedelta(seconds=duration)
+        total_s = (duration + datetime.timedelta(**units)).total_seconds()
+    except (TypeError, ValueError, OverflowError):
+        raise UsageError(
+            "A duration is a timedelta, or numbers of weeks, days, hours, minutes, seconds or "
+            "milliseconds."
+        ) from None
+    if total_s < 0:
+        raise UsageError("A duration cannot be negative.")
+    return round(total_s * 1000)
+
+
+# A fork must not copy a node in the middle of another thread's batch, or a lock that this thread
+# holds: the thread does not exist in the child. So all locks are held across the fork.
+
+_RUNTIMES: Final[weakref.WeakSet[Runtime]] = weakref.WeakSet()
+_forking = threading.local()
+
+
+def _before_fork() -> None:
+    _forking.runtimes = list(_RUNTIMES)
+    for runtime in _forking.runtimes:
+        runtime.lock.acquire()
+
+
+def _after_fork(in_child: bool) -> None:
+    for runtime in vars(_forking).pop("runtimes", ()):
+        if in_child:
+            runtime._after_fork_in_child()
+        runtime.lock.release()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(
+        before=_before_fork,
+        after_in_parent=lambda: _after_fork(in_child=False),
+        after_in_child=lambda: _after_fork(in_child=True),
+    )

@@ -1,0 +1,309 @@
+"""``Server``: a complete server inside a test, with a real port, a movable clock and faults."""
+
+from __future__ import annotations
+
+import contextlib
+import ssl
+import tempfile
+import weakref
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self
+from urllib.parse import quote
+
+from pyredis.net.tls import TLSError, server_context
+from pyredis.node.shutdown import ShutdownOptions
+from pyredis.protocol.resp import Error
+from pyredis.testing.directives import config_text, directive_name
+from pyredis.testing.errors import UsageError, require
+from pyredis.testing.faults import Faults
+from pyredis.testing.history import Command
+from pyredis.testing.listener import Port, bind
+from pyredis.testing.node import HOST, InProcessNode
+from pyredis.testing.runtime import Runtime, Time
+
+if TYPE_CHECKING:
+    import redis
+    import redis.asyncio
+
+
+class Server:
+    """A server in the process of the test. It runs from its creation until ``close``.
+
+    Use it in ``with`` or ``async with``::
+
+        with Server(maxmemory="10mb") as server:
+            client = server.client(decode_responses=True)
+            client.set("session", "abc", ex=3600)
+            server.time.advance(hours=2)
+            assert client.get("session") is None
+
+    Subprocesses and programs in other languages reach the same data at ``url``. The server's files
+    (RDB, AOF, redis.conf) are in memory. One background thread serves the port.
+
+    Args:
+        password: The password of the default user. ``client()`` and ``url`` include it.
+        users: ACL users, as ``{"reader": "on >secret ~* +@read"}``.
+        tls: Serve only TLS, with a temporary certificate for 127.0.0.1 and localhost that
+            ``ca_file`` verifies. This needs the package trustme. To use your own certificate, give
+            ``tls_cert_file``, ``tls_key_file`` and ``tls_ca_cert_file`` instead. Clients need no
+            certificate unless ``tls_auth_clients`` is given.
+        host: The address to listen on.
+        port: The port to listen on; by default a free one.
+        config: Directives of redis.conf, as ``{"maxmemory-policy": "allkeys-lru"}``.
+        **directives: More directives, with underscores for hyphens: ``appendonly=True``.
+
+    Raises:
+        UsageError: An option or a directive is unknown or invalid, or the port is taken.
+    """
+
+    def __init__(
+        self,
+        *,
+        password: str | None = None,
+        users: Mapping[str, str] | None = None,
+        tls: bool = False,
+        host: str = HOST,
+        port: int = 0,
+        config: Mapping[str, Any] | None = None,
+        **directives: Any,
+    ) -> None:
+        given = {**(config or {}), **directives}
+        settings = {directive_name(key): value for key, value in given.items()}
+        if password is not None:
+            settings["requirepass"] = password
+        if users:
+            settings["user"] = [f"{name} {rules}" for name, rules in users.items()]
+        host = settings.pop("bind", host)
+        port = settings.pop("tls-port", settings.pop("port", port))
+        config_text(settings)  # check the names before anything needs to be cleaned up
+
+        self._runtime = Runtime()
+        self._cleanup = contextlib.ExitStack()
+        self._tls_clients: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._async_tls_clients: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._uses_tls = tls or "tls-cert-file" in settings
+        try:
+            self._start(host, port, settings)
+        except BaseException:
+            self.close()
+            raise
+
+    def _start(self, host: str, port: int, settings: dict[str, Any]) -> None:
+        sock = self._cleanup.enter_context(bind(host, port))
+        self._host = HOST if host in ("0.0.0.0", "", "localhost") else host
+        self._port: int = sock.getsockname()[1]
+        settings |= {"bind": host or "*", "port": self._port}
+        if self._uses_tls:
+            if "tls-cert-file" not in settings:
+                settings |= self._issue_certificate()
+            settings = {"tls-auth-clients": "no", **settings, "port": 0, "tls-port": self._port}
+        node = self._node = InProcessNode(self._runtime, config_text(settings))
+        if acl_file := settings.get("aclfile"):
+            node.initial_files[str(acl_file)] = _read(acl_file)
+        with self._runtime.lock:
+            node.start()
+            config = node.engine.config
+            self._password: str | None = config.requirepass or None
+            self._ca_file: str | None = (self._uses_tls and config.tls_ca_cert_file) or None
+            context: ssl.SSLContext | None = None
+            if self._uses_tls:
+                try:
+                    context = server_context(config)
+                except TLSError as error:
+                    raise UsageError(f"{str(error).rstrip('!.')}.") from None
+            Port(node, sock, context).set_accepting(True)
+            self._runtime.run()
+
+    def _issue_certificate(self) -> dict[str, Any]:
+        authority = require("trustme", "Server(tls=True)", requirement="trustme").CA()
+        folder = Path(self._cleanup.enter_context(tempfile.TemporaryDirectory(prefix="pyredis-")))
+        ca_file, own_file = folder / "ca.pem", folder / "server.pem"
+        authority.cert_pem.write_to_path(ca_file)
+        certificate = authority.issue_cert(*{HOST, "localhost", self._host})
+        certificate.private_key_and_cert_chain_pem.write_to_path(own_file)
+        return {"tls-cert-file": own_file, "tls-key-file": own_file, "tls-ca-cert-file": ca_file}
+
+    # Address
+
+    @property
+    def host(self) -> str:
+        """The IP address at which the server can be reached."""
+        return self._host
+
+    @property
+    def port(self) -> int:
+        """The TCP port. It stays the same across ``restart`` and ``reset``."""
+        return self._port
+
+    @property
+    def url(self) -> str:
+        """The URL, such as ``redis://:password@127.0.0.1:41234/0``; ``rediss://`` with TLS."""
+        self._runtime.check_open()
+        scheme = "rediss" if self._uses_tls else "redis"
+        login = f":{quote(self._password, safe='')}@" if self._password else ""
+        host = f"[{self._host}]" if ":" in self._host else self._host
+        return f"{scheme}://{login}{host}:{self._port}/0"
+
+    @property
+    def ca_file(self) -> str | None:
+        """The path of the CA certificate that verifies the server, or None without TLS."""
+        return self._ca_file
+
+    # Clients
+
+    def client(self, **options: Any) -> redis.Redis:
+        """Return a new ``redis.Redis`` for this server. ``options`` are those of that class.
+
+        The client has redis-py's defaults, including its timeouts and retries, and logs in with the
+        server's password unless ``username`` or ``password`` is given. It uses no socket, except
+        with TLS and in a child process, where it connects to the port and so sees the same data.
+
+        Raises UsageError for an unknown option, and ImportError if redis-py is not installed.
+        """
+        from pyredis.testing.redis_clients import Redis, ServerConnection
+
+        client: redis.Redis = self._new_client(Redis, ServerConnection, options)
+        if self._uses_tls:
+            self._tls_clients.add(client)
+        return client
+
+    def async_client(self, **options: Any) -> redis.asyncio.Redis:
+        """Return a new ``redis.asyncio.Redis`` for this server; see ``client``.
+
+        Each command lets other tasks run before it returns, as over a network, so races between
+        tasks show. Without TLS, the client can be used in several event loops.
+        """
+        from pyredis.testing.redis_clients import AsyncRedis, AsyncServerConnection
+
+        client: redis.asyncio.Redis = self._new_client(AsyncRedis, AsyncServerConnection, options)
+        if self._uses_tls:
+            self._async_tls_clients.add(client)
+        return client
+
+    def _new_client(self, client_class: Any, connection: type, options: dict[str, Any]) -> Any:
+        from pyredis.testing.connections import client_parameters, initialize
+
+        self._runtime.check_open()
+        for name in options:
+            if name in ("host", "port", "unix_socket_path", "connection_pool"):
+                raise UsageError(f"The option {name!r} cannot be given: the server supplies it.")
+            if name not in client_parameters(client_class):
+                raise UsageError(f"The client of redis-py has no option {name!r}.")
+        defaults: dict[str, Any] = {"host": self._host, "port": self._port}
+        if options.keys().isdisjoint(("username", "credential_provider")):
+            defaults["password"] = self._password
+        if self._uses_tls:
+            return client_class(**defaults | {"ssl": True, "ssl_ca_certs": self._ca_file} | options)
+        client = client_class.__new__(client_class)
+        initialize(client, client_class, connection, defaults | options, {})
+        return client
+
+    # Control
+
+    @property
+    def time(self) -> Time:
+        """The server's clock: ``server.time.advance(seconds=60)`` and ``server.time.now()``."""
+        return self._runtime.time
+
+    @property
+    def faults(self) -> Faults:
+        """Failures on demand, such as ``server.faults.lose_next_reply()``; see ``Faults``."""
+        return self._node.faults
+
+    @property
+    def commands(self) -> list[Command]:
+        """The last 100 commands from all clients, oldest first, including their handshakes.
+
+        Commands that a script calls are not listed. The list is still available after ``close``.
+        """
+        with self._runtime.lock:
+            return self._node.commands
+
+    @property
+    def log(self) -> list[str]:
+        """The last 200 lines of the server's log."""
+        with self._runtime.lock:
+            return list(self._node.log)
+
+    def restart(self, *, keep_data: bool = True) -> None:
+        """Stop the server if it is running, and start it again on the same port.
+
+        As in a real restart, connections close, and cached scripts, users added by ACL SETUSER and
+        settings changed by CONFIG SET are lost. With ``keep_data``, the data is saved first and
+        loaded again; without, the server comes back empty. After SHUTDOWN or ``kill``, it loads
+        what is on its disk.
+        """
+        node = self._node
+        with self._runtime.lock:
+            self._runtime.check_open()
+            if not keep_data:
+                node.erase()
+            elif node.is_up:
+                node.later(self._save_and_exit)
+                self._runtime.run()
+                node.kill()
+            node.start()
+            self._runtime.run()
+
+    def _save_and_exit(self) -> None:
+        try:
+            self._node.parts.prepare_exit(ShutdownOptions(save=True))
+        except Error:
+            raise UsageError("The server cannot save its data; see its log.") from None
+
+    def kill(self) -> None:
+        """Crash the server. It refuses connections until ``restart``.
+
+        Only what the server has persisted survives: the last snapshot, or the append-only file.
+        """
+        with self._runtime.lock:
+            self._runtime.check_open()
+            self._node.kill()
+
+    def reset(self) -> None:
+        """Return to the state of a new server with the same options and port.
+
+        Unlike FLUSHALL, this also discards scripts, functions, users, changed settings, statistics,
+        faults, the command history and advanced time. Existing clients reconnect by themselves.
+        """
+        with self._runtime.lock:
+            self._runtime.check_open()
+            self._runtime.clock.wall_offset_us = 0
+            self._node.reset()
+            self._runtime.run()
+
+    def close(self) -> None:
+        """Stop the server and release its port, thread and files. A second call does nothing."""
+        with self._cleanup:
+            self._runtime.close()
+            for client in list(self._tls_clients):
+                client.close()
+
+    def __enter__(self) -> Self:
+        self._runtime.check_open()
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self.__enter__()
+
+    async def __aexit__(self, *exception: object) -> None:
+        try:
+            for client in list(self._async_tls_clients):
+                await client.connection_pool.disconnect()
+        finally:
+            self.close()
+
+    def __repr__(self) -> str:
+        state = "closed" if self._runtime.closed else f"{self._host}:{self._port}"
+        return f"<pyredis.testing.Server {state}>"
+
+
+def _read(path: Any) -> bytes:
+    try:
+        return Path(path).read_bytes()
+    except OSError as error:
+        raise UsageError(f"Cannot read {path}: {error.strerror}.") from None
