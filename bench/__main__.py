@@ -19,9 +19,9 @@ from bench import (
     report,
     startup,
 )
-from bench.client import ReplyError, info
 from bench.plan import sections
-from bench.servers import OURS, REDIS, Target, cores, pinned, running
+from bench.servers import OURS, REDIS, Server, Target, cores, pinned
+from pyredis.client.blocking import ResponseError
 from pyredis.compiling import build_name, is_compiled
 
 SECTIONS = sections(is_compiled())
@@ -43,10 +43,10 @@ def arguments() -> argparse.Namespace:
 
 def version(target: Target, core: int) -> str:
     """Start the server and return the name and version that INFO reports."""
-    with running(target, core) as server:
+    with Server(target, core) as server:
         try:
-            fields = info(server.port, b"server")
-        except ReplyError as error:
+            fields = server.info("server")
+        except ResponseError as error:
             return f"unknown, INFO says {error}"
     own = fields.get("pyredis_version")
     return f"pyredis {own}" if own else f"redis {fields.get('redis_version', 'unknown')}"

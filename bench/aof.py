@@ -12,11 +12,10 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import median
 
-from bench.client import ReplyError
 from bench.compare import Sample, load
 from bench.plan import COUNTERS, KEYSPACE, Section
 from bench.report import Bound, Line, Table
-from bench.servers import Target, await_pong, running, spawned
+from bench.servers import Server, Target
 from pyredis.protocol.resp import encode_command
 
 LOAD_FLOOR = Bound(">=", 0.2)
@@ -47,10 +46,10 @@ def log_of(keys: int) -> Iterator[Path]:
 
 
 def parse_log(text: str) -> float:
-    """Return the AOF loading time in seconds from a server log. Raises ReplyError if absent."""
+    """Return the AOF loading time in seconds from a server log. Raises ValueError if absent."""
     found = _LOADED.search(text)
     if found is None:
-        raise ReplyError(f"no append-only file was loaded: {text[-1000:]}")
+        raise ValueError(f"no append-only file was loaded: {text[-1000:]}")
     return float(found[1])
 
 
@@ -59,9 +58,8 @@ def loading_s(target: Target, folder: Path, core: int) -> float:
     log = folder / f"{target.name}.log"
     log.unlink(missing_ok=True)
     options = ("--appendonly", "yes", "--dir", str(folder), "--logfile", str(log))
-    with spawned(Target(target.name, target.command + options), core) as (process, port):
-        await_pong(process, port)
-    return parse_log(log.read_text())
+    with Server(Target(target.name, target.command + options), core):
+        return parse_log(log.read_text())
 
 
 def load_table(targets: tuple[Target, Target], rounds: int, keys: int, core: int) -> Table:
@@ -102,7 +100,7 @@ def cost_table(ours: Target, rounds: int, scale: float, core: int) -> Table:
     lines = []
     with ExitStack() as stack:
         targets = (ours, Target("everysec", (*ours.command, "--appendonly", "yes")))
-        plain, logged = (stack.enter_context(running(target, core)) for target in targets)
+        plain, logged = (stack.enter_context(Server(target, core)) for target in targets)
         for section in SECTIONS:
             rows = [
                 [load(server, section, section.tests[0], scale) for server in (plain, logged)]

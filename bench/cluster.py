@@ -21,26 +21,25 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 from statistics import median
 
 from bench import report
-from bench.client import ReplyError, call, fields
 from bench.compare import LOAD_TIMEOUT_S, alternate, table
 from bench.plan import Case, Section
 from bench.report import Bound, Line, Table
-from bench.servers import OURS, Server, Target, cores, pinned, running
-from pyredis.cluster.model.slots import SLOTS, slot_of, tag_of
-from pyredis.lab.real.ports import free_port
+from bench.servers import OURS, Server, Target, cores, cpu_time_s, pinned
+from pyredis import local
+from pyredis.cluster.model.slots import SLOTS, slot_of
+from pyredis.local.cluster import is_served
 
 RESULTS = Path(__file__).parent / "results"
 KEYS = 1000
 FLOOR = Bound(">=", 0.9)
-READY_TIMEOUT_S = 20.0
 TAGS = ("b", "c", "a")  # hash tags for the first, second and last third of the slots
 
 
@@ -79,26 +78,16 @@ def free_slot() -> int:
     return min(set(range(SLOTS)) - taken)
 
 
-def node(name: str) -> Target:
-    """Return a target in cluster mode. Its bus port is the last word of the command."""
+def node() -> Target:
+    """Return a target in cluster mode."""
     options = "--cluster-enabled yes --cluster-require-full-coverage no --cluster-port"
-    return Target(name, (*OURS.command, *options.split(), str(free_port())))
+    return Target("cluster", (*OURS.command, *options.split(), str(local.free_port())))
 
 
-def own(server: Server, *ranges: tuple[int, int]) -> None:
+def assign(server: Server, *ranges: tuple[int, int]) -> None:
     """Assign these slot ranges to a node and wait until it serves them."""
-    words = [b"%d" % end for each in ranges for end in each]
-    call(server.port, b"CLUSTER", b"ADDSLOTSRANGE", *words)
-    name = tag_of(ranges[0][0])
-    give_up = time.perf_counter() + READY_TIMEOUT_S
-    while True:
-        try:
-            call(server.port, b"DEL", name)
-            return
-        except ReplyError:
-            if time.perf_counter() > give_up:
-                raise
-            time.sleep(0.05)
+    server.call("CLUSTER", "ADDSLOTSRANGE", *(end for each in ranges for end in each))
+    local.wait_until(lambda: is_served(server), what="the slots are served")
 
 
 def one_node(section: Section, rounds: int, scale: float, core: int) -> Iterator[Table]:
@@ -109,8 +98,8 @@ def one_node(section: Section, rounds: int, scale: float, core: int) -> Iterator
         "all slots but one": [(0, hole - 1), (hole + 1, SLOTS - 1)],
     }
     for title, ranges in parts.items():
-        with running(OURS, core) as lone, running(node("cluster"), core) as member:
-            own(member, *ranges)
+        with Server(OURS, core) as lone, Server(node(), core) as member:
+            assign(member, *ranges)
             samples = alternate(section, lone, member, rounds, scale)
         title = f"A cluster node with {title}, {section.title}"
         yield table(replace(section, title=title), samples, ("lone", "cluster"))
@@ -119,36 +108,10 @@ def one_node(section: Section, rounds: int, scale: float, core: int) -> Iterator
 # Three primaries
 
 
-@contextmanager
-def three_primaries() -> Iterator[list[Server]]:
-    """Yield a cluster whose nodes may use all cores."""
-    targets = [node(f"primary {at}") for at in range(3)]
-    with ExitStack() as stack:
-        servers = [stack.enter_context(running(target, 0)) for target in targets]
-        for at, server in enumerate(servers):
-            os.sched_setaffinity(server.pid, os.sched_getaffinity(0))
-            own(server, (at * SLOTS // 3, (at + 1) * SLOTS // 3 - 1))
-        for other, target in zip(servers[1:], targets[1:], strict=True):
-            words = b"MEET 127.0.0.1 %d %b" % (other.port, target.command[-1].encode())
-            call(servers[0].port, b"CLUSTER", *words.split())
-        give_up = time.perf_counter() + READY_TIMEOUT_S
-        while not all(knows_all(server) for server in servers):
-            if time.perf_counter() > give_up:
-                raise TimeoutError("the nodes do not come together")
-            time.sleep(0.05)
-        yield servers
-
-
-def knows_all(server: Server) -> bool:
-    """Return whether a node sees three primaries that cover all slots."""
-    found = fields(server.port, b"CLUSTER", b"INFO")
-    return found["cluster_slots_ok"] == str(SLOTS) and found["cluster_size"] == "3"
-
-
-def spend(servers: list[Server], pipeline: int, requests: int) -> tuple[float, float]:
+def spend(servers: Sequence[local.Process], pipeline: int, requests: int) -> tuple[float, float]:
     """Load all servers at once; return (total SETs per second, CPU µs per SET)."""
     loads = []
-    cpu_s, begun_s = sum(server.cpu_s() for server in servers), time.perf_counter()
+    cpu_s, begun_s = sum(map(cpu_time_s, servers)), time.perf_counter()
     for at, server in enumerate(servers):
         command = ["redis-benchmark", "-p", str(server.port), "-n", str(requests), "-q"]
         command += ["-P", str(pipeline), "-r", str(KEYS)]
@@ -158,7 +121,7 @@ def spend(servers: list[Server], pipeline: int, requests: int) -> tuple[float, f
         if load.wait(LOAD_TIMEOUT_S):
             raise RuntimeError(f"{load.args!r} ended with status {load.returncode}")
     took_s = time.perf_counter() - begun_s
-    cpu_s = sum(server.cpu_s() for server in servers) - cpu_s
+    cpu_s = sum(map(cpu_time_s, servers)) - cpu_s
     done = requests * len(servers)
     return done / took_s, cpu_s * 1e6 / done
 
@@ -167,8 +130,9 @@ def scaling(rounds: int, scale: float) -> Table:
     """Return a table that compares three primaries with three standalone servers and with one."""
     count = len(os.sched_getaffinity(0))
     lines = []
-    with three_primaries() as primaries, ExitStack() as stack:
-        lone = [stack.enter_context(running(OURS, 0)) for _ in primaries]
+    with local.Cluster([[local.PYREDIS]] * 3) as cluster, ExitStack() as stack:
+        primaries = cluster.servers
+        lone = [stack.enter_context(Server(OURS, 0)) for _ in primaries]
         for server in lone:
             os.sched_setaffinity(server.pid, os.sched_getaffinity(0))
         for pipeline, requests in ((1, 15_000), (16, 100_000)):

@@ -17,27 +17,24 @@ difference between the two is the extra time that Redis voters take to flag the 
 """
 
 import sys
-import tempfile
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import cycle, islice
-from pathlib import Path
 from typing import Final
 
 from bench.failover import line, run
 from bench.report import Line
-from tests.cluster.groups import Shard, shards
-from tests.sentinel.groups import OURS, REDIS
+from pyredis.local import PYREDIS, REDIS, Cluster, Program, Shard
 
-SIDE_BY_SIDE: Final = 2  # concurrent clusters of each kind
+CONCURRENT_CLUSTERS: Final = 2  # concurrent clusters of each kind
 KEYS: Final = 10_000  # in each shard
-MIXED: Final = [(OURS, REDIS), (REDIS, OURS), (OURS, REDIS)]
-MAKES: Final = {
+MIXED: Final = [(PYREDIS, REDIS), (REDIS, PYREDIS), (PYREDIS, REDIS)]
+CLUSTERS: Final = {
     "Redis": [(REDIS, REDIS)] * 3,
-    "ours": [(OURS, OURS)] * 3,
+    "ours": [(PYREDIS, PYREDIS)] * 3,
     "mixed": MIXED,
-    "mostly-ours": MIXED + [(OURS, OURS)] * 4,
+    "mostly-ours": MIXED + [(PYREDIS, PYREDIS)] * 4,
 }
 CASES: Final = [
     (f"{kind}-{timeout_ms}", kind, timeout_ms, timeout_ms + more_ms)
@@ -47,18 +44,15 @@ CASES: Final = [
 """Each case is (name, kind of cluster, node timeout in ms, target for the median in ms)."""
 
 
-def trials_of(make: Sequence[tuple[str, str]], timeout_ms: int, trials: int) -> list[float]:
+def trials_of(shards: Sequence[Sequence[Program]], timeout_ms: int, trials: int) -> list[float]:
     """Run trials on one cluster and return the failover time of each, in ms."""
     spent = []
-    with (
-        tempfile.TemporaryDirectory(prefix="pyredis-bench-") as folder,
-        shards(Path(folder) / "nodes", make, f"cluster-node-timeout {timeout_ms}") as group,
-    ):
-        tried = group[: len(MIXED)]
+    with Cluster(shards, node_timeout_ms=timeout_ms) as cluster:
+        tried = cluster.shards[: len(MIXED)]
         for shard in tried:
             fill(shard)
         for shard in islice(cycle(tried), trials):
-            shard.wait_until_whole()
+            shard.restore()
             spent.append(shard.fail_over() * 1000)
             shard.replica.launch()
     return spent
@@ -72,7 +66,7 @@ def fill(shard: Shard) -> None:
             for at in range(first, first + 1000)
             for word in (f"{{{shard.key}}}{at}", "x" * 100)
         ]
-        assert shard.primary("MSET", *pairs) == b"OK"
+        shard.primary.call("MSET", *pairs)
 
 
 def measure(
@@ -81,13 +75,15 @@ def measure(
     """Measure one kind of cluster against Redis. ``known`` caches Redis' times by node timeout."""
     kinds = [kind] if timeout_ms in known else ["Redis", kind]
     shares = [
-        trials * (at + 1) // SIDE_BY_SIDE - trials * at // SIDE_BY_SIDE
-        for at in range(SIDE_BY_SIDE)
+        trials * (at + 1) // CONCURRENT_CLUSTERS - trials * at // CONCURRENT_CLUSTERS
+        for at in range(CONCURRENT_CLUSTERS)
     ]
     with ThreadPoolExecutor() as pool:
         running = {
             each: [
-                pool.submit(trials_of, MAKES[each], timeout_ms, share) for share in shares if share
+                pool.submit(trials_of, CLUSTERS[each], timeout_ms, share)
+                for share in shares
+                if share
             ]
             for each in kinds
         }

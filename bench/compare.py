@@ -17,10 +17,9 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from statistics import median
 
-from bench.client import call
 from bench.plan import Case, Section
 from bench.report import Line, Table
-from bench.servers import Server, Target, running
+from bench.servers import Server, Target
 
 LOAD_TIMEOUT_S = 300.0
 
@@ -63,9 +62,9 @@ def parse_csv(text: str) -> Sample:
 def load(server: Server, section: Section, test: Case, scale: float) -> Sample:
     """Run redis-benchmark once, on the caller's core. Raises RuntimeError if it fails."""
     if test.fresh:
-        call(server.port, b"FLUSHALL")
+        server.call("FLUSHALL")
     if test.fill:
-        call(server.port, b"RPUSH", b"mylist", *[b"xxx"] * test.fill)
+        server.call("RPUSH", "mylist", *["xxx"] * test.fill)
     command = ["redis-benchmark", "-p", str(server.port), *section.arguments(test, scale)]
     cpu_before_s = server.cpu_s()
     done = subprocess.run(
@@ -84,7 +83,7 @@ def measure(
 ) -> list[Samples]:
     """Return the samples of a section; both servers run on `core`."""
     with ExitStack() as stack:
-        redis, ours = (stack.enter_context(running(target, core)) for target in targets)
+        redis, ours = (stack.enter_context(Server(target, core)) for target in targets)
         return alternate(section, redis, ours, rounds, scale)
 
 

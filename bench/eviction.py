@@ -13,16 +13,13 @@ reported.
 """
 
 import random
-import socket
 import subprocess
 from itertools import accumulate
 from statistics import median
 
-from bench.client import ReplyError, call, connect, info
 from bench.compare import LOAD_TIMEOUT_S, parse_csv
 from bench.report import Bound, Line, Table
-from bench.servers import Server, Target, running
-from pyredis.protocol.resp import encode_command
+from bench.servers import Server, Target
 
 POLICIES = ("allkeys-lru", "allkeys-lfu")
 EXPONENT = 1.0
@@ -40,18 +37,15 @@ class Cache:
     def __init__(self, server: Server) -> None:
         self.server = server
         self.hits = self.asked = 0
-        self._connection: socket.socket = connect(server.port)
-        self._received = b""
+        self._client = server.connect()
 
     def ask(self, keys: list[bytes]) -> None:
         """GET all keys in one pipeline, then SET those that were missing in another."""
-        self._connection.sendall(b"".join(encode_command((b"GET", key)) for key in keys))
-        missing = [key for key in keys if not self._found()]
-        self._connection.sendall(b"".join(encode_command((b"SET", key, VALUE)) for key in missing))
-        for _ in missing:
-            reply = self._line()
-            if reply != b"+OK":
-                raise ReplyError(f"{self.server.name} answered {reply!r}")
+        values = self._client.pipeline(("GET", key) for key in keys)
+        missing = [key for key, value in zip(keys, values, strict=True) if value is None]
+        for reply in self._client.pipeline(("SET", key, VALUE) for key in missing):
+            if reply != "OK":
+                raise RuntimeError(f"{self.server.name} answered {reply!r}")
         self.asked += len(keys)
         self.hits += len(keys) - len(missing)
 
@@ -60,31 +54,8 @@ class Cache:
         for start in range(0, len(keys), BATCH):
             self.ask(keys[start : start + BATCH])
 
-    def _found(self) -> bool:
-        size = int(self._line()[1:])
-        if size >= 0:
-            self._take(size + 2)
-        return size >= 0
-
-    def _line(self) -> bytes:
-        while b"\r\n" not in self._received:
-            self._receive()
-        line, self._received = self._received.split(b"\r\n", 1)
-        return line
-
-    def _take(self, size: int) -> None:
-        while len(self._received) < size:
-            self._receive()
-        self._received = self._received[size:]
-
-    def _receive(self) -> None:
-        chunk = self._connection.recv(65536)
-        if not chunk:
-            raise ReplyError(f"{self.server.name} closed the connection")
-        self._received += chunk
-
     def close(self) -> None:
-        self._connection.close()
+        self._client.close()
 
 
 def traffic(keys: int, requests: int, seed: int = 1) -> list[bytes]:
@@ -98,19 +69,19 @@ def traffic(keys: int, requests: int, seed: int = 1) -> list[bytes]:
 
 def limit_to(cache: Cache, policy: str, keys: list[bytes], warming: list[bytes]) -> None:
     """Set the policy, and a maxmemory at which the server holds len(keys) keys; then flush it."""
-    port = cache.server.port
-    call(port, b"CONFIG", b"SET", b"maxmemory", b"16gb")  # pyredis tracks usage only with a limit
-    call(port, b"CONFIG", b"SET", b"maxmemory-policy", policy.encode())
-    empty = int(info(port, b"memory")["used_memory"])
+    server = cache.server
+    server.call("CONFIG", "SET", "maxmemory", "16gb")  # pyredis tracks usage only with a limit
+    server.call("CONFIG", "SET", "maxmemory-policy", policy)
+    empty = int(server.info("memory")["used_memory"])
     cache.fill(keys)
-    limit = int(info(port, b"memory")["used_memory"])
+    limit = int(server.info("memory")["used_memory"])
     key_bytes = (limit - empty) // len(keys)
     for _ in range(2):
-        call(port, b"CONFIG", b"SET", b"maxmemory", b"%d" % limit)
+        server.call("CONFIG", "SET", "maxmemory", limit)
         cache.fill(warming)
-        limit += (len(keys) - int(call(port, b"DBSIZE")[1:])) * key_bytes
-    call(port, b"CONFIG", b"SET", b"maxmemory", b"%d" % limit)
-    call(port, b"FLUSHALL")
+        limit += (len(keys) - server.call("DBSIZE")) * key_bytes
+    server.call("CONFIG", "SET", "maxmemory", limit)
+    server.call("FLUSHALL")
     cache.hits = cache.asked = 0
 
 
@@ -120,7 +91,7 @@ def hit_rates(
     """Return hit rates in percent, and how many keys each server held in the end."""
     asked = traffic(keys, requests)
     sample = [b"key:%012d" % number for number in range(keys // 10)]
-    with running(targets[0], core) as redis, running(targets[1], core) as ours:
+    with Server(targets[0], core) as redis, Server(targets[1], core) as ours:
         caches = [Cache(redis), Cache(ours)]
         for cache in caches:
             limit_to(cache, policy, sample, asked[: requests // 8])
@@ -128,7 +99,7 @@ def hit_rates(
             for cache in caches:
                 cache.ask(asked[start : start + BATCH])
         rates = [100 * cache.hits / cache.asked for cache in caches]
-        held = [int(call(cache.server.port, b"DBSIZE")[1:]) for cache in caches]
+        held = [cache.server.call("DBSIZE") for cache in caches]
         for cache in caches:
             cache.close()
     figures = {
@@ -155,16 +126,16 @@ def load(server: Server, pipeline: int, requests: int) -> tuple[float, float]:
 def cost(target: Target, pipeline: int, rounds: int, requests: int, core: int) -> Line:
     """Return the throughput of a full server that evicts, and that of one without a limit."""
     samples: list[tuple[float, float, float, float]] = []
-    with running(target, core) as free, running(target, core) as full:
-        call(full.port, b"CONFIG", b"SET", b"maxmemory-policy", b"allkeys-lru")
-        call(full.port, b"CONFIG", b"SET", b"maxmemory", b"16gb")
+    with Server(target, core) as free, Server(target, core) as full:
+        full.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        full.call("CONFIG", "SET", "maxmemory", "16gb")
         cache = Cache(full)
         cache.fill([b"key:%012d" % number for number in range(KEYS_FULL)])
         cache.close()
-        used = info(full.port, b"memory")["used_memory"]
-        call(full.port, b"CONFIG", b"SET", b"maxmemory", used.encode())
+        used = full.info("memory")["used_memory"]
+        full.call("CONFIG", "SET", "maxmemory", used)
         for _ in range(rounds):
-            call(free.port, b"FLUSHALL")
+            free.call("FLUSHALL")
             samples.append((*load(free, pipeline, requests), *load(full, pipeline, requests)))
     figures = {
         "free req/s": median(sample[0] for sample in samples),

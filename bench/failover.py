@@ -26,14 +26,15 @@ from statistics import median, quantiles
 
 from bench import report
 from bench.report import Bound, Line, Table
-from tests.sentinel.groups import NAME, OURS, REDIS, Group, Process
-from tests.support import WireClient
+from pyredis import local
+from pyredis.client.blocking import Client, ClientError, Target
+from pyredis.local import GROUP_NAME, Member, Program, SentinelGroup, State
 
 RESULTS = Path(__file__).parent / "results"
 POLL_S = 0.002
 TRIAL_S = 120.0
-SIDE_BY_SIDE = {REDIS: 8, OURS: 4}  # groups: at down-after 200 those of Redis settle in 25 s
-ALONE = (OURS, OURS, OURS)
+OURS, REDIS = local.PYREDIS_SENTINEL, local.REDIS_SENTINEL
+CONCURRENT_GROUPS = {REDIS: 8, OURS: 4}  # at down-after 200, a Redis group needs 25 s to recover
 
 
 @dataclass(frozen=True)
@@ -44,9 +45,9 @@ class Case:
     title: str
     down_after_ms: int
     median_ms: int | None = None  # None: no slower than Redis
-    late_ms: int | None = None
-    fault: Callable[[Process], None] = Process.kill
-    sentinels: Sequence[str] = ALONE
+    p95_ms: int | None = None
+    fault: Callable[[Member], None] = Member.kill
+    sentinels: Sequence[Program] = (OURS, OURS, OURS)
     options: tuple[str, ...] = ()
 
 
@@ -55,9 +56,13 @@ CASES = (
     Case("kill-1000", "SIGKILL, down-after 1000", 1000, 1150, 1500),
     Case("kill-5000", "SIGKILL, down-after 5000", 5000, 5150, 5500),
     Case(
-        "fast", "SIGKILL, down-after 5000, fast-fail", 5000, 400, options=(f"fast-fail {NAME} yes",)
+        "fast",
+        "SIGKILL, down-after 5000, fast-fail",
+        5000,
+        400,
+        options=(f"fast-fail {GROUP_NAME} yes",),
     ),
-    Case("freeze", "SIGSTOP, down-after 1000", 1000, 1700, fault=Process.freeze),
+    Case("freeze", "SIGSTOP, down-after 1000", 1000, 1700, fault=Member.pause),
     Case(
         "two-ours",
         "SIGKILL, down-after 1000, 2 ours + 1 Redis",
@@ -73,15 +78,15 @@ CASES = (
 )
 
 
-def trial(group: Group, old: Process, fault: Callable[[Process], None]) -> float:
+def trial(group: SentinelGroup, old: Member, fault: Callable[[Member], None]) -> float:
     """Return the milliseconds from the fault to the first acknowledged write elsewhere."""
-    sentinels = [WireClient(each.port) for each in group.sentinels]
+    sentinels = [each.connect() for each in group.sentinels]
     try:
         started_s = time.perf_counter()
         fault(old)
         while time.perf_counter() < started_s + TRIAL_S:
             for sentinel in sentinels:
-                host, port = sentinel("SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME)
+                host, port = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-GROUP_NAME", GROUP_NAME)
                 address = host.decode(), int(port)
                 if address != old.address and is_written(address):
                     return (time.perf_counter() - started_s) * 1000
@@ -94,21 +99,21 @@ def trial(group: Group, old: Process, fault: Callable[[Process], None]) -> float
 
 def is_written(address: tuple[str, int]) -> bool:
     """Send a SET to the address and return whether it is acknowledged."""
-    with contextlib.suppress(OSError), contextlib.closing(WireClient(address[1], 1.0)) as client:
-        return bool(client("SET", "key", "value") == b"OK")
+    with contextlib.suppress(ClientError), Client(Target(*address), 1.0) as client:
+        return bool(client.call("SET", "key", "value") == "OK")
     return False
 
 
-def come_back(group: Group, old: Process) -> None:
+def rejoin(group: SentinelGroup, old: Member) -> None:
     """Restart or resume the old primary and make it a replica, without waiting for the sync.
 
     REPLICAOF is sent directly, because Redis Sentinel takes ten seconds to send it.
     """
-    if old.is_frozen:
-        old.thaw()
+    if old.state is State.PAUSED:
+        old.resume()
     else:
         old.start()
-    old("REPLICAOF", *group.primary().address)
+    old.call("REPLICAOF", *group.primary().address)
 
 
 def measure(case: Case, known: dict[object, list[float]], trials: int) -> Line:
@@ -117,27 +122,31 @@ def measure(case: Case, known: dict[object, list[float]], trials: int) -> Line:
     ``known`` caches Redis' times, which cases that differ only in the pyredis group share.
     """
     condition = case.fault, case.down_after_ms
-    kinds = {} if condition in known else {REDIS: partial(Group, [REDIS] * 3, [REDIS] * 3)}
-    kinds[OURS] = partial(Group, [OURS] * 3, case.sentinels, options=case.options)
-    spent: dict[str, list[float]] = {kind: [] for kind in kinds}
+    kinds = (
+        {}
+        if condition in known
+        else {REDIS: partial(SentinelGroup, [local.REDIS] * 3, [REDIS] * 3)}
+    )
+    kinds[OURS] = partial(SentinelGroup, [local.PYREDIS] * 3, case.sentinels, options=case.options)
+    spent: dict[Program, list[float]] = {kind: [] for kind in kinds}
     with contextlib.ExitStack() as stack:
         groups = {
             kind: cycle(
                 [
                     stack.enter_context(make(down_after_ms=case.down_after_ms))
-                    for _ in range(min(trials, SIDE_BY_SIDE[kind]))
+                    for _ in range(min(trials, CONCURRENT_GROUPS[kind]))
                 ]
             )
             for kind, make in kinds.items()
         }
         for kind, turns in list(groups.items()) * trials:
             group = next(turns)
-            group.wait_until_whole(60)
+            group.wait_until_stable(60)
             old = group.primary()
             spent[kind].append(trial(group, old, case.fault))
-            come_back(group, old)
+            rejoin(group, old)
     real = known.setdefault(condition, spent.get(REDIS, []))
-    return line(case.title, real, spent[OURS], case.median_ms, case.late_ms)
+    return line(case.title, real, spent[OURS], case.median_ms, case.p95_ms)
 
 
 def line(
@@ -145,23 +154,23 @@ def line(
     real: list[float],
     ours: list[float],
     median_ms: int | None = None,
-    late_ms: int | None = None,
+    p95_ms: int | None = None,
 ) -> Line:
     """Return a case's table row. The median is checked first, then the 95th percentile."""
     figures = {
         "Redis": median(real),
-        "Redis 95 %": late(real),
+        "Redis 95 %": p95(real),
         "ours": median(ours),
-        "ours 95 %": late(ours),
+        "ours 95 %": p95(ours),
         "ours max": max(ours),
     }
     judged = Bound("<=", round(median(real)) if median_ms is None else median_ms)
-    if late_ms is not None and judged.holds(figures["ours"]) and figures["ours 95 %"] > late_ms:
-        return Line(title, figures, Bound("<=", late_ms), "ours 95 %")
+    if p95_ms is not None and judged.holds(figures["ours"]) and figures["ours 95 %"] > p95_ms:
+        return Line(title, figures, Bound("<=", p95_ms), "ours 95 %")
     return Line(title, figures, judged, "ours")
 
 
-def late(spent: list[float]) -> float:
+def p95(spent: list[float]) -> float:
     """Return the 95th percentile, or the maximum if there are fewer than 20 trials."""
     return quantiles(spent, n=20)[-1] if len(spent) >= 20 else max(spent)
 

@@ -16,12 +16,12 @@ from itertools import chain, islice
 from statistics import median
 from typing import NamedTuple
 
-from bench.client import TIMEOUT_S, ReplyError, call, connect, read_line
 from bench.report import Line, Table
-from bench.servers import Server, Target, running
-from pyredis.protocol.resp import encode_command
+from bench.servers import Server, Target
+from pyredis.client.blocking import Connection
 
 ARGUMENTS_MAX = 10_000  # per command that loads data
+TIMEOUT_S = 60.0
 PING_PERIOD_S = 0.001
 END = b"end of the reply"
 
@@ -113,22 +113,23 @@ CASES = (
 
 
 def run(server: Server, command: str) -> tuple[float, float]:
-    """Run a command; return (CPU time, longest PING latency) in ms. Raises ReplyError."""
-    with connect(server.port) as client, connect(server.port) as other:
+    """Run a command; return (CPU time, longest PING latency) in ms. Raises RuntimeError."""
+    with Connection(server.target, TIMEOUT_S) as client, server.connect() as other:
         before_s, wait_s, reply = server.cpu_s(), 0.0, bytearray()
         give_up = time.perf_counter() + TIMEOUT_S
-        client.sendall(encode_command(command.encode().split()) + encode_command((b"ECHO", END)))
+        # The reply is not parsed, which would delay the PINGs; an ECHO marks its end.
+        client.send(*command.split())
+        client.send("ECHO", END)
         while not reply.endswith(END + b"\r\n"):
             asked = time.perf_counter()
             if asked > give_up:
                 raise TimeoutError(f"{server.name}: {command} does not end")
-            other.sendall(b"PING\r\n")
-            read_line(other)
+            other.call("PING")
             wait_s = max(wait_s, time.perf_counter() - asked)
-            if select.select([client], [], [], PING_PERIOD_S)[0]:
-                reply += client.recv(1 << 22)
+            if select.select([client.socket], [], [], PING_PERIOD_S)[0]:
+                reply += client.socket.recv(1 << 22)
         if reply.startswith(b"-"):
-            raise ReplyError(f"{server.name} answered {command} with {bytes(reply[:100])!r}")
+            raise RuntimeError(f"{server.name} answered {command} with {bytes(reply[:100])!r}")
         return (server.cpu_s() - before_s) * 1000, wait_s * 1000
 
 
@@ -138,14 +139,14 @@ def line(servers: tuple[Server, Server], case: Case, rounds: int, scale: float) 
     data = list(case.data(random.Random(1), size))
     rows = []
     for server in servers:
-        call(server.port, b"FLUSHALL")
+        server.call("FLUSHALL")
     for _ in range(rounds):
         for server in servers:
-            if call(server.port, b"DBSIZE") == b":0":
+            if server.call("DBSIZE") == 0:
                 for command in data:
-                    call(server.port, *command)
+                    server.call(*command)
                 if "RELOAD" in case.command:
-                    call(server.port, b"SAVE")
+                    server.call("SAVE")
         rows.append((*run(servers[0], case.command), *run(servers[1], case.command)))
     figures = {
         "redis CPU ms": median(row[0] for row in rows),
@@ -161,6 +162,6 @@ def table(targets: tuple[Target, Target], rounds: int, scale: float, core: int) 
     """Return a line for each case."""
     options = ("--enable-debug-command", "yes")
     redis, ours = (Target(each.name, each.command + options) for each in targets)
-    with running(redis, core) as first, running(ours, core) as second:
+    with Server(redis, core) as first, Server(ours, core) as second:
         lines = [line((first, second), case, rounds, scale) for case in CASES]
     return Table("Single long commands", lines)

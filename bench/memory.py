@@ -9,10 +9,8 @@ and refilled, which reveals memory retained from earlier data.
 
 import time
 
-from bench.client import ReplyError, call, connect
 from bench.report import Bound, Line, Table
-from bench.servers import Server, Target, running
-from pyredis.protocol.resp import encode_command
+from bench.servers import Server, Target
 
 CEILING = Bound("<=", 1.42)
 BATCH = 1000
@@ -29,22 +27,12 @@ def pair(index: int) -> tuple[bytes, bytes]:
 
 
 def fill(server: Server, keys: int) -> None:
-    """Store `keys` keys. Raises ReplyError if a SET fails or DBSIZE then differs."""
-    with connect(server.port) as connection:
+    """Store `keys` keys. Raises RuntimeError if DBSIZE then differs."""
+    with server.connect() as client:
         for start in range(0, keys, BATCH):
-            batch = range(start, min(start + BATCH, keys))
-            connection.sendall(b"".join(encode_command((b"SET", *pair(i))) for i in batch))
-            expected = b"+OK\r\n" * len(batch)
-            received = b""
-            while len(received) < len(expected):
-                chunk = connection.recv(65536)
-                if not chunk:
-                    raise ReplyError(f"{server.name} closed the connection while loading")
-                received += chunk
-            if received != expected:
-                raise ReplyError(f"{server.name} answered {received[:100]!r}")
-    if call(server.port, b"DBSIZE") != b":%d" % keys:
-        raise ReplyError(f"{server.name} does not hold {keys} keys")
+            client.pipeline(("SET", *pair(i)) for i in range(start, min(start + BATCH, keys)))
+    if server.call("DBSIZE") != keys:
+        raise RuntimeError(f"{server.name} does not hold {keys} keys")
 
 
 def settled_kb(server: Server) -> int:
@@ -62,10 +50,10 @@ def settled_kb(server: Server) -> int:
 def growths(target: Target, keys: int, core: int) -> list[Growth]:
     """Return the figures of a new server, and those after it was emptied and filled again."""
     found = []
-    with running(target, core) as server:
+    with Server(target, core) as server:
         before_kb = settled_kb(server)
         for _ in range(2):
-            call(server.port, b"FLUSHALL")
+            server.call("FLUSHALL")
             fill(server, keys)
             found.append((before_kb, settled_kb(server) - before_kb, server.memory_kb("VmHWM")))
     return found

@@ -8,10 +8,8 @@ longest PING latency is the longest time that the event loop was blocked, includ
 import time
 from statistics import median
 
-from bench.client import call, connect, info, read_line
 from bench.report import Bound, Line, Table
-from bench.servers import Server, Target, running
-from pyredis.protocol.resp import encode_command
+from bench.servers import Server, Target
 
 SPEED_FLOOR = Bound(">=", 0.15)
 PAUSE_CEILING = Bound("<=", 50.0)
@@ -21,23 +19,22 @@ TIMEOUT_S = 60.0
 def timed(server: Server, *command: bytes) -> float:
     """Send a command and return the seconds until its reply."""
     began = time.perf_counter()
-    call(server.port, *command)
+    server.call(*command)
     return time.perf_counter() - began
 
 
 def worst_ping_ms(server: Server) -> float:
     """Run BGSAVE and return the longest PING latency until it ends, in ms."""
-    call(server.port, b"BGSAVE")
+    server.call("BGSAVE")
     worst_ms = 0.0
     began = time.perf_counter()
-    with connect(server.port) as connection:
+    with server.connect() as client:
         while time.perf_counter() - began < TIMEOUT_S:
             for _ in range(200):
                 asked = time.perf_counter()
-                connection.sendall(encode_command((b"PING",)))
-                read_line(connection)
+                client.call("PING")
                 worst_ms = max(worst_ms, (time.perf_counter() - asked) * 1000)
-            if info(server.port, b"persistence")["rdb_bgsave_in_progress"] == "0":
+            if server.info("persistence")["rdb_bgsave_in_progress"] == "0":
                 return worst_ms
     raise TimeoutError(f"{server.name}: BGSAVE does not end")
 
@@ -51,10 +48,10 @@ def tables(
     pauses: list[list[float]] = []
     options = ("--enable-debug-command", "yes")
     redis, ours = (Target(each.name, each.command + options) for each in targets)
-    with running(redis, core) as first, running(ours, core) as second:
+    with Server(redis, core) as first, Server(ours, core) as second:
         servers = (first, second)
         for server in servers:
-            call(server.port, b"DEBUG", b"POPULATE", b"%d" % keys)
+            server.call("DEBUG", "POPULATE", keys)
         for _ in range(rounds):
             saves.append([timed(server, b"SAVE") for server in servers])
             loads.append([timed(server, b"DEBUG", b"RELOAD", b"NOSAVE") for server in servers])

@@ -18,11 +18,10 @@ import subprocess
 import time
 from statistics import median
 
-from bench.client import call, connect, info, read_line
 from bench.compare import LOAD_TIMEOUT_S, parse_csv
 from bench.report import Bound, Line, Table
-from bench.servers import REDIS, Server, Target, running
-from pyredis.protocol.resp import encode_command
+from bench.servers import REDIS, Server, Target
+from pyredis.local import wait_until
 
 PIPELINE = 16
 COST_FLOOR = Bound(">=", 0.8)
@@ -44,35 +43,30 @@ def load(server: Server, requests: int) -> tuple[float, float]:
 
 def attach(replica: Server, primary: Server) -> None:
     """Make `replica` replicate `primary`, and wait until the link is up."""
-    call(replica.port, b"REPLICAOF", b"127.0.0.1", b"%d" % primary.port)
+    replica.call("REPLICAOF", "127.0.0.1", primary.port)
     await_field(replica, "master_link_status", "up")
 
 
 def await_field(server: Server, name: str, value: str) -> None:
-    """Wait until a field of INFO replication has this value. Raises TimeoutError."""
-    give_up = time.perf_counter() + SYNC_TIMEOUT_S
-    while info(server.port, b"replication").get(name) != value:
-        if time.perf_counter() > give_up:
-            raise TimeoutError(f"{server.name}: {name} is not {value}")
-        time.sleep(0.01)
+    """Wait until a field of INFO replication has this value. Raises WaitTimeoutError."""
+    what = f"{name} of {server.name} is {value}"
+    wait_until(lambda: server.info("replication").get(name) == value, SYNC_TIMEOUT_S, what)
 
 
 def caught_up(replica: Server, primary: Server) -> None:
     """Wait until the replica has applied the whole replication stream."""
-    call(primary.port, b"WAIT", b"1", b"60000")
-    await_field(
-        replica, "slave_repl_offset", info(primary.port, b"replication")["master_repl_offset"]
-    )
+    primary.call("WAIT", "1", "60000")
+    await_field(replica, "slave_repl_offset", primary.info("replication")["master_repl_offset"])
 
 
 def cost(target: Target, rounds: int, requests: int, core: int, load_core: int) -> Line:
     """Return the throughput of a primary with two replicas, compared with one without."""
     samples: list[tuple[float, float, float, float]] = []
     with (
-        running(target, core) as alone,
-        running(target, core) as primary,
-        running(REDIS, load_core) as first,
-        running(REDIS, load_core) as second,
+        Server(target, core) as alone,
+        Server(target, core) as primary,
+        Server(REDIS, load_core) as first,
+        Server(REDIS, load_core) as second,
     ):
         for replica in (first, second):
             attach(replica, primary)
@@ -93,7 +87,7 @@ def cost(target: Target, rounds: int, requests: int, core: int, load_core: int) 
 
 def keeping_up(target: Target, requests: int, core: int, load_core: int) -> Line:
     """Return the CPU time per request of a primary and of its replica."""
-    with running(target, core) as primary, running(target, load_core) as replica:
+    with Server(target, core) as primary, Server(target, load_core) as replica:
         attach(replica, primary)
         before_s = replica.cpu_s()
         _, primary_us = load(primary, requests)
@@ -109,24 +103,23 @@ def keeping_up(target: Target, requests: int, core: int, load_core: int) -> Line
 
 def full_sync(target: Target, diskless: bool, keys: int, core: int, load_core: int) -> Line:
     """Return the duration of a full synchronization and the longest PING latency during it."""
-    with running(target, core) as primary, running(REDIS, load_core) as replica:
-        call(primary.port, b"CONFIG", b"SET", b"repl-diskless-sync-delay", b"0")
-        call(primary.port, b"CONFIG", b"SET", b"repl-diskless-sync", b"yes" if diskless else b"no")
-        call(primary.port, b"DEBUG", b"POPULATE", b"%d" % keys, b"key", b"64")
-        call(replica.port, b"REPLICAOF", b"127.0.0.1", b"%d" % primary.port)
+    with Server(target, core) as primary, Server(REDIS, load_core) as replica:
+        primary.call("CONFIG", "SET", "repl-diskless-sync-delay", "0")
+        primary.call("CONFIG", "SET", "repl-diskless-sync", "yes" if diskless else "no")
+        primary.call("DEBUG", "POPULATE", keys, "key", "64")
+        replica.call("REPLICAOF", "127.0.0.1", primary.port)
         worst_ms = 0.0
         began = time.perf_counter()
-        with connect(primary.port) as connection:
+        with primary.connect() as client:
             while True:
                 asked = time.perf_counter()
-                connection.sendall(encode_command((b"PING",)))
-                read_line(connection)
+                client.call("PING")
                 now = time.perf_counter()
                 worst_ms = max(worst_ms, (now - asked) * 1000)
                 if now - began > SYNC_TIMEOUT_S:
                     raise TimeoutError(f"{target.name}: no full sync")
                 if int((now - began) * 100) != int((asked - began) * 100) and (
-                    info(replica.port, b"replication").get("master_link_status") == "up"
+                    replica.info("replication").get("master_link_status") == "up"
                 ):
                     break
         took_s = time.perf_counter() - began

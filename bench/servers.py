@@ -11,21 +11,15 @@ and system time as utime + stime in /proc/PID/stat, but in nanoseconds instead o
 
 import os
 import shlex
-import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.client import ReplyError, call
-from pyredis.lab.real.ports import free_port
-
-ROOT = Path(__file__).resolve().parents[1]
-READY_TIMEOUT_S = 20.0
-STOP_TIMEOUT_S = 10.0
+from pyredis import local
+from pyredis.client.blocking import Target as Address
 
 
 @dataclass(frozen=True)
@@ -50,22 +44,40 @@ REDIS = Target.parse("redis", "redis-server --port {port} --save '' --appendonly
 OURS = Target("ours", (sys.executable, "-m", "pyredis", "--port", "{port}", "--save", ""))
 
 
-@dataclass(frozen=True)
-class Server:
-    """A server that is running and was seen to answer PING."""
+class Server(local.Process):
+    """A server process that is pinned to one core."""
 
-    name: str
-    pid: int
-    port: int
+    def __init__(self, target: Target, core: int) -> None:
+        port = local.free_port()
+        # An installed package has its byte code cached; so must a checkout, wherever this runs.
+        environment = {"PYTHONDONTWRITEBYTECODE": ""}
+        super().__init__(target.argv(port), Address(port=port), name=target.name, env=environment)
+        self._core = core
+
+    def start(self) -> None:
+        """Start the server, and wait for it with the precision that the startup figure needs."""
+        with pinned(self._core):
+            self.launch()
+        self.wait_until_ready(poll_s=0.001)
+
+    @property
+    def pid(self) -> int:
+        """The process ID."""
+        return self.popen.pid
 
     def cpu_s(self) -> float:
         """Return the CPU seconds, user and system, that the process has used so far."""
-        process_clock = (~self.pid << 3) | 2  # CPUCLOCK_SCHED of a process, as Linux numbers it
-        return time.clock_gettime(process_clock)
+        return cpu_time_s(self)
 
     def memory_kb(self, field: str = "VmRSS") -> int:
         """Return one memory field of /proc/PID/status in KiB."""
         return parse_status(Path(f"/proc/{self.pid}/status").read_text(), field)
+
+
+def cpu_time_s(process: local.Process) -> float:
+    """Return the CPU seconds, user and system, that a process has used so far."""
+    clock = (~process.popen.pid << 3) | 2  # CPUCLOCK_SCHED of a process, as Linux numbers it
+    return time.clock_gettime(clock)
 
 
 def parse_status(text: str, field: str) -> int:
@@ -92,57 +104,3 @@ def pinned(core: int) -> Iterator[None]:
         yield
     finally:
         os.sched_setaffinity(0, before)
-
-
-@contextmanager
-def spawned(target: Target, core: int) -> Iterator[tuple["subprocess.Popen[bytes]", int]]:
-    """Start a server and yield (process, port), perhaps before it listens; stop it on exit."""
-    port = free_port()
-    # An installed package has its byte code cached; so must a checkout, wherever this runs.
-    environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTHONDONTWRITEBYTECODE": ""}
-    with tempfile.TemporaryDirectory(prefix="bench-") as folder:
-        errors = Path(folder, "stderr")
-        with pinned(core), errors.open("wb") as sink:
-            process = subprocess.Popen(
-                target.argv(port),
-                cwd=folder,
-                env=environment,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                stderr=sink,
-            )
-        try:
-            yield process, port
-        except Exception as error:
-            error.add_note(f"{target.name} said: {errors.read_bytes()[-2000:].decode()}")
-            raise
-        finally:
-            process.terminate()
-            try:
-                process.wait(STOP_TIMEOUT_S)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
-
-
-def await_pong(process: "subprocess.Popen[bytes]", port: int) -> None:
-    """Wait until the server answers PING. Raises ReplyError if it exits or times out."""
-    give_up = time.perf_counter() + READY_TIMEOUT_S
-    while time.perf_counter() < give_up:
-        try:
-            if call(port, b"PING") == b"+PONG":
-                return
-        except (OSError, ReplyError):
-            status = process.poll()
-            if status is not None:
-                raise ReplyError(f"{process.args!r} ended with status {status}") from None
-        time.sleep(0.001)  # each try takes a local port, and may take that of the server
-    raise ReplyError(f"{process.args!r} gave no PONG within {READY_TIMEOUT_S} s")
-
-
-@contextmanager
-def running(target: Target, core: int) -> Iterator[Server]:
-    """Start a server and yield it once it answers PING. Stop it and delete its folder on exit."""
-    with spawned(target, core) as (process, port):
-        await_pong(process, port)
-        yield Server(target.name, process.pid, port)

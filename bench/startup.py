@@ -9,7 +9,7 @@ import time
 from statistics import median
 
 from bench.report import Bound, Line, Table
-from bench.servers import Target, await_pong, spawned
+from bench.servers import Server, Target
 
 CEILING_MS = Bound("<=", 300.0)
 
@@ -17,8 +17,7 @@ CEILING_MS = Bound("<=", 300.0)
 def first_pong_ms(target: Target, core: int) -> float:
     """Return the milliseconds one start took; the process is stopped afterwards."""
     start = time.perf_counter()
-    with spawned(target, core) as (process, port):
-        await_pong(process, port)
+    with Server(target, core):
         return (time.perf_counter() - start) * 1000
 
 

@@ -4,7 +4,7 @@
 
 The documentation texts of pyredis are its own, so only the versions in summaries and histories and
 the formulas in complexities are compared. Changes in Redis 7.2 are explained by the tables in
-``tests/specs/test_specs.py``. Commands that only the reference has are listed but are not failures.
+``specs.py``. Commands that only the reference has are listed but are not failures.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from collections import Counter
 from typing import Any, Final
 
 from compat.servers import Follower
+from compat.specs import ADDED, CHANGED, NEW, docs_of, info_of, plain, renamed
+from compat.wire import WireClient
 from pyredis.tools.console import exit_on_signals
-from tests.specs.test_specs import ADDED, CHANGED, NEW, docs_of, info_of, plain, renamed
-from tests.support import WireClient
 
 NEW_SETTINGS: Final = {
     "server-cpulist": "7.4, as a name",

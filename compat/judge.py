@@ -153,7 +153,7 @@ class Judge:
             self.limits = {}
         for follower in self.followers:
             if follower.unclean:
-                follower.control.send(CLEANING_WIRE)
+                follower.control.send_bytes(CLEANING_WIRE)
                 for _ in CLEANING:
                     users = follower.control.value()
                 for user in users:
@@ -184,7 +184,7 @@ class Judge:
         self.leader.ask([b"FLUSHALL"])
         before = [self.leader.statistics()]
         for follower in self.followers:
-            follower.control.send(encode_command([b"FLUSHALL"]) + encode_command(INFO))
+            follower.control.send_bytes(encode_command([b"FLUSHALL"]) + encode_command(INFO))
         for follower in self.followers:
             follower.control.value()
             before.append(read_statistics(follower.control.value()))
@@ -230,7 +230,7 @@ class Judge:
         answer = b"".join(chunks)
         for follower in self.followers:
             wire = follower.clients[client]
-            wire.send(wire_bytes)
+            wire.send_bytes(wire_bytes)
             self._expect(follower, wire, client, commands, chunks, answer)
             if not chunks[-1] and not blocked:
                 follower.turn()
@@ -388,7 +388,7 @@ class Judge:
         data = b"".join(map(encode_command, [INFO, *commands, _END]))
         answer = b"".join(chunks)
         for follower in self.followers:
-            follower.control.send(data)
+            follower.control.send_bytes(data)
         for follower, start in zip(self.followers, before[1:], strict=True):
             wire = follower.control
             info = read_statistics(wire.value())

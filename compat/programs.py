@@ -24,12 +24,12 @@ from pathlib import Path
 from typing import Final
 
 from compat.workshop import (
-    OURS,
+    new_server,
     node_environment,
     python_environment,
     reference_command,
-    running,
 )
+from pyredis import local
 from pyredis.tools.console import exit_on_signals
 
 JOBS: Final = Path(__file__).parent / "jobs"
@@ -94,13 +94,13 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--only", choices=names, action="append", help="may be repeated")
     parser.add_argument("--reference", action="store_true", help="run on redis-server instead")
     options = parser.parse_args(arguments)
-    command = reference_command() if options.reference else OURS
+    command = reference_command() if options.reference else local.PYREDIS
     failed = []
     for program in PROGRAMS:
         if options.only and program.name not in options.only:
             continue
         command_of(program)  # install first, so that it is not timed
-        with running("server", command) as server:
+        with new_server(command) as server:
             started = time.monotonic()
             succeeded, output = job(program, server.port)
             spent_s = time.monotonic() - started

@@ -11,14 +11,13 @@ may differ, and ``Allowed`` lists the differences between Redis versions.
 
 from __future__ import annotations
 
-import socket
 from itertools import zip_longest
 from typing import Final, NamedTuple
 
 from compat.replies import Incomplete, parse, parse_all
 from compat.sequences import Argv
 from compat.undefined import SLACK_MS
-from pyredis.protocol.resp import encode_command
+from pyredis.client.blocking import Connection, Target
 
 _LARGE: Final = 10**11
 _FRAME: Final = (b"MULTI", b"EXEC")
@@ -60,33 +59,15 @@ class FeedTap:
         return [propagated(db, argv) for db, wire in pieces for argv in parse_all(wire)]
 
 
-class ReplicaTap:
+class ReplicaTap(Connection):
     """A fake replica that reads a server's replication stream. Raises OSError if it closes."""
 
-    def __init__(self, port: int, patience_s: float = 10.0) -> None:
-        self._socket = socket.create_connection(("127.0.0.1", port), timeout=patience_s)
-        self._buffer = b""
+    def __init__(self, port: int, timeout_s: float = 10.0) -> None:
+        super().__init__(Target(port=port), timeout_s)
         self._db = 0
-        self._socket.sendall(encode_command([b"PSYNC", b"?", b"-1"]))
-        while not (line := self._line()).startswith(b"$"):
-            if line.startswith(b"-"):
-                raise ConnectionError(line.decode("latin-1"))
-        size = int(line[1:])
-        while len(self._buffer) < size:
-            self._more()
-        self._buffer = self._buffer[size:]
-
-    def _more(self) -> None:
-        data = self._socket.recv(1 << 18)
-        if not data:
-            raise ConnectionError("the primary has closed the connection")
-        self._buffer += data
-
-    def _line(self) -> bytes:
-        while b"\n" not in self._buffer:
-            self._more()
-        line, _, self._buffer = self._buffer.partition(b"\n")
-        return line.strip()
+        self.send("PSYNC", "?", -1)
+        for _ in self.read_snapshot():
+            pass
 
     def until(self, mark: Argv) -> list[Propagated]:
         """Read and return the propagated commands up to, but not including, ``mark``."""
@@ -94,23 +75,19 @@ class ReplicaTap:
         at = 0
         while True:
             try:
-                argv, at = parse(self._buffer, at)
+                argv, at = parse(self.buffer, at)
             except Incomplete:
-                self._buffer, at = self._buffer[at:], 0
-                self._more()
+                self.buffer, at = self.buffer[at:], 0
+                self.fill()
                 continue
             if argv == mark:
-                self._buffer = self._buffer[at:]
+                self.buffer = self.buffer[at:]
                 return found
             word = argv[0].upper()
             if word == _ENTERING:
                 self._db = int(argv[1])
             elif word not in (b"PING", b"REPLCONF"):
                 found.append(propagated(self._db, argv))
-
-    def close(self) -> None:
-        """Close the connection."""
-        self._socket.close()
 
 
 class Allowed(NamedTuple):

@@ -40,6 +40,8 @@ def parse(data: bytes, at: int = 0, aside: list[Any] | None = None) -> tuple[Any
         end = after + size
         if len(data) < end + 2:
             raise Incomplete
+        if data[end : end + 2] != b"\r\n":
+            raise ValueError(f"a bulk string of the wrong length: {data[at : at + 60]!r}")
         text = data[after:end]
         return (text if sign == 0x24 else ("=", text)), end + 2
     if sign == 0x3A:  # :

@@ -11,14 +11,9 @@ its own commands, and one for keyspace events.
 
 from __future__ import annotations
 
-import os
 import random
 import re
 import shutil
-import socket
-import subprocess
-import sys
-import tempfile
 import time
 from pathlib import Path
 from typing import Any
@@ -30,22 +25,23 @@ from compat.recipes import inside
 from compat.replies import Incomplete, parse
 from compat.sequences import CLIENTS_MAX
 from compat.undefined import specified
+from compat.workshop import new_server
+from pyredis import local
+from pyredis.client.blocking import Connection, Target
+from pyredis.client.info import parse_info
 from pyredis.clients.session import Session
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
-from pyredis.lab.real.ports import free_port
 from pyredis.node.node import DataNode
 from pyredis.ports.host import Host
 from pyredis.ports.machine import Address
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode_command
 
-ROOT = Path(__file__).resolve().parent.parent
 PATIENCE_S = 1.0
 """How long to wait for a reply of a follower."""
 
-_START_S = 20
 LISTEN = [b"PSUBSCRIBE", b"__key*__:*", b"__end"]
 ENOUGH = b"__end"
 STATISTICS = ("rdb_changes_since_last_save", "keyspace_hits", "keyspace_misses", "expired_keys")
@@ -56,8 +52,8 @@ INFO = [b"INFO", b"persistence", b"stats"]
 
 def read_statistics(info: Any) -> list[int]:
     """Extract the counters named in ``STATISTICS`` from an ``INFO`` reply."""
-    text = info if isinstance(info, bytes) else info[1]
-    return [int(re.search(rb"%b:(\d+)" % name.encode(), text)[1]) for name in STATISTICS]  # type: ignore[index]
+    fields = parse_info(info if isinstance(info, bytes) else info[1])
+    return [int(fields[name]) for name in STATISTICS]
 
 
 class Silence(Exception):
@@ -189,36 +185,33 @@ def _is_fit(
     )
 
 
-class Wire:
-    """One connection to a follower."""
+class Wire(Connection):
+    """One connection to a follower. Its methods raise Silence instead of OSError."""
 
     def __init__(self, port: int) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=PATIENCE_S)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.buffer = b""
+        super().__init__(Target(port=port), PATIENCE_S)
         self.aside: list[Any] = []
-        self.send_argv([b"CLIENT", b"ID"])
-        self.id = self.value()
+        self.id = self.ask(b"CLIENT", b"ID")
 
     def send_argv(self, argv: list[bytes]) -> None:
         """Send one command."""
-        self.send(encode_command(argv))
+        self.send_bytes(encode_command(argv))
 
-    def send(self, data: bytes) -> None:
+    def send_bytes(self, data: bytes) -> None:
         """Send encoded commands."""
         try:
             self.socket.sendall(data)
         except OSError:
             raise Silence("an open connection") from None
 
-    def _more(self) -> None:
+    def fill(self) -> None:
+        """Wait for more bytes."""
         try:
-            data = self.socket.recv(1 << 18)
-        except OSError:
+            super().fill()
+        except TimeoutError:
             raise Silence("a reply") from None
-        if not data:
-            raise Silence("an open connection")
-        self.buffer += data
+        except OSError:
+            raise Silence("an open connection") from None
 
     def match(self, expected: bytes) -> bool:
         """Return whether exactly these bytes arrive next, and consume them only if so.
@@ -229,7 +222,7 @@ class Wire:
         while len(self.buffer) < size:
             if not expected.startswith(self.buffer):
                 return False
-            self._more()
+            self.fill()
         if self.buffer.startswith(expected):
             self.buffer = self.buffer[size:]
             return True
@@ -244,7 +237,7 @@ class Wire:
                 aside: list[Any] = []
                 reply, at = parse(self.buffer, 0, aside)
             except Incomplete:
-                self._more()
+                self.fill()
             else:
                 self.buffer = self.buffer[at:]
                 self.aside += aside
@@ -266,33 +259,24 @@ class Wire:
             pass
         return True
 
-    def close(self) -> None:
-        """Close the connection."""
-        self.socket.close()
-
 
 class Follower:
     """A server process that is compared with the leader, and the connections to it."""
 
-    def __init__(self, name: str, command: list[str], ours: bool) -> None:
+    def __init__(self, name: str, program: local.Program, ours: bool) -> None:
         self.name = name
         self.ours = ours
         self.version: tuple[int, int]
-        self.port = free_port()
-        self.folder = tempfile.mkdtemp(prefix="compat-")
-        self.process = subprocess.Popen(
-            [*command, "--port", str(self.port), "--save", "", "--bind", "127.0.0.1",
-             "--dir", self.folder, "--enable-debug-command", "yes",
-             "--repl-diskless-sync-delay", "0", "--repl-timeout", "1000000"],
-            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=ROOT,
-            env={**os.environ, "TZ": "UTC"},
-        )  # fmt: skip
+        options = "--enable-debug-command yes --repl-diskless-sync-delay 0 --repl-timeout 1000000"
+        self.server = new_server(program, *options.split())
+        self.port = self.server.port
         self.wires: list[Wire] = []
         self.stream: ReplicaTap | None = None  # the commands that it propagates
         self.limits: dict[str, str] = {}  # the encoding limits last set
         self.unclean = False  # see Leader.unclean
         try:
-            self._await_start()
+            self.server.start()
+            self.connect()
             self.version = self._read_version()
             self.control.ask(b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0")
             self.stream = ReplicaTap(self.port)
@@ -300,23 +284,11 @@ class Follower:
             self.close()
             raise
 
-    def _await_start(self) -> None:
-        deadline = time.monotonic() + _START_S
-        while not self.wires:
-            try:
-                self.connect()
-            except OSError:
-                if time.monotonic() > deadline or self.process.poll() is not None:
-                    raise
-                time.sleep(0.02)
-
     def _read_version(self) -> tuple[int, int]:
-        """Return (major, minor) of ``redis_version``; for a fork, the version it is compatible
-        with.
-        """
-        found = re.search(rb"\nredis_version:(\d+)\.(\d+)", self.control.ask(b"INFO", b"SERVER"))
-        assert found is not None
-        return int(found[1]), int(found[2])
+        """Return (major, minor) of ``redis_version``; a fork reports the one it is based on."""
+        version = parse_info(self.control.ask(b"INFO", b"SERVER"))["redis_version"]
+        major, minor, *_ = version.split(".")
+        return int(major), int(minor)
 
     @classmethod
     def reference(cls, program: str = "redis-server") -> Follower:
@@ -324,12 +296,12 @@ class Follower:
         path = shutil.which(program)
         if path is None:
             raise FileNotFoundError(f"{program} is not installed")
-        return cls(Path(path).name, [path], ours=False)
+        return cls(Path(path).name, (path,), ours=False)
 
     @classmethod
     def node(cls) -> Follower:
         """Start a pyredis server process."""
-        return cls("pyredis", [sys.executable, "-m", "pyredis"], ours=True)
+        return cls("pyredis", local.PYREDIS, ours=True)
 
     def connect(self) -> None:
         """Close all connections and open new ones."""
@@ -365,6 +337,4 @@ class Follower:
             wire.close()
         if self.stream is not None:
             self.stream.close()
-        self.process.kill()
-        self.process.wait()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        self.server.close()

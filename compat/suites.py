@@ -28,7 +28,6 @@ import re
 import subprocess
 import sys
 import tarfile
-import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import metadata
@@ -36,17 +35,15 @@ from pathlib import Path
 from typing import Final
 
 from compat.workshop import (
-    OURS,
     ROOT,
     cache,
+    new_server,
     python_environment,
     reference_command,
     run,
-    running,
 )
+from pyredis import local
 from pyredis.tools.console import exit_on_signals
-from tests.cluster.groups import create, nodes
-from tests.sentinel import groups
 
 REQUIREMENTS: Final = (
     "pytest pytest-asyncio pytest-timeout numpy redis-entraid pybreaker aiohttp xxhash ujson "
@@ -172,20 +169,15 @@ def tests_of(kind: str) -> list[str]:
 
 
 @contextlib.contextmanager
-def serving(kind: str, maker: str) -> Iterator[str]:
-    """Start a fresh server or cluster of the implementation ``maker``, and yield its URL."""
-    debug = "enable-debug-command yes"
+def serving(kind: str, program: local.Program) -> Iterator[str]:
+    """Start a fresh server or cluster of ``program``, and yield its URL."""
     if kind.startswith("cluster"):
-        with (
-            tempfile.TemporaryDirectory(prefix="compat-") as folder,
-            nodes(Path(folder) / "nodes", [maker] * 6, debug, "cluster-node-timeout 15000") as six,
-        ):
-            create(six, replicas=1)
-            yield f"redis://localhost:{six[0].port}/0"
-        return
-    command = OURS if maker == groups.OURS else reference_command()
-    with running(maker, command, *f"--{debug}".split()) as server:
-        yield f"redis://localhost:{server.port}/9"
+        shards, debug = [(program, program)] * 3, ["enable-debug-command yes"]
+        with local.Cluster(shards, node_timeout_ms=15_000, directives=debug) as cluster:
+            yield f"redis://localhost:{cluster.servers[0].port}/0"
+    else:
+        with new_server(program, "--enable-debug-command", "yes") as server:
+            yield f"redis://localhost:{server.port}/9"
 
 
 def reference_outcomes(
@@ -198,7 +190,7 @@ def reference_outcomes(
     kept = cache() / f"redis-py-{suite.version}-on-{found[1] if found else '?'}-{protocol}-{kind}"
     if kept.exists() and not fresh:
         return {name: (outcome, reason) for name, outcome, reason in json.loads(kept.read_text())}
-    with serving(kind, groups.REDIS) as url:
+    with serving(kind, reference_command()) as url:
         outcomes = suite.outcomes(url, protocol, [*tests_of(kind), *select])
     if not select:
         kept.write_text(json.dumps([[name, *rest] for name, rest in outcomes.items()]))
@@ -208,7 +200,7 @@ def reference_outcomes(
 def judge(suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: bool) -> Verdict:
     """Run one protocol and kind on both servers, retry failures, and return the comparison."""
     reference = reference_outcomes(suite, protocol, kind, select, fresh)
-    with serving(kind, groups.OURS) as url:
+    with serving(kind, local.PYREDIS) as url:
         ours = suite.outcomes(url, protocol, [*tests_of(kind), *select])
         if select:
             reference = {name: reference[name] for name in ours if name in reference}
@@ -218,7 +210,7 @@ def judge(suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: 
     verdict = compare(reference, ours)
     if verdict.broken:
         names = [test for test, _ in verdict.broken]
-        with serving(kind, groups.OURS) as url:
+        with serving(kind, local.PYREDIS) as url:
             again = suite.outcomes(url, protocol, names)
         for test, reason in list(verdict.broken):
             if again.get(test, ("", ""))[0] == "passed":

@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from compat.workshop import ROOT, python_environment
-from pyredis.lab.real.ports import free_port
+from pyredis.local import free_port
 
 EXAMPLES: Final = ROOT / "examples"
 PATIENCE_S: Final = 60.0

@@ -1,4 +1,4 @@
-"""Helpers for tests with third-party programs: starting servers and installing packages.
+"""Helpers for tests with third-party programs: finding and installing them.
 
 Third-party programs (redis-py's test suite, job queues, Node.js clients) are installed from their
 package registries into a cache folder, ``~/.cache/pyredis-compat`` or under ``XDG_CACHE_HOME``.
@@ -8,35 +8,18 @@ is imported into this process.
 
 from __future__ import annotations
 
-import contextlib
 import os
 import shutil
-import socket
 import subprocess
 import sys
-import tempfile
-import time
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from pyredis.lab.real.ports import free_port
+from pyredis import local
 
 ROOT: Final = Path(__file__).resolve().parent.parent
-OURS: Final = (sys.executable, "-m", "pyredis")
-START_S: Final = 20.0
-STOP_S: Final = 10.0
 INSTALL_S: Final = 900.0
-
-
-@dataclass(frozen=True)
-class Server:
-    """A running server process that accepts connections."""
-
-    name: str
-    port: int
-    process: subprocess.Popen[bytes]
 
 
 def reference_command() -> tuple[str, ...]:
@@ -47,44 +30,9 @@ def reference_command() -> tuple[str, ...]:
     return (path,)
 
 
-@contextlib.contextmanager
-def running(name: str, command: Sequence[str], *options: str) -> Iterator[Server]:
-    """Run a server on a free port in a temporary folder, and stop it and clean up on exit.
-
-    Raises RuntimeError, including the server's output, if it does not start.
-    """
-    port = free_port()
-    with tempfile.TemporaryDirectory(prefix="compat-") as folder:
-        output = Path(folder, "output")
-        with output.open("wb") as sink:
-            process = subprocess.Popen(
-                [*command, "--port", str(port), "--bind", "127.0.0.1", "--save", "",
-                 "--dir", folder, *options],
-                cwd=ROOT, stdin=subprocess.DEVNULL, stdout=sink, stderr=subprocess.STDOUT,
-                env={**os.environ, "TZ": "UTC"},
-            )  # fmt: skip
-        try:
-            if not _listens(process, port):
-                said = output.read_text("utf-8", "replace")[-2000:]
-                raise RuntimeError(f"{name} did not start:\n{said}")
-            yield Server(name, port, process)
-        finally:
-            process.terminate()
-            try:
-                process.wait(STOP_S)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
-
-
-def _listens(process: subprocess.Popen[bytes], port: int) -> bool:
-    deadline = time.monotonic() + START_S
-    while time.monotonic() < deadline and process.poll() is None:
-        with contextlib.suppress(OSError):
-            socket.create_connection(("127.0.0.1", port), timeout=1).close()
-            return True
-        time.sleep(0.02)
-    return False
+def new_server(program: local.Program, *options: str) -> local.Server:
+    """Return a server without snapshots, in the UTC time zone; it is not started yet."""
+    return local.Server("--save", "", *options, program=program, env={"TZ": "UTC"})
 
 
 def cache() -> Path:

@@ -61,6 +61,7 @@ def test_module_follows_the_architecture_rules(path: Path) -> None:
     assert not top_level & {"sentinel", "cluster"}, "these are installed inside pyredis"
     if not is_shell(path):
         used = top_level & FORBIDDEN_IMPORTS
+        used |= {"pyredis.client.blocking", "pyredis.local"}.intersection(imports(tree))
         assert not used, f"the core imports {used}"
         assert not FORBIDDEN_CALLS.search(text), "the core reads a clock or draws random numbers"
         for node in ast.walk(tree):
@@ -105,3 +106,10 @@ def test_referenced_files_exist() -> None:
         if name not in names
     ]
     assert not stale
+
+
+@pytest.mark.parametrize("folder", ["bench", "compat"])
+def test_benchmarks_and_comparisons_do_not_import_tests(folder: str) -> None:
+    for path in (ROOT / folder).rglob("*.py"):
+        packages = {name.split(".")[0] for name in imports(ast.parse(path.read_text()))}
+        assert "tests" not in packages, path

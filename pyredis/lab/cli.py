@@ -315,8 +315,8 @@ def _run_real(
     trace: Trace,
     servers: dict[str, list[str]],
 ) -> Outcome:
-    from pyredis.lab.real.processes import StartError
     from pyredis.lab.real.run import Setup, SimulationOnlyError, run_real
+    from pyredis.local import StartError
 
     for name in scenario.machines if options.keep else ():
         if (options.keep / name).exists():

@@ -1,4 +1,4 @@
-"""A client-side parser for the lines of CLUSTER NODES.
+"""The lines of CLUSTER NODES and ``nodes.conf``: a parser, and the file for a new cluster.
 
     id host:port@bus,name flags primary ping pong epoch link 0-5 7 [6->-id] [9-<-id]
 
@@ -7,10 +7,13 @@ The link state is followed by the node's slots, and in brackets its migrating an
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from itertools import pairwise
+from typing import Final, NamedTuple
 
 SLOTS: Final = 16384
+BUS_PORT_OFFSET: Final = 10_000  # the default bus port is the client port plus this
 
 
 @dataclass
@@ -74,3 +77,42 @@ def read_line(text: str) -> Line:
         slot, arrow, other = place.strip("[]").partition("->-" if "->-" in place else "-<-")
         (line.migrating if arrow == "->-" else line.importing)[int(slot)] = other
     return line
+
+
+class InitialNode(NamedTuple):
+    """The ID and address of a node in a new cluster."""
+
+    node_id: str
+    host: str
+    port: int
+
+
+def divide_slots(shard_count: int) -> list[tuple[int, int]]:
+    """Divide the slots evenly among shards; return ``(first, last)`` for each."""
+    bounds = [number * SLOTS // shard_count for number in range(shard_count + 1)]
+    return [(first, end - 1) for first, end in pairwise(bounds)]
+
+
+def nodes_conf(
+    shards: Sequence[Sequence[InitialNode]], own_id: str, with_shard_ids: bool = True
+) -> str:
+    """Return a ``nodes.conf`` with which node ``own_id`` starts as a member of a new cluster.
+
+    The first node of each shard is its primary. The primaries get config epochs 1, 2, ... and equal
+    shares of the slots. Shard IDs need Redis 7.2 or later.
+    """
+    lines = []
+    ranges = divide_slots(len(shards))
+    for epoch, (shard, (first, last)) in enumerate(zip(shards, ranges, strict=True), 1):
+        primary_id = shard[0].node_id
+        extra = f",,shard-id={primary_id[::-1]}" if with_shard_ids else ""
+        for node_id, host, port in shard:
+            flags, primary, slots = "slave", primary_id, ""
+            if node_id == primary_id:
+                flags, primary, slots = "master", "-", f" {first}-{last}"
+            if node_id == own_id:
+                flags = f"myself,{flags}"
+            address = f"{host}:{port}@{port + BUS_PORT_OFFSET}{extra}"
+            lines.append(f"{node_id} {address} {flags} {primary} 0 0 {epoch} connected{slots}")
+    lines.append(f"vars currentEpoch {len(shards)} lastVoteEpoch 0")
+    return "\n".join(lines) + "\n"

@@ -11,9 +11,10 @@ import pytest
 from compat.differences import OLDEST
 from compat.generate import Template
 from pyredis.cluster.server.commands import command_table
+from pyredis.local import HOST
 from tests.cluster.groups import nodes, settle
 from tests.cluster.test_routes import ONE, OTHER, start
-from tests.sentinel.groups import HOST, OURS, REDIS
+from tests.sentinel.groups import OURS, REDIS
 
 ENTRIES = {entry.spec.name: entry for entry in command_table().all()}
 

@@ -32,7 +32,7 @@ def test_a_primary_that_ends_hands_over_first(tmp_path: Path) -> None:
             contextlib.closing(RedisCluster(startup_nodes=places)) as client,
         ):
             client.set(shard.key, 0)
-            assert old.end() == 0
+            assert old.stop() == 0
             assert new("ROLE")[0] == b"master"
             assert client.incr(shard.key) == 1
             notices = {notice[0]: notice[-1] for notice in (told.read() for _ in range(4))}
@@ -72,6 +72,6 @@ def test_a_redis_replica_ignores_the_request_to_take_over(tmp_path: Path) -> Non
     with shards(tmp_path, kinds, "cluster-node-timeout 20000") as (shard, *_):
         assert shard.primary("CONFIG", "SET", "auto-failover-on-shutdown", "yes") == b"OK"
         assert shard.primary("SET", shard.key, 1) == b"OK"
-        assert shard.primary.end() == 0
+        assert shard.primary.stop() == 0
         assert b"cluster_stats_messages_mfstart_received:1" in shard.replica("CLUSTER", "INFO")
         assert (shard.replica("ROLE")[0], shard.replica("DBSIZE")) == (b"slave", 1)

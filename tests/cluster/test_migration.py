@@ -15,12 +15,13 @@ from pyredis.cluster.server.migration.component import RETRY_MS
 from pyredis.cluster.server.migration.tasks import State
 from pyredis.cluster.server.migration.wire import SNAPSHOT, chunk, eof
 from pyredis.cluster.server.service import ClusterNode
+from pyredis.local import HOST
 from pyredis.ports.machine import Connected, Lost, Received
 from pyredis.protocol.resp import encode_command
 from tests.cluster.groups import nodes, settle
 from tests.cluster.test_service import know
 from tests.cluster.test_trimming import serving, turn
-from tests.sentinel.groups import HOST, OURS, Process, until
+from tests.sentinel.groups import OURS, Process, until
 from tests.support import EngineClient
 
 KEYS = 6_000

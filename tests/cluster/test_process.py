@@ -18,20 +18,13 @@ import trustme
 from redis.cluster import ClusterNode, RedisCluster
 
 from pyredis.cluster.server.process import InUseError, NodesFile, is_exposed
+from pyredis.local import HOST, free_cluster_port
+from pyredis.local.cluster import is_served
 from pyredis.net.listeners import Listener
+from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.tools.cli import main
-from tests.cluster.groups import (
-    BUS,
-    cli,
-    create,
-    is_agreed,
-    is_served,
-    my_id,
-    nodes,
-    port_with_bus,
-    settle,
-)
-from tests.sentinel.groups import HOST, OURS, REDIS, Process, until
+from tests.cluster.groups import cli, create, is_agreed, my_id, nodes, settle
+from tests.sentinel.groups import OURS, REDIS, Process, until
 from tests.support import WireClient
 
 needs_redis = pytest.mark.needs("redis-server", "redis-cli")
@@ -215,7 +208,7 @@ def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
         f"tls-key-file {tmp_path}/node.pem",
     ]
     with contextlib.ExitStack() as stack:
-        ports = [port_with_bus(), port_with_bus()]
+        ports = [free_cluster_port(), free_cluster_port()]
         one, other = (
             stack.enter_context(nodes(tmp_path / str(port), [OURS], *lines, f"tls-port {port}"))[0]
             for port in ports
@@ -238,7 +231,7 @@ def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
         assert "restart the node" in str(one("CONFIG", "SET", "tls-cluster", "no"))
         stranger = ssl.create_default_context(cafile=tmp_path / "ca.pem")
         with (
-            socket.create_connection((HOST, ports[0] + BUS), 20) as plain,
+            socket.create_connection((HOST, ports[0] + BUS_PORT_OFFSET), 20) as plain,
             contextlib.suppress(ssl.SSLError, ConnectionError),
             stranger.wrap_socket(plain, server_hostname=HOST) as link,
         ):
@@ -268,7 +261,7 @@ def test_all_nodes_go_on_after_a_restart(tmp_path: Path) -> None:
         until(lambda: other.info("replication")["master_link_status"] == "up", 20)
         one("SET", "a", 1)
         until(lambda: other("DBSIZE") == 1, 20)
-        assert (other.end(), one.end()) == (0, 0)
+        assert (other.stop(), one.stop()) == (0, 0)
         one.start()
         other.start()
         until(lambda: is_served(one), 20)
@@ -370,7 +363,7 @@ def test_a_node_that_cannot_write_says_so_and_goes_on(tmp_path: Path) -> None:
         path.mkdir()
         (path / "x").touch()  # nothing can be renamed to this
         assert node("CLUSTER", "ADDSLOTS", 1) == b"OK"
-        until(lambda: "configuration file cannot be written" in node.log(), 20)
+        until(lambda: "configuration file cannot be written" in node.read_log(), 20)
         assert node("CLUSTER", "SLOTS")[0][:2] == [1, 1]
 
 

@@ -9,16 +9,8 @@ from typing import Any
 import pytest
 
 from pyredis.cluster.model.slots import slot_of
-from tests.cluster.groups import (
-    cli,
-    create,
-    is_agreed,
-    is_served,
-    my_id,
-    nodes,
-    place,
-    run_cli,
-)
+from pyredis.local.cluster import is_served
+from tests.cluster.groups import cli, create, is_agreed, my_id, nodes, place, run_cli
 from tests.sentinel.groups import OURS, REDIS, Process, until
 
 HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.groups import is_served, my_id, nodes, shards
+from pyredis.local.cluster import is_served
+from tests.cluster.groups import my_id, nodes, shards
 from tests.sentinel.groups import OURS, until
 
 
@@ -18,7 +19,7 @@ def test_a_frozen_primary_is_replaced_and_its_links_are_given_up(tmp_path: Path)
         old("SET", shard.key, "old")
         until(lambda: heir.info("replication")["slave_repl_offset"] ==
               old.info("replication")["master_repl_offset"], 30)  # fmt: skip
-        old.freeze()
+        old.pause()
 
         def is_given_up() -> bool:
             node("PUBLISH", "news", "x" * 200_000)
@@ -28,7 +29,7 @@ def test_a_frozen_primary_is_replaced_and_its_links_are_given_up(tmp_path: Path)
         until(lambda: heir("ROLE")[0] == b"master", 60, "the replica takes over")
         until(lambda: is_served(heir), 30)
         assert heir("SET", shard.key, "new") == b"OK"
-        old.thaw()
+        old.resume()
         assert old("SET", shard.key, "lost") != b"OK"
         until(lambda: old("ROLE")[:4] == [b"slave", b"127.0.0.1", heir.port, b"connected"], 60)
         until(lambda: b"disconnected" not in node("CLUSTER", "NODES"), 30, "the links are back")

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from bench import aof, latency, memory, profile
-from bench.client import ReplyError
 from bench.compare import Sample, Samples, parse_csv, table
 from bench.inprocess import batches, filling
 from bench.plan import Case, Section, sections
@@ -184,7 +183,7 @@ def test_profile_shares_add_up() -> None:
 def test_loading_times_come_from_the_log() -> None:
     text = "1:M * DB loaded from incr file i: 0.5 seconds\n1:M * DB loaded from append only file: "
     assert aof.parse_log(text + "0.750 seconds\n") == 0.75
-    with pytest.raises(ReplyError):
+    with pytest.raises(ValueError):
         aof.parse_log(text)
 
 

@@ -9,16 +9,18 @@ from __future__ import annotations
 import contextlib
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
 import redis
 import trustme
 
-from pyredis.client.blocking import Client, ClientError, ResponseError, Target
-from tests.cluster.groups import is_served, port_with_bus, settle
-from tests.sentinel.groups import DATA, HOST, NAME, OURS, SENTINELS, Process, quiet_port, until
+from pyredis.client.blocking import Target
+from pyredis.local import HOST, Node, Program, free_cluster_port, free_port
+from pyredis.local.cluster import is_served
+from tests.cluster.groups import settle
+from tests.sentinel.groups import DATA, NAME, OURS, SENTINELS, Process, until
 from tests.support import ROOT, ReplyError
 
 SECRET: Final = "s3cret"
@@ -94,24 +96,6 @@ class Settings:
 class Server(Process):
     """A process that is reached with the operator's credentials."""
 
-    def __init__(
-        self, command: Sequence[str], folder: Path, target: Target, lines: Iterable[str]
-    ) -> None:
-        super().__init__(command, folder, HOST, target.port, lines)
-        self.target = target
-
-    def _ask(self, *argv: Any) -> Any:
-        try:
-            if self._client is None:
-                self._client = Client(self.target, LIMIT_S)  # type: ignore[assignment]
-            reply = self._client.call(*argv)
-            return reply.encode() if isinstance(reply, str) else reply
-        except ResponseError as error:
-            return ReplyError(str(error).encode())
-        except ClientError as error:
-            self.hang_up()
-            raise ConnectionError(str(error)) from error
-
     def ok(self, *argv: Any) -> Any:
         """Return the reply to a command that must succeed."""
         reply = self(*argv)
@@ -120,7 +104,7 @@ class Server(Process):
 
     @property
     def is_primary(self) -> bool:
-        return self.answers and self("ROLE")[0] == b"master"
+        return self.can_answer and self("ROLE")[0] == b"master"
 
 
 class Deployment:
@@ -131,29 +115,25 @@ class Deployment:
         self.servers: list[Server] = []
         self.pair: list[Server] = []
 
-    def _add(self, command: Sequence[str], port: int, lines: Iterable[str]) -> Server:
-        folder = self.folder / f"server-{len(self.servers)}"
-        self.servers.append(Server(command, folder, self.settings.operator(port), lines))
+    def _new(self, program: Program, name: str, port: int, lines: Iterable[str]) -> Server:
+        node = Node(program, port, HOST, tuple(lines), self.settings.operator(port), name)
+        return Server(node, self.folder / name)
+
+    def _add(self, program: Program, port: int, lines: Iterable[str]) -> Server:
+        self.servers.append(self._new(program, f"server-{len(self.servers)}", port, lines))
         return self.servers[-1]
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        """Start all processes and stop them afterwards; on failure, show their logs."""
-        try:
+        """Start all processes and kill them afterwards; a failure shows their logs."""
+        with contextlib.ExitStack() as stack:
             for each in self.servers:
-                each.launch()
+                stack.push(each).launch()
             for each in self.servers:
-                until(each.responds, LIMIT_S, f"{each!r} starts")
+                each.wait_until_ready()
             self.form()
             self.wait_until_stable()
             yield
-        except Exception as error:
-            for each in self.servers:
-                error.add_note("\n".join([f"--- {each!r}", *each.log().splitlines()[-20:]]))
-            raise
-        finally:
-            for each in self.servers:
-                each.close()
 
     def form(self) -> None:
         """Introduce the servers to each other, unless their configuration files do."""
@@ -205,10 +185,10 @@ class Deployment:
     def restart(self) -> None:
         """Stop both nodes and start them again: the data have to come from the files."""
         primary, replica = self.roles()
-        assert (replica.end(), primary.end()) == (0, 0)
+        assert (replica.stop(), primary.stop()) == (0, 0)
         replica.launch()
         primary.start()
-        until(replica.responds, LIMIT_S)
+        replica.wait_until_ready()
 
     def full_sync(self) -> None:
         primary = self.roles()[0]
@@ -223,10 +203,10 @@ class Deployment:
         login = ["--pass", SECRET] if settings.password else []
         if "TLS" in settings:
             login += ["--tls", "--cacert", settings.ca, "--cert", settings.cert]
-        backups, port = self.folder / "backups", quiet_port()
+        backups, port = self.folder / "backups", free_port()
         _backup_tool("create", backups, "--host", settings.host, "--port", primary.port, *login)
         lines = settings.data_node(port)
-        restored = Server(DATA[OURS], self.folder / "restored", settings.operator(port), lines)
+        restored = self._new(DATA[OURS], "restored", port, lines)
         with contextlib.closing(restored):
             (backup,) = backups.glob("2*")
             _backup_tool("restore", backup, "--to", restored.folder, "--port", port)
@@ -246,14 +226,14 @@ class SentinelGroup(Deployment):
 
     def __init__(self, settings: Settings, folder: Path) -> None:
         super().__init__(settings, folder)
-        first, second = quiet_port(), quiet_port()
+        first, second = free_port(), free_port()
         named = [f"replica-announce-ip {settings.host}"] if "host names" in settings else []
         for port, lines in ((first, []), (second, [f"replicaof {settings.host} {first}"])):
             lines = [*settings.data_node(port), *named, *lines]
             self.pair.append(self._add(DATA[OURS], port, lines))
         self.sentinels = [
             self._add(SENTINELS[OURS], port, self._sentinel(port, first, second))
-            for port in (quiet_port(), quiet_port())
+            for port in (free_port(), free_port())
         ]
 
     def _sentinel(self, port: int, primary_port: int, replica_port: int) -> Iterator[str]:
@@ -325,7 +305,7 @@ class Cluster(Deployment):
             lines.append(f"cluster-announce-hostname {settings.host}")
             lines.append("cluster-preferred-endpoint-type hostname")
         for _ in range(4):
-            port = port_with_bus()
+            port = free_cluster_port()
             self._add(DATA[OURS], port, [*settings.data_node(port), *lines])
         self.pair, self.other = [self.servers[0], self.servers[3]], self.servers[1]
 
@@ -345,7 +325,7 @@ class Cluster(Deployment):
 
     def detect_failures_after(self, timeout_ms: int) -> None:
         for each in self.servers:
-            if each.answers:
+            if each.can_answer:
                 each.ok("CONFIG", "SET", "cluster-node-timeout", timeout_ms)
 
     def request_switch(self, replica: Server) -> None:

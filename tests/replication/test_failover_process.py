@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 import redis
 
-from tests.sentinel.groups import DATA, OURS, Process, quiet_port, until
+from pyredis.local import free_port
+from tests.sentinel.groups import DATA, OURS, Process, new_process, until
 
 HOSTS = ("127.0.0.1", "127.0.0.2")
 WRITERS = 4
@@ -18,19 +19,19 @@ WRITERS = 4
 def pair(tmp_path: Any) -> Any:
     """A primary and its replica, on the same port of two addresses."""
     try:
-        port = quiet_port(HOSTS)
+        port = free_port(HOSTS)
     except OSError:
         pytest.skip("this machine has one loopback address only")
     nodes = []
     for host in HOSTS:
         lines = ['save ""', f"replica-announce-ip {host}", "repl-diskless-sync-delay 0"]
         lines += [f"replicaof {HOSTS[0]} {port}"] if nodes else []
-        nodes.append(Process(DATA[OURS], tmp_path / host, host, port, lines))
+        nodes.append(new_process(DATA[OURS], tmp_path / host, host, port, lines))
     for each in nodes:
         each.launch()
     try:
         for each in nodes:
-            until(each.responds, 30, f"{each!r} starts")
+            each.wait_until_ready()
         yield nodes
     finally:
         for each in nodes:
@@ -71,7 +72,7 @@ def test_planned_failovers_cause_no_client_errors(pair: list[Process]) -> None:
             until(lambda node=primary: is_replica(node), 20, "it has handed over")
             primary, replica = replica, primary
         assert primary("CONFIG", "SET", "auto-failover-on-shutdown", "yes") == b"OK"
-        assert primary.end() == 0
+        assert primary.stop() == 0
         primary, before = replica, list(written)
         until(lambda: all(map(int.__gt__, written, before)), 20, "all go on")
     finally:

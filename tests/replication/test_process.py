@@ -180,7 +180,7 @@ def test_wait_returns_as_soon_as_the_replica_acknowledges(
         primary("SET", "a", number)
         assert primary("WAIT", 1, 5000) == 1
     assert time.monotonic() - began < 1, "WAIT did not wait for the periodic acknowledgement"
-    with replica.stopped():
+    with replica.paused():
         primary("SET", "a", 1)
         assert primary("WAIT", 1, 100) == 0
 
@@ -296,7 +296,7 @@ def test_redis_cli_takes_a_snapshot(world: World, tmp_path: Path) -> None:
         folder = tmp_path / str(number)
         folder.mkdir()
         assert cli(ours, "--rdb", str(folder / "dump.rdb")).returncode == 0
-        reader = Server("real", folder=str(folder))
+        reader = Server("real", folder=folder)
         world.servers.append(reader)
         assert reader("FUNCTION", "LIST") == ours("FUNCTION", "LIST")
         # Keys of the workload that have a TTL expire within half a second.
@@ -340,7 +340,7 @@ def test_replication_recovers_from_sigkill_and_sigstop(
     load = Load(primary, expires=False)
     load.some(200)
     world.wait_in_sync(primary, replica)
-    with replica.stopped():
+    with replica.paused():
         load.some(200)
     replica.kill()
     load.some(100)
@@ -402,10 +402,10 @@ def test_replication_works_with_passwords(world: World, kinds: tuple[str, str]) 
     primary("ACL", "SETUSER", "follower", "on", ">secret", "+psync", "+replconf", "+ping")
     primary("ACL", "SETUSER", "default", "off")
     replica.follow(primary)
-    wait_until(lambda: "NOAUTH" in replica.log)
+    wait_until(lambda: "NOAUTH" in replica.read_log())
     assert not replica.link_up
     replica("CONFIG", "SET", "masteruser", "follower", "masterauth", "wrong")
-    wait_until(lambda: "Unable to AUTH to MASTER" in replica.log)
+    wait_until(lambda: "Unable to AUTH to MASTER" in replica.read_log())
     assert not replica.link_up
     replica("CONFIG", "SET", "masterauth", "secret")
     world.wait_links(replica)

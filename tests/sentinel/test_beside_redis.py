@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sentinel.groups import NAME, OURS, REDIS, Group, Process, quiet_port, until
+from pyredis.local import free_port
+from tests.sentinel.groups import NAME, OURS, REDIS, Group, Process, until
 
 pytestmark = pytest.mark.needs("redis-sentinel")
 NODES = (REDIS, REDIS, REDIS)
@@ -28,7 +29,7 @@ def test_a_rejected_switch_does_not_delay_a_failover_with_redis_voters() -> None
         until(lambda: "NOPERM" in why(ours), 20, "WHY names the rejection")
         write(old, "v", 2)
         old.kill()
-        assert group.wait_for_switch(old)("GET", "k") == b"v"
+        assert group.wait_for_failover(old)("GET", "k") == b"v"
 
 
 def test_a_redis_candidate_that_does_not_lead_is_not_waited_for() -> None:
@@ -38,16 +39,16 @@ def test_a_redis_candidate_that_does_not_lead_is_not_waited_for() -> None:
         ours(*request, theirs("SENTINEL", "MYID"))
         theirs(*request, "f" * 40)  # it now waits for six minutes, so ours has to lead
         old.kill()
-        group.wait_for_switch(old)
+        group.wait_for_failover(old)
 
 
 @pytest.mark.parametrize("kind", ["empty", "foreign"])
 def test_a_redis_replica_without_the_data_is_not_promoted(kind: str) -> None:
     with Group((*NODES, REDIS), (OURS,), quorum=2) as group:  # no failover until the quorum is 1
-        (old, good, bad, outsider), (sentinel,) = group.data, group.sentinels
+        (old, good, bad, outsider), (sentinel,) = group.servers, group.sentinels
         outsider.kill()
         outsider.change(lambda lines: [line for line in lines if "replicaof" not in line])
-        outsider.port = quiet_port()
+        outsider.target = outsider.target._replace(port=free_port())
         outsider.change(lambda lines: [*lines, f"port {outsider.port}", "dbfilename other.rdb"])
         write(old, "v", 2)
         old.kill()
@@ -67,31 +68,31 @@ def test_a_redis_replica_without_the_data_is_not_promoted(kind: str) -> None:
             20,
         )
         sentinel("SENTINEL", "SET", NAME, "quorum", 1)
-        assert group.wait_for_switch(old) is good
+        assert group.wait_for_failover(old) is good
 
 
 def test_a_redis_primary_that_waits_for_a_frozen_replica_is_demoted() -> None:
     with Group(NODES, (OURS,), quorum=1) as group:
-        old, frozen, other = group.data
+        old, frozen, other = group.servers
         group.sentinels[0](
             "SENTINEL", "DEBUG", "PUBLISH-PERIOD", 200, "MIN-LINK-RECONNECT-PERIOD", 1500
         )
-        frozen.freeze()
+        frozen.pause()
         old("SET", "k", "v")
         assert old("FAILOVER", "TO", *frozen.address) == b"OK"
-        assert group.wait_for_switch(old) is other
+        assert group.wait_for_failover(old) is other
         until(lambda: old("ROLE")[:3:2] == [b"slave", other.port], 20, "the old primary follows")
 
 
 def test_a_redis_primary_whose_successor_died_is_promoted_again() -> None:
     with Group(NODES[:2], (OURS,), quorum=1) as group:
-        (old, successor), (sentinel,) = group.data, group.sentinels
+        (old, successor), (sentinel,) = group.servers, group.sentinels
         write(old, "v", 1)
-        sentinel.freeze()
+        sentinel.pause()
         assert old("FAILOVER") == b"OK"
         until(lambda: old("ROLE")[3:4] == [b"connected"], 20, "the hand-over")
         successor.kill()
-        sentinel.thaw()
+        sentinel.resume()
         sentinel("SENTINEL", "DEBUG", "TILT-PERIOD", 1, "INFO-PERIOD", 200)
         until(lambda: old("ROLE")[0] == b"master", 20, "it is the primary again")
         assert (group.primary(), old("GET", "k")) == (old, b"v")

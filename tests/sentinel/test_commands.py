@@ -10,12 +10,13 @@ import pytest
 
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
+from pyredis.local import free_port
 from pyredis.ports.system import ManualClock
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.settings import Settings
 from pyredis.sentinel.server.commands import command_table
 from pyredis.sentinel.server.service import SentinelNode
-from tests.sentinel.groups import quiet_port, redis_sentinel
+from tests.sentinel.groups import redis_sentinel
 from tests.support import EngineClient, NullArray, Twin
 
 NAME = "mymaster"
@@ -84,7 +85,7 @@ def client() -> EngineClient:
 @pytest.fixture
 def twin(tmp_path: Path) -> Iterator[Twin]:
     """The same to redis-sentinel and to ours."""
-    port = quiet_port()
+    port = free_port()
     path = tmp_path / "sentinel.conf"
     path.write_text(f"port {port}\nsentinel myid {ID}\nsentinel monitor {NAME} 127.0.0.1 1 2\n")
     with redis_sentinel(path, port) as real:

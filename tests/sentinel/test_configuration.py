@@ -11,6 +11,7 @@ import pytest
 
 from pyredis.config.config import Config, LineError, SentinelLine
 from pyredis.config.file import DiskFiles, Loader, parse_command_line, rewrite_file
+from pyredis.local import free_port
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import Error
@@ -21,7 +22,7 @@ from pyredis.sentinel.model.info import read
 from pyredis.sentinel.model.settings import Settings
 from pyredis.sentinel.rules import identity
 from pyredis.sentinel.server import admin
-from tests.sentinel.groups import quiet_port, redis_sentinel
+from tests.sentinel.groups import redis_sentinel
 
 REDIS_SENTINEL = shutil.which("redis-sentinel")
 real = pytest.mark.needs("redis-sentinel")
@@ -137,7 +138,7 @@ def own(lines: list[str]) -> list[str]:
 @real
 def test_a_file_is_rewritten_as_by_redis_sentinel(tmp_path: Path) -> None:
     """Place by place, whoever has written the file before."""
-    port = quiet_port()
+    port = free_port()
     theirs, ours = tmp_path / "theirs.conf", tmp_path / "ours.conf"
     for text in (FULL, f"port PORT\n{M}sentinel myid {ID}"):
         for path in (theirs, ours):
@@ -153,7 +154,7 @@ def test_a_file_is_rewritten_as_by_redis_sentinel(tmp_path: Path) -> None:
 
 @real
 def test_redis_sentinel_reads_our_file(tmp_path: Path) -> None:
-    port = quiet_port()
+    port = free_port()
     path = tmp_path / "s.conf"
     path.write_text(FULL.replace("PORT", str(port)))
     rewritten(path)

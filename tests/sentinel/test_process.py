@@ -12,13 +12,14 @@ from pathlib import Path
 import pytest
 import trustme
 
+from pyredis.client.info import parse_pairs
 from pyredis.config.config import Config
 from pyredis.config.file import FatalConfigError
+from pyredis.local import HOST, free_port
 from pyredis.programs.launch import launch, load_config
 from pyredis.sentinel.server.process import Environment, SentinelProcess
 from tests.sentinel.groups import (
     DATA,
-    HOST,
     NAME,
     OURS,
     REDIS,
@@ -26,8 +27,7 @@ from tests.sentinel.groups import (
     SENTINELS,
     Group,
     Process,
-    fields,
-    quiet_port,
+    new_process,
     until,
 )
 from tests.support import ROOT, Push, WireClient
@@ -110,22 +110,24 @@ def sentinel(tmp_path: Path) -> Iterator[Process]:
         f"sentinel monitor {NAME} {HOST} 1 1",
         f"sentinel down-after-milliseconds {NAME} 100",
     ]
-    process = Process(OURS_COMMANDS["pyredis-sentinel"], tmp_path / "s", HOST, quiet_port(), lines)
+    process = new_process(
+        OURS_COMMANDS["pyredis-sentinel"], tmp_path / "s", HOST, free_port(), lines
+    )
     yield process
     process.close()
 
 
 def test_start_and_end(sentinel: Process) -> None:
-    sentinel.command = [*OURS_COMMANDS["--sentinel"], str(sentinel.path), "--sentinel"]
+    sentinel.command = [*OURS_COMMANDS["--sentinel"], str(sentinel.config_path), "--sentinel"]
     sentinel.start()
     assert sentinel.info("server")["redis_mode"] == "sentinel"
     my_id = sentinel("SENTINEL", "MYID").decode()
-    assert f"sentinel myid {my_id}" in sentinel.path.read_text().splitlines()
+    assert f"sentinel myid {my_id}" in sentinel.config_path.read_text().splitlines()
     assert sentinel("SENTINEL", "CONFIG", "GET", "loglevel") == [b"loglevel", b"notice"]
     assert sentinel("SENTINEL", "CONFIG", "SET", "loglevel", "warning") == b"OK"
-    assert "loglevel warning" in sentinel.path.read_text().splitlines()
-    assert sentinel.end() == 0
-    log = sentinel.log()
+    assert "loglevel warning" in sentinel.config_path.read_text().splitlines()
+    assert sentinel.stop() == 0
+    log = sentinel.read_log()
     for text in (
         "Running mode=sentinel, port=",
         f"+monitor master {NAME} {HOST} 1 quorum 1",
@@ -156,7 +158,7 @@ def test_programs_are_told_of_events(sentinel: Process) -> None:
     told = sentinel.folder / "told"
     expected = {f"+sdown master {NAME} {HOST} 1", f"+odown master {NAME} {HOST} 1 #quorum 1/1"}
     until(lambda: told.exists() and expected <= set(told.read_text().splitlines()), 20, "it runs")
-    until(lambda: f"-script-error {script} 0 3" in sentinel.log(), 20, "its end is noticed")
+    until(lambda: f"-script-error {script} 0 3" in sentinel.read_log(), 20, "its end is noticed")
 
 
 def test_events_reach_subscribers(sentinel: Process) -> None:
@@ -203,11 +205,11 @@ def test_both_programs_read_the_file_of_the_other(first: str, sentinel: Process)
     sentinel.change(lambda lines: [*lines[:3], *KNOWN.splitlines()])
     files = []
     for kind in (first, OURS if first == REDIS else REDIS):
-        sentinel.become(commands[kind])
+        sentinel.use(commands[kind])
         sentinel.start()
         assert sentinel("SENTINEL", "FLUSHCONFIG") == b"OK"
-        sentinel.end()
-        lines = sentinel.path.read_text().splitlines()
+        sentinel.stop()
+        lines = sentinel.config_path.read_text().splitlines()
         files.append({line for line in lines if line.startswith("sentinel ")})
     assert files[0] == files[1] == {line for line in KNOWN.splitlines() if line}
 
@@ -223,15 +225,15 @@ def test_tls_on_all_links(tmp_path: Path) -> None:
         f"tls-{name}-file {tmp_path}/{file}.pem"
         for name, file in (("ca-cert", "ca"), ("cert", "node"), ("key", "node"))
     ]
-    ports = [quiet_port() for _ in range(3)]
+    ports = [free_port() for _ in range(3)]
     watched = [
         "tls-replication yes",
         f"sentinel monitor {NAME} {HOST} {ports[0]} 2",
         f"sentinel down-after-milliseconds {NAME} 5000",
     ]
     processes = [
-        Process(
-            command, tmp_path / str(port), HOST, quiet_port(), [f"tls-port {port}", *files, *lines]
+        new_process(
+            command, tmp_path / str(port), HOST, free_port(), [f"tls-port {port}", *files, *lines]
         )
         for port, command, lines in zip(
             ports,
@@ -247,7 +249,7 @@ def test_tls_on_all_links(tmp_path: Path) -> None:
             until(lambda node=each: b"OK 2 usable" in node("SENTINEL", "CKQUORUM", NAME), 20)
             (peer,) = each("SENTINEL", "SENTINELS", NAME)
             assert int(peer[5]) in ports
-            assert fields(each("SENTINEL", "MASTER", NAME))["flags"] == "master"
+            assert parse_pairs(each("SENTINEL", "MASTER", NAME))["flags"] == "master"
     finally:
         for each in processes:
             each.close()
@@ -255,14 +257,14 @@ def test_tls_on_all_links(tmp_path: Path) -> None:
 
 def test_a_primary_that_is_known_by_name_is_replaced() -> None:
     options = ("resolve-hostnames yes",)
-    with Group((OURS, OURS), (OURS,), quorum=1, options=options, called="localhost") as group:
+    with Group((OURS, OURS), (OURS,), quorum=1, options=options, hostname="localhost") as group:
         (sentinel,) = group.sentinels
         for is_announced, host in (("yes", "localhost"), ("no", HOST)):
             sentinel("SENTINEL", "CONFIG", "SET", "announce-hostnames", is_announced)
-            assert group.knows(sentinel)[0] == host
+            assert group.primary_address(sentinel)[0] == host
         old = group.primary()
         old.kill()
-        group.wait_for_switch(old)
+        group.wait_for_failover(old)
 
 
 def test_scripts_must_be_executable() -> None:
@@ -275,7 +277,7 @@ def test_scripts_must_be_executable() -> None:
 
 def test_a_script_with_a_bare_name_runs_from_dir(tmp_path: Path) -> None:
     lines = [f"sentinel monitor {NAME} {HOST} 7 2", f"sentinel notification-script {NAME} n.sh"]
-    sentinel = Process(SENTINELS[OURS], tmp_path / "s", HOST, quiet_port(), lines)
+    sentinel = new_process(SENTINELS[OURS], tmp_path / "s", HOST, free_port(), lines)
     script = sentinel.folder / "n.sh"
     script.write_text("#!/bin/sh\ntouch ran\n")
     script.chmod(0o755)

@@ -32,9 +32,10 @@ from redis.cluster import ClusterNode, RedisCluster
 
 from compat.programs import NODE
 from compat.workshop import node_environment
+from pyredis.local import HOST, Shard
 from pyredis.tools.console import exit_on_signals
-from tests.cluster.groups import Shard, cli, is_agreed, my_id, place, settle, shards
-from tests.sentinel.groups import HOST, OURS, REDIS, until
+from tests.cluster.groups import cli, is_agreed, my_id, place, settle, shards
+from tests.sentinel.groups import OURS, REDIS, until
 
 KEYS: Final = 50
 WAIT_S: Final = 5
@@ -212,7 +213,7 @@ def switch(group: list[Shard], number: int) -> None:
     assert shard.replica("CLUSTER", "FAILOVER") == b"OK"
     until(lambda: shard.replica("ROLE")[0] == b"master", 30, "it has taken over")
     shard.primary, shard.replica = shard.replica, shard.primary
-    shard.wait_until_whole()
+    shard.restore()
 
 
 def total(port: int, job: Job, part: str) -> int:

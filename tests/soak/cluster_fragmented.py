@@ -20,7 +20,8 @@ from random import Random
 from typing import Final
 
 from pyredis.cluster.model.slots import SLOTS
-from tests.cluster.groups import is_served, knows, my_id, nodes
+from pyredis.local.cluster import is_served
+from tests.cluster.groups import knows, my_id, nodes
 from tests.sentinel.groups import OURS, REDIS, Process, until
 from tests.support import REDIS_SERVER
 

@@ -21,8 +21,10 @@ from statistics import median
 from typing import Any, Final
 
 from pyredis.cluster.model.slots import slot_of
+from pyredis.local import Shard
+from pyredis.local.cluster import is_served
 from pyredis.tools.console import exit_on_signals
-from tests.cluster.groups import Shard, is_served, key_in, my_id, try_out
+from tests.cluster.groups import key_in, my_id, try_out
 from tests.sentinel.groups import OURS, REDIS, Process, until
 
 KINDS: Final = ((OURS, OURS), (OURS, REDIS), (REDIS, REDIS))

@@ -27,12 +27,14 @@ from typing import Any, Final
 
 from pyredis.client.blocking import ClientError, Target
 from pyredis.cluster.model.slots import members, slot_of
+from pyredis.local import HOST, Shard, WaitTimeoutError
+from pyredis.local.cluster import is_served, is_synced
 from pyredis.protocol.resp import encode_command
 from pyredis.tools.cluster_doctor import Patient, examine
 from pyredis.tools.console import ToolError, exit_on_signals
 from pyredis.tools.open_slots import Step, diagnose
-from tests.cluster.groups import Shard, is_in_place, is_served, try_out
-from tests.sentinel.groups import HOST, OURS, Process, TookTooLongError, until
+from tests.cluster.groups import try_out
+from tests.sentinel.groups import OURS, Process, until
 from tests.support import ReplyError, WireClient
 
 LINES: Final = ("appendonly yes", "enable-debug-command yes", "cluster-node-timeout 2000")
@@ -160,7 +162,7 @@ class Mover:
                 with contextlib.closing(self.look()) as patient:
                     self.repair(patient)
                     ways[0](patient)
-            except (ToolError, ClientError, OSError, TookTooLongError, IndexError):
+            except (ToolError, ClientError, OSError, WaitTimeoutError, IndexError):
                 self.interrupted += 1  # somebody has died: go on from what is there
                 self._stops.wait(0.5)
 
@@ -247,7 +249,7 @@ class Killer:
             self.killed += 1
             self._stops.wait(3)  # its replica takes over
             victim.start()
-            until(lambda: all(is_served(each) and is_in_place(each) for each in self._nodes), 60)
+            until(lambda: all(is_served(each) and is_synced(each) for each in self._nodes), 60)
 
 
 def is_settled(mover: Mover) -> bool:
@@ -258,13 +260,13 @@ def is_settled(mover: Mover) -> bool:
 
 def restart(nodes: Sequence[Process]) -> None:
     """End all nodes in an orderly way, and start them again."""
-    until(lambda: all(is_served(each) and is_in_place(each) for each in nodes), 240)
+    until(lambda: all(is_served(each) and is_synced(each) for each in nodes), 240)
     for each in nodes:
         each.end()
     for each in nodes:
         each.launch()
-    until(lambda: all(each.responds() for each in nodes), 240)
-    until(lambda: all(is_served(each) and is_in_place(each) for each in nodes), 240)
+    until(lambda: all(each.is_ready() for each in nodes), 240)
+    until(lambda: all(is_served(each) and is_synced(each) for each in nodes), 240)
 
 
 def compare(nodes: Sequence[Process], writer: Writer) -> None:
@@ -323,7 +325,7 @@ def run(group: Sequence[Shard], options: argparse.Namespace) -> None:
     print(f"{options.pushes} pushes in {spent_s:.0f} s, {killer.killed} kills")
     print(f"  slots moved: {moved}; {mover.repaired} repaired, {mover.interrupted} moves cut off")
     print(f"  longest batch {writer.longest_s:.2f} s; errors: {dict(writer.replies)}", flush=True)
-    until(lambda: all(is_served(each) and is_in_place(each) for each in nodes), 240)
+    until(lambda: all(is_served(each) and is_synced(each) for each in nodes), 240)
     for _ in range(2):  # a restart would tell of keys that are where they should not be
         with contextlib.closing(mover.look()) as patient:
             mover.repair(patient)

@@ -12,7 +12,7 @@ from __future__ import annotations
 import argparse
 import time
 
-from pyredis.lab.cluster.bootstrap import InitialNode, nodes_conf
+from pyredis.protocol.nodes import InitialNode, nodes_conf
 from tests.cluster.world import World
 
 INTRODUCED_MAX = 100

@@ -286,7 +286,7 @@ class Side:
     @property
     def lives(self) -> bool:
         """Whether the server has survived so far."""
-        return self.server.process.poll() is None
+        return self.server.is_up
 
     def furnish(self) -> None:
         """Make the data anew. A server that has ended is started again."""

@@ -122,7 +122,7 @@ def kill_and_stop(kinds: tuple[str, str], seconds: float, seed: int) -> str:
             done.append(what)
             server = primary if "primary" in what else replica
             if what.startswith("stop"):
-                with server.stopped():
+                with server.paused():
                     if server is replica:
                         load.run(0.5)
                     else:

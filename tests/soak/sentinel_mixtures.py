@@ -26,8 +26,9 @@ import redis
 
 from compat.programs import NODE
 from compat.workshop import node_environment
+from pyredis.local import HOST
 from pyredis.tools.console import exit_on_signals
-from tests.sentinel.groups import HOST, NAME, OURS, REDIS, SENTINELS, Group, until
+from tests.sentinel.groups import NAME, OURS, REDIS, SENTINELS, Group, until
 
 MIXTURES: Final = {
     "3+0": (OURS, OURS, OURS),
@@ -103,13 +104,13 @@ def kill(group: Group, clients: Sequence[Any]) -> float:
     old = group.primary()
     started_s = time.monotonic()
     old.kill()
-    new = group.wait_for_switch(old, 60)
+    new = group.wait_for_failover(old, 60)
     spent_s = time.monotonic() - started_s
     until(lambda: len(group.epochs()) == 1, 20, "one epoch")
     for each in clients:
         follows(group, each)
     old.start()
-    group.wait_until_whole(60)
+    group.wait_until_stable(60)
     assert group.primary() is new
     return spent_s
 
@@ -118,12 +119,12 @@ def exchange(group: Group) -> None:
     """Have each Sentinel go on as the other program, with the same file."""
     for each in group.sentinels:
         my_id, epochs = each("SENTINEL", "MYID"), group.epochs()
-        each.end()
-        each.become(SENTINELS[REDIS if each.kind == OURS else OURS])
+        each.stop()
+        each.use(SENTINELS[REDIS if each.kind == OURS else OURS])
         each.start()
         assert each("SENTINEL", "MYID") == my_id
         assert group.epochs() == epochs
-    group.wait_until_whole(60)
+    group.wait_until_stable(60)
 
 
 def run(name: str, data: str, kills: int) -> str:

@@ -19,6 +19,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import os
+import shutil
 import sys
 import tempfile
 import time
@@ -26,30 +27,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from tests.sentinel.groups import (
-    DATA,
-    HOST,
-    OURS,
-    REDIS,
-    SENTINELS,
-    Process,
-    TookTooLongError,
-    quiet_port,
-    until,
-)
+from pyredis.local import HOST, WaitTimeoutError, free_port
+from tests.sentinel.groups import DATA, OURS, REDIS, SENTINELS, Process, new_process, until
 
 INFO_LIMIT_MS: Final = 100
 FAILOVER_MARGIN_MS: Final = 2000
 PATIENCE_S: Final = 15
 _DATA_LINES: Final = ('save ""', "repl-diskless-sync-delay 0", "hz 1")
-
-
-def patient_info(process: Process, section: str) -> dict[str, str]:
-    """Return a section of INFO. A slow reply is a result here, so wait for up to a minute."""
-    for _ in range(11):
-        with contextlib.suppress(TimeoutError):
-            return process.info(section)
-    return process.info(section)
 
 
 class Fleet(NamedTuple):
@@ -66,11 +50,11 @@ class Fleet(NamedTuple):
 
     def count(self, event: str) -> list[int]:
         """Return how often each Sentinel has logged an event."""
-        return [each.log().count(f" {event} ") for each in self.sentinels]
+        return [each.read_log().count(f" {event} ") for each in self.sentinels]
 
     def cpu_s(self) -> list[float]:
         """Return the CPU time of each Sentinel."""
-        infos = [patient_info(each, "cpu") for each in self.sentinels]
+        infos = [each.info("cpu") for each in self.sentinels]
         return [float(each["used_cpu_sys"]) + float(each["used_cpu_user"]) for each in infos]
 
 
@@ -81,21 +65,21 @@ def running(options: argparse.Namespace, replicas: int) -> Iterator[Fleet]:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="pyredis-scale-")))
 
         def launch(command: tuple[str, ...], *lines: str) -> Process:
-            port = quiet_port()
-            process = Process(command, folder / str(port), HOST, port, lines)
+            port = free_port()
+            process = new_process(command, folder / str(port), HOST, port, lines)
             stack.callback(process.close)
             process.launch()
             return process
 
         primaries = [launch(DATA[REDIS], *_DATA_LINES) for _ in range(options.groups)]
         for each in primaries:
-            until(each.responds, 60)
+            each.wait_until_ready()
         followers = [
             launch(DATA[REDIS], *_DATA_LINES, f"replicaof {HOST} {each.port}")
             for each in primaries * replicas
         ]
         for each in followers:
-            until(each.responds, 60)
+            each.wait_until_ready()
         until(lambda: all(each("ROLE")[3] == b"connected" for each in followers), 120, "sync")
         lines = []
         for number, each in enumerate(primaries):
@@ -103,7 +87,7 @@ def running(options: argparse.Namespace, replicas: int) -> Iterator[Fleet]:
             lines.append(f"sentinel down-after-milliseconds g{number} {options.down_after}")
         sentinels = [launch(SENTINELS[options.sentinel], *lines) for _ in range(3)]
         for each in sentinels:
-            until(each.responds, 60)
+            each.wait_until_ready()
         yield Fleet(primaries, followers, sentinels)
 
 
@@ -120,7 +104,7 @@ def healthy(options: argparse.Namespace) -> bool:
                 infos = []
                 for each in fleet.sentinels:
                     asked_s = time.monotonic()
-                    infos.append(patient_info(each, "sentinel"))
+                    infos.append(each.info("sentinel"))
                     latencies_ms.append((time.monotonic() - asked_s) * 1000)
                 if met_s is None and all(map(fleet.has_met, infos)):
                     met_s = time.monotonic() - start_s
@@ -151,7 +135,7 @@ def explain(fleet: Fleet) -> None:
         named = [each("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name) for each in fleet.sentinels]
         if any(int(port) != replica.port for _, port in named):
             for each in fleet.sentinels:
-                lines = [line for line in each.log().splitlines() if f" {name} " in line]
+                lines = [line for line in each.read_log().splitlines() if f" {name} " in line]
                 print(each, each("SENTINEL", "WHY", name), *lines[-12:], sep="\n")
             return
 
@@ -161,10 +145,10 @@ def killed(options: argparse.Namespace) -> bool:
     with running(options, 1) as fleet:
 
         def is_ready() -> bool:
-            return all(fleet.has_met(patient_info(each, "sentinel")) for each in fleet.sentinels)
+            return all(fleet.has_met(each.info("sentinel")) for each in fleet.sentinels)
 
         def is_served() -> bool:
-            infos = (patient_info(each, "sentinel") for each in fleet.sentinels)
+            infos = (each.info("sentinel") for each in fleet.sentinels)
             return all(
                 f"address={HOST}:{replica.port}," in info[f"master{number}"]
                 for info in infos
@@ -176,10 +160,10 @@ def killed(options: argparse.Namespace) -> bool:
         before = fleet.cpu_s()
         start_s = time.monotonic()
         for each in fleet.primaries:
-            each.signal_kill()
+            each.popen.kill()
         try:
             until(is_served, options.down_after / 1000 + PATIENCE_S)
-        except TookTooLongError:
+        except WaitTimeoutError:
             print(f"not all are served {PATIENCE_S} s after down-after")
             explain(fleet)
             return False
@@ -207,7 +191,7 @@ def main() -> int:
     parser.add_argument("--down-after", type=int, default=5000, help="in milliseconds")
     parser.add_argument("--sentinel", choices=(OURS, REDIS), default=OURS)
     options = parser.parse_args()
-    if not DATA[REDIS][0] or not SENTINELS[options.sentinel][0]:
+    if not all(map(shutil.which, (DATA[REDIS][0], SENTINELS[options.sentinel][0]))):
         parser.error("redis-server and redis-sentinel must be on PATH")
     measure, groups, runs = (healthy, 200, 1) if options.what == "healthy" else (killed, 30, 10)
     options.groups, runs = options.groups or groups, options.runs or runs

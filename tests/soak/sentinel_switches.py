@@ -179,8 +179,8 @@ def switch(group: Group, keys: Sequence[str]) -> None:
     """Move the primary, and wait until everybody is in his place, and each client writes again."""
     old, sentinel = group.primary(), group.sentinels[0]
     until(lambda: sentinel("SENTINEL", "FAILOVER", NAME, "COORDINATED") == b"OK", 20)
-    new = group.wait_for_switch(old)
-    group.wait_until_whole()
+    new = group.wait_for_failover(old)
+    group.wait_until_stable()
     before = new("MGET", *keys)
     until(lambda: all(a != b for a, b in zip(before, new("MGET", *keys), strict=True)), 20)
 

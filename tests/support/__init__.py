@@ -9,22 +9,27 @@ twin("SET", "a", 1)                  # runs on both servers, asserts equality, r
 
 from __future__ import annotations
 
-import os
 import random
 import shutil
-import socket
 import subprocess
-import sys
-import tempfile
-import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from compat.replies import Incomplete as Incomplete
+from compat.wire import NullArray as NullArray
+from compat.wire import Push as Push
+from compat.wire import ReplyError as ReplyError
+from compat.wire import Status as Status
+from compat.wire import WireClient as WireClient
+from compat.wire import parse_reply as parse_reply
+from pyredis import local
+from pyredis.client.blocking import is_listening
+from pyredis.client.blocking import to_argv as to_argv
 from pyredis.clients.session import Session
 from pyredis.engine.batch import serve
 from pyredis.engine.engine import Engine
-from pyredis.lab.real.ports import free_port
+from pyredis.local import free_port as free_port
 from pyredis.node.node import DataNode
 from pyredis.node.node import Node as AnyNode
 from pyredis.ports.machine import Address
@@ -33,98 +38,6 @@ from pyredis.protocol.resp import RequestReader, encode_command
 
 REDIS_SERVER = shutil.which("redis-server")
 ROOT = Path(__file__).resolve().parents[2]
-
-
-class Status(bytes):
-    """A simple string reply."""
-
-
-class ReplyError(bytes):
-    """An error reply."""
-
-
-class Push(list[Any]):
-    """A RESP3 push."""
-
-
-class NullArray:
-    """RESP2's *-1."""
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, NullArray)
-
-    def __hash__(self) -> int:
-        return 0
-
-    def __repr__(self) -> str:
-        return "NullArray"
-
-
-class Incomplete(Exception):
-    """More bytes are needed."""
-
-
-def parse_reply(data: bytes, at: int = 0) -> tuple[Any, int]:
-    """One reply from ``data``; returns it and where the next begins."""
-    end = data.find(b"\r\n", at)
-    if end < 0:
-        raise Incomplete
-    kind, text = data[at : at + 1], data[at + 1 : end]
-    after = end + 2
-    if kind == b"+":
-        return Status(text), after
-    if kind == b"-":
-        return ReplyError(text), after
-    if kind == b":":
-        return int(text), after
-    if kind in (b"$", b"="):
-        size = int(text)
-        if size < 0:
-            return None, after
-        if len(data) < after + size + 2:
-            raise Incomplete
-        assert data[after + size : after + size + 2] == b"\r\n"
-        value = data[after : after + size]
-        return (value if kind == b"$" else ("verbatim", value)), after + size + 2
-    if kind in (b"*", b"~", b">"):
-        if text == b"-1":
-            return NullArray(), after
-        items = []
-        for _ in range(int(text)):
-            item, after = parse_reply(data, after)
-            items.append(item)
-        if kind == b">":
-            return Push(items), after
-        return (("set", items) if kind == b"~" else items), after
-    if kind == b"%":
-        pairs = []
-        for _ in range(int(text)):
-            key, after = parse_reply(data, after)
-            value, after = parse_reply(data, after)
-            pairs.append((key, value))
-        return ("map", pairs), after
-    if kind == b"_":
-        return None, after
-    if kind == b"#":
-        return text == b"t", after
-    if kind == b",":
-        return ("double", text), after
-    if kind == b"(":
-        return ("big", int(text)), after
-    raise AssertionError(f"not a reply: {data[at : at + 40]!r}")
-
-
-def to_argv(args: tuple[Any, ...]) -> list[bytes]:
-    """Arguments as bytes: str, int, float and bytes are taken."""
-    argv: list[bytes] = []
-    for arg in args:
-        if isinstance(arg, (bytes, bytearray)):
-            argv.append(bytes(arg))
-        elif isinstance(arg, float):
-            argv.append(repr(arg).encode())
-        else:
-            argv.append(str(arg).encode())
-    return argv
 
 
 def raise_again(session: Session) -> None:
@@ -141,7 +54,6 @@ class EngineClient:
         self.clock = clock
         engine.begin_batch()
         self.session = engine.connect(Address("127.0.0.1:50000", "127.0.0.1:6379", 10))
-        self.buffer = b""
 
     def another(self) -> EngineClient:
         """A second connection to the same engine."""
@@ -205,96 +117,45 @@ def new_client(**settings: Any) -> EngineClient:
     return EngineClient(*new_node(**settings))
 
 
-class WireClient:
-    """A plain blocking client over a socket."""
+class ServerProcess:
+    """A ``local.Server`` that accepts DEBUG, with clients whose replies keep their wire types."""
 
-    def __init__(self, port: int, timeout_s: float = 10.0, host: str = "127.0.0.1") -> None:
-        self.socket = socket.create_connection((host, port), timeout=timeout_s)
-        self.buffer = b""
+    def __init__(self, program: local.Program, *options: str, **popen_options: Any) -> None:
+        files = 1 if options and not options[0].startswith("-") else 0
+        options = (*options[:files], "--enable-debug-command", "yes", *options[files:])
+        self.server = local.Server(*options, program=program, **popen_options)
+        self.port, self.folder = self.server.port, str(self.server.folder)
+        self.server.launch()
+        self.process = self.server.popen
 
-    def send(self, *args: Any) -> None:
-        """Send a command."""
-        self.socket.sendall(encode_command(to_argv(args)))
-
-    def read(self) -> Any:
-        """The next reply or push."""
-        while True:
-            try:
-                reply, at = parse_reply(self.buffer)
-            except Incomplete:
-                data = self.socket.recv(1 << 16)
-                if not data:
-                    raise ConnectionError("closed by the server") from None
-                self.buffer += data
-            else:
-                self.buffer = self.buffer[at:]
-                return reply
-
-    def __call__(self, *args: Any) -> Any:
-        self.send(*args)
-        return self.read()
+    def client(self, timeout_s: float = 20.0) -> WireClient:
+        """Return a new connection."""
+        return WireClient(self.port, timeout_s)
 
     def close(self) -> None:
-        """Close the connection."""
-        self.socket.close()
+        """Kill the process and remove its directory."""
+        self.server.close()
+        if self.process.stdout is not None:
+            self.process.stdout.close()
 
 
-class RealRedis:
-    """A redis-server process of our own, stopped with ``close``.
-
-    ``within`` is in front of its command line.
-    """
+class RealRedis(ServerProcess):
+    """A redis-server that accepts connections. ``within`` is a prefix for its command line."""
 
     def __init__(self, *options: str, within: Sequence[str] = ()) -> None:
-        assert REDIS_SERVER is not None
-        self.port = free_port()
-        self.folder = tempfile.mkdtemp(prefix="pyredis-ref-")
-        self.process = subprocess.Popen(
-            [
-                *within,
-                REDIS_SERVER,
-                "--port",
-                str(self.port),
-                "--save",
-                "",
-                "--dir",
-                self.folder,
-                "--bind",
-                "127.0.0.1",
-                "--enable-debug-command",
-                "yes",
-                *options,
-            ],
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            env={**os.environ, "TZ": "UTC"},
+        program = (*within, *local.REDIS)
+        super().__init__(
+            program, "--save", "", *options, stdout=subprocess.DEVNULL, env={"TZ": "UTC"}
         )
-        deadline = time.monotonic() + 10
-        while True:
-            try:
-                WireClient(self.port).close()
-                break
-            except OSError:
-                if time.monotonic() > deadline:
-                    self.close()
-                    raise
-
-    def client(self) -> WireClient:
-        """A new connection."""
-        return WireClient(self.port)
-
-    def close(self) -> None:
-        """Stop the process and remove its folder."""
-        self.process.kill()
-        self.process.wait()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        try:  # not until it is ready: some tests watch it load
+            local.wait_until(lambda: is_listening(self.server.target), poll_s=0.002)
+        except local.WaitTimeoutError:
+            self.close()
+            raise
 
 
-class Node:
-    """A pyredis-server process of our own on a free port, stopped with ``close``.
-
-    ``within`` is in front of its command line.
-    """
+class Node(ServerProcess):
+    """A pyredis-server whose log is read from a pipe, so that tests can wait for its lines."""
 
     def __init__(
         self,
@@ -303,30 +164,9 @@ class Node:
         wait: bool = True,
         within: Sequence[str] = (),
     ) -> None:
-        self.port = free_port()
-        self.folder = tempfile.mkdtemp(prefix="pyredis-node-")
-        self.process = subprocess.Popen(
-            [
-                *within,
-                sys.executable,
-                "-m",
-                "pyredis",
-                *options[: 1 if _is_path(options) else 0],
-                "--port",
-                str(self.port),
-                "--bind",
-                "127.0.0.1",
-                "--dir",
-                self.folder,
-                "--enable-debug-command",
-                "yes",
-                *options[1 if _is_path(options) else 0 :],
-            ],
-            stdin=subprocess.PIPE if stdin is not None else subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            cwd=ROOT,
-        )
+        source = subprocess.DEVNULL if stdin is None else subprocess.PIPE
+        program = (*within, *local.PYREDIS)
+        super().__init__(program, *options, stdin=source, stdout=subprocess.PIPE, cwd=ROOT)
         if stdin is not None and self.process.stdin is not None:
             self.process.stdin.write(stdin)
             self.process.stdin.close()
@@ -335,34 +175,18 @@ class Node:
             self.wait_for("Ready to accept connections")
 
     def wait_for(self, text: str) -> None:
-        """Read the log until a line with ``text`` comes; fails when the process ends first."""
+        """Read the log until it contains ``text``. Fails if the process exits first."""
         assert self.process.stdout is not None
         while text not in self.log:
             line = self.process.stdout.readline().decode("utf-8", "replace")
-            assert line, f"the server ended without {text!r}:\n{self.log}"
+            assert line, f"the server exited without logging {text!r}:\n{self.log}"
             self.log += line
 
-    def client(self, timeout_s: float = 20.0) -> WireClient:
-        """A new connection."""
-        return WireClient(self.port, timeout_s)
-
     def finish(self, timeout_s: float = 20.0) -> int:
-        """Wait for the process to end by itself; returns its exit status."""
+        """Wait for the process to exit by itself, and return its exit status."""
         output, _ = self.process.communicate(timeout=timeout_s)
         self.log += output.decode("utf-8", "replace")
         return self.process.returncode
-
-    def close(self) -> None:
-        """Stop the process and remove its folder."""
-        self.process.kill()
-        self.process.wait()
-        if self.process.stdout is not None:
-            self.process.stdout.close()
-        shutil.rmtree(self.folder, ignore_errors=True)
-
-
-def _is_path(options: tuple[str, ...]) -> bool:
-    return bool(options) and not options[0].startswith("-")
 
 
 class Twin:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import subprocess
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from pyredis.client.info import parse_info
+from pyredis.local import wait_until
 from tests.support import Node, RealRedis, WireClient
 from tests.support.samples import VALUES
 
 LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 42 end)"
+
+until = wait_until
 
 
 @contextlib.contextmanager
@@ -46,13 +48,6 @@ def fill(client: WireClient) -> None:
     client("MSET", "a", 1, "b", "two")
     client("SELECT", 0)
     client("FUNCTION", "LOAD", LIBRARY)
-
-
-def until(is_so: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 20
-    while not is_so():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 def info(client: WireClient, name: str) -> str:

@@ -12,101 +12,59 @@ is a proxy between two servers that cuts the connection after a number of bytes.
 from __future__ import annotations
 
 import contextlib
-import os
 import random
 import select
-import shutil
-import signal
 import socket
-import subprocess
-import sys
-import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from tests.support import REDIS_SERVER, ROOT, ReplyError, WireClient, free_port
+from pyredis import local
+from pyredis.client.info import parse_info
+from tests.support import WireClient
 
 HOST = "127.0.0.1"
 _COMMON = (
     *("--save", ""),
-    *("--bind", HOST),
     *("--enable-debug-command", "yes"),
     *("--repl-diskless-sync-delay", "0"),
     *("--repl-backlog-size", "64mb"),
 )
 
 
-class Server:
-    """A process of ours or a redis-server. Call it like a client; it connects again if need be."""
+class Server(local.Server):
+    """A running pyredis or redis-server. Call it like a client; it reconnects if necessary."""
 
-    def __init__(self, kind: str, *options: str, folder: str = "", port: int = 0) -> None:
+    def __init__(self, kind: str, *options: str, folder: Path | None = None) -> None:
+        program = local.PYREDIS if kind == "ours" else local.REDIS
+        super().__init__(*_COMMON, *options, program=program, folder=folder, env={"TZ": "UTC"})
         self.kind = kind
-        self.options = options
-        self.port = port or free_port()
-        self.folder = folder or tempfile.mkdtemp(prefix=f"pyredis-{kind}-")
-        self.process: subprocess.Popen[bytes]
-        self._client: WireClient | None = None
-        self.login: tuple[str, ...] = ()
+        self._wire: WireClient | None = None
         self.start()
 
-    @property
-    def log_path(self) -> Path:
-        return Path(self.folder, "log")
-
     def start(self, *more: str) -> None:
-        """Start the process and wait until it answers."""
-        program = [sys.executable, "-m", "pyredis"] if self.kind == "ours" else [str(REDIS_SERVER)]
-        own = ("--port", str(self.port), "--dir", self.folder, "--logfile", str(self.log_path))
-        self.process = subprocess.Popen(
-            [*program, *own, *_COMMON, *self.options, *more],
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            cwd=ROOT,
-            env={**os.environ, "TZ": "UTC"},
-        )
-        self._client = None
-        wait_until(self._answers, 20, lambda: self.log)
-
-    def _answers(self) -> bool:
-        assert self.process.poll() is None, self.log
-        try:
-            reply = self.client()("PING")
-        except OSError:
-            return False
-        return not (isinstance(reply, ReplyError) and reply.startswith(b"LOADING"))
-
-    @property
-    def log(self) -> str:
-        with contextlib.suppress(OSError):
-            return self.log_path.read_text("utf-8", "replace")
-        return ""
+        """Start the process, with more options for this run, and wait until it is ready."""
+        command = self.command
+        self.command = [*command, *more]
+        super().start()
+        self.command, self._wire = command, None
 
     def client(self) -> WireClient:
-        """A new connection."""
-        client = WireClient(self.port, 20)
-        if self.login:
-            client("AUTH", *self.login)
-        return client
+        """Return a new connection."""
+        return WireClient(self.port, 20)
 
     def __call__(self, *args: Any) -> Any:
-        for last in (False, True):
-            if self._client is None:
-                self._client = self.client()
-            try:
-                return self._client(*args)
-            except OSError:
-                self._client = None
-                if last:
-                    raise
-        raise AssertionError
+        if self._wire is not None:
+            with contextlib.suppress(OSError):
+                return self._wire(*args)
+        self._wire = self.client()
+        return self._wire(*args)
 
     def info(self, section: str = "replication") -> dict[str, str]:
-        """INFO as a dict."""
-        lines = self("INFO", section).decode().splitlines()
-        return dict(line.split(":", 1) for line in lines if ":" in line)
+        """Return a section of INFO, over the connection that the test may have authenticated."""
+        return parse_info(self("INFO", section))
 
     def stat(self, name: str) -> int:
         return int(self.info("stats")[name])
@@ -125,32 +83,6 @@ class Server:
     def offset(self) -> int:
         info = self.info()
         return int(info.get("slave_repl_offset", info["master_repl_offset"]))
-
-    # What can happen to it
-
-    def signal(self, number: int) -> None:
-        self.process.send_signal(number)
-
-    @contextlib.contextmanager
-    def stopped(self) -> Iterator[None]:
-        """SIGSTOP, and afterwards SIGCONT."""
-        self.signal(signal.SIGSTOP)
-        try:
-            yield
-        finally:
-            self.signal(signal.SIGCONT)
-
-    def kill(self) -> None:
-        """SIGKILL."""
-        self.process.kill()
-        self.process.wait()
-
-    def close(self) -> None:
-        """The end, and nothing is left."""
-        if self.process.poll() is None:
-            self.process.send_signal(signal.SIGCONT)
-        self.kill()
-        shutil.rmtree(self.folder, ignore_errors=True)
 
 
 class World:
@@ -200,13 +132,13 @@ class World:
         return "\n".join(
             line
             for each in self.servers
-            for line in each.log.splitlines()
+            for line in each.read_log().splitlines()
             if any(word in line for word in ("not accepted", "Unable to partial", "Full resync"))
         )
 
     def story(self) -> str:
         return "\n".join(
-            f"== {each.kind} {each.port}\n" + "\n".join(each.log.splitlines()[-25:])
+            f"== {each.kind} {each.port}\n" + "\n".join(each.read_log().splitlines()[-25:])
             for each in self.servers
         )
 
@@ -215,10 +147,10 @@ def wait_until(
     met: Callable[[], object], limit_s: float = 10, story: Callable[[], str] = str
 ) -> None:
     """Wait until a condition holds; fails after some seconds."""
-    end = time.monotonic() + limit_s
-    while not met():
-        assert time.monotonic() < end, f"not within {limit_s} s\n{story()}"
-        time.sleep(0.01)
+    try:
+        local.wait_until(met, limit_s)
+    except local.WaitTimeoutError as error:
+        raise AssertionError(f"{error}\n{story()}") from None
 
 
 class CutProxy:

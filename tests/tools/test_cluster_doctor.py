@@ -7,6 +7,7 @@ from typing import Any, cast
 
 import pytest
 
+from pyredis.local import HOST
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cli import main
 from pyredis.tools.cluster_doctor import Patient, repair
@@ -14,7 +15,7 @@ from pyredis.tools.cluster_views import View, disputed, read_view, uncovered
 from pyredis.tools.open_slots import Diagnosis, diagnose
 from tests.cluster.groups import cli, is_agreed, nodes, settle
 from tests.cluster.test_process import needs_redis
-from tests.sentinel.groups import HOST, OURS, REDIS, Process, until
+from tests.sentinel.groups import OURS, REDIS, Process, until
 
 A, B, C = "a" * 40, "b" * 40, "c" * 40
 

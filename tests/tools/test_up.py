@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from rich.console import Console, RenderableType
 
+from pyredis.local import State
 from pyredis.tools import cli
 from pyredis.tools.up import clients, events, layout, screen
 from pyredis.tools.up.events import Event
-from pyredis.tools.up.processes import State
 from pyredis.tools.up.watch import (
     Member,
     Seen,
@@ -24,7 +24,7 @@ from pyredis.tools.up.watch import (
 )
 from tests.support import free_port
 
-GROUP = layout.watched(6379, replicas=2, sentinels=3, quorum=2, down_after_ms=2000)
+GROUP = layout.monitored(6379, replicas=2, sentinels=3, quorum=2, down_after_ms=2000)
 
 
 def shown(renderable: RenderableType, width: int = 80) -> list[str]:
@@ -41,15 +41,15 @@ def test_nodes_share_a_port_if_several_addresses_are_available(
         (False, "127.0.0.1:7000 127.0.0.1:7001 127.0.0.1:27000 127.0.0.1:27001"),
     ):
         monkeypatch.setattr(layout, "has_many_addresses", lambda has_many=has_many: has_many)
-        group = layout.watched(7000, 1, 2, 2, 1000)
-        assert [node.address for node in group.nodes] == addresses.split()
+        group = layout.monitored(7000, 1, 2, 2, 1000)
+        assert [node.endpoint for node in group.nodes] == addresses.split()
         for lines in clients.lines(group, group.servers[0])[1:]:
             assert all(re.search(rf"\b{node.port}\b", "\n".join(lines)) for node in group.sentinels)
 
 
 def test_a_high_port_leaves_room_for_sentinels() -> None:
-    group = layout.watched(layout.PORT_MAX, 0, 1, 1, 1000)
-    assert group.sentinels[0].port == layout.PORT_MAX - layout.SENTINEL_STEP
+    group = layout.monitored(layout.PORT_MAX, 0, 1, 1, 1000)
+    assert group.sentinels[0].port == layout.PORT_MAX - layout.SENTINEL_PORT_OFFSET
 
 
 @pytest.mark.parametrize(

@@ -185,7 +185,7 @@ def test_two_groups_run_side_by_side(start: Start, capsys: pytest.CaptureFixture
     told = capsys.readouterr().err.removeprefix("node-1 is in several groups: say ").strip()
     assert set(told.split(" or ")) == addresses
     assert pyredis_up("kill", f"127.0.0.1:{groups[0].port}") == 0
-    assert groups[1].ask("PING") == b"PONG"
+    assert groups[1].ask("PING") == "PONG"
     groups[0].wait_for("node-1  killed")
     capsys.readouterr()
     assert pyredis_up("status") == 0
@@ -200,7 +200,7 @@ def test_unexpected_death_of_a_node_is_reported(start: Start) -> None:
     group = start()
     (pid,) = processes_of(group.folder)
     os.kill(pid, signal.SIGTERM)
-    group.wait_for("has ended by itself (exit status 0); the end of its log:")
+    group.wait_for("exited (exit status 0); the end of its log:")
     group.wait_for("Redis is now ready to exit")
     assert group.process.poll() is None
 

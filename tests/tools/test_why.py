@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.local import HOST, free_port
 from pyredis.tools.cli import main
 from tests.cluster.groups import knows, my_id, nodes, place
-from tests.sentinel.groups import HOST, OURS, SENTINELS, Process, quiet_port, until
+from tests.sentinel.groups import OURS, SENTINELS, new_process, until
 
 
 def test_why_queries_all_cluster_nodes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -26,12 +27,12 @@ def test_why_queries_all_cluster_nodes(tmp_path: Path, capsys: pytest.CaptureFix
 
 
 def test_why_queries_all_sentinels(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    gone = quiet_port()
+    gone = free_port()
     lines = [
-        f"sentinel monitor shop {HOST} {quiet_port()} 2",
+        f"sentinel monitor shop {HOST} {free_port()} 2",
         f"sentinel known-sentinel shop {HOST} {gone} {'a' * 40}",
     ]
-    with closing(Process(SENTINELS[OURS], tmp_path / "one", HOST, quiet_port(), lines)) as one:
+    with closing(new_process(SENTINELS[OURS], tmp_path / "one", HOST, free_port(), lines)) as one:
         one.start()
         assert main(["why", place(one)], "pyredis") == 0
         told = capsys.readouterr().out

@@ -22,11 +22,11 @@ from typing import Final
 
 from pyredis.lab.clients.client import Load
 from pyredis.lab.clients.workload import CLUSTER_MIX
-from pyredis.lab.cluster.bootstrap import shares
 from pyredis.lab.cluster.maintenance import Maintenance
 from pyredis.lab.scenario.model import Directive, Expectation, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+from pyredis.protocol.nodes import divide_slots
 
 Episode = Callable[[int], Iterator[Step]]
 
@@ -74,7 +74,8 @@ class _ScenarioGenerator(Maintenance):
         self.spares = ["n"] if theme in (Theme.MAINTENANCE, Theme.CRISES) and self.chance(2) else []
         self.nodes = self.machines = (*(n for shard in self.shards for n in shard), *self.spares)
         self.owners = {
-            first: shard[0] for (first, _), shard in zip(shares(count), self.shards, strict=True)
+            first: shard[0]
+            for (first, _), shard in zip(divide_slots(count), self.shards, strict=True)
         }
         self.start_us = _START_US
         self.end_us = self.start_us + rng.randrange(4, 11) * US_PER_S

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from pyredis.lab.cluster.bootstrap import shares
 from pyredis.lab.cluster.faults import ClusterFaults
 from pyredis.lab.scenario.model import Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.protocol.nodes import divide_slots
 
 _NEW_ADDRESSES_MAX: Final = 2  # nodes that have moved find each other through the others
 
@@ -171,7 +171,9 @@ class Maintenance(ClusterFaults):
 
     def drain(self, time_us: int) -> Iterator[Step]:
         """Migrate a primary's initial slots to another in one atomic migration, and remove it."""
-        (first, last), shard = self.one_of(*zip(shares(len(self.shards)), self.shards, strict=True))
+        (first, last), shard = self.one_of(
+            *zip(divide_slots(len(self.shards)), self.shards, strict=True)
+        )
         self.owners[first] = target = self._other_primary(first)
         yield _command(time_us, target, f"CLUSTER MIGRATION IMPORT {first} {last}")
         yield Step(self.soon(time_us + 100 * US_PER_MS, 1000), ("del-node", shard[0]))

@@ -25,9 +25,8 @@ if TYPE_CHECKING:
 
 def initial_files(run: RealRun, name: str) -> dict[str, str]:
     """Return a node's initial files by name: a ``nodes.conf`` if it is in the initial cluster."""
-    content = bootstrap.initial_nodes_conf(run, name, PORT)
-    if name in run.setup.programs:  # Redis 7.0 would read the shard ID as a host name
-        content = re.sub(r",,shard-id=\w+", "", content)
+    is_pyredis = name not in run.setup.programs  # Redis 7.0 takes a shard ID for a host name
+    content = bootstrap.initial_nodes_conf(run, name, PORT, with_shard_ids=is_pyredis)
     return {"nodes.conf": content} if content else {}
 
 

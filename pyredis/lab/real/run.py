@@ -33,7 +33,7 @@ from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
 from pyredis.lab.real.addresses import HOSTS_MAX, PORT, Addresses
 from pyredis.lab.real.ledgers import lost_writes
 from pyredis.lab.real.network import RealNetwork
-from pyredis.lab.real.processes import OWN_SERVER, Connection, StartError
+from pyredis.lab.real.processes import Connection
 from pyredis.lab.real.servers import CONFIG_FILE, START_S, Servers
 from pyredis.lab.real.world import RealWorld
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
@@ -45,6 +45,7 @@ from pyredis.lab.scenario.shards import disagreement
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_S, World
+from pyredis.local import PYREDIS, StartError
 
 _UNSUPPORTED: Final = {
     "clock": "all processes have the same clock",
@@ -141,7 +142,7 @@ def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = 
         run = RealRun(scenario, seed, setup, trace, loop, addresses)
         stack.callback(run.close)
         for name in scenario.machines:
-            process = run.add(name, Path(folder, name), setup.programs.get(name, OWN_SERVER))
+            process = run.add(name, Path(folder, name), setup.programs.get(name, PYREDIS))
             stack.callback(process.close)
         outcome = run.run()
     outcome.trace_hash = trace.digest()
@@ -399,7 +400,7 @@ class RealRun(Servers):
             if verb == "restart":
                 self._restarting.add(name)
         elif verb in ("pause", "resume"):
-            process.pause(verb == "pause")
+            (process.pause if verb == "pause" else process.resume)()
         elif verb in ("fill-disk", "free-disk"):
             process.fill_disk(verb == "fill-disk")
         elif verb == "kill-child":
@@ -549,7 +550,9 @@ class RealRun(Servers):
         for name, process in self.processes.items():
             if process.failure and name not in exempt:
                 self._report("down", f"{name} exited unexpectedly: {process.failure}")
-            if defects := [line for line in process.log() if "BUG REPORT:" in line]:
+            if defects := [
+                line for line in process.read_log().splitlines() if "BUG REPORT:" in line
+            ]:
                 self._report("defect", f"{name}: {defects[0]}")
         self.world.end()
         self.network.disconnect_clients()  # no write is acknowledged while the others are counted

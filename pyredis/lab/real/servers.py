@@ -18,9 +18,10 @@ from pyredis.client.info import parse_info
 from pyredis.client.replies import NO_ANSWER, Reply, Status, text
 from pyredis.lab.real.addresses import BUS_PORT, PORT
 from pyredis.lab.real.network import RealNetwork
-from pyredis.lab.real.processes import Connection, ServerProcess, StartError
+from pyredis.lab.real.processes import Connection, ServerProcess
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, CLUSTER_DEFAULTS, LAB_DIRECTIVES
 from pyredis.lab.scenario.model import Scenario
+from pyredis.local import StartError
 
 CONFIG_FILE: Final = "server.conf"
 START_S: Final = 60.0
@@ -55,8 +56,9 @@ class Servers:
         """Register a server and create its empty directory, without starting it. Raises OSError."""
         command = [*program, str(folder.absolute() / CONFIG_FILE)]
         command += ["--sentinel"] if name in self.scenario.sentinels else []
+        address = self.network.host(name).private_address
         on_line = partial(self.network.note, "log", name)
-        self.processes[name] = ServerProcess(self._loop, folder, command, on_line)
+        self.processes[name] = ServerProcess(self._loop, folder, command, address, on_line)
         return self.processes[name]
 
     def configuration(self, name: str) -> str:
@@ -108,7 +110,7 @@ class Servers:
 
     def start_error(self, name: str) -> StartError:
         """Return a StartError with the last lines of the server's log."""
-        lines = self.processes[name].log()[-_LOG_LINES_SHOWN:]
+        lines = self.processes[name].read_log().splitlines()[-_LOG_LINES_SHOWN:]
         return StartError("\n".join([f"{name} failed to start:", *lines]))
 
     # Queries
@@ -187,7 +189,9 @@ class Servers:
 
     def log(self, node: str) -> list[str]:
         """Return a node's log lines, with addresses rewritten to the simulator's."""
-        return list(map(self.network.addresses.as_simulated, self.processes[node].log()))
+        return list(
+            map(self.network.addresses.as_simulated, self.processes[node].read_log().splitlines())
+        )
 
     def is_up(self, node: str) -> bool:
         """Return whether a node's process exists, running or paused."""

@@ -3,8 +3,8 @@
 A *group* is everything that one command starts. Its *nodes* are processes: data servers and
 Sentinels.
 
-    layout.py      the nodes of a group, their addresses and their configuration
-    processes.py   nodes as processes; guard.py kills them when ``pyredis up`` exits
+    layout.py      the addresses of the nodes; ``pyredis.local`` configures and runs them
+    guard.py       kills the nodes when ``pyredis up`` exits
     watch.py       polls the nodes, and subscribes to Sentinel events
     events.py      turns Sentinel messages and state changes into events for display
     screen.py      renders the status tables and events

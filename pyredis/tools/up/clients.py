@@ -6,7 +6,8 @@ import json
 import shutil
 from collections.abc import Sequence
 
-from pyredis.tools.up.layout import GROUP_NAME, Layout, Node
+from pyredis.local import GROUP_NAME, Node
+from pyredis.tools.up.layout import Layout
 
 
 def lines(layout: Layout, primary: Node) -> list[list[str]]:

@@ -12,9 +12,10 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple, NoReturn
 
+from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up import control
-from pyredis.tools.up.layout import BUS_STEP, PORT_MAX, Layout, clustered, single, taken, watched
+from pyredis.tools.up.layout import PORT_MAX, Layout, address_in_use, clustered, monitored, single
 
 HELP: Final = """\
   pyredis up                     a node by itself
@@ -58,7 +59,7 @@ KINDS: Final[dict[str, dict[str, Option]]] = {
         "down-after": Option(2000, 1, 10**9, "milliseconds of silence until a node counts as down"),
     },
     "cluster": {
-        "port": PORT._replace(high=PORT_MAX - BUS_STEP),
+        "port": PORT._replace(high=PORT_MAX - BUS_PORT_OFFSET),
         "shards": Option(3, 1, 50, "how many primaries share the keys"),
         "replicas": Option(1, 0, 4, "how many each primary has"),
         "node-timeout": Option(2000, 1, 10**9, "milliseconds of silence until a node fails"),
@@ -113,9 +114,9 @@ def _start(program: str, kind: str, words: Sequence[str]) -> int:
     numbers = {name: number for name, number in chosen.items() if number is not None}
     layout = _layout(kind, numbers)
     if options.server is not None:
-        layout = layout.served_by(_program(options.server))
+        layout = layout.served_by((_program(options.server),))
         program = f"{program} --server {options.server}"
-    busy = taken(layout)
+    busy = address_in_use(layout)
     if busy:
         raise ToolError(f"{busy} is in use. {_remedy(program, kind, numbers)}")
     keep = None
@@ -175,7 +176,7 @@ def _layout(kind: str, numbers: Mapping[str, int]) -> Layout:
     quorum = numbers.get("quorum", sentinels // 2 + 1)
     if quorum > sentinels:
         raise ToolError(f"A quorum of {quorum} needs --sentinels {quorum} or more")
-    return watched(numbers["port"], numbers["replicas"], sentinels, quorum, numbers["down-after"])
+    return monitored(numbers["port"], numbers["replicas"], sentinels, quorum, numbers["down-after"])
 
 
 def _line(program: str, kind: str, numbers: Mapping[str, int]) -> str:
@@ -192,7 +193,7 @@ def _remedy(program: str, kind: str, numbers: Mapping[str, int]) -> str:
     """Return a hint for a port conflict, with a command line for a free port if there is one."""
     for port in range(numbers["port"] + 1, min(numbers["port"] + PORTS_TRIED, PORT_MAX)):
         other = {**numbers, "port": port}
-        if not taken(_layout(kind, other)):
+        if not address_in_use(_layout(kind, other)):
             return f"This port is free: {_line(program, kind, other)}"
     return "Choose another --port"
 

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from pyredis.client.blocking import ClientError
+from pyredis.local import StartError, WaitTimeoutError
 from pyredis.tools.console import ToolError, reason
 
 PREFIX: Final = "pyredis-up-"
@@ -48,7 +49,7 @@ def serve(home: Path, answer: Callable[[list[str]], str]) -> None:
                 return  # a liveness probe from ``running``
             try:
                 reply = f"+{answer(words)}"
-            except (ToolError, ClientError) as error:
+            except (ToolError, ClientError, StartError, WaitTimeoutError) as error:
                 reply = f"-{error}"
             except OSError as error:
                 reply = f"-{reason(error)}"

@@ -6,6 +6,8 @@ They run one at a time, and each returns only after it has taken effect.
 
 from __future__ import annotations
 
+import contextlib
+import signal
 import threading
 import time
 from collections.abc import Callable
@@ -13,20 +15,17 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Final
 
-from pyredis.client.blocking import ClientError
+from pyredis.local import GROUP_NAME, Member, Node, State, wait_until
 from pyredis.tools.console import ToolError
 from pyredis.tools.up import events
 from pyredis.tools.up.events import Event
-from pyredis.tools.up.layout import GROUP_NAME, Layout, Node
-from pyredis.tools.up.processes import Process, State
+from pyredis.tools.up.layout import Layout
 from pyredis.tools.up.screen import View
 from pyredis.tools.up.watch import Server, Watch, ask
 
 LOG_LINES: Final = 8
-ANSWER_S: Final = 60.0
 SWITCH_S: Final = 15.0
 MERGE_S: Final = 0.3
-LOOK_S: Final = 0.05
 
 
 class Group:
@@ -36,7 +35,8 @@ class Group:
         """Write the nodes' configuration files, without starting them. Raises OSError."""
         self.layout = layout
         self.processes = {
-            node.name: Process(node, folder / node.name, process_group) for node in layout.nodes
+            node.name: Member(node, folder / node.name, process_group=process_group)
+            for node in layout.nodes
         }
         self.is_ready = False
         self._watch = Watch(layout, self._told)
@@ -46,7 +46,7 @@ class Group:
         self._new: list[Event] = []
         self._merged_s = 0.0
         self._turn = threading.Lock()
-        self._commands: dict[str, Callable[[Process], str]] = {
+        self._commands: dict[str, Callable[[Member], str]] = {
             "kill": self._kill,
             "pause": self._pause,
             "resume": self._resume,
@@ -66,7 +66,7 @@ class Group:
         for name, process in self.processes.items():
             seen = self._watch.seen[name]
             if seen:
-                process.answers()
+                process.mark_running()
             if isinstance(seen, Server):
                 self._compare_roles(name, seen)
             self._compare_states(name, process)
@@ -97,15 +97,16 @@ class Group:
 
     def names(self) -> list[tuple[str, str]]:
         """Return (name, address) for each node, and for "primary" if there is exactly one."""
-        names = [(node.name, node.address) for node in self.layout.nodes]
+        names = [(node.name, node.endpoint) for node in self.layout.nodes]
         found = self._primaries()
-        return [*names, ("primary", found[0].address)] if len(found) == 1 else names
+        return [*names, ("primary", found[0].endpoint)] if len(found) == 1 else names
 
     def stop(self) -> None:
         """Shut down all nodes in an orderly way, so that their files are complete."""
-        for process in self.processes.values():
+        running = [process for process in self.processes.values() if process.is_up]
+        for process in running:
             process.terminate()
-        for process in self.processes.values():
+        for process in running:
             process.wait()
 
     def _primaries(self) -> list[Node]:
@@ -120,15 +121,15 @@ class Group:
     def _go_on(self) -> None:
         """Start the next stage of nodes, once all nodes started so far have answered."""
         for name, state in self._states.items():
-            if state is State.ENDED:
-                log = "\n".join(self.processes[name].log_end(LOG_LINES))
+            if state is State.EXITED:
+                log = self.processes[name].log_tail(LOG_LINES)
                 raise ToolError(f"{name} cannot start. The end of its log:\n{log}")
         if State.STARTING in self._states.values():
             return
         new = [node for node in self.layout.nodes if self._states[node.name] is State.NEW]
         for node in new:
             if node.stage == new[0].stage:
-                self.processes[node.name].start()
+                self.processes[node.name].launch()
         self.is_ready = not new and all(map(self._is_served, self.layout.servers))
 
     def _is_served(self, node: Node) -> bool:
@@ -142,7 +143,7 @@ class Group:
         for event in events.of_server(self.layout, time.time(), name, known, seen):
             self._events.put(event)
 
-    def _compare_states(self, name: str, process: Process) -> None:
+    def _compare_states(self, name: str, process: Member) -> None:
         old, new = self._states[name], process.state
         self._states[name] = new
         if not self.is_ready or old is new or new is State.STARTING:
@@ -150,9 +151,9 @@ class Group:
         text, details = str(new), list[str]()
         if new is State.RUNNING:
             text = "resumed" if old is State.PAUSED else "runs again"
-        elif new is State.ENDED:
-            text = f"has ended by itself ({process.end}); the end of its log:"
-            details = process.log_end(LOG_LINES)
+        elif new is State.EXITED:
+            text = f"exited ({_exit_reason(process)}); the end of its log:"
+            details = process.log_tail(LOG_LINES).splitlines()
         self._events.put(Event(time.time(), name, text, details=tuple(details)))
 
     def _told(self, node: Node, channel: str, message: str) -> None:
@@ -169,77 +170,74 @@ class Group:
         with self._turn:
             return f"{name} {self._commands[word](self.processes[name])}"
 
-    def _kill(self, process: Process) -> str:
-        _need(process, process.is_alive, "does not run")
+    def _kill(self, process: Member) -> str:
+        _need(process, process.is_up, "does not run")
         process.kill()
         return "is killed"
 
-    def _pause(self, process: Process) -> str:
-        _need(process, process.is_alive, "does not run")
+    def _pause(self, process: Member) -> str:
+        _need(process, process.is_up, "does not run")
         _need(process, process.state is not State.PAUSED, "is paused already")
         process.pause()
         return "is paused"
 
-    def _resume(self, process: Process) -> str:
+    def _resume(self, process: Member) -> str:
         _need(process, process.state is State.PAUSED, "is not paused")
         process.resume()
         return "goes on"
 
-    def _restart(self, process: Process) -> str:
-        if process.is_alive:
-            process.terminate()
-            process.wait()
+    def _restart(self, process: Member) -> str:
+        if process.is_up:
+            process.stop()
         self._watch.forget(process.node)
         process.start()
-        _until(lambda: _answers(process), ANSWER_S, f"{process.node.name} does not answer")
         return "runs"
 
-    def _switch(self, process: Process) -> str:
+    def _switch(self, process: Member) -> str:
         """Promote a replica with a coordinated failover, which loses no writes."""
         name = process.node.name
         seen = self._watch.seen[name]
-        _need(process, process.node.has_data, "is a Sentinel, and has no data")
+        _need(process, not process.node.is_sentinel, "is a Sentinel, and has no data")
         _need(process, isinstance(seen, Server), "does not answer")
         _need(process, isinstance(seen, Server) and bool(seen.primary), "is a primary already")
         if self.layout.kind == "cluster":
             ask(process.node, "CLUSTER", "FAILOVER")
-            _until(
-                lambda: process.node in self._primaries(), SWITCH_S, f"{name} has not taken over"
-            )
+            wait_until(lambda: process.node in self._primaries(), SWITCH_S, f"{name} is a primary")
             return "is a primary now"
         asked = [each for each in self.layout.sentinels if self._watch.seen[each.name]]
         if not asked:
             raise ToolError("No Sentinel answers, so nobody can switch")
         # A Sentinel that has not yet reconnected to a restarted replica would promote another one.
-        _until(
+        wait_until(
             lambda: _sees_in_sync(asked[0], process.node),
             SWITCH_S,
-            f"{asked[0].name} does not see {name} as a connected replica",
+            f"{asked[0].name} sees {name} as a connected replica",
         )
         _, priority = ask(process.node, "CONFIG", "GET", "replica-priority")
         _set_priority(process.node, "1")  # the lowest is chosen
         try:
             ask(asked[0], "SENTINEL", "FAILOVER", GROUP_NAME, "COORDINATED")
-            _until(
-                lambda: self._primaries() == [process.node], SWITCH_S, f"{name} has not taken over"
+            wait_until(
+                lambda: self._primaries() == [process.node], SWITCH_S, f"{name} is a primary"
             )
         finally:
             _set_priority(process.node, priority)
         return "is the primary now"
 
 
-def _need(process: Process, is_so: bool, objection: str) -> None:
+def _need(process: Member, is_so: bool, objection: str) -> None:
     if not is_so:
         raise ToolError(f"{process.node.name} {objection}")
 
 
-def _until(is_so: Callable[[], bool], limit_s: float, objection: str) -> None:
-    """Wait until ``is_so()`` is true. Raises ToolError with ``objection`` after ``limit_s``."""
-    end_s = time.monotonic() + limit_s
-    while not is_so():
-        if time.monotonic() > end_s:
-            raise ToolError(f"{objection} after {limit_s:.0f} seconds")
-        time.sleep(LOOK_S)
+def _exit_reason(process: Member) -> str:
+    """Return the exit status or the fatal signal of a process that has exited, as text."""
+    status = process.popen.returncode
+    if status >= 0:
+        return f"exit status {status}"
+    with contextlib.suppress(ValueError):
+        return signal.Signals(-status).name
+    return f"signal {-status}"
 
 
 def _sees_in_sync(sentinel: Node, replica: Node) -> bool:
@@ -254,16 +252,6 @@ def _sees_in_sync(sentinel: Node, replica: Node) -> bool:
         wanted.items() <= set(zip(fields[::2], fields[1::2], strict=True))
         for fields in ask(sentinel, "SENTINEL", "REPLICAS", GROUP_NAME)
     )
-
-
-def _answers(process: Process) -> bool:
-    if not process.is_alive:
-        log = "\n".join(process.log_end(LOG_LINES))
-        raise ToolError(f"{process.node.name} cannot start. The end of its log:\n{log}")
-    try:
-        return bool(ask(process.node, "PING"))
-    except ClientError:
-        return False
 
 
 def _set_priority(node: Node, priority: str | bytes) -> None:

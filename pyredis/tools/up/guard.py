@@ -11,10 +11,29 @@ It is run as a script, without importing the package, so that it starts quickly.
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import time
 
 TRIES = 200
+
+
+class Guard:
+    """The parent's handle on the watchdog process."""
+
+    def __init__(self, folder: os.PathLike[str]) -> None:
+        """Start the watchdog, which will remove ``folder`` at the end."""
+        self._process = subprocess.Popen(
+            [sys.executable, "-I", "-S", __file__, folder],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            process_group=0,
+        )
+        self.process_group = self._process.pid
+
+    def close(self) -> None:
+        """Make the watchdog kill all nodes and remove the directory, and wait until it is done."""
+        self._process.communicate()
 
 
 def main(folder: str) -> None:

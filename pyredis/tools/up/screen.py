@@ -15,13 +15,13 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from pyredis.local import Node, State
 from pyredis.tools.up.events import Event
-from pyredis.tools.up.layout import Layout, Node
-from pyredis.tools.up.processes import State
+from pyredis.tools.up.layout import Layout
 from pyredis.tools.up.watch import Member, Seen, Sentinel, Server
 
 EVENT_WIDTH: Final = 27
-GONE: Final = (State.KILLED, State.STOPPED, State.ENDED)
+GONE: Final = (State.KILLED, State.STOPPED, State.EXITED)
 
 
 class View(NamedTuple):
@@ -97,7 +97,7 @@ def _troubles(view: View) -> list[RenderableType]:
     }
     lines = []
     for node in view.layout.servers:
-        by = [name for name, member in members.items() if node.address in member.down]
+        by = [name for name, member in members.items() if node.endpoint in member.down]
         if by:
             lines.append(f"{node.name} is down for {_together(by)}")
     by = [name for name, member in members.items() if not member.is_served]
@@ -137,7 +137,7 @@ def _table(view: View, title: str, *columns: str) -> Table:
     table.add_column("")
     for header, texts in (
         (title, [node.name for node in view.layout.nodes]),
-        ("ADDRESS", [node.address for node in view.layout.nodes]),
+        ("ADDRESS", [node.endpoint for node in view.layout.nodes]),
     ):
         table.add_column(header, min_width=max(map(len, texts)), no_wrap=True)
     for header in columns:
@@ -147,7 +147,7 @@ def _table(view: View, title: str, *columns: str) -> Table:
 
 
 def _add(table: Table, node: Node, cells: Iterable[str]) -> None:
-    table.add_row(Text("●", "green"), node.name, node.address, *cells)
+    table.add_row(Text("●", "green"), node.name, node.endpoint, *cells)
 
 
 def _add_absent(table: Table, view: View, node: Node) -> None:
@@ -157,6 +157,6 @@ def _add_absent(table: Table, view: View, node: Node) -> None:
     why = {
         State.NEW: "starting",
         State.RUNNING: str(view.now(node)) or "no answer",
-        State.ENDED: "ended by itself",
+        State.EXITED: "exited",
     }.get(state, str(state))
-    table.add_row(Text(mark, colour), node.name, node.address, Text(why, colour))
+    table.add_row(Text(mark, colour), node.name, node.endpoint, Text(why, colour))

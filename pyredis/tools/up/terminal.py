@@ -13,11 +13,12 @@ from typing import Final, NoReturn
 from rich.console import Console
 from rich.live import Live
 
+from pyredis.local import StartError
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up import clients, control, screen
 from pyredis.tools.up.group import Group
+from pyredis.tools.up.guard import Guard
 from pyredis.tools.up.layout import Layout
-from pyredis.tools.up.processes import Guard
 
 LOOK_S: Final = 0.1
 
@@ -38,17 +39,19 @@ def run(layout: Layout, keep: Path | None) -> None:
             _show(group)
         except KeyboardInterrupt:
             pass
+        except StartError as error:
+            raise ToolError(str(error)) from error
         finally:
             if keep is not None:
                 group.stop()
     finally:
-        guard.end()
+        guard.close()
 
 
 def _new_group(layout: Layout, home: Path, folder: Path, guard: Guard) -> Group:
     """Create a group, not yet started, and open its control socket. Raises ToolError."""
     try:
-        group = Group(layout, folder, guard.group)
+        group = Group(layout, folder, guard.process_group)
         control.serve(home, lambda words: answer(group, words))
     except OSError as error:
         raise ToolError(f"Cannot prepare {folder}: {reason(error)}") from error

@@ -16,8 +16,9 @@ from typing import Any, Final, NamedTuple
 
 from pyredis.client.blocking import Client, ClientError, ResponseError
 from pyredis.client.info import parse_info, parse_pairs
+from pyredis.local import GROUP_NAME, Node
 from pyredis.protocol.nodes import read_line
-from pyredis.tools.up.layout import GROUP_NAME, Layout, Node
+from pyredis.tools.up.layout import Layout
 
 PERIOD_S: Final = 0.5
 START_PERIOD_S: Final = 0.1  # while there is no answer
@@ -69,7 +70,7 @@ class Watch:
         """Start the threads, which run until the program exits."""
         for node in self._layout.nodes:
             threading.Thread(target=self._ask_again, args=(node,), daemon=True).start()
-            if not node.has_data:
+            if node.is_sentinel:
                 threading.Thread(target=self._listen_again, args=(node,), daemon=True).start()
 
     def forget(self, node: Node) -> None:
@@ -96,14 +97,14 @@ class Watch:
             time.sleep(PERIOD_S if self.seen[node.name] else START_PERIOD_S)
 
     def _ask(self, node: Node, client: Client) -> Seen:
-        if not node.has_data:
+        if node.is_sentinel:
             return sentinel_seen(
                 client.call("SENTINEL", "MASTER", GROUP_NAME),
                 client.call("SENTINEL", "REPLICAS", GROUP_NAME),
                 client.call("SENTINEL", "SENTINELS", GROUP_NAME),
             )
         offsets = {
-            each.address: seen.offset
+            each.endpoint: seen.offset
             for each in self._layout.servers
             if isinstance(seen := self.seen[each.name], Server)
         }

@@ -1,0 +1,65 @@
+"""Real server processes on this host: one server, or a whole replicated deployment.
+
+    from pyredis import local
+
+    with local.Server("--maxmemory", "100mb") as server:
+        server.call("SET", "greeting", "hello")
+
+    with local.SentinelGroup() as group:      # a primary, two replicas and three Sentinels
+        old = group.primary()
+        old.kill()
+        new = group.wait_for_failover(old)
+
+    with local.Cluster([(local.PYREDIS, local.REDIS)] * 3) as cluster:    # replicas run Redis
+        cluster.shards[0].fail_over()
+
+Every server gets a free port and its own directory. Leaving the ``with`` block kills the processes
+and removes their files. Any server can be pyredis, Redis or another compatible program.
+
+    ports.py      free ports
+    waiting.py    polling with a timeout
+    process.py    one process: start, call, pause, kill, restart
+    layout.py     the configuration files of a deployment
+    groups.py     running deployments: replication and Sentinel
+    cluster.py    running clusters
+"""
+
+from pyredis.local.cluster import Cluster, Shard
+from pyredis.local.groups import Group, ReplicationGroup, SentinelGroup
+from pyredis.local.layout import (
+    GROUP_NAME,
+    PYREDIS,
+    PYREDIS_SENTINEL,
+    REDIS,
+    REDIS_SENTINEL,
+    Node,
+    Program,
+)
+from pyredis.local.ports import HOST, free_cluster_port, free_port
+from pyredis.local.process import Member, Process, Server, StartError, State
+from pyredis.local.waiting import WaitTimeoutError, wait_until
+
+__all__ = [
+    "GROUP_NAME",
+    "HOST",
+    "PYREDIS",
+    "PYREDIS_SENTINEL",
+    "REDIS",
+    "REDIS_SENTINEL",
+    "Cluster",
+    "Group",
+    "Member",
+    "Node",
+    "Process",
+    "Program",
+    "ReplicationGroup",
+    "SentinelGroup",
+    "Server",
+    "Shard",
+    "StartError",
+    "State",
+    "WaitTimeoutError",
+    "free_cluster_port",
+    "free_port",
+    "wait_until",
+]

@@ -1,0 +1,133 @@
+"""Running clusters, whose nodes start from a ``nodes.conf`` that describes the whole cluster."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from pyredis.client.blocking import ResponseError
+from pyredis.client.info import parse_info
+from pyredis.cluster.model.slots import tag_of
+from pyredis.local import layout
+from pyredis.local.groups import STABLE_S, Group, follows
+from pyredis.local.layout import PYREDIS, Node, Program
+from pyredis.local.ports import free_cluster_port
+from pyredis.local.process import Member, Process
+from pyredis.local.waiting import wait_until
+from pyredis.protocol.nodes import divide_slots, read_line
+
+_WRITE_POLL_S: Final = 0.002
+
+
+@dataclass
+class Shard:
+    """A primary and its replicas. Only ``fail_over`` updates the roles that are recorded here."""
+
+    primary: Member
+    replicas: list[Member]
+    key: str  # a key, or a hash tag, in one of the shard's initial slots
+
+    @property
+    def replica(self) -> Member:
+        """The first replica."""
+        return self.replicas[0]
+
+    def fail_over(self, timeout_s: float = STABLE_S) -> float:
+        """Kill the primary, and return the seconds until a replica acknowledges a write to ``key``.
+
+        The killed node takes the place of that replica in ``replicas``; ``restore`` restarts it.
+        """
+        old = self.primary
+
+        def is_writable() -> bool:
+            for index, replica in enumerate(self.replicas):
+                try:
+                    replica.call("SET", self.key, "written")
+                except ResponseError:
+                    continue  # MOVED or CLUSTERDOWN
+                self.primary, self.replicas[index] = replica, old
+                return True
+            return False
+
+        started_s = time.perf_counter()
+        old.kill()
+        wait_until(is_writable, timeout_s, f"a replica replaces {old.name}", _WRITE_POLL_S)
+        return time.perf_counter() - started_s
+
+    def restore(self) -> None:
+        """Start the replicas that are down, and wait until all have the primary's data."""
+        for each in self.replicas:
+            if not each.is_up:
+                each.launch()
+        for each in self.replicas:
+            each.wait_until_ready()
+        wait_until(
+            lambda: all(follows(each, self.primary) for each in self.replicas),
+            STABLE_S,
+            f"all replicas of {self.primary.name} are in sync",
+        )
+
+
+class Cluster(Group):
+    """A cluster whose slots are divided evenly among its shards."""
+
+    def __init__(
+        self,
+        shards: Sequence[Sequence[Program | Node]] = ((PYREDIS, PYREDIS),) * 3,
+        *,
+        node_timeout_ms: int = 1500,
+        directives: Iterable[str] = (),
+        folder: Path | None = None,
+    ) -> None:
+        """Prepare one node per program; the first of each shard is its primary.
+
+        ``directives`` are lines of redis.conf for all nodes.
+        """
+        placed = [
+            [each if isinstance(each, Node) else Node(each, free_cluster_port()) for each in shard]
+            for shard in shards
+        ]
+        super().__init__(layout.clustered(placed, node_timeout_ms, directives), folder)
+        by_endpoint = {each.node.endpoint: each for each in self.members}
+        self.shards = []
+        for shard, (first, last) in zip(placed, divide_slots(len(placed)), strict=True):
+            primary, *replicas = (by_endpoint[node.endpoint] for node in shard)
+            self.shards.append(Shard(primary, replicas, tag_of((first + last) // 2).decode()))
+
+    def is_stable(self) -> bool:
+        """Return whether all nodes are running, and ``is_converged`` holds for them."""
+        return all(each.can_answer for each in self.members) and is_converged(self.members)
+
+
+def is_served(node: Process) -> bool:
+    """Return whether a node reports ``cluster_state:ok``."""
+    return parse_info(node.call("CLUSTER", "INFO"))["cluster_state"] == "ok"
+
+
+def is_synced(node: Member) -> bool:
+    """Return whether a node is a primary, or a replica that has its primary's data."""
+    role = node.call("ROLE")
+    return bool(role[0] == b"master" or role[3] == b"connected")
+
+
+def is_converged(nodes: Sequence[Member]) -> bool:
+    """Return whether these nodes, which are all nodes of a cluster, have come to rest.
+
+    They reach each other, have the same view and serve clients; all replicas have their data; and
+    no two primaries share a config epoch, which one of them would be about to change.
+    """
+    view, *others = {_view(node, len(nodes)) for node in nodes}
+    return not others and view is not None and all(is_served(n) and is_synced(n) for n in nodes)
+
+
+def _view(node: Member, size: int) -> frozenset[tuple[str, str, int, int]] | None:
+    """Return (ID, primary ID, slots, epoch) of each node that ``node`` knows; None if in flux."""
+    lines = [read_line(line) for line in node.call("CLUSTER", "NODES").decode().splitlines()]
+    healthy = [e for e in lines if e.is_linked and e.is_member and not e.flags & {"fail", "fail?"}]
+    epochs = {each.id: each.config_epoch for each in lines if each.is_primary}
+    if not len(healthy) == len(lines) == size or len(set(epochs.values())) < len(epochs):
+        return None
+    return frozenset((e.id, e.primary_id, e.slots, epochs.get(e.id, 0)) for e in lines)

@@ -1,0 +1,203 @@
+"""Running deployments: a primary with replicas, with or without Sentinels.
+
+A group is a context manager. It starts all processes, waits until the deployment is stable, and at
+the end kills them and removes their files. An exception that leaves the block gets the ends of all
+logs as a note. All waits raise WaitTimeoutError.
+"""
+
+from __future__ import annotations
+
+import shutil
+import socket
+import tempfile
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final, Self
+
+from pyredis.client.info import parse_pairs
+from pyredis.local import layout
+from pyredis.local.layout import GROUP_NAME, PYREDIS, PYREDIS_SENTINEL, Node, Program
+from pyredis.local.ports import free_port
+from pyredis.local.process import Member
+from pyredis.local.waiting import wait_until
+
+STABLE_S: Final = 60.0
+
+
+class Group:
+    """The processes of a layout. Subclasses build the layout, and know when it is stable."""
+
+    member_type: type[Member] = Member
+    """The class of the processes; a subclass of Group may choose a subclass of Member."""
+
+    def __init__(self, nodes: Iterable[Node], folder: Path | None = None) -> None:
+        """Write each node's files into a subdirectory of ``folder``, or of a temporary one."""
+        self.folder = folder or Path(tempfile.mkdtemp(prefix="pyredis-group-"))
+        self._owns_folder = folder is None
+        self.members = [
+            self.member_type(node, self.folder / (node.name or f"node-{index + 1}"))
+            for index, node in enumerate(nodes)
+        ]
+        self.servers = [each for each in self.members if not each.node.is_sentinel]
+        self.sentinels = [each for each in self.members if each.node.is_sentinel]
+
+    def __enter__(self) -> Self:
+        try:
+            self.start()
+        except BaseException as error:
+            self.__exit__(None, error, None)
+            raise
+        return self
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        if isinstance(error, Exception):
+            error.add_note("\n".join(f"--- {each!r}\n{each.log_tail()}" for each in self.members))
+        self.close()
+
+    def start(self) -> None:
+        """Start the processes stage by stage, and wait until the deployment is stable."""
+        for stage in sorted({each.node.stage for each in self.members}):
+            members = [each for each in self.members if each.node.stage == stage]
+            for each in members:
+                each.launch()
+            for each in members:
+                each.wait_until_ready()
+        self.wait_until_stable()
+
+    def is_stable(self) -> bool:
+        """Return whether the running members have their roles, and agree about them."""
+        return True
+
+    def wait_until_stable(self, timeout_s: float = STABLE_S) -> None:
+        """Wait until ``is_stable``."""
+        wait_until(self.is_stable, timeout_s, "the deployment is stable")
+
+    def close(self) -> None:
+        """Kill all processes, and remove the directory if it is a temporary one."""
+        for each in reversed(self.members):
+            each.close()
+        if self._owns_folder:
+            shutil.rmtree(self.folder, ignore_errors=True)
+
+
+class ReplicationGroup(Group):
+    """A primary and its replicas, without automatic failover."""
+
+    def __init__(
+        self,
+        servers: Sequence[Program | Node] = (PYREDIS,) * 2,
+        directives: Iterable[str] = (),
+        folder: Path | None = None,
+    ) -> None:
+        """Prepare one server per program; the first is the primary.
+
+        ``directives`` are lines of redis.conf for all of them. A ``Node`` in place of a program
+        also sets the address, and directives for that server alone.
+        """
+        super().__init__(layout.replicated(_placed(servers), directives), folder)
+
+    def is_stable(self) -> bool:
+        """Return whether one running server is a primary, and all others are in sync with it."""
+        servers = [each for each in self.servers if each.can_answer]
+        return any(_is_followed(each, servers) for each in servers)
+
+
+class SentinelGroup(Group):
+    """A primary, its replicas, and the Sentinels that monitor them as ``mymaster``."""
+
+    def __init__(
+        self,
+        servers: Sequence[Program | Node] = (PYREDIS,) * 3,
+        sentinels: Sequence[Program | Node] = (PYREDIS_SENTINEL,) * 3,
+        *,
+        quorum: int | None = None,
+        down_after_ms: int = 500,
+        failover_timeout_ms: int = 5000,
+        directives: Iterable[str] = (),
+        options: Iterable[str] = (),
+        hostname: str = "",
+        folder: Path | None = None,
+    ) -> None:
+        """Prepare one process per program. The default quorum is a majority of the Sentinels.
+
+        ``directives`` are for the servers, as in ``ReplicationGroup``. For ``options`` and
+        ``hostname`` see ``layout.monitoring``.
+        """
+        data = layout.replicated(_placed(servers), directives)
+        quorum = len(sentinels) // 2 + 1 if quorum is None else quorum
+        monitors = layout.monitoring(
+            _placed(sentinels), data, quorum, down_after_ms, failover_timeout_ms, options, hostname
+        )
+        super().__init__([*data, *monitors], folder)
+
+    def live_sentinels(self) -> list[Member]:
+        """Return the Sentinels that are running and not paused."""
+        return [each for each in self.sentinels if each.can_answer]
+
+    def primary_address(self, sentinel: Member) -> tuple[str, int]:
+        """Return the (host, port) that a Sentinel reports for the primary."""
+        host, port = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP_NAME)
+        return host.decode(), int(port)
+
+    def primary(self, sentinel: Member | None = None) -> Member:
+        """Return the server that a Sentinel reports as the primary; by default the first live."""
+        host, port = self.primary_address(sentinel or self.live_sentinels()[0])
+        address = socket.gethostbyname(host), port
+        return next(each for each in self.servers if each.address == address)
+
+    def primary_state(self, sentinel: Member) -> dict[str, str]:
+        """Return the fields of a Sentinel's reply to SENTINEL MASTER."""
+        return parse_pairs(sentinel.call("SENTINEL", "MASTER", GROUP_NAME))
+
+    def member_states(self, sentinel: Member, kind: str) -> list[dict[str, str]]:
+        """Return the fields of each entry of SENTINEL ``kind``: REPLICAS or SENTINELS."""
+        return [parse_pairs(each) for each in sentinel.call("SENTINEL", kind, GROUP_NAME)]
+
+    def wait_for_failover(self, old: Member, timeout_s: float = STABLE_S) -> Member:
+        """Wait until all live Sentinels report the same new primary, and return that server."""
+
+        def is_replaced() -> bool:
+            new, *others = {self.primary(each) for each in self.live_sentinels()}
+            return not others and new is not old and new.can_answer and _is_primary(new)
+
+        wait_until(is_replaced, timeout_s, f"{old.name} is replaced as the primary")
+        return self.primary()
+
+    def is_stable(self) -> bool:
+        """Return whether all running servers follow one primary, and all Sentinels see that."""
+        primary = self.primary()
+        servers = [each for each in self.servers if each.can_answer]
+        return (
+            primary in servers
+            and _is_followed(primary, servers)
+            and all(self._sees(each, primary, len(servers) - 1) for each in self.live_sentinels())
+        )
+
+    def _sees(self, sentinel: Member, primary: Member, replica_count: int) -> bool:
+        # The flags are exactly the role only if an instance is connected and not down.
+        replicas = [e for e in self.member_states(sentinel, "REPLICAS") if e["flags"] == "slave"]
+        peers = [e for e in self.member_states(sentinel, "SENTINELS") if e["flags"] == "sentinel"]
+        return (
+            self.primary(sentinel) is primary
+            and self.primary_state(sentinel)["flags"] == "master"
+            and [each["master-link-status"] for each in replicas] == ["ok"] * replica_count
+            and len(peers) == len(self.live_sentinels()) - 1
+        )
+
+
+def follows(replica: Member, primary: Member) -> bool:
+    """Return whether ``replica`` has finished its synchronization with ``primary``."""
+    role = replica.call("ROLE")
+    return bool(role[:4] == [b"slave", primary.host.encode(), primary.port, b"connected"])
+
+
+def _is_primary(server: Member) -> bool:
+    return bool(server.call("ROLE")[0] == b"master")
+
+
+def _is_followed(primary: Member, servers: Iterable[Member]) -> bool:
+    return _is_primary(primary) and all(e is primary or follows(e, primary) for e in servers)
+
+
+def _placed(programs: Iterable[Program | Node]) -> list[Node]:
+    return [each if isinstance(each, Node) else Node(each, free_port()) for each in programs]

@@ -1,0 +1,146 @@
+"""Layouts: the nodes of a deployment, with their addresses and configuration files. No I/O.
+
+Each function takes nodes that have a program and an address, and returns copies with names and
+directives. A node's own directives come last, so they override those of the layout.
+
+``sentinel.conf`` and ``nodes.conf`` list all members from the start, so no discovery is needed.
+Failover therefore works even if the primary is killed in the first second.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import sys
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from pyredis.client.blocking import Target
+from pyredis.local.ports import HOST
+from pyredis.protocol.nodes import InitialNode, nodes_conf
+
+Program = tuple[str, ...]
+"""The start of a command line that takes the arguments of redis-server or redis-sentinel."""
+
+PYREDIS: Final[Program] = (sys.executable, "-m", "pyredis")
+PYREDIS_SENTINEL: Final[Program] = (sys.executable, "-m", "pyredis.sentinel")
+REDIS: Final[Program] = ("redis-server",)
+REDIS_SENTINEL: Final[Program] = ("redis-sentinel",)
+
+GROUP_NAME: Final = "mymaster"  # the name that Redis' documentation uses
+_DATA_DIRECTIVES: Final = ('save ""', "repl-diskless-sync-delay 0")
+_ANONYMOUS: Final = Target()
+
+
+class Node(NamedTuple):
+    """The description of one process of a deployment: a data server or a Sentinel."""
+
+    program: Program
+    port: int
+    host: str = HOST
+    directives: tuple[str, ...] = ()  # lines of its configuration file, after port, bind and dir
+    login: Target = _ANONYMOUS  # the credentials and TLS options for connecting to it
+    name: str = ""
+    is_sentinel: bool = False
+    stage: int = 0  # a node is started once all nodes of lower stages are ready
+    run_id: str = ""  # the ID of a Sentinel or a cluster node
+    nodes_conf: str = ""  # the initial contents of nodes.conf
+
+    @property
+    def endpoint(self) -> str:
+        """The listening address, as ``host:port``."""
+        return f"{self.host}:{self.port}"
+
+    @property
+    def target(self) -> Target:
+        """The address and the credentials, for connecting a client."""
+        return self.login._replace(host=self.host, port=self.port)
+
+
+def replicated(servers: Sequence[Node], directives: Iterable[str] = ()) -> list[Node]:
+    """Return the layout of a primary, which is the first server, and its replicas."""
+    common, primary = (*_DATA_DIRECTIVES, *directives), servers[0]
+    nodes = []
+    for index, node in enumerate(servers):
+        lines = [f"replica-announce-ip {node.host}", *common]
+        if index:
+            lines.append(f"replicaof {primary.host} {primary.port}")
+        lines += node.directives
+        name = f"node-{index + 1}"
+        nodes.append(node._replace(name=name, stage=min(index, 1), directives=tuple(lines)))
+    return nodes
+
+
+def monitoring(
+    sentinels: Sequence[Node],
+    servers: Sequence[Node],
+    quorum: int,
+    down_after_ms: int,
+    failover_timeout_ms: int,
+    options: Iterable[str] = (),
+    hostname: str = "",
+) -> list[Node]:
+    """Return the layout of Sentinels that monitor ``servers``, of which the first is the primary.
+
+    ``options`` are Sentinel directives without the leading word ``sentinel``. With ``hostname``,
+    the Sentinels know all servers by that name instead of their IP addresses.
+    """
+    primary, *replicas = (f"{hostname or node.host} {node.port}" for node in servers)
+    common = [
+        f"monitor {GROUP_NAME} {primary} {quorum}",
+        f"down-after-milliseconds {GROUP_NAME} {down_after_ms}",
+        f"failover-timeout {GROUP_NAME} {failover_timeout_ms}",
+        *(f"known-replica {GROUP_NAME} {replica}" for replica in replicas),
+        *options,
+    ]
+    nodes = []
+    for index, node in enumerate(sentinels):
+        peers = [
+            f"known-sentinel {GROUP_NAME} {peer.host} {peer.port} {_run_id(peer)}"
+            for peer in sentinels
+            if peer is not node
+        ]
+        lines = [f"myid {_run_id(node)}", f"announce-ip {node.host}", *common, *peers]
+        nodes.append(
+            node._replace(
+                name=f"sentinel-{index + 1}",
+                is_sentinel=True,
+                stage=2,
+                run_id=_run_id(node),
+                directives=(*(f"sentinel {line}" for line in lines), *node.directives),
+            )
+        )
+    return nodes
+
+
+def clustered(
+    shards: Sequence[Sequence[Node]], node_timeout_ms: int, directives: Iterable[str] = ()
+) -> list[Node]:
+    """Return the layout of a cluster with evenly divided slots: the primaries, then the replicas.
+
+    The first node of each shard is its primary.
+    """
+    common = (
+        *_DATA_DIRECTIVES,
+        "cluster-enabled yes",
+        f"cluster-node-timeout {node_timeout_ms}",
+        *directives,
+    )
+    initial = [[InitialNode(_run_id(n), n.host, n.port) for n in shard] for shard in shards]
+    ranks = range(max(map(len, shards)))
+    ordered = [shard[rank] for rank in ranks for shard in shards if rank < len(shard)]
+    return [
+        node._replace(
+            name=f"node-{index + 1}",
+            stage=int(index >= len(shards)),
+            run_id=_run_id(node),
+            directives=(f"cluster-announce-ip {node.host}", *common, *node.directives),
+            # Without shard IDs, which Redis 7.0 would take for a host name.
+            nodes_conf=nodes_conf(initial, _run_id(node), with_shard_ids=False),
+        )
+        for index, node in enumerate(ordered)
+    ]
+
+
+def _run_id(node: Node) -> str:
+    """Derive an ID from the address, so that the files of an earlier run stay valid."""
+    return hashlib.sha1(node.endpoint.encode()).hexdigest()

@@ -1,0 +1,51 @@
+"""Free TCP ports for servers that are about to start.
+
+Ports are drawn from below the kernel's ephemeral range. A port that ``bind(0)`` returns could be
+taken by any outgoing connection before the server binds it, or while the server restarts.
+"""
+
+from __future__ import annotations
+
+import random
+import socket
+from collections import deque
+from collections.abc import Collection
+from typing import Final
+
+from pyredis.protocol.nodes import BUS_PORT_OFFSET
+
+HOST: Final = "127.0.0.1"
+_PORTS: Final = range(10_000, 32_000)
+_ATTEMPTS: Final = 200
+_random: Final = random.SystemRandom()  # processes with the same seed must not draw the same ports
+_recent: Final[deque[int]] = deque(maxlen=4000)  # handed out, but perhaps not bound yet
+
+
+def free_port(hosts: Collection[str] = (HOST,)) -> int:
+    """Return a port that is free on all of these addresses. Raises OSError if there is none."""
+    return _draw(hosts, (0,))
+
+
+def free_cluster_port(host: str = HOST) -> int:
+    """Return a free port whose cluster bus port is free as well. Raises OSError."""
+    return _draw((host,), (0, BUS_PORT_OFFSET))
+
+
+def can_bind(host: str, port: int = 0) -> bool:
+    """Return whether a socket can be bound to this address; port 0 tests only the host."""
+    with socket.socket() as probe:
+        try:
+            probe.bind((host, port))
+        except OSError:
+            return False
+    return True
+
+
+def _draw(hosts: Collection[str], offsets: tuple[int, ...]) -> int:
+    for _ in range(_ATTEMPTS):
+        first = _random.randrange(_PORTS.start, _PORTS.stop - offsets[-1])
+        ports = [first + offset for offset in offsets]
+        if all(port not in _recent and can_bind(host, port) for port in ports for host in hosts):
+            _recent.extend(ports)
+            return first
+    raise OSError(f"no port is free on {', '.join(hosts)}")

@@ -1,0 +1,342 @@
+"""One server process, across restarts: start it, send it commands, pause it, kill it.
+
+``Process`` runs any command line. ``Server`` builds the command line from options, and ``Member``
+writes a configuration file, which the server may rewrite and reads again at each restart.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+from collections.abc import Iterator, Sequence
+from enum import StrEnum
+from pathlib import Path
+from typing import Any, Final, Self
+
+import pyredis
+from pyredis.client.blocking import Client, Target, TransportError
+from pyredis.client.info import parse_info
+from pyredis.client.replies import Failure, Reply
+from pyredis.config.kinds import quoted
+from pyredis.local.layout import PYREDIS, Node, Program
+from pyredis.local.ports import HOST, free_port
+from pyredis.local.waiting import wait_until
+
+START_S: Final = 60.0
+STOP_S: Final = 20.0  # a primary waits for its replicas for ten seconds
+REPLY_S: Final = 60.0
+_CALL_ATTEMPTS: Final = 4
+_LOG_LINES_SHOWN: Final = 20
+
+
+class StartError(Exception):
+    """A server could not be started. The message includes the end of its log."""
+
+
+class State(StrEnum):
+    """The lifecycle state of a process."""
+
+    NEW = "new"
+    STARTING = "starting"
+    RUNNING = "running"
+    PAUSED = "paused"
+    KILLED = "killed"
+    STOPPED = "stopped"
+    EXITED = "exited"  # by itself
+
+
+class Process:
+    """A server process with its own working directory.
+
+    As a context manager it is started on entry, and killed and cleaned up on exit.
+    """
+
+    def __init__(
+        self,
+        command: Sequence[str],
+        target: Target,
+        folder: Path | None = None,
+        name: str = "",
+        **popen_options: Any,
+    ) -> None:
+        """Prepare to run ``command``, a server that will listen at ``target``. Raises OSError.
+
+        Without ``folder``, a temporary directory is used, which ``close`` removes. The output goes
+        to the file ``log`` in it. ``popen_options`` override the arguments of ``subprocess.Popen``,
+        except that ``env`` is added to the current environment.
+        """
+        self.command = list(command)
+        self.target = target
+        self.name = name or target.name
+        self.folder = (folder or Path(tempfile.mkdtemp(prefix="pyredis-"))).absolute()
+        self.folder.mkdir(parents=True, exist_ok=True)
+        self.log_path = self.folder / "log"
+        self._owns_folder = folder is None
+        self._popen_options = popen_options
+        self._popen: subprocess.Popen[bytes] | None = None
+        self._client: Client | None = None
+        self._state = State.NEW
+
+    def __repr__(self) -> str:
+        return f"<{self.name} at {self.target.name}>"
+
+    def __enter__(self) -> Self:
+        try:
+            self.start()
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        if isinstance(error, Exception):
+            error.add_note(f"The log of {self.name} ends with:\n{self.log_tail()}")
+        self.close()
+
+    # State
+
+    @property
+    def host(self) -> str:
+        """The IP address that the server listens on."""
+        return self.target.host
+
+    @property
+    def port(self) -> int:
+        """The port that the server listens on."""
+        return self.target.port
+
+    @property
+    def address(self) -> tuple[str, int]:
+        """The (host, port) pair that client libraries take."""
+        return self.host, self.port
+
+    @property
+    def popen(self) -> subprocess.Popen[bytes]:
+        """The current or most recent operating system process. Raises StartError if none."""
+        if self._popen is None:
+            raise StartError(f"{self.name} has not been started")
+        return self._popen
+
+    @property
+    def state(self) -> State:
+        """The current state."""
+        is_expected = self._state in (State.STARTING, State.RUNNING, State.PAUSED)
+        return State.EXITED if is_expected and not self.is_up else self._state
+
+    @property
+    def is_up(self) -> bool:
+        """Whether the process exists, even if it is paused."""
+        return self._popen is not None and self._popen.poll() is None
+
+    @property
+    def can_answer(self) -> bool:
+        """Whether the process exists and is not paused."""
+        return self.is_up and self._state is not State.PAUSED
+
+    def read_log(self) -> str:
+        """Return the output of all runs so far."""
+        try:
+            return self.log_path.read_text("utf-8", "replace")
+        except FileNotFoundError:
+            return ""
+
+    def log_tail(self, lines: int = _LOG_LINES_SHOWN) -> str:
+        """Return the last lines of the output."""
+        return "\n".join(self.read_log().splitlines()[-lines:])
+
+    # Starting
+
+    def start(self) -> None:
+        """Start the process and wait until it is ready. Raises StartError or WaitTimeoutError."""
+        self.launch()
+        self.wait_until_ready()
+
+    def launch(self) -> None:
+        """Start the process without waiting, so that several can start at once.
+
+        Raises StartError if the program cannot be run.
+        """
+        program, *arguments = self.command
+        if os.sep in program:
+            program = os.path.abspath(program)  # the process has another working directory
+        options = {"cwd": self.folder, "stdin": subprocess.DEVNULL, **self._popen_options}
+        options["env"] = {**os.environ, "PYTHONPATH": _python_path(), **options.get("env", {})}
+        options.setdefault("stderr", subprocess.STDOUT)
+        try:
+            with contextlib.ExitStack() as stack:
+                if "stdout" not in options:
+                    options["stdout"] = stack.enter_context(self.log_path.open("ab"))
+                self._popen = subprocess.Popen([program, *arguments], **options)
+        except OSError as error:
+            raise StartError(f"cannot run {program}: {error.strerror}") from error
+        self._disconnect()
+        self._state = State.STARTING
+
+    def is_ready(self) -> bool:
+        """Return whether the server answers and has loaded its data.
+
+        Raises StartError if the process has exited.
+        """
+        if not self.is_up:
+            raise StartError(f"{self.name} cannot start. The end of its log:\n{self.log_tail()}")
+        try:
+            # No AUTH: any reply but LOADING, NOAUTH included, shows that the server is ready.
+            with Client(self.target._replace(password=""), REPLY_S) as client:
+                reply = client.request("PING")
+        except TransportError:
+            return False
+        if isinstance(reply, Failure) and reply.startswith("LOADING"):
+            return False
+        self.mark_running()
+        return True
+
+    def wait_until_ready(self, timeout_s: float = START_S, poll_s: float = 0.005) -> None:
+        """Wait until ``is_ready``. Raises StartError or WaitTimeoutError."""
+        wait_until(self.is_ready, timeout_s, f"{self.name} is ready", poll_s)
+
+    def mark_running(self) -> None:
+        """Record that the server has answered, for callers that poll it themselves."""
+        if self._state is State.STARTING:
+            self._state = State.RUNNING
+
+    # Commands
+
+    def connect(self, timeout_s: float | None = REPLY_S) -> Client:
+        """Return a new connection, which the caller must close. Raises ClientError."""
+        return Client(self.target, timeout_s)
+
+    def call(self, *arguments: object) -> Reply:
+        """Send a command on a shared connection and return its reply. Raises ClientError.
+
+        If the connection is closed, the command is sent again on a new one, so it may run twice:
+        Sentinel disconnects all clients of a server whose role it changes. Not thread-safe.
+        """
+        attempts = _CALL_ATTEMPTS
+        while True:
+            try:
+                self._client = self._client or self.connect()
+                return self._client.call(*arguments)
+            except TransportError as error:
+                self._disconnect()
+                attempts -= 1
+                if not attempts or not isinstance(error.__cause__, ConnectionError):
+                    raise
+
+    def info(self, *sections: str) -> dict[str, str]:
+        """Return the fields of INFO by name. Raises ClientError."""
+        return parse_info(self.call("INFO", *sections))
+
+    # Faults and shutdown
+
+    def pause(self) -> None:
+        """Suspend the process with SIGSTOP. Its connections stay open."""
+        self._signal(signal.SIGSTOP, State.PAUSED)
+
+    def resume(self) -> None:
+        """Resume a paused process with SIGCONT."""
+        self._signal(signal.SIGCONT, State.RUNNING)
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """Suspend the process for the duration of a ``with`` block."""
+        self.pause()
+        try:
+            yield
+        finally:
+            self.resume()
+
+    def kill(self) -> None:
+        """Send SIGKILL, as in a crash, and wait for the process to exit."""
+        if self.is_up:
+            self._signal(signal.SIGKILL, State.KILLED)
+            self.popen.wait()
+        self._disconnect()
+
+    def terminate(self) -> None:
+        """Request an orderly shutdown with SIGTERM, without waiting."""
+        self._signal(signal.SIGTERM, State.STOPPED)
+        self._signal(signal.SIGCONT, State.STOPPED)  # a paused process cannot handle SIGTERM
+
+    def wait(self, timeout_s: float = STOP_S) -> int:
+        """Wait for the process to exit, and kill it after ``timeout_s``.
+
+        Return the exit status, or the negated number of the signal that ended the process.
+        """
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.popen.wait(timeout_s)
+        self.kill()
+        return self.popen.returncode
+
+    def stop(self) -> int:
+        """Shut the server down in an orderly way, and return its exit status."""
+        self.terminate()
+        return self.wait()
+
+    def close(self) -> None:
+        """Kill the process, and remove its directory if that is a temporary one."""
+        self.kill()
+        if self._owns_folder:
+            shutil.rmtree(self.folder, ignore_errors=True)
+
+    def _signal(self, number: signal.Signals, state: State) -> None:
+        if self.is_up:
+            self.popen.send_signal(number)
+            self._state = state
+
+    def _disconnect(self) -> None:
+        if self._client is not None:
+            self._client.close()
+            self._client = None
+
+
+class Server(Process):
+    """A single server on a free port of 127.0.0.1, configured on its command line."""
+
+    def __init__(
+        self,
+        *options: str,
+        program: Program = PYREDIS,
+        folder: Path | None = None,
+        name: str = "",
+        **popen_options: Any,
+    ) -> None:
+        """Prepare a server with options as for redis-server, such as ``"--appendonly", "yes"``.
+
+        The first option may be the path of a configuration file.
+        """
+        super().__init__((), Target(HOST, free_port()), folder, name, **popen_options)
+        files = 1 if options and not options[0].startswith("-") else 0
+        own = ("--port", str(self.port), "--bind", HOST, "--dir", str(self.folder))
+        self.command = [*program, *options[:files], *own, *options[files:]]
+
+
+class Member(Process):
+    """The process of one node of a layout, with a configuration file."""
+
+    def __init__(self, node: Node, folder: Path | None = None, **popen_options: Any) -> None:
+        """Write the node's files, unless ``folder`` has them from an earlier run."""
+        super().__init__((), node.target, folder, node.name, **popen_options)
+        self.node = node
+        self.config_path = self.folder / ("sentinel.conf" if node.is_sentinel else "redis.conf")
+        self.use(node.program)
+        if not self.config_path.exists():
+            if node.nodes_conf:
+                (self.folder / "nodes.conf").write_text(node.nodes_conf)
+            own = (f"port {node.port}", f"bind {node.host}", f"dir {quoted(str(self.folder))}")
+            self.config_path.write_text("\n".join([*own, *node.directives, ""]))
+
+    def use(self, program: Program) -> None:
+        """Run ``program`` on the same files from the next start on, as in an upgrade."""
+        self.node = self.node._replace(program=program)
+        self.command = [*program, str(self.config_path)]
+
+
+def _python_path() -> str:
+    """Return a PYTHONPATH with which a child process imports this very copy of pyredis."""
+    inherited = os.environ.get("PYTHONPATH", "").split(os.pathsep)
+    paths = [os.path.dirname(os.path.dirname(pyredis.__file__)), *filter(None, inherited)]
+    return os.pathsep.join(map(os.path.abspath, paths))

@@ -1,0 +1,101 @@
+"""``pyredis.local``: processes, and each kind of group."""
+
+from __future__ import annotations
+
+import signal
+import sys
+from pathlib import Path
+
+import pytest
+
+from pyredis import local
+from pyredis.client.blocking import ResponseError, TransportError, is_listening
+from pyredis.local import Node, State, layout
+from pyredis.protocol.nodes import BUS_PORT_OFFSET, read_line
+
+
+def test_ports_are_not_handed_out_twice() -> None:
+    ports = [local.free_port() for _ in range(500)]
+    for _ in range(100):
+        port = local.free_cluster_port()
+        ports += [port, port + BUS_PORT_OFFSET]
+    assert len(set(ports)) == len(ports)
+
+
+def test_a_timeout_names_its_condition() -> None:
+    with pytest.raises(local.WaitTimeoutError, match="waiting until the replica is in sync"):
+        local.wait_until(lambda: False, 0, "the replica is in sync")
+
+
+def test_a_cluster_layout_may_have_shards_of_different_sizes() -> None:
+    a, b, c = (Node(local.PYREDIS, port) for port in (7000, 7001, 7002))
+    nodes = layout.clustered([[a], [b, c]], 1000)
+    assert [(node.port, node.stage) for node in nodes] == [(7000, 0), (7001, 0), (7002, 1)]
+    lines = [read_line(line) for line in nodes[2].nodes_conf.splitlines()[:-1]]
+    assert [line.ranges for line in lines] == [("0-8191",), ("8192-16383",), ()]
+    assert (lines[2].flags, lines[2].primary_id) == ({"myself", "slave"}, nodes[1].run_id)
+
+
+def test_a_missing_program_leaves_nothing_behind() -> None:
+    server = local.Server(program=("no-such-server",))
+    with pytest.raises(local.StartError, match="cannot run no-such-server"), server:
+        pass
+    assert not server.folder.exists()
+
+
+def test_a_failed_start_shows_the_log() -> None:
+    server = local.Server(program=(sys.executable, "-S", "-c", "exit_with_a_name_error"))
+    with pytest.raises(local.StartError, match="NameError"), server:
+        pass
+    assert server.state is State.EXITED
+
+
+@pytest.mark.slow
+def test_the_life_of_a_server(tmp_path: Path) -> None:
+    with local.Server("--appendonly", "yes", folder=tmp_path) as server:
+        server.call("SET", "a", 1)
+        with pytest.raises(ResponseError, match="WRONGTYPE"):
+            server.call("LPOP", "a")
+        with server.paused(), server.connect(0.05) as client:
+            assert (server.state, server.can_answer) == (State.PAUSED, False)
+            with pytest.raises(TransportError, match="timed out"):
+                client.call("PING")
+        server.kill()
+        assert (server.state, server.wait()) == (State.KILLED, -signal.SIGKILL)
+        server.start()
+        assert server.call("GET", "a") == b"1"
+        server.call("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "no")
+        assert server.info("server")["tcp_port"] == str(server.port)
+        server.pause()
+        assert server.stop() == 0
+    assert (tmp_path / "appendonlydir").exists()
+
+
+@pytest.mark.slow
+def test_replication() -> None:
+    with local.ReplicationGroup() as group:
+        primary, replica = group.servers
+        assert replica.info("replication")["master_link_status"] == "up"
+        primary.call("SET", "a", 1)
+        local.wait_until(lambda: replica.call("GET", "a") == b"1")
+    assert not group.folder.exists()
+    assert not is_listening(primary.target)
+
+
+@pytest.mark.slow
+def test_sentinel_failover() -> None:
+    with local.SentinelGroup([local.PYREDIS] * 2, [local.PYREDIS_SENTINEL]) as group:
+        old = group.primary()
+        old.kill()
+        assert group.wait_for_failover(old).call("SET", "a", 1) == "OK"
+
+
+@pytest.mark.needs("redis-server")
+def test_failover_in_a_mixed_cluster() -> None:
+    with local.Cluster([(local.PYREDIS, local.REDIS)] * 3) as cluster:
+        shard = cluster.shards[1]
+        shard.fail_over()
+        assert shard.primary.node.program == local.REDIS
+        shard.restore()
+        cluster.wait_until_stable()
+        assert shard.primary.call("GET", shard.key) == b"written"
