@@ -31,7 +31,7 @@ from __future__ import annotations
 
 from array import array
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
@@ -673,8 +673,9 @@ class Database:
 
     def _reset_words(self, initial: int = 0) -> None:
         """Give all keys the access word ``initial``, in dicts indexed by the whole hash."""
-        self._words: Any = defaultdict(lambda: initial)
-        self._more_words: Any = defaultdict(lambda: initial)  # used only under an LFU policy
+        default: Callable[[], int] = (lambda: initial) if initial else int  # ``int`` costs nothing
+        self._words: Any = defaultdict(default)
+        self._more_words: Any = defaultdict(default)  # used only under an LFU policy
         self._mask = _WHOLE_HASH
         self._words_limit = 0
 

@@ -54,8 +54,9 @@ class Channel:
 
     def take(self, size: int) -> bytes:
         """Remove and return up to ``size`` bytes of output."""
-        data = bytes(self.output[:size])
-        del self.output[:size]
+        output = self.output
+        data = bytes(output if len(output) <= size else output[:size])
+        del output[:size]
         return data
 
     def deliver(self, data: bytes | None) -> None:

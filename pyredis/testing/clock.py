@@ -36,7 +36,7 @@ class MovableClock:
 
     def now_ms(self) -> int:
         """Return the wall clock time in Unix milliseconds."""
-        return self.now_us() // 1000
+        return (int(time.time() * 1e6 + 0.5) + self.wall_offset_us) // 1000
 
     def now_us(self) -> int:
         """Return the wall clock time in Unix microseconds."""

@@ -59,19 +59,26 @@ class SyncTransport(_Connection):
             return super()._connect()  # type: ignore[misc]
         return MemorySocket(self._open_channel(node), self._explain_eof, self.socket_timeout)
 
+    def connect(self, *args: Any, **kwargs: Any) -> None:
+        """Connect if necessary. A pool calls this before every command."""
+        if self._sock is None:
+            super().connect(*args, **kwargs)  # type: ignore[misc]
+
     def can_read(self, timeout: float | None = 0) -> bool:
         """Return whether a reply can be read within ``timeout`` seconds."""
         if self._sock is None:
             self.connect()
-        sock = self._sock
-        hiredis = getattr(self._parser, "_reader", None)
-        if hiredis is not None and isinstance(sock, MemorySocket):
-            # The library's own check would poll a file descriptor, which this socket lacks.
-            if hiredis.has_data():
-                return True
-            if not sock.wait_readable(timeout):
-                return False
-            return bool(self._parser.read_from_socket())  # raises at EOF
+        sock, parser = self._sock, self._parser
+        if isinstance(sock, MemorySocket):
+            # With hiredis, the library would poll a file descriptor, which this socket lacks.
+            if (hiredis := getattr(parser, "_reader", None)) is not None:
+                return bool(
+                    hiredis.has_data()
+                    or (sock.wait_readable(timeout) and parser.read_from_socket())  # raises at EOF
+                )
+            buffer = getattr(parser, "_buffer", None)
+            if buffer is not None and not (buffer.unread_bytes() or sock.wait_readable(timeout)):
+                return False  # the usual case, which costs the library an exception
         return bool(super().can_read(timeout))  # type: ignore[misc]
 
 
@@ -89,6 +96,15 @@ class AsyncTransport(_Connection):
         else:
             stream = MemoryStream(self._open_channel(node), self._explain_eof, self.yields)
             self._reader = self._writer = stream
+
+    async def can_read_destructive(self) -> bool:
+        """Return whether there is unread input. Older pools call this before every command."""
+        stream, hiredis = self._reader, getattr(self._parser, "_reader", None)
+        if isinstance(stream, MemoryStream) and hiredis is not None:
+            # The library would suspend here while it holds the pool's lock. A second task would
+            # then wait for that lock, which binds the lock to the current event loop.
+            return bool(hiredis.has_data() or stream.at_eof() or stream._buffer)
+        return bool(await super().can_read_destructive())  # type: ignore[misc]
 
     def __del__(self) -> None:
         # The library warns about an unclosed socket, but a channel holds no system resource.
@@ -125,6 +141,8 @@ class ByPort(_Connection):
 class ToFakeServer(_Connection):
     """Connects to a ``FakeServer``, and accepts the arguments of fakeredis' connections."""
 
+    username: Any
+    password: Any
     credential_provider: Any
 
     def __init__(
@@ -151,34 +169,23 @@ class ToFakeServer(_Connection):
             if not connected:
                 server.connected = False
         self.server = server
-        if self.credential_provider is None and (self.username or self.password):
-            self.credential_provider = _CredentialsIfNeeded(server, self.username, self.password)
+        self._credentials = self.username, self.password, self.credential_provider
 
     def _node(self) -> InProcessNode:
         self._explain_eof()
-        return self.server.started_node()
+        node = self.server.started_node()
+        if any(self._credentials):
+            # Programs pass their production credentials in tests, and fakeredis accepts them. So
+            # the handshake omits them while the server has neither users nor a password.
+            acl = node.parts.acl
+            is_needed = not acl.open or len(acl.users) > 1
+            credentials = self._credentials if is_needed else (None, None, None)
+            self.username, self.password, self.credential_provider = credentials
+        return node
 
     def _explain_eof(self) -> None:
         if not self.server.connected:
             raise self.library_error(_EMULATED_ERROR)
-
-
-class _CredentialsIfNeeded:
-    """A credential provider that skips authentication while the server has no users or password.
-
-    Programs pass their production credentials in tests, and fakeredis accepts them.
-    """
-
-    def __init__(self, server: FakeServer, username: str | None, password: str | None) -> None:
-        self._server = server
-        self._credentials = (username, password or "") if username else (password,)
-
-    def get_credentials(self) -> tuple[str | None, ...]:
-        acl = self._server.started_node().parts.acl
-        return () if acl.open and len(acl.users) == 1 else self._credentials
-
-    async def get_credentials_async(self) -> tuple[str | None, ...]:
-        return self.get_credentials()
 
 
 class FakeClient:
@@ -232,6 +239,10 @@ class FakeClient:
             server.connected = False
         options.setdefault("socket_timeout", None)
         options.setdefault("retry", None)
+        if "maint_notifications_config" in names:
+            # A FakeServer never announces maintenance, and subscribing to it is a third of the
+            # cost of a connection.
+            options.setdefault("maint_notifications_config", _no_maintenance_notifications())
         extra = {"server": server, "version": version, "server_type": server_type}
         if not connected and server is None:
             extra["connected"] = False
@@ -281,6 +292,10 @@ def _default_driver_info(library_client: type, options: dict[str, Any]) -> dict[
     if "lib_name" in options or "lib_version" in options:
         return {}
     return {"driver_info": copy.deepcopy(_driver_info(library_client.__module__.split(".")[0]))}
+
+
+def _no_maintenance_notifications() -> Any:
+    return sys.modules["redis.maint_notifications"].MaintNotificationsConfig(enabled=False)
 
 
 @functools.cache

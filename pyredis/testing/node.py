@@ -26,6 +26,7 @@ from pyredis.assembly import (
 )
 from pyredis.config.config import Config, encode
 from pyredis.config.file import CommandLine, FatalConfigError
+from pyredis.engine.batch import serve
 from pyredis.inmemory.children import InlineChildren
 from pyredis.inmemory.disk import SimDisk
 from pyredis.inmemory.files import MemoryFiles
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
     from pyredis.testing.runtime import Runtime
 
 HOST: Final = "127.0.0.1"
-CONFIG_PATH: Final = "/etc/redis.conf"
+CONFIG_PATH: Final = "/redis.conf"
 _LOG_LINES: Final = 200
 _LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
 
@@ -125,7 +126,10 @@ class InProcessNode:
             config_path=CONFIG_PATH,
         )
         try:
-            load_config(kind, config, self.files, CommandLine(path=CONFIG_PATH))
+            if self.files.find(CONFIG_PATH):
+                load_config(kind, config, self.files, CommandLine(path=CONFIG_PATH))
+            else:
+                kind.set_defaults(config)
             self.parts = build_node(kind, config, ports)
             engine = self.engine = self.parts.engine
             engine.poll_clients = lambda: self._serve_while_busy(engine)
@@ -182,7 +186,8 @@ class InProcessNode:
     def _install(self) -> None:
         self.disk = SimDisk()
         self.files = MemoryFiles()
-        self.files.install(CONFIG_PATH, encode(self.config_text))
+        if self.config_text:  # writing and reading an empty file would take a fifth of the start
+            self.files.install(CONFIG_PATH, encode(self.config_text))
         for path, content in self.initial_files.items():
             self.files.install(path, content)
         self._is_installed = True
@@ -238,14 +243,15 @@ class InProcessNode:
         engine.stats.reads += 1
         engine.stats.input_bytes += len(data)
         try:
-            engine.feed(session, data)
-        except Exception:
-            engine.jobs.on_failure(session, "serving a client")
+            serve(engine, ((session, data),), self._on_failure)
         except BaseException:
             # Ctrl-C or a test's timeout: the reply is incomplete, but other clients can continue.
             engine.running = None
             engine.close(session, "now")
             raise
+
+    def _on_failure(self, session: Session) -> None:
+        self.engine.jobs.on_failure(session, "serving a client")
 
     def disconnect(self, channel: Channel) -> None:
         """Handle a client's closing of its connection. Runs inside a batch."""

@@ -84,13 +84,11 @@ class MemorySocket(_Transport):
 
     def wait_readable(self, timeout_s: float | None) -> bool:
         """Wait until there is data or EOF, and return whether there is."""
-        with self._runtime.lock:
-            return self._runtime.wait(self._channel.is_readable, timeout_s)
-
-    @property
-    def at_eof(self) -> bool:
-        """Whether the server has closed the connection and all its output has been read."""
-        return self._channel.eof and not self._channel.output
+        channel, runtime = self._channel, self._runtime
+        if timeout_s == 0 and not runtime.ready and not channel.node.is_due():
+            return channel.is_readable()  # a pool asks this before every command
+        with runtime.lock:
+            return runtime.wait(channel.is_readable, timeout_s)
 
     def settimeout(self, timeout_s: float | None) -> None:
         """Set the timeout of reads: 0 for non-blocking, None for no timeout."""
