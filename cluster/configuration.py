@@ -17,9 +17,15 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages, slots
 from pyredis.cluster.model.actions import Follow
-from pyredis.cluster.model.nodes import LONG_AGO, Handshake, Health, KnownNode, Peer
+from pyredis.cluster.model.nodes import (
+    BUS_PORT_OFFSET,
+    Handshake,
+    Health,
+    KnownNode,
+    Peer,
+)
 from pyredis.cluster.model.packets import EPOCH_END
-from pyredis.cluster.rules import gossip, health, members
+from pyredis.cluster.rules import epochs, gossip, health, members
 from pyredis.cluster.rules.redirects import client_port, data_address
 
 if TYPE_CHECKING:
@@ -67,7 +73,7 @@ def describe(cluster: Cluster, peer: Peer, is_tls: bool = False, is_file: bool =
     """Return a node's line for CLUSTER NODES (with TLS ports if ``is_tls``), or for the file."""
     shift_ms = cluster.wall_clock_offset_ms()
     node = peer if isinstance(peer, KnownNode) else None
-    pending_ms, pong_ms = peer.ping_pending_since_ms, node.pong_ms if node is not None else LONG_AGO
+    pending_ms, pong_ms = peer.ping_pending_since_ms, node.pong_ms if node is not None else None
     is_connected = peer.is_connected or node is cluster.myself
     primary = node.primary if node is not None else None
     return " ".join(
@@ -77,7 +83,7 @@ def describe(cluster: Cluster, peer: Peer, is_tls: bool = False, is_file: bool =
             ",".join(flags(cluster, peer)),
             "-" if primary is None else primary.id,
             str(0 if pending_ms is None else pending_ms + shift_ms),
-            str(0 if pong_ms == LONG_AGO else pong_ms + shift_ms),
+            str(0 if pong_ms is None else pong_ms + shift_ms),
             str(0 if node is None else node.shard.config_epoch),
             "connected" if is_connected else "disconnected",
             *_slots(cluster, node, is_file),
@@ -148,26 +154,29 @@ def read(cluster: Cluster, text: str) -> None:
     rows = [words for line in text.split("\n") if (words := line.partition("\0")[0].split())]
     rows = [words for words in rows if "handshake" not in _flag_words(words)]  # temporary IDs
     _find_myself(cluster, [words for words in rows if words[0] != "vars"])
+    current_epoch = last_vote_epoch = 0
+    config_epochs: dict[str, int] = {}
     for words in rows:
         try:
-            _read_line(cluster, words)
+            if words[0] == "vars":
+                current_epoch, last_vote_epoch = _read_vars(cluster, words)
+            else:
+                config_epochs[words[0]] = _read_node(cluster, words)
         except (ValueError, KeyError) as error:
-            raise ConfigurationError(f"this line makes no sense: {' '.join(words)}") from error
-    cluster.current_epoch = max(
-        cluster.current_epoch, *(node.config_epoch for node in cluster.nodes.values())
+            raise ConfigurationError(f"invalid line: {' '.join(words)}") from error
+    epochs.restore(cluster, current_epoch, last_vote_epoch, config_epochs)
+
+
+def _read_vars(cluster: Cluster, words: list[str]) -> tuple[int, int]:
+    """Load the handoff from the ``vars`` line, and return ``(currentEpoch, lastVoteEpoch)``."""
+    values = dict(zip(words[1::2], words[2::2], strict=False))
+    if "handoffTarget" in values:
+        promised = slots.parse(values["handoffSlots"].replace(",", " "))
+        cluster.handoff = values["handoffTarget"], promised
+    return (
+        _number(values.get("currentEpoch", "0"), _EPOCH_MAX),
+        _number(values.get("lastVoteEpoch", "0"), _EPOCH_MAX),
     )
-
-
-def _read_line(cluster: Cluster, words: list[str]) -> None:
-    if words[0] == "vars":
-        values = dict(zip(words[1::2], words[2::2], strict=False))
-        cluster.current_epoch = _number(values.get("currentEpoch", "0"), _EPOCH_MAX)
-        cluster.last_vote_epoch = _number(values.get("lastVoteEpoch", "0"), _EPOCH_MAX)
-        if "handoffTarget" in values:
-            promised = slots.parse(values["handoffSlots"].replace(",", " "))
-            cluster.handoff = values["handoffTarget"], promised
-    else:
-        _read_node(cluster, words)
 
 
 def _flag_words(words: list[str]) -> list[str]:
@@ -193,17 +202,18 @@ def _find_myself(cluster: Cluster, rows: list[list[str]]) -> None:
     """Create all nodes, including our own, first: a line may refer to a later one."""
     found = [words[0] for words in rows if "myself" in _flag_words(words)]
     if len(found) != 1:
-        raise ConfigurationError("no node, or several, are marked 'myself'")
+        raise ConfigurationError("exactly one node must be flagged 'myself'")
     del cluster.nodes[cluster.myself.id]
     cluster.myself = KnownNode(found[0])
     for words in rows:
         if not messages.is_id(words[0]):
-            raise ConfigurationError(f"'{words[0]}' is no node id")
+            raise ConfigurationError(f"'{words[0]}' is not a node ID")
         node = cluster.myself if words[0] == found[0] else KnownNode(words[0])
         cluster.nodes[node.id] = node
 
 
-def _read_node(cluster: Cluster, words: list[str]) -> None:
+def _read_node(cluster: Cluster, words: list[str]) -> int:
+    """Load the line of one node, and return its config epoch."""
     node_id, address, flag_words, primary_id, ping, pong, epoch, _link, *rest = words
     int(ping), int(pong)  # validated only: these times mean nothing after a restart
     node = cluster.nodes[node_id]
@@ -211,7 +221,6 @@ def _read_node(cluster: Cluster, words: list[str]) -> None:
     bits = sum(_FLAGS[word] for word in flag_words.split(","))
     node.is_replica = bool(bits & messages.REPLICA)
     node.no_failover = bool(bits & messages.NOFAILOVER)
-    node.config_epoch = _number(epoch, _EPOCH_MAX)
     if bits & messages.NOADDR:
         node.host = ""
     if bits & messages.FAILED and node is not cluster.myself and node.health is Health.OK:
@@ -235,6 +244,7 @@ def _read_node(cluster: Cluster, words: list[str]) -> None:
                 cluster.migrating[slot] = other
     if node is not cluster.myself:
         members.add(cluster, node)
+    return _number(epoch, _EPOCH_MAX)
 
 
 def _read_address(node: KnownNode, text: str, is_tls: bool) -> None:
@@ -247,7 +257,7 @@ def _read_address(node: KnownNode, text: str, is_tls: bool) -> None:
     if found is None:
         raise ValueError(text)
     node.host, node.port = found[1], _number(found[2], _PORT_MAX)
-    node.bus_port = int(found[3] or node.port + members.BUS_PORT_OFFSET)
+    node.bus_port = int(found[3] or node.port + BUS_PORT_OFFSET)
     if node.bus_port > _PORT_MAX:
         raise ValueError(text)
     node.hostname = fields[0] if fields else ""
@@ -276,7 +286,7 @@ def resume(cluster: Cluster) -> None:
         node.health_since_ms = cluster.now_ms
     if myself.primary is not None and myself.primary.host:
         cluster.actions.append(Follow(*data_address(cluster, myself.primary)))
-    cluster.save(is_urgent=True)  # the id must not change any more
+    cluster.save(is_urgent=True)  # the ID must survive a restart
 
 
 def check_data(cluster: Cluster) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from pyredis.cluster.model.events import ClusterDecision
 from pyredis.ports.machine import Action as LinkAction
 from pyredis.ports.machine import Log
 
@@ -17,10 +18,14 @@ OVERFLOW: Final = "cluster-link-sendbuf-limit"
 
 
 class Follow(NamedTuple):
-    """An action: replicate the server at this address; with an empty host, wait for an address."""
+    """An action: replicate the server at this address; ``host`` is empty while it is unknown."""
 
     host: str
     port: int
+
+
+AWAIT_ADDRESS: Final = Follow("", 0)
+"""An action: stay a replica, but connect to no server until the primary's address is known."""
 
 
 class Lead(NamedTuple):
@@ -81,6 +86,7 @@ class RoutesChanged(NamedTuple):
 Action = (
     LinkAction
     | Log
+    | ClusterDecision
     | Follow
     | Lead
     | PauseWrites

@@ -1,7 +1,7 @@
 """The state of a failover in progress.
 
-The rules for an ``Election`` are in ``election.py``, and those for a ``ManualFailover`` (a manual
-failover) in ``manual_failover.py``.
+The rules for an ``Election`` are in ``rules/election.py``, those for a ``ManualFailover`` in
+``rules/manual_failover.py``, and those for a ``Stall`` in ``rules/availability.py``.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 class Election:
     """A replica's attempts to be elected, kept until its primary recovers or is replaced."""
 
-    def __init__(self, primary: KnownNode | None = None) -> None:
-        self.primary = primary  # the primary to replace; None if there is no election
-        self.started_ms = 0
-        self.jitter = 0.0  # jitter, from 0 to 1
-        self.epoch = 0  # the epoch of the current vote request; 0 before the first
-        self.requested_ms = 0
-        self.resent_ms = 0  # when the request was last repeated to silent voters
+    def __init__(self, primary: KnownNode, now_ms: int, jitter: float) -> None:
+        self.primary = primary  # the primary to replace
+        self.scheduled_ms = now_ms  # the election delay counts from here
+        self.jitter = jitter  # from 0 to 1; drawn again for each attempt
         self.attempts = 0
+        self.epoch: int | None = None  # of the current attempt; None during the election delay
+        self.requested_ms = now_ms  # when the current attempt began
+        self.resent_ms = now_ms  # when its request was last sent to silent voters
         self.votes: dict[int, set[str]] = {}  # epoch -> voter IDs; late votes still count
 
 
@@ -57,10 +57,8 @@ class ManualFailover:
         self.peer: KnownNode | None = None  # our primary or our replica
         self.since_ms = 0
         self.last_attempt_ms = 0
-        self.offset = -1  # the paused primary's final replication offset
-        self.postponed: KnownNode | None = (
-            None  # a replica whose request waits for a slot handoff to end
-        )
+        self.offset: int | None = None  # the paused primary's final replication offset
+        self.postponed: KnownNode | None = None  # a replica that waits for a slot handoff to end
 
     @property
     def is_electing(self) -> bool:
@@ -82,9 +80,7 @@ class ManualFailover:
 
 
 class Stall(NamedTuple):
-    """A suspension of this primary's process that was long enough for a failover
-    (``availability.py``).
-    """
+    """A suspension of this primary's process that was long enough for a failover."""
 
     resumed_ms: int
     current_epoch: int  # before the stall

@@ -73,6 +73,11 @@ class Header(NamedTuple):
     flags: int
     is_ok: bool  # the cluster's state as the node sees it
 
+    @property
+    def is_replica(self) -> bool:
+        """Whether the sender names a primary. As in Redis, this decides, not ``flags``."""
+        return bool(self.primary_id)
+
 
 class Gossip(NamedTuple):
     """A gossip entry: the sender's view of another node. Strings are decoded only on demand."""

@@ -6,6 +6,8 @@ node ID is known, and a ``KnownNode`` afterwards.
 ``ping_pending_since_ms`` corresponds to ``ping-sent`` in CLUSTER NODES: the time of the oldest
 unanswered PING, or of the loss of the link if that came first. One ``cluster-node-timeout`` later
 the node is flagged PFAIL (``health.py``). *Voters* are the primaries that own slots.
+
+Times are on the monotonic clock, and None if the event has not happened.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-LONG_AGO: Final = -(1 << 62)
+BUS_PORT_OFFSET: Final = 10_000  # the default bus port is the client port plus this
 
 
 class Health(Enum):
@@ -41,8 +43,8 @@ class Peer:
         self.port = port  # the client port; the TLS port with tls-cluster
         self.bus_port = bus_port
         self.link: Link | None = None  # our outbound link
-        self.link_lost_ms = LONG_AGO  # when the link was lost; the reconnect backoff starts here
-        self.last_attempt_ms = LONG_AGO  # the last connection attempt
+        self.link_lost_ms: int | None = None  # the start of the reconnect backoff
+        self.last_attempt_ms: int | None = None  # the last connection attempt
         self.ping_pending_since_ms: int | None = None  # since when a PONG is outstanding
         self.due_ms = 0  # the next deadline of its rules: see timers.py
 
@@ -50,6 +52,14 @@ class Peer:
     def is_connected(self) -> bool:
         """Whether our outbound link is open."""
         return self.link is not None and self.link.is_open
+
+    def reset_backoff(self, now_ms: int) -> None:
+        """Allow the next connection attempt at once, and start the backoff anew."""
+        self.link_lost_ms, self.last_attempt_ms = now_ms, None
+
+    def silent_since_ms(self) -> int | None:
+        """Return since when the peer has been silent with a PING pending; None if none is."""
+        return self.ping_pending_since_ms
 
 
 class Handshake(Peer):
@@ -61,13 +71,14 @@ class Handshake(Peer):
         super().__init__(node_id, host, port, bus_port)
         self.end_ms = end_ms  # when the handshake times out
         self.sends_meet = sends_meet  # send MEET instead of PING, so that the peer adds us
-        self.last_ping_ms = LONG_AGO
+        self.last_ping_ms: int | None = None
 
 
 class KnownNode(Peer):
     """A member of the cluster."""
 
     def __init__(self, node_id: str, host: str = "", port: int = 0, bus_port: int = 0) -> None:
+        # Identity and address (members.py, heartbeats.py)
         super().__init__(node_id, host, port, bus_port)
         self.raw_id = node_id.encode("latin-1")
         self.other_port = 0  # the plaintext client port with tls-cluster, otherwise the TLS port
@@ -75,42 +86,62 @@ class KnownNode(Peer):
         self.uses_hostname = False  # the next connection attempt uses the host name
         self.human_name = ""
         self.shard_id = ""
-        # Its role
+
+        # Role (roles.py)
         self.is_replica = False
-        self.primary: KnownNode | None = (
-            None  # None for a primary, and for a replica of an unknown node
-        )
-        self.had_replicas = False  # a possible target of replica migration: see spares.py
+        self.primary: KnownNode | None = None  # also None for a replica of an unknown node
         self.no_failover = False  # the nofailover flag
+        self.demotion_seen_ms: int | None = None  # since when this slot owner says it is a replica
+
+        # Epochs (written only by epochs.py)
         self.config_epoch = 0
+        self.current_epoch = 0  # the largest that it has sent
+
+        # Slots (claims.py; ``slots`` is written only by table.py)
         self.slots = 0  # what it owns in our view
-        self._rendered: dict[object, tuple[int, Any]] = {}  # by function: slots, result
         self.released = 0  # those of its slots that its own header no longer claims
-        self.imported_slots = 0  # slots that we have just imported from it: see claims.py
-        self.imported_ms = LONG_AGO  # when the last of them came
-        self.current_epoch = 0  # the largest epoch that it has sent
-        self.offset = 0
-        self.offset_ms = LONG_AGO  # when that replication offset was received
-        # Its messages
-        self.header: Header | None = None
-        self.checked_version = -1  # the version of our view that its last profile agreed with
-        self.demotion_seen_ms: int | None = (
-            None  # since when it owns slots but claims to be a replica
-        )
-        self.supports_extensions = False
-        self.is_pyredis: bool | None = None  # None until a message from the node has arrived
-        self.extensions: tuple[Extension, ...] = ()  # the last that it sent
+        self.imported_slots = 0  # slots that we have just imported from it
+        self.imported_ms: int | None = None  # when the last of them was imported
+        self._rendered: dict[object, tuple[int, Any]] = {}  # by function: slots, result
+
+        # Its latest messages (dispatch.py, heartbeats.py)
         self.inbound: Link | None = None  # its link to us
-        # Its health
-        self.pong_ms = LONG_AGO  # its last PONG, to us or according to gossip
-        self.last_message_ms = LONG_AGO  # its last message of any type
+        self.header: Header | None = None
+        self.checked_version: int | None = None  # the version of our view that it agreed with
+        self.offset = 0  # its replication offset
+        self.offset_ms: int | None = None  # when that was received
+        self.supports_extensions = False
+        self.extensions: tuple[Extension, ...] = ()
+        self.is_pyredis: bool | None = None  # None until a message from the node has arrived
+        self.pong_ms: int | None = None  # its last PONG, to us or according to gossip
+        self.last_message_ms: int | None = None  # its last message of any type
+
+        # Failure detection (health.py, inquiry.py)
         self.health = Health.OK
         self.health_since_ms = 0
-        self.polled_ms = 0  # when we last asked others about it
-        self.failure_reports: dict[str, int] = {}  # failure reports: voter ID -> time received
+        self.failure_reports: dict[str, int] = {}  # voter ID -> time received
+        self.polled_ms: int | None = None  # when we last asked voters about it
+
+        # Our last vote for one of its replicas (votes.py, rule 4)
+        self.voted_replica_id: str | None = None
+        self.voted_ms: int | None = None  # None if that vote does not bar the other replicas
+
+        # Replica migration (replica_migration.py)
+        self.had_replicas = False
         self.orphaned_ms: int | None = None  # since when it lacks a replica that we could be
-        self.voted_ms = LONG_AGO  # when we last voted for a replica of this primary, and for whom
-        self.voted_for = ""
+
+    def silent_since_ms(self) -> int | None:
+        """Return since when the node has been silent with a PING pending; None if none is.
+
+        Any message ends the silence, because a PONG can be stuck behind heavy Pub/Sub traffic.
+        """
+        if self.ping_pending_since_ms is None or self.last_message_ms is None:
+            return self.ping_pending_since_ms
+        return max(self.ping_pending_since_ms, self.last_message_ms)
+
+    def has_answered_since(self, since_ms: int) -> bool:
+        """Return whether its last PONG is from ``since_ms`` or later."""
+        return self.pong_ms is not None and self.pong_ms >= since_ms
 
     def rename(self, node_id: str) -> None:
         """Change the node ID, for CLUSTER RESET HARD."""

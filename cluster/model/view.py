@@ -9,12 +9,14 @@ values derived from them can be cached.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable
 from random import Random
 from typing import TYPE_CHECKING, Protocol
 
 from pyredis.cluster.model.actions import Action, RoutesChanged
 from pyredis.cluster.model.bus import Bus
+from pyredis.cluster.model.events import ClusterDecision
 from pyredis.cluster.model.failover import Election, ManualFailover, Stall
 from pyredis.cluster.model.messages import (
     EXT_DATA,
@@ -28,10 +30,9 @@ from pyredis.cluster.model.messages import (
     Header,
     Message,
 )
-from pyredis.cluster.model.nodes import LONG_AGO, Handshake, KnownNode, Peer
+from pyredis.cluster.model.nodes import BUS_PORT_OFFSET, Handshake, KnownNode, Peer
 from pyredis.cluster.model.table import SlotTable
 from pyredis.cluster.model.timers import TimerHeap
-from pyredis.cluster.rules.members import BUS_PORT_OFFSET
 from pyredis.ports.machine import Log
 from pyredis.timers import NEVER
 
@@ -97,61 +98,79 @@ class Cluster:
         node_id: str = "",
         shard_id: str = "",
     ) -> None:
+        # Inputs and outputs of a step (machine.py)
         self.settings = settings
         self.rng = rng
         self.server = server
         self.now_ms = 0  # the time of the current step, on the monotonic clock
         self.actions: list[Action] = []
         self.bus = Bus(self.actions)
-        self.timers = TimerHeap()
+
+        # Membership (members.py)
         self.myself = KnownNode(node_id or self.new_id())
         self.myself.shard_id = shard_id or self.new_id()
         self.nodes: dict[str, KnownNode] = {self.myself.id: self.myself}
         self.handshakes: dict[str, Handshake] = {}
         self.forgotten: dict[str, int] = {}  # banned node ID -> end of the ban
-        self.table = SlotTable()
-        self.migrating: dict[int, KnownNode] = {}  # MIGRATING slot -> target
-        self.importing: dict[int, KnownNode] = {}  # IMPORTING slot -> source
-        # On a replica: slots that its shard has lost, but whose keys its primary has not deleted
-        # yet.
-        self.lost_slots = 0
-        self.secret = b""  # the password for internal connections to this node: internal.py
-        self.unconfirmed_slots = 0  # slots that our shard has lost only by an UPDATE: see claims.py
-        self.unconfirmed_epoch = 0  # our config epoch when the first of them was lost
-        self.withheld_slots = 0  # slots of ours that we do not claim yet: see claims.withhold
-        self.withheld_ms = 0  # when the last of them was added
-        self.paused_slots = 0  # our slots whose writes are paused for a handoff to another node
-        # The handoff in progress, saved in nodes.conf: the target's ID, and the slots it may claim.
-        self.handoff: tuple[str, int] | None = None
-        self.current_epoch = 0  # currentEpoch: the largest election number seen
-        self.last_vote_epoch = 0  # lastVoteEpoch: the epoch of our last vote
-        self.voted_for = ""  # the ID of the node that got that vote
-        self.last_refusal = ""
-        self.vote_history: list[str] = []  # the last votes, for CLUSTER WHY
-        self.is_ok = False  # whether clients are served: see state.py
-        self.started_ms = 0
-        self.answered_ms = NEVER  # when a majority of the voters had first answered after the start
-        self.is_minority = False  # whether a majority of the voters is unreachable
-        self.minority_ms = LONG_AGO  # when this node last left a minority partition
-        self.stale_until_ms = LONG_AGO  # after a process stall, FAIL is not set before this time
-        self.stall: Stall | None = None  # set while writes wait after a process stall: see state.py
-        self.election = Election()
-        self.manual_failover = ManualFailover()
-        self.pfail_nodes: list[KnownNode] = []  # the nodes flagged PFAIL
-        self.fail_nodes: list[KnownNode] = []  # the nodes flagged FAIL
-        self.new_members: dict[
-            KnownNode, int
-        ] = {}  # new node -> how many more times gossip names it first
-        self.gossip_queue: list[KnownNode] = []  # the nodes to gossip about next, round-robin
+
+        # Heartbeats and gossip (heartbeats.py, gossip.py)
         self.next_random_ping_ms = 0
         self.phase_ms = rng.randrange(1000)  # so that not all nodes ping in the same instant
         self.announced: Header | None = None  # the header that we last broadcast
+        self.new_members: dict[KnownNode, int] = {}  # how many more times gossip names each first
+        self.gossip_queue: list[KnownNode] = []  # the nodes to gossip about next, round-robin
+
+        # Failure detection (health.py)
+        self.pfail_nodes: list[KnownNode] = []
+        self.fail_nodes: list[KnownNode] = []
+
+        # Epochs (written only by epochs.py)
+        self.current_epoch = 0  # currentEpoch: the largest election number seen
+        self.last_vote_epoch = 0  # lastVoteEpoch: the epoch of our last vote
+        self.voted_for: str | None = None  # the ID of the node that got it; not kept on disk
+
+        # Elections (votes.py, election.py, manual_failover.py)
+        self.election: Election | None = None  # our own candidacy
+        self.manual_failover = ManualFailover()
+        self.vote_history: deque[ClusterDecision] = deque(maxlen=VOTE_HISTORY_MAX)  # CLUSTER WHY
+        self.last_refusal: str | None = None  # the last one that was logged
+
+        # Slot ownership (claims.py; owners change only through ``assign``)
+        self.table = SlotTable()
+        self.unconfirmed_slots = 0  # slots that our shard has lost only according to an UPDATE
+        self.unconfirmed_epoch = 0  # our config epoch when the first of them was lost
+        self.lost_slots = 0  # on a replica: slots whose keys its primary has yet to delete
+
+        # Claims that are not announced yet (withholding.py)
+        self.withheld_slots = 0
+        self.withheld_ms = 0  # when the last of them was added
+
+        # Slot migration, key by key (open_slots.py) and atomic (server/migration/)
+        self.migrating: dict[int, KnownNode] = {}  # MIGRATING slot -> target
+        self.importing: dict[int, KnownNode] = {}  # IMPORTING slot -> source
+        self.paused_slots = 0  # our slots whose writes are paused for a handoff to another node
+        self.handoff: tuple[str, int] | None = None  # the target's ID, and the slots it may claim
+        self.secret = b""  # the password for internal connections to this node (internal.py)
+
+        # Whether clients are served (availability.py)
+        self.is_ok = False  # cluster_state
+        self.started_ms = 0
+        self.start_delay_end_ms = NEVER  # set once a majority of the voters has answered
+        self.is_minority = False  # whether a majority of the voters is unreachable
+        self.rejoined_ms: int | None = None  # when this node last left a minority partition
+        self.stall: Stall | None = None  # set while writes wait after a process stall
+        self.stale_until_ms: int | None = None  # see ``is_stale``
+
+        # Timers (cron.py)
+        self.timers = TimerHeap()  # of the rules for each peer
+        self.due_ms = 0  # the earliest deadline of the cluster-wide rules
+        self.is_awake = True  # whether these must run before this step ends
+
+        # Change tracking, and writes of nodes.conf (``changed`` and ``save``)
         self.version = 0
-        self.is_awake = True  # whether the rules must run before this step ends
-        self.due_ms = 0  # the earliest deadline of the rules
         self.save_at_ms = NEVER
-        self.sync_at_ms = NEVER  # when to fsync an unsynced write of nodes.conf
-        self.must_sync = False  # whether the next write of nodes.conf needs an fsync
+        self.sync_at_ms = NEVER  # when to fsync an unsynced write
+        self.must_sync = False  # whether the next write needs an fsync
         self.after_save: dict[int, Send] = {}  # link -> vote to send once it is on disk
         self._header: tuple[int, Header] | None = None
 
@@ -166,13 +185,22 @@ class Cluster:
         """How long a node may leave a PING unanswered: ``cluster-node-timeout``, with a floor."""
         return max(self.settings.cluster_node_timeout, NODE_TIMEOUT_MIN_MS)
 
+    @property
+    def is_stale(self) -> bool:
+        """Whether a process stall ended less than a node timeout ago, so flags may be outdated."""
+        return self.stale_until_ms is not None and self.now_ms < self.stale_until_ms
+
+    def stale_deadline(self) -> int:
+        """Return when ``is_stale`` becomes false; ``NEVER`` if it is false now."""
+        return self.stale_until_ms if self.stale_until_ms is not None and self.is_stale else NEVER
+
     def wake(self) -> None:
         """Make the cluster-wide rules run before this step ends."""
         self.is_awake = True
 
     def wake_for(self, peer: Peer) -> None:
         """Make the rules for ``peer`` run before this step ends."""
-        self.timers.put(0, peer)
+        self.timers.wake(peer)
 
     def wall_clock_offset_ms(self) -> int:
         """Return the offset that converts a monotonic time to wall-clock time."""
@@ -234,7 +262,7 @@ class Cluster:
     # Membership
 
     def voters(self) -> list[KnownNode]:
-        """Return the primaries that own slots, reachable or not. Majorities are counted of them."""
+        """Return the primaries that own slots, reachable or not: the electorate."""
         return self.table.holders
 
     def replicas(self, primary: KnownNode) -> list[KnownNode]:
@@ -247,10 +275,9 @@ class Cluster:
         """Write a line to the log."""
         self.actions.append(Log(level, text))
 
-    def record(self, text: str) -> None:
-        """Add a line to the vote history that CLUSTER WHY shows."""
-        self.vote_history.append(text)
-        del self.vote_history[:-VOTE_HISTORY_MAX]
+    def emit(self, decision: ClusterDecision) -> None:
+        """Report a rule's decision to the observers, and to the log if it has a level."""
+        self.actions.append(decision)
 
     def message(self, kind: int, body: Body = None, message_flags: int = 0) -> Message:
         """Build a bus message of type ``kind`` with our header and the flags ``message_flags``."""

@@ -27,6 +27,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.actions import DeferWrites
+from pyredis.cluster.model.events import ClusterStateChanged, DownReason
 from pyredis.cluster.model.slots import ALL
 from pyredis.cluster.rules.health import has_majority, reachable_voters
 from pyredis.quorum import majority
@@ -40,36 +41,43 @@ REJOIN_MIN_MS: Final = 500
 REJOIN_MAX_MS: Final = 5000
 
 
-def why_down(cluster: Cluster) -> str | None:
+def why_down(cluster: Cluster) -> DownReason | None:
     """Return why the cluster state must be ``fail``, or None if it may be ``ok``."""
+    # The majority may be electing a replica in our place, which would discard our writes.
     if not has_majority(cluster):
-        count = len(cluster.voters())
-        return (
-            f"{reachable_voters(cluster)} of {count} voters are alive, {majority(count)} are needed"
-        )
+        return DownReason.NO_MAJORITY
     if cluster.settings.cluster_require_full_coverage:
-        missing = ALL & ~cluster.table.owned
-        if missing:
-            return f"{missing.bit_count()} slots have no owner"
-        failed = [node.id for node in cluster.fail_nodes if node.is_voter]
-        if failed:
-            return f"the owners of some slots have failed: {', '.join(failed)}"
+        if cluster.table.owned != ALL:
+            return DownReason.UNASSIGNED_SLOTS
+        if any(node.is_voter for node in cluster.fail_nodes):
+            return DownReason.FAILED_OWNER
     return None
 
 
 def ready_ms(cluster: Cluster) -> int:
-    """Return the time at which the start delay and the rejoin delay are over; 0 on a replica."""
-    if cluster.myself.is_replica:
-        return 0
-    rejoin_ms = max(REJOIN_MIN_MS, min(REJOIN_MAX_MS, cluster.node_timeout_ms))
-    answered_ms = min(NEVER, cluster.answered_ms + REJOIN_MIN_MS)
-    return max(cluster.started_ms + START_MS, answered_ms, cluster.minority_ms + rejoin_ms)
+    """Return the time at which the start delay and the rejoin delay are over."""
+    if cluster.myself.is_replica:  # it accepts no writes, so it has none to lose
+        return cluster.now_ms
+    if cluster.rejoined_ms is None:
+        return cluster.start_delay_end_ms
+    delay_ms = max(REJOIN_MIN_MS, min(REJOIN_MAX_MS, cluster.node_timeout_ms))
+    return max(cluster.start_delay_end_ms, cluster.rejoined_ms + delay_ms)
+
+
+def skip_rejoin_delay(cluster: Cluster) -> None:
+    """End the start delay and the rejoin delay now, because this node has just been elected."""
+    cluster.start_delay_end_ms, cluster.rejoined_ms = cluster.now_ms, None
+
+
+def awaits_answers(cluster: Cluster) -> bool:
+    """Return whether this node waits for the PONGs of a majority, after its start or a stall."""
+    return cluster.start_delay_end_ms == NEVER or cluster.stall is not None
 
 
 def _has_answers(cluster: Cluster, since_ms: int) -> bool:
     """Return whether a majority of the voters has answered since ``since_ms``, or none exist."""
     voters = cluster.voters()
-    answers = sum(node is cluster.myself or node.pong_ms >= since_ms for node in voters)
+    answers = sum(node is cluster.myself or node.has_answered_since(since_ms) for node in voters)
     return not voters or answers >= majority(len(voters))
 
 
@@ -84,8 +92,8 @@ def end_stall(cluster: Cluster) -> int:
     # A FAIL about us or a new epoch suggests an election, which only our own replicas can win.
     is_in_doubt = stall.is_failed or stall.current_epoch != cluster.current_epoch
     if is_in_doubt and myself.is_voter and cluster.replicas(myself):
-        cluster.minority_ms = cluster.now_ms
-        _become(cluster, is_ok=False)
+        cluster.rejoined_ms = cluster.now_ms
+        _set_state(cluster, DownReason.STALL)
     cluster.stall = None
     cluster.actions.append(DeferWrites(False))
     return NEVER
@@ -94,25 +102,28 @@ def end_stall(cluster: Cluster) -> int:
 def update(cluster: Cluster) -> int:
     """Switch the state to ``fail`` at once, or to ``ok`` after the delays. Return the deadline."""
     reason = why_down(cluster)
-    if cluster.answered_ms == NEVER and _has_answers(cluster, cluster.started_ms):
-        cluster.answered_ms = cluster.now_ms
+    if cluster.start_delay_end_ms == NEVER and _has_answers(cluster, cluster.started_ms):
+        # Allow time for the UPDATE that follows a PONG if this node has been replaced.
+        answered_ms = cluster.now_ms + REJOIN_MIN_MS
+        cluster.start_delay_end_ms = max(cluster.started_ms + START_MS, answered_ms)
     if cluster.voters() and not has_majority(cluster):
         cluster.is_minority = True
     elif cluster.is_minority:
         cluster.is_minority = False
-        cluster.minority_ms = cluster.now_ms
+        cluster.rejoined_ms = cluster.now_ms
     if (reason is None) == cluster.is_ok:
         return NEVER
     if reason is None and cluster.now_ms < ready_ms(cluster):
         return ready_ms(cluster)
-    _become(cluster, is_ok=reason is None)
+    _set_state(cluster, reason)
     return NEVER
 
 
-def _become(cluster: Cluster, is_ok: bool) -> None:
-    if is_ok != cluster.is_ok:
-        cluster.is_ok = is_ok
+def _set_state(cluster: Cluster, reason: DownReason | None) -> None:
+    """Set the cluster state to ``fail`` for ``reason``, or to ``ok`` if that is None."""
+    if cluster.is_ok != (reason is None):
+        cluster.is_ok = reason is None
         cluster.version += 1
         cluster.wake()
         cluster.notify_routes()
-        cluster.log("warning", "Cluster state changed: " + ("ok" if is_ok else "fail"))
+        cluster.emit(ClusterStateChanged(reason, reachable_voters(cluster), len(cluster.voters())))

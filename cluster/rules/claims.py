@@ -23,24 +23,50 @@ which can pair a new epoch with an old set of slots. It changes the routing at o
 stay *unconfirmed*, and their keys stay, until the named primary sends its own claim. If that lacks
 the slots, we take them back. The slots in a replica's header are never treated as a claim.
 
+``winning_slots`` is the rule itself; the rest of this module applies its result.
+
 Redis: ``clusterUpdateSlotsConfigWith``. Specification: "Hash slots configuration propagation".
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from pyredis.cluster.model import messages, slots
 from pyredis.cluster.model.actions import DropKeys
+from pyredis.cluster.model.events import ClaimLost, ClaimReason, ClaimWon, RoleReason
 from pyredis.cluster.rules import epochs, heartbeats, open_slots, roles
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
 
-WITHHOLD_MIN_MS: Final = 250
-WITHHOLD_MS: Final = 2000
+
+def winning_slots(cluster: Cluster, claimant: KnownNode, config_epoch: int, wanted: int) -> int:
+    """Return those of the ``wanted`` slots that a claim with ``config_epoch`` wins."""
+
+    def report(
+        event: type[ClaimWon | ClaimLost], part: int, reason: ClaimReason, owner: KnownNode | None
+    ) -> None:
+        if part:
+            rival = (None, None) if owner is None else (owner.id, owner.config_epoch)
+            cluster.emit(event(claimant.id, config_epoch, slots.describe(part), reason, *rival))
+
+    # Rule 1: the first claim to an unassigned slot wins.
+    won = wanted & ~cluster.table.owned
+    report(ClaimWon, won, ClaimReason.UNASSIGNED, None)
+    for owner in cluster.voters():
+        contested = owner.slots & wanted
+        if config_epoch > owner.config_epoch:
+            # Rule 2: a larger config epoch comes from a later failover or migration.
+            won |= contested
+            report(ClaimWon, contested, ClaimReason.LARGER_EPOCH, owner)
+        elif contested:
+            # Rule 3: an equal or smaller one gets only the slots that the owner has released.
+            won |= contested & owner.released
+            report(ClaimWon, contested & owner.released, ClaimReason.RELEASED, owner)
+            report(ClaimLost, contested & ~owner.released, ClaimReason.EPOCH_NOT_LARGER, owner)
+    return won
 
 
 def on_header(cluster: Cluster, sender: KnownNode, header: messages.Header) -> bool:
@@ -51,13 +77,11 @@ def on_header(cluster: Cluster, sender: KnownNode, header: messages.Header) -> b
     if not roles.apply_role(cluster, sender, header):
         return False
     if sender is cluster.myself.primary:
-        cluster.lost_slots &= header.slots
+        cluster.lost_slots &= header.slots  # it has noticed the other losses, and deletes the keys
     if cluster.withheld_slots:
         cluster.wake()
-    if not sender.is_replica:
-        if header.config_epoch > sender.config_epoch:
-            sender.config_epoch = header.config_epoch
-            cluster.changed()
+    if not sender.is_replica:  # a replica only repeats its primary's claim, maybe an old one
+        epochs.observe_config_epoch(cluster, sender, header.config_epoch)
         if header.config_epoch < cluster.myself.config_epoch:
             # No delayed header can beat our claim now. A later claim is deliberate, and outbidding
             # it would make both nodes raise their epochs in turn.
@@ -81,6 +105,7 @@ def _apply(cluster: Cluster, claimant: KnownNode, config_epoch: int, claimed: in
     myself, shard = cluster.myself, cluster.myself.shard
     if claimant is myself:
         return
+    # A released slot keeps its owner until another node claims it, or the cluster would be down.
     released = claimant.slots & ~claimed
     if config_epoch >= claimant.config_epoch and released != claimant.released:
         claimant.released = released
@@ -88,33 +113,39 @@ def _apply(cluster: Cluster, claimant: KnownNode, config_epoch: int, claimed: in
     wanted = claimed & ~claimant.slots
     if not wanted:
         return
-    # Differs from Redis: the source of a slot that we have just imported may still claim it in a
-    # delayed message, with an epoch that it took for another reason. Accepting that would delete
-    # the only copy of the keys. So we outbid it with a larger epoch, until the source has released
-    # the slot and for one node timeout at most.
-    if wanted & _just_imported(cluster, claimant) and config_epoch > myself.config_epoch:
-        if epochs.is_frozen(cluster):  # the claim is answered when the handoff has ended
-            wanted &= ~_just_imported(cluster, claimant)
-        epochs.bump(cluster)
-    # Rule 1: the first claim to an unassigned slot wins.
-    granted = wanted & ~cluster.table.owned
+    wanted = _defend_imported(cluster, claimant, config_epoch, wanted)
+    won = winning_slots(cluster, claimant, config_epoch, wanted)
     for owner in cluster.voters():
-        contested = owner.slots & wanted
-        if contested:
-            # Rule 2: a larger config epoch wins ("last failover wins"). Rule 3: an equal or smaller
-            # one gets only the slots that the owner has released.
-            if owner.config_epoch >= config_epoch:
-                contested &= owner.released
-            granted |= contested
-            # A failover: a node without slots takes all slots of another.
-            if owner.claimed and not owner.claimed & ~contested and not claimant.slots:
-                open_slots.replace(cluster, owner, claimant)
-    if lost := shard.claimed & granted:
+        # A failover: a node without slots takes all slots of another.
+        if owner.claimed and not owner.claimed & ~won and not claimant.slots:
+            open_slots.replace(cluster, owner, claimant)
+    if lost := shard.claimed & won:
         if not cluster.unconfirmed_slots:
             cluster.unconfirmed_epoch = myself.config_epoch
         cluster.unconfirmed_slots |= lost
         _keep_unmoved_keys(cluster, claimant, lost)
-    cluster.assign(granted, claimant)
+    cluster.assign(won, claimant)
+
+
+def _defend_imported(cluster: Cluster, source: KnownNode, config_epoch: int, wanted: int) -> int:
+    """Outbid a claim to slots that we have just imported. Return the slots left to decide.
+
+    Differs from Redis: the source of a migration may still claim the slot in a delayed message,
+    with an epoch that it took for another reason. Accepting that would delete the only copy of the
+    keys. So we take a larger epoch, until the source has released the slot and for one node timeout
+    at most.
+    """
+    myself, defended = cluster.myself, wanted & _just_imported(cluster, source)
+    if not defended or config_epoch <= myself.config_epoch:
+        return wanted
+    if epochs.is_frozen(cluster):  # ignore the claim now, and outbid it after the handoff
+        ranges, reason = slots.describe(defended), ClaimReason.JUST_IMPORTED
+        cluster.emit(
+            ClaimLost(source.id, config_epoch, ranges, reason, myself.id, myself.config_epoch)
+        )
+        return wanted & ~defended
+    epochs.bump(cluster)
+    return wanted
 
 
 def _keep_unmoved_keys(cluster: Cluster, claimant: KnownNode, lost: int) -> None:
@@ -137,10 +168,8 @@ def confirm(cluster: Cluster, claimant: KnownNode) -> None:
     does not, the UPDATE was wrong: take them back.
     """
     myself = cluster.myself
-    lost, denied = (
-        cluster.unconfirmed_slots & claimant.claimed,
-        cluster.unconfirmed_slots & claimant.released,
-    )
+    lost = cluster.unconfirmed_slots & claimant.claimed
+    denied = cluster.unconfirmed_slots & claimant.released
     cluster.unconfirmed_slots &= ~claimant.slots
     # With a newer epoch than we had then, our claim could beat that of a legitimate later owner.
     if denied and not myself.is_replica and myself.config_epoch == cluster.unconfirmed_epoch:
@@ -159,9 +188,7 @@ def confirm(cluster: Cluster, claimant: KnownNode) -> None:
     ):
         _follow(cluster, new_primary)
     elif myself.is_replica:
-        cluster.lost_slots |= (
-            lost  # our primary deletes the keys, or we do if we are promoted first
-        )
+        cluster.lost_slots |= lost  # our primary deletes the keys, or we do after a promotion
     # Keys left behind would reappear, outdated, if the slot ever came back.
     elif stale := lost & ~slots.of(cluster.importing):
         cluster.actions.append(DropKeys(stale))
@@ -195,47 +222,7 @@ def _successor(cluster: Cluster, claimant: KnownNode) -> KnownNode | None:
 
 def _follow(cluster: Cluster, new_primary: KnownNode) -> None:
     cluster.log("warning", f"All our slots belong to {new_primary.id} now: we become its replica")
-    roles.become_replica(cluster, new_primary)
-
-
-def withhold(cluster: Cluster, taken: int) -> None:
-    """Delay our claim to slots from ADDSLOTS while another primary still claims them.
-
-    ``redis-cli --cluster fix`` gives a slot to the node with most of its keys, and only then makes
-    the old owner release it. An old owner that sees the new claim in between deletes its keys.
-    Redis usually wins that race, because it sends the claim only with its next regular ping.
-
-    A slot with keys waits briefly even if nobody else claims it. The tool gives up, and leaves keys
-    behind, if a node that has released the slot learns of the new owner between two commands.
-    """
-    # The tool adds one slot at a time. Counting the keys of thousands of slots would be slow.
-    has_keys = taken.bit_count() == 1 and cluster.server.count_keys(taken.bit_length() - 1)
-    if contested := taken if has_keys else taken & _claimed_by_others(cluster):
-        cluster.withheld_slots |= contested
-        cluster.withheld_ms = cluster.now_ms
-
-
-def end_withholding(cluster: Cluster) -> int:
-    """Claim withheld slots once they are released or the time is up. Return the next deadline."""
-    if not cluster.withheld_slots:
-        return NEVER
-    if cluster.now_ms < cluster.withheld_ms + WITHHOLD_MIN_MS:
-        return cluster.withheld_ms + WITHHOLD_MIN_MS
-    end_ms = cluster.withheld_ms + WITHHOLD_MS
-    left = 0 if cluster.now_ms >= end_ms else cluster.withheld_slots & _claimed_by_others(cluster)
-    if left != cluster.withheld_slots:
-        cluster.withheld_slots = left
-        cluster.changed()
-    return end_ms if left else NEVER
-
-
-def _claimed_by_others(cluster: Cluster) -> int:
-    """Return the slots in the latest headers of the connected primaries."""
-    found = 0
-    for node in cluster.nodes.values():
-        if node.header is not None and not node.is_replica and node.is_connected:
-            found |= node.header.slots
-    return found
+    roles.become_replica(cluster, new_primary, RoleReason.LOST_LAST_SLOT)
 
 
 def claim_imported(cluster: Cluster, slot: int, source: KnownNode) -> None:
@@ -247,7 +234,7 @@ def claim_imported(cluster: Cluster, slot: int, source: KnownNode) -> None:
 
 def _just_imported(cluster: Cluster, source: KnownNode) -> int:
     """Return our slots that came from ``source`` within a node timeout and are not leaving."""
-    if cluster.now_ms > source.imported_ms + cluster.node_timeout_ms:
+    if source.imported_ms is None or cluster.now_ms > source.imported_ms + cluster.node_timeout_ms:
         return 0
     leaving = slots.of(cluster.migrating) | cluster.server.slots_in_migration()
     return source.imported_slots & cluster.myself.slots & ~leaving
@@ -282,19 +269,17 @@ def on_update(cluster: Cluster, update: messages.Update) -> None:
         return
     old = node.primary
     roles.set_primary_of(cluster, node, None)
-    node.config_epoch = update.config_epoch
-    cluster.changed()
+    epochs.observe_config_epoch(cluster, node, update.config_epoch)
     _apply(cluster, node, update.config_epoch, update.slots)
     if old is not None and node.slots:
         roles.notify_switch(cluster, old, node)
     if not cluster.unconfirmed_slots & node.slots:
         return
     if not myself.shard.claimed and (new_primary := _successor(cluster, node)) is not None:
-        _follow(
-            cluster, new_primary
-        )  # a failover: only a sync from that node itself replaces our data
+        # A failover. Following is safe: only a sync from that node itself replaces our data.
+        _follow(cluster, new_primary)
     else:
-        heartbeats.ping(cluster, node)
+        heartbeats.ping(cluster, node)  # its PONG will carry its own claim
 
 
 def _resume_claim(cluster: Cluster, replica: messages.Header) -> None:
@@ -315,5 +300,5 @@ def _resume_claim(cluster: Cluster, replica: messages.Header) -> None:
     cluster.assign(cluster.myself.slots & ~replica.slots, None)
     for slot in slots.members(replica.slots & slots.of(cluster.importing)):
         del cluster.importing[slot]
-    roles.become_primary(cluster, replica.slots, replica.config_epoch)
+    roles.become_primary(cluster, replica.slots, replica.config_epoch, RoleReason.RESUMED_CLAIM)
     roles.drop_lost_keys(cluster)

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.rules import (
     availability,
-    claims,
     election,
     heartbeats,
     inquiry,
     manual_failover,
     replica_migration,
+    withholding,
 )
 
 if TYPE_CHECKING:
@@ -25,13 +25,21 @@ if TYPE_CHECKING:
 
 Rule = Callable[["Cluster"], int]
 
+
+def _run_election(cluster: Cluster) -> int:
+    """Run the election of a manual failover if there is one, otherwise the automatic one."""
+    if cluster.manual_failover.is_electing:
+        return manual_failover.run_election(cluster)
+    return election.run(cluster)
+
+
 RULES: Final[tuple[Rule, ...]] = (
     inquiry.collect_failure_reports,
     manual_failover.advance,
-    election.run,
+    _run_election,
     availability.end_stall,
     availability.update,
-    claims.end_withholding,
+    withholding.end_withholding,
     replica_migration.migrate,
     heartbeats.ping_at_random,
     heartbeats.announce_changes,
@@ -45,12 +53,12 @@ def run_rules(cluster: Cluster) -> None:
     timers = cluster.timers
     for _ in range(_ROUNDS_MAX):
         while (peer := timers.pop(cluster.now_ms)) is not None:
-            timers.put(heartbeats.run_rules(cluster, peer), peer)
+            timers.schedule(heartbeats.run_rules(cluster, peer), peer)
         if cluster.due_ms > cluster.now_ms and not cluster.is_awake:
             return
         cluster.is_awake = False
         cluster.due_ms = min(rule(cluster) for rule in RULES)
-    raise AssertionError("the rules do not come to rest")
+    raise AssertionError("the rules do not converge")
 
 
 def deadline(cluster: Cluster) -> int:

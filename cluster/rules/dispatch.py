@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import Deliver
 from pyredis.cluster.model.messages import Failure, Message, Publication, Update
-from pyredis.cluster.model.nodes import LONG_AGO, KnownNode
+from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.rules import (
     claims,
     election,
@@ -43,9 +43,7 @@ def _record_sender(cluster: Cluster, link: Link, sender: KnownNode, message: Mes
     """Record what every header carries: liveness, current epoch, offset and flags."""
     sender.last_message_ms = sender.offset_ms = cluster.now_ms
     sender.offset = message.offset
-    if message.current_epoch > sender.current_epoch:
-        sender.current_epoch = message.current_epoch
-        epochs.adopt(cluster, message.current_epoch)
+    epochs.observe(cluster, sender, message.current_epoch)
     sender.is_pyredis = bool(message.message_flags & messages.PYREDIS)
     if message.message_flags:
         if message.message_flags & messages.EXT_DATA:
@@ -57,9 +55,9 @@ def _record_sender(cluster: Cluster, link: Link, sender: KnownNode, message: Mes
             cluster.bus.close(sender.inbound)
         link.sender, sender.inbound = sender, link
     if sender.link is None:  # the node is up, so skip the reconnect backoff
-        sender.link_lost_ms, sender.last_attempt_ms = cluster.now_ms, LONG_AGO
+        sender.reset_backoff(cluster.now_ms)
         cluster.wake_for(sender)
-    if cluster.election.primary is not None and sender.primary is cluster.election.primary:
+    if cluster.election is not None and sender.primary is cluster.election.primary:
         cluster.wake()  # a sibling has sent its offset, which may end our election delay
 
 
@@ -77,9 +75,8 @@ def _handle_by_type(cluster: Cluster, sender: KnownNode, message: Message) -> No
         votes.on_vote_request(cluster, sender, message)
     elif kind == messages.AUTH_ACK:
         election.on_vote(cluster, sender, message)
-    elif kind == messages.MFSTART and message.header.primary_id:
-        manual_failover.on_replica_request(
-            cluster, sender
-        )  # the header's role counts: it may be promoted by now
+    elif kind == messages.MFSTART and message.header.is_replica:
+        # The role in the header decides, not our view: the sender may have been promoted since.
+        manual_failover.on_replica_request(cluster, sender)
     elif kind == messages.MFSTART and sender is cluster.myself.primary:
         manual_failover.on_primary_request(cluster, sender)

@@ -19,6 +19,8 @@ the next one move up.
 **Stale data.** A replica that lost contact with its primary long before the failure does not stand
 for election (``cluster-replica-validity-factor``).
 
+Start reading at ``run``. The voter's side is in ``votes.py``.
+
 Redis: ``clusterHandleSlaveFailover``. Specification: "Replica election and promotion".
 """
 
@@ -27,10 +29,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages
+from pyredis.cluster.model.events import (
+    ElectionCanceled,
+    ElectionScheduled,
+    ElectionStarted,
+    ElectionTimedOut,
+    ElectionWon,
+    Ineligibility,
+    RoleReason,
+    VoteReceived,
+)
 from pyredis.cluster.model.failover import Election
-from pyredis.cluster.model.nodes import LONG_AGO, Health, KnownNode
-from pyredis.cluster.rules import heartbeats, open_slots, roles
-from pyredis.cluster.rules.health import has_majority, reachable_voters
+from pyredis.cluster.model.nodes import Health, KnownNode
+from pyredis.cluster.rules import availability, epochs, heartbeats, open_slots, roles
+from pyredis.cluster.rules.health import has_majority
 from pyredis.quorum import majority
 from pyredis.timers import NEVER, next_retry_ms
 
@@ -43,56 +55,94 @@ NO_DATA_MS: Final = 500
 TIMEOUT_MIN_MS: Final = 200  # shortest election timeout; voters must sync their votes to disk
 
 
-def base_ms(cluster: Cluster) -> int:
-    """Return the unit in which election delays are measured."""
-    return min(BASE_MAX_MS, cluster.node_timeout_ms // 30)
+def run(cluster: Cluster) -> int:
+    """Advance the automatic failover: check, wait, campaign. Return the next deadline."""
+    if (reason := why_ineligible(cluster)) is not None:
+        return cancel(cluster, reason)
+    previous, election = cluster.election, prepare(cluster)
+    if election.epoch is None:
+        at_ms = delay_end_ms(cluster, election)
+        if election is not previous:
+            ranks, delay_ms = (rank(cluster), shard_rank(cluster)), at_ms - cluster.now_ms
+            offset = cluster.server.offset()
+            cluster.emit(ElectionScheduled(election.primary.id, offset, *ranks, delay_ms))
+        if cluster.now_ms < at_ms:
+            return at_ms
+    return campaign(cluster, election)
 
 
-def why_ineligible(cluster: Cluster) -> str | None:
-    """Return why this node may not stand for election, or None if it may after its delay."""
-    myself, primary, settings = cluster.myself, cluster.myself.primary, cluster.settings
-    if not myself.is_replica:
-        return "this node is a primary"
-    if primary is None:
-        return "its primary is not known"
-    # Differs from Redis: an election that cannot be won is not started.
-    if not has_majority(cluster):
-        count = len(cluster.voters())
-        return (
-            f"{reachable_voters(cluster)} of {count} voters are alive, {majority(count)} are needed"
-        )
-    if cluster.server.is_loading():
-        return "its data are being loaded"
-    if cluster.manual_failover.is_electing:
-        return None
-    # The remaining checks apply to automatic failovers only, not to CLUSTER FAILOVER.
+# 1. Eligibility
+
+
+def why_ineligible(cluster: Cluster) -> Ineligibility | None:
+    """Return why this node may not replace its primary now; None if it may after its delay."""
+    if (reason := why_unable(cluster)) is not None:
+        return reason
+    primary = cluster.myself.shard
+    # PFAIL is only our own opinion, and the voters would refuse (rule 3 of ``votes.py``).
     if primary.health is not Health.FAIL:
-        return "its primary has not failed"
-    if cluster.now_ms < cluster.stale_until_ms:
-        return "this process was stopped, so the failure of its primary may be over"
+        return Ineligibility.PRIMARY_NOT_FAILED
+    # Differs from Redis: after a stall of this process, the primary may have recovered long ago.
+    if cluster.is_stale:
+        return Ineligibility.STALE_VIEW
     if not primary.claimed:
-        return "its primary has no slots"
-    if settings.cluster_replica_no_failover:
-        return "cluster-replica-no-failover is set"
-    oldest_ms = max_data_age_ms(cluster)
-    silence_ms = cluster.server.silence_ms()
-    if oldest_ms and silence_ms > oldest_ms:
-        return (
-            f"its data are {silence_ms} ms old, cluster-replica-validity-factor allows {oldest_ms}"
-        )
+        return Ineligibility.PRIMARY_WITHOUT_SLOTS
+    if cluster.settings.cluster_replica_no_failover:
+        return Ineligibility.NO_FAILOVER
+    # Every write since the last contact would be lost. The operator prefers an outage to that.
+    max_age_ms = max_data_age_ms(cluster)
+    if max_age_ms is not None and cluster.server.silence_ms() > max_age_ms:
+        return Ineligibility.DATA_TOO_OLD
     return None
 
 
-def max_data_age_ms(cluster: Cluster) -> int:
-    """Return how long a candidate may have been out of contact with its primary; 0 is no limit."""
+def why_unable(cluster: Cluster) -> Ineligibility | None:
+    """Return why this node cannot hold any election, whatever the state of its primary."""
+    if not cluster.myself.is_replica:
+        return Ineligibility.NOT_A_REPLICA
+    if cluster.myself.primary is None:
+        return Ineligibility.PRIMARY_UNKNOWN
+    # Differs from Redis: an election that cannot be won is not started, and uses up no epochs.
+    if not has_majority(cluster):
+        return Ineligibility.NO_MAJORITY
+    if cluster.server.is_loading():
+        return Ineligibility.LOADING
+    return None
+
+
+def max_data_age_ms(cluster: Cluster) -> int | None:
+    """Return how long a candidate may have been out of contact with its primary; None: no limit."""
     settings, timeout_ms = cluster.settings, cluster.node_timeout_ms
     factor = settings.cluster_replica_validity_factor
     if not factor:
-        return 0
+        return None
     return timeout_ms + settings.repl_ping_replica_period * 1000 + timeout_ms * factor
 
 
-# The election delay
+def cancel(cluster: Cluster, reason: Ineligibility) -> int:
+    """Discard our election and its votes, if there is one. Return when to check again."""
+    if cluster.election is not None:
+        cluster.election = None
+        cluster.emit(ElectionCanceled(reason))
+    return cluster.stale_deadline()  # every other reason ends with a call of ``wake``
+
+
+# 2. The election delay
+
+
+def prepare(cluster: Cluster) -> Election:
+    """Return the election to replace our primary. A new one first asks the siblings' offsets."""
+    primary = cluster.myself.shard
+    if cluster.election is None or cluster.election.primary is not primary:
+        cluster.election = Election(primary, cluster.now_ms, cluster.rng.random())
+        for node in siblings(cluster):
+            heartbeats.ping(cluster, node)  # PING and PONG both carry the sender's offset
+    return cluster.election
+
+
+def base_ms(cluster: Cluster) -> int:
+    """Return the unit in which election delays are measured."""
+    return min(BASE_MAX_MS, cluster.node_timeout_ms // 30)
 
 
 def siblings(cluster: Cluster) -> list[KnownNode]:
@@ -131,129 +181,113 @@ def shard_rank(cluster: Cluster) -> int:
     )
 
 
-def delay_end_ms(cluster: Cluster) -> int:
-    """Return the time at which the election delay ends; 0 if there is no delay."""
-    if cluster.manual_failover.is_electing:
-        return 0
-    election, base = cluster.election, base_ms(cluster)
-    own_rank, shards_ahead = rank(cluster), shard_rank(cluster)
+def delay_end_ms(cluster: Cluster, election: Election) -> int:
+    """Return the time at which the election delay ends."""
+    own_rank, shards_ahead, base = rank(cluster), shard_rank(cluster), base_ms(cluster)
     # Differs from Redis: there is no fixed 500 ms delay. Once every healthy sibling has sent its
     # offset, the ranking is certain and the best replica need not wait.
     if own_rank == shards_ahead == 0 and all(
-        node.offset_ms >= election.started_ms for node in siblings(cluster)
+        node.offset_ms is not None and node.offset_ms >= election.scheduled_ms
+        for node in siblings(cluster)
     ):
-        return 0
+        return election.scheduled_ms
     delay_ms = base + int(base * election.jitter) + (2 * own_rank + shards_ahead) * base
-    if not cluster.server.offset():
+    if not cluster.server.offset():  # any sibling with data should win, even an unknown one
         delay_ms += NO_DATA_MS
-    return election.started_ms + delay_ms
+    return election.scheduled_ms + delay_ms
 
 
-def run(cluster: Cluster) -> int:
-    """Advance the election: wait, request votes, count them, retry. Return the next deadline."""
-    myself, election = cluster.myself, cluster.election
-    if why_ineligible(cluster) is not None:
-        if election.primary is not None:
-            cluster.election = Election()
-        return cluster.stale_until_ms if cluster.now_ms < cluster.stale_until_ms else NEVER
-    if election.primary is not myself.primary:
-        election = _prepare(cluster)
-    if not election.epoch:
-        at_ms = delay_end_ms(cluster)
-        if cluster.now_ms < at_ms:
-            return at_ms
-        _request_votes(cluster)
+# 3. Requesting and counting votes
+
+
+def campaign(cluster: Cluster, election: Election, message_flags: int = 0) -> int:
+    """Request votes, count them, and retry. Return the next deadline.
+
+    ``message_flags`` are sent with every request.
+    """
+    if election.epoch is None:
+        _request_votes(cluster, election, message_flags)
+    assert election.epoch is not None
+    needed = majority(len(cluster.voters()))
     # Votes of different epochs never add up, but late votes can still win an earlier epoch.
-    for epoch, voters in election.votes.items():
-        if len(voters) >= majority(len(cluster.voters())):
+    for epoch, voter_ids in election.votes.items():
+        if len(voter_ids) >= needed:
+            cluster.emit(ElectionWon(election.primary.id, epoch, tuple(sorted(voter_ids)), needed))
             _win(cluster, epoch)
             return NEVER
+    voted = election.votes[election.epoch]
+    # The vote may be split, and a voter has only one vote per epoch, so a retry needs a new one.
     # Differs from Redis: retry after a short backoff, not after four node timeouts.
-    end_ms = election.requested_ms + _timeout_ms(cluster)
+    end_ms = election.requested_ms + _timeout_ms(cluster, election)
     if cluster.now_ms >= end_ms:
-        cluster.log("warning", f"Failover election for epoch {election.epoch} was not won")
-        _request_votes(cluster)
+        cluster.emit(ElectionTimedOut(election.epoch, len(voted), needed))
+        _request_votes(cluster, election, message_flags)
         return cluster.now_ms + TIMEOUT_MIN_MS
-    again_ms = next_retry_ms(election.requested_ms, election.resent_ms, NEVER)
-    # Ask silent voters again: their link may have been down, or the FAIL message may not have
-    # reached them yet. Do not resend FAIL: our flag can be outdated, and would make the voters
-    # replace a healthy primary.
-    if cluster.now_ms >= again_ms:
+    # Differs from Redis: ask silent voters again. Their link may have been down, or the FAIL
+    # message may not have reached them yet. Do not resend FAIL: our flag can be outdated, and would
+    # make the voters replace a healthy primary.
+    if cluster.now_ms >= next_retry_ms(election.requested_ms, election.resent_ms, NEVER):
         election.resent_ms = cluster.now_ms
-        voted = election.votes[election.epoch]
-        _send_request(cluster, [node for node in cluster.voters() if node.id not in voted])
-        again_ms = next_retry_ms(election.requested_ms, election.resent_ms, NEVER)
-    return min(end_ms, again_ms)
+        silent = [node for node in cluster.voters() if node.id not in voted]
+        cluster.send(silent, messages.AUTH_REQUEST, message_flags=message_flags)
+    return min(end_ms, next_retry_ms(election.requested_ms, election.resent_ms, NEVER))
 
 
-def _prepare(cluster: Cluster) -> Election:
-    """Start a new election, and ping the siblings to exchange replication offsets."""
-    election = cluster.election = Election(cluster.myself.primary)
-    election.started_ms = cluster.now_ms
+def _request_votes(cluster: Cluster, election: Election, message_flags: int) -> None:
+    """Increment the current epoch and request votes in it (``clusterRequestFailoverAuth``)."""
+    epoch = election.epoch = epochs.start_election(cluster)
+    election.votes[epoch] = set()
+    election.attempts += 1
     election.jitter = cluster.rng.random()
-    for node in siblings(cluster):
-        heartbeats.ping(cluster, node)
-    return election
+    election.requested_ms = election.resent_ms = cluster.now_ms
+    needed = majority(len(cluster.voters()))
+    cluster.emit(ElectionStarted(election.primary.id, epoch, election.attempts, needed))
+    cluster.send(cluster.nodes.values(), messages.AUTH_REQUEST, message_flags=message_flags)
 
 
-def _timeout_ms(cluster: Cluster) -> int:
+def _timeout_ms(cluster: Cluster, election: Election) -> int:
     """Return the election timeout, which doubles with each attempt and includes jitter."""
-    election = cluster.election
     unit_ms = max(TIMEOUT_MIN_MS, 2 * base_ms(cluster))
     longest_ms = 4 * max(2000, 2 * cluster.node_timeout_ms)
     return min(longest_ms, int(unit_ms * (1 + election.jitter)) << election.attempts - 1)
 
 
-def _request_votes(cluster: Cluster) -> None:
-    """Increment the current epoch and request votes in it (``clusterRequestFailoverAuth``)."""
-    election = cluster.election
-    cluster.current_epoch += 1
-    # Differs from Redis: a candidate uses up its own vote, which is not counted. If it wins, it
-    # becomes a voter in place of its primary, which may have voted in this epoch already.
-    cluster.last_vote_epoch, cluster.voted_for = cluster.current_epoch, cluster.myself.id
-    cluster.save(is_urgent=True)
-    election.epoch = cluster.current_epoch
-    election.votes[cluster.current_epoch] = set()
-    election.attempts += 1
-    election.jitter = cluster.rng.random()
-    election.requested_ms = election.resent_ms = cluster.now_ms
-    cluster.log("warning", f"Starting a failover election for epoch {cluster.current_epoch}.")
-    _send_request(cluster, list(cluster.nodes.values()))
-
-
-def _send_request(cluster: Cluster, nodes: list[KnownNode]) -> None:
-    message_flags = messages.FORCEACK if cluster.manual_failover.is_electing else 0
-    cluster.send(nodes, messages.AUTH_REQUEST, message_flags=message_flags)
-
-
 def on_vote(cluster: Cluster, voter: KnownNode, message: Message) -> None:
     """Handle a FAILOVER_AUTH_ACK: count one vote per voter, for the epoch in the message."""
+    if cluster.election is None:
+        return
     votes = cluster.election.votes.get(message.current_epoch)
+    # A node without slots is not part of the electorate: two majorities need not share it.
     if votes is not None and voter.is_voter and voter.id not in votes:
         votes.add(voter.id)
-        cluster.record(f"{voter.id} voted for this node in epoch {message.current_epoch}")
+        needed = majority(len(cluster.voters()))
+        vote = VoteReceived(voter.id, message.current_epoch, len(votes), needed)
+        cluster.emit(vote)
+        cluster.vote_history.append(vote)
         cluster.wake()
 
 
+# 4. Promotion
+
+
 def _win(cluster: Cluster, epoch: int) -> None:
-    cluster.log("warning", "Failover election won: I'm the new master.")
     cluster.log("warning", f"configEpoch set to {epoch} after successful failover")
-    # Differs from Redis: skip the rejoin delay (``availability.py``). A majority has just confirmed
-    # that no node has a newer claim to these slots.
-    cluster.started_ms = cluster.answered_ms = cluster.minority_ms = LONG_AGO
-    take_over(cluster, epoch)
+    # Differs from Redis: serve at once. A majority has just confirmed that no node has a newer
+    # claim to these slots.
+    availability.skip_rejoin_delay(cluster)
+    take_over(cluster, epoch, RoleReason.ELECTED)
 
 
-def take_over(cluster: Cluster, config_epoch: int) -> None:
+def take_over(cluster: Cluster, config_epoch: int, reason: RoleReason) -> None:
     """Become the primary of our shard, and claim its slots with ``config_epoch``.
 
     Redis: ``clusterFailoverReplaceYourMaster``.
     """
-    before = cluster.myself.shard
+    old = cluster.myself.shard
     # Differs from Redis: a released slot is not inherited. Its keys have left, and our new epoch
     # would make the node that has them delete them.
-    roles.become_primary(cluster, before.claimed, config_epoch)
-    open_slots.inherit(cluster, before)
+    roles.become_primary(cluster, old.claimed, config_epoch, reason)
+    open_slots.inherit(cluster, old)
     roles.drop_lost_keys(cluster)
-    roles.notify_switch(cluster, before, cluster.myself)
-    cluster.election = Election()
+    roles.notify_switch(cluster, old, cluster.myself)
+    cluster.election = None

@@ -13,6 +13,9 @@ A node that is handing slots over (``migration/exporting.py``) has promised the 
 claim to them. Its config epoch is *frozen* until the handoff ends: a larger one would renew its own
 claim, and the writes that the target has acknowledged would be lost.
 
+Only this module changes epochs, so these functions are all that can happen to them. A node's own
+config epoch and its vote are synced to disk before any message contains them.
+
 Specification: "Cluster current epoch" and "Configuration epoch".
 """
 
@@ -20,11 +23,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.cluster.model.events import EpochCollisionResolved
 from pyredis.quorum import majority
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
+
+
+# The current epoch
 
 
 def adopt(cluster: Cluster, epoch: int) -> None:
@@ -32,6 +41,13 @@ def adopt(cluster: Cluster, epoch: int) -> None:
     if epoch > cluster.current_epoch:
         cluster.current_epoch = epoch
         cluster.save()
+
+
+def observe(cluster: Cluster, sender: KnownNode, epoch: int) -> None:
+    """Record the current epoch in a message of ``sender``, and adopt it if it is larger."""
+    if epoch > sender.current_epoch:
+        sender.current_epoch = epoch
+        adopt(cluster, epoch)
 
 
 def largest(cluster: Cluster) -> int:
@@ -51,6 +67,41 @@ def of_majority(cluster: Cluster) -> int:
     return sorted(known)[-majority(len(known))] if known else 0
 
 
+# Votes
+
+
+def record_vote(cluster: Cluster, candidate: KnownNode) -> None:
+    """Spend this node's one vote of the current epoch on ``candidate``."""
+    cluster.last_vote_epoch, cluster.voted_for = cluster.current_epoch, candidate.id
+    cluster.save(is_urgent=True)  # or a restarted node could vote again in this epoch
+
+
+def start_election(cluster: Cluster) -> int:
+    """Increment the current epoch for an election of this node, and return it."""
+    cluster.current_epoch += 1
+    # Differs from Redis: a candidate uses up its own vote, which is not counted. If it wins, it
+    # becomes a voter in place of its primary, which may have voted in this epoch already.
+    record_vote(cluster, cluster.myself)
+    return cluster.current_epoch
+
+
+# Config epochs
+
+
+def observe_config_epoch(cluster: Cluster, node: KnownNode, epoch: int) -> None:
+    """Raise the config epoch of another primary to ``epoch``. A smaller one is a late message."""
+    if epoch > node.config_epoch:
+        node.config_epoch = epoch
+        cluster.changed()
+
+
+def set_own_config_epoch(cluster: Cluster, epoch: int) -> None:
+    """Claim our slots with ``epoch`` from now on."""
+    adopt(cluster, epoch)  # later elections must get a larger number, to beat this claim
+    cluster.myself.config_epoch = epoch
+    cluster.changed(is_urgent=True)
+
+
 def is_frozen(cluster: Cluster) -> bool:
     """Return whether this node must keep its config epoch because of a slot handoff."""
     return bool(cluster.paused_slots)
@@ -64,8 +115,7 @@ def bump(cluster: Cluster) -> bool:
     myself, top = cluster.myself, largest(cluster)
     if myself.config_epoch == top != 0 or is_frozen(cluster):
         return False
-    cluster.current_epoch = myself.config_epoch = top + 1
-    cluster.changed(is_urgent=True)
+    set_own_config_epoch(cluster, top + 1)
     return True
 
 
@@ -81,11 +131,23 @@ def resolve_collision(cluster: Cluster, other: KnownNode) -> None:
     # Equal epochs cannot decide between two claims. Comparing IDs makes exactly one of the two
     # nodes move; which one does not matter as long as they have no slot in common.
     if myself.id < other.id and not is_frozen(cluster):
-        cluster.current_epoch += 1
-        myself.config_epoch = cluster.current_epoch
-        cluster.changed(is_urgent=True)
-        cluster.log(
-            "warning",
-            f"WARNING: configEpoch collision with node {other.id}. "
-            f"configEpoch set to {myself.config_epoch}",
-        )
+        set_own_config_epoch(cluster, cluster.current_epoch + 1)
+        cluster.emit(EpochCollisionResolved(other.id, other.config_epoch, myself.config_epoch))
+
+
+# Loading and resetting
+
+
+def restore(
+    cluster: Cluster, current_epoch: int, last_vote_epoch: int, config_epochs: Mapping[str, int]
+) -> None:
+    """Set all epochs from ``nodes.conf``. ``config_epochs`` is by node ID."""
+    for node_id, epoch in config_epochs.items():
+        cluster.nodes[node_id].config_epoch = epoch
+    cluster.current_epoch = max([current_epoch, *config_epochs.values()])
+    cluster.last_vote_epoch = last_vote_epoch
+
+
+def reset(cluster: Cluster) -> None:
+    """Zero our epochs, for CLUSTER RESET HARD. This is safe only together with a new node ID."""
+    cluster.myself.config_epoch = cluster.current_epoch = cluster.last_vote_epoch = 0

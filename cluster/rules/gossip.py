@@ -46,8 +46,8 @@ def flags(node: KnownNode) -> int:
     return found if node.host else found | messages.NOADDR
 
 
-def collect(cluster: Cluster, receiver: str) -> tuple[Gossip, ...]:
-    """Return the gossip entries for a heartbeat to the node with the ID ``receiver``."""
+def collect(cluster: Cluster, receiver: str | None) -> tuple[Gossip, ...]:
+    """Return the gossip entries for a heartbeat to the ID ``receiver``; None if unknown."""
     size = len(cluster.nodes)
     wanted = min(max(WANTED_MIN, size // 10), WANTED_MAX, size - 2)
     if wanted <= 0:
@@ -92,11 +92,13 @@ def _round_robin(cluster: Cluster, count: int) -> list[KnownNode]:
 
 
 def _entry(node: KnownNode, shift_ms: int) -> Gossip:
-    pending_ms, pong_ms = node.ping_pending_since_ms, node.pong_ms
+    """Describe a node. On the wire, times are Unix seconds, and 0 stands for none."""
+    pending_ms = node.ping_pending_since_ms
+    pong_ms = node.pong_ms if pending_ms is None else None
     fields = (
         node.raw_id,
         0 if pending_ms is None or pending_ms < -shift_ms else (pending_ms + shift_ms) // 1000,
-        0 if pending_ms is not None or pong_ms < -shift_ms else (pong_ms + shift_ms) // 1000,
+        0 if pong_ms is None or pong_ms < -shift_ms else (pong_ms + shift_ms) // 1000,
         node.host.encode("latin-1"),
         node.port,
         node.bus_port,
@@ -134,7 +136,7 @@ def on_gossip(cluster: Cluster, sender: KnownNode | None, gossip: tuple[Gossip, 
             ):
                 pong_ms = entry.pong_received_s * 1000 - shift_ms
                 # A time in the future comes from a wrong clock, and would suppress our pings.
-                if node.pong_ms < pong_ms <= now_ms + FUTURE_MAX_MS:
+                if pong_ms <= now_ms + FUTURE_MAX_MS and not node.has_answered_since(pong_ms):
                     node.pong_ms = pong_ms
 
 

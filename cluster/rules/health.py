@@ -4,10 +4,10 @@
     PFAIL --the node answers--> OK
     FAIL --the node answers (a slot owner: two node timeouts after FAIL at the earliest)--> OK
 
-PFAIL ("possible failure") is one node's opinion; this package also says that the node is
-*suspected*. It spreads by gossip. Each node keeps the failure reports of the voters for two node
-timeouts. The first node to count a majority sets FAIL and broadcasts a FAIL message, which the
-others accept without counting. Only FAIL starts an automatic failover.
+PFAIL ("possible failure") is one node's opinion. It spreads by gossip. Each node keeps the failure
+reports of the voters for two node timeouts. The first node to count a majority sets FAIL and
+broadcasts a FAIL message, which the others accept without counting. Only FAIL starts an automatic
+failover.
 
 Specification: "Failure detection".
 """
@@ -17,6 +17,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages
+from pyredis.cluster.model.events import (
+    FailCleared,
+    FailReceived,
+    MarkedFail,
+    MarkedPfail,
+    PfailCleared,
+)
 from pyredis.cluster.model.messages import Failure
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.quorum import majority
@@ -42,32 +49,24 @@ def set_health(cluster: Cluster, node: KnownNode, health: Health) -> None:
             nodes.append(node)
     node.health = health
     node.health_since_ms = cluster.now_ms
-    node.polled_ms = 0
-    if health is not Health.PFAIL:
+    node.polled_ms = None
+    if health is not Health.PFAIL:  # FAIL is kept in nodes.conf, and PFAIL is not
         cluster.save()
     cluster.wake()
 
 
 def check(cluster: Cluster, node: KnownNode) -> int:
     """Set or clear a node's PFAIL and FAIL flags as time passes. Return the next deadline."""
-    if node.ping_pending_since_ms is None:
+    since_ms, timeout_ms = node.silent_since_ms(), cluster.node_timeout_ms
+    if since_ms is None:
         return _clear_if_reachable(cluster, node)
-    if node.health is not Health.OK:
-        check_fail(cluster, node)
-        return _stale_end_ms(cluster)  # a PONG also triggers the next check
-    # Any message counts as a sign of life: a PONG can be stuck behind heavy Pub/Sub traffic.
-    at_ms = max(node.ping_pending_since_ms, node.last_message_ms) + cluster.node_timeout_ms
-    if cluster.now_ms < at_ms:
-        return at_ms
-    set_health(cluster, node, Health.PFAIL)
-    cluster.log("debug", f"*** NODE {node.id} possibly failing")
+    if node.health is Health.OK:
+        if cluster.now_ms < since_ms + timeout_ms:
+            return since_ms + timeout_ms
+        set_health(cluster, node, Health.PFAIL)
+        cluster.emit(MarkedPfail(node.id, cluster.now_ms - since_ms, timeout_ms))
     check_fail(cluster, node)
-    return _stale_end_ms(cluster)
-
-
-def _stale_end_ms(cluster: Cluster) -> int:
-    """Return when this node may set FAIL again after a process stall; ``NEVER`` if it may now."""
-    return cluster.stale_until_ms if cluster.now_ms < cluster.stale_until_ms else NEVER
+    return cluster.stale_deadline()  # a PONG or a failure report also triggers the next check
 
 
 def _clear_if_reachable(cluster: Cluster, node: KnownNode) -> int:
@@ -80,8 +79,8 @@ def _clear_if_reachable(cluster: Cluster, node: KnownNode) -> int:
         at_ms = node.health_since_ms + 2 * cluster.node_timeout_ms
         if cluster.now_ms < at_ms:
             return at_ms
-    if node.health is Health.FAIL:
-        cluster.log("notice", f"Clear FAIL state for node {node.id}: it is reachable again.")
+    cleared = FailCleared if node.health is Health.FAIL else PfailCleared
+    cluster.emit(cleared(node.id, cluster.now_ms - node.health_since_ms))
     set_health(cluster, node, Health.OK)
     return NEVER
 
@@ -139,10 +138,12 @@ def check_fail(cluster: Cluster, node: KnownNode) -> None:
     # Reports alone are not enough: this node must be unable to reach the node too.
     # Differs from Redis: after a stall of this process, the reports that queued up are stale, so
     # FAIL is not set until all nodes have had a node timeout to answer.
-    if node.health is not Health.PFAIL or cluster.now_ms < cluster.stale_until_ms:
+    if node.health is not Health.PFAIL or cluster.is_stale:
         return
-    if count_failure_votes(cluster, node) >= majority(len(cluster.voters())):
-        cluster.log("notice", f"Marking node {node.id} as failing (quorum reached).")
+    # A minority must not declare failures: it may be the side that is cut off.
+    reports, needed = count_failure_votes(cluster, node), majority(len(cluster.voters()))
+    if reports >= needed:
+        cluster.emit(MarkedFail(node.id, reports, needed))
         set_health(cluster, node, Health.FAIL)
         cluster.send(cluster.nodes.values(), messages.FAIL, Failure(node.id))
 
@@ -155,5 +156,5 @@ def on_fail(cluster: Cluster, sender: KnownNode, failure: Failure) -> None:
         cluster.stall = cluster.stall._replace(is_failed=True)
     if node is None or node is cluster.myself or node.health is Health.FAIL:
         return
-    cluster.log("notice", f"FAIL message received from {sender.id} about {node.id}")
+    cluster.emit(FailReceived(node.id, sender.id))
     set_health(cluster, node, Health.FAIL)

@@ -19,11 +19,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages
-from pyredis.cluster.model.actions import DeferWrites, Follow
+from pyredis.cluster.model.actions import AWAIT_ADDRESS, DeferWrites
 from pyredis.cluster.model.failover import Stall
 from pyredis.cluster.model.messages import Extension, Heartbeat, Message
-from pyredis.cluster.model.nodes import LONG_AGO, Handshake, Health, KnownNode, Peer
-from pyredis.cluster.rules import claims, epochs, gossip, health, internal, members, open_slots
+from pyredis.cluster.model.nodes import Handshake, Health, KnownNode, Peer
+from pyredis.cluster.rules import (
+    availability,
+    claims,
+    epochs,
+    gossip,
+    health,
+    internal,
+    members,
+    open_slots,
+)
 from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
@@ -61,6 +70,8 @@ def run_rules(cluster: Cluster, peer: Peer) -> int:
 
 def _ping_ms(cluster: Cluster, node: KnownNode) -> int:
     """Return when the next PING is due for a node that has answered the last one."""
+    if node.pong_ms is None:
+        return cluster.now_ms
     return _round_before(cluster, node.pong_ms + cluster.node_timeout_ms // 2)
 
 
@@ -72,35 +83,35 @@ def _round_before(cluster: Cluster, at_ms: int) -> int:
 
 def _maintain_link(cluster: Cluster, peer: Peer) -> int:
     """Close an unresponsive link, and reconnect with backoff. Return the next deadline."""
-    now_ms, timeout_ms, link = cluster.now_ms, cluster.node_timeout_ms // 2, peer.link
+    now_ms, half_timeout_ms, link = cluster.now_ms, cluster.node_timeout_ms // 2, peer.link
     if link is not None:
-        at_ms = link.since_ms + timeout_ms
+        at_ms = link.since_ms + half_timeout_ms  # the limit for a connection attempt
         if link.is_open:
-            if peer.ping_pending_since_ms is None:
-                return now_ms + timeout_ms
-            last_message_ms = peer.last_message_ms if isinstance(peer, KnownNode) else 0
-            at_ms = max(
-                at_ms + timeout_ms, max(peer.ping_pending_since_ms, last_message_ms) + timeout_ms
-            )
+            silent_ms = peer.silent_since_ms()
+            if silent_ms is None:
+                return now_ms + half_timeout_ms
+            # Reconnect halfway to PFAIL, in case only this connection is broken. As in Redis, a
+            # link that is younger than a node timeout is kept.
+            at_ms = max(link.since_ms + 2 * half_timeout_ms, silent_ms + half_timeout_ms)
         if now_ms < at_ms:
             return at_ms
         on_link_lost(cluster, link)
         cluster.bus.close(link)
-    if (
-        peer.ping_pending_since_ms is None
-    ):  # also a node from nodes.conf, and one without an address
+    # A node that cannot even be pinged must be flagged too, such as one without an address.
+    if peer.ping_pending_since_ms is None:
         peer.ping_pending_since_ms = now_ms
     if not peer.host:
         return NEVER
-    longest_ms = max(RANDOM_PING_MS, timeout_ms // 2)
-    at_ms = next_retry_ms(peer.link_lost_ms, peer.last_attempt_ms, longest_ms)
-    if now_ms < at_ms:
-        return at_ms
-    if peer.link_lost_ms == LONG_AGO:
+    if peer.link_lost_ms is None:
         peer.link_lost_ms = now_ms
+    elif peer.last_attempt_ms is not None:
+        longest_ms = max(RANDOM_PING_MS, half_timeout_ms // 2)
+        at_ms = next_retry_ms(peer.link_lost_ms, peer.last_attempt_ms, longest_ms)
+        if now_ms < at_ms:
+            return at_ms
     peer.last_attempt_ms = now_ms
     cluster.bus.open(now_ms, peer, _connect_host(cluster, peer), cluster.settings.tls_cluster)
-    return now_ms + timeout_ms
+    return now_ms + half_timeout_ms
 
 
 def _connect_host(cluster: Cluster, peer: Peer) -> str:
@@ -118,11 +129,12 @@ def _connect_host(cluster: Cluster, peer: Peer) -> str:
 
 
 def _repeat_handshake(cluster: Cluster, handshake: Handshake) -> int:
+    """Send the PING or MEET of an unanswered handshake again. Return the next deadline."""
     if not handshake.is_connected:
         return NEVER
-    at_ms = handshake.last_ping_ms + HANDSHAKE_RETRY_MS
-    if cluster.now_ms < at_ms:
-        return at_ms
+    last_ms = handshake.last_ping_ms
+    if last_ms is not None and cluster.now_ms < last_ms + HANDSHAKE_RETRY_MS:
+        return last_ms + HANDSHAKE_RETRY_MS
     ping(cluster, handshake)
     return cluster.now_ms + HANDSHAKE_RETRY_MS
 
@@ -138,7 +150,9 @@ def ping_at_random(cluster: Cluster) -> int:
             node for node in sample if node.is_connected and node.ping_pending_since_ms is None
         ]
         if candidates:
-            ping(cluster, min(candidates, key=lambda node: node.pong_ms))
+            ping(
+                cluster, min(candidates, key=lambda node: (node.pong_ms is not None, node.pong_ms))
+            )
     return cluster.next_random_ping_ms
 
 
@@ -158,10 +172,10 @@ def on_link_lost(cluster: Cluster, link: Link) -> None:
     peer = link.peer
     if peer is None:
         return
-    # Differs from Redis: the node timeout runs from the loss of the link, not from the next ping. A
-    # killed process is flagged PFAIL exactly one node timeout later.
     if link.is_open and cluster.now_ms - link.since_ms >= STABLE_MS:
         peer.link_lost_ms = cluster.now_ms
+    # Differs from Redis: the node timeout runs from the loss of the link, not from the next ping. A
+    # killed process is flagged PFAIL exactly one node timeout later.
     if peer.ping_pending_since_ms is None:
         peer.ping_pending_since_ms = cluster.now_ms
     cluster.wake_for(peer)
@@ -171,7 +185,7 @@ def on_stall(cluster: Cluster, since_ms: int) -> None:
     """Reconnect to all nodes after a process stall that was long enough for a failover.
 
     The silence was ours, so it counts against no other node. A primary holds back writes until a
-    majority has answered (``state.end_stall``).
+    majority has answered (``availability.end_stall``).
     """
     now_ms = cluster.now_ms
     cluster.log("warning", f"No time passed here for {now_ms - since_ms} milliseconds")
@@ -183,8 +197,9 @@ def on_stall(cluster: Cluster, since_ms: int) -> None:
             cluster.bus.close(node.link)  # a PONG waiting in it could be older than a failover
         if node.health is Health.OK:
             node.ping_pending_since_ms = now_ms
-        node.pong_ms = min(node.pong_ms, since_ms)
-        node.link_lost_ms, node.last_attempt_ms = now_ms, LONG_AGO
+        if node.pong_ms is not None:
+            node.pong_ms = min(node.pong_ms, since_ms)
+        node.reset_backoff(now_ms)
         cluster.wake_for(node)
     if cluster.myself.is_voter:
         earlier = cluster.stall or Stall(now_ms, cluster.current_epoch)
@@ -231,7 +246,7 @@ def announce_changes(cluster: Cluster) -> int:
 
 def _send(cluster: Cluster, link: Link, peer: Peer | None, kind: int, with_extensions: int) -> None:
     """Send a heartbeat (``clusterSendPing``), with extensions if ``with_extensions`` is true."""
-    entries = gossip.collect(cluster, peer.id if peer is not None else "")
+    entries = gossip.collect(cluster, None if peer is None else peer.id)
     extensions = _extensions(cluster) if with_extensions else ()
     if with_extensions and isinstance(peer, KnownNode):
         announced = open_slots.extension_for(cluster, peer)
@@ -282,10 +297,10 @@ def on_heartbeat(cluster: Cluster, link: Link, sender: KnownNode | None, message
     if peer is not None and message.type == messages.PONG:
         assert isinstance(peer, KnownNode)
         peer.pong_ms, peer.ping_pending_since_ms = cluster.now_ms, None
-        if cluster.answered_ms == NEVER or cluster.stall is not None:
+        if availability.awaits_answers(cluster):
             cluster.wake()
         if peer.health is Health.OK:  # nothing is due before the next PING
-            cluster.timers.move(_ping_ms(cluster, peer), peer)
+            cluster.timers.reschedule(_ping_ms(cluster, peer), peer)
         else:
             cluster.wake_for(peer)
     if sender is None:
@@ -340,13 +355,14 @@ def _on_wrong_node_id(cluster: Cluster, peer: Peer) -> None:
         return
     peer.host, peer.port, peer.bus_port = "", 0, 0
     if peer is cluster.myself.primary:
-        cluster.actions.append(Follow("", 0))  # the other node's data must not replace ours
+        cluster.actions.append(AWAIT_ADDRESS)  # the other node's data must not replace ours
     cluster.changed()
 
 
 def apply_header(cluster: Cluster, sender: KnownNode, message: Message) -> None:
     """Apply the role and slot claim in a message header, unless it is unchanged or outdated."""
     header = message.header
+    # Equal bytes decode to the same object (``packets.py``), so most heartbeats stop here.
     if header is sender.header and sender.checked_version == cluster.version:
         return
     if message.current_epoch < sender.current_epoch:
@@ -354,7 +370,7 @@ def apply_header(cluster: Cluster, sender: KnownNode, message: Message) -> None:
     sender.header = header
     sender.no_failover = bool(header.flags & messages.NOFAILOVER)
     has_agreed = claims.on_header(cluster, sender, header)
-    sender.checked_version = cluster.version if has_agreed else -1
+    sender.checked_version = cluster.version if has_agreed else None
     if sender.demotion_seen_ms is not None and sender.ping_pending_since_ms is None:
         ping(cluster, sender)
 

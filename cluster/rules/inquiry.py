@@ -4,7 +4,7 @@ Failure reports travel in every PING and PONG, but the next regular one may be s
 voter that flags another voter PFAIL at once pings the *witnesses*, the first eight healthy voters
 by ID, whose PONGs carry their own reports. All nodes pick the same witnesses, so even in a large
 cluster a few nodes soon have all reports. The pings are repeated with backoff until there is a
-majority. The replicas of the suspected node ask too, since they have to act. After 100 ms so do all
+majority. The replicas of the flagged node ask too, since they have to act. After 100 ms so do all
 other nodes, because the voters may all be Redis nodes, which do not ask.
 
 Differs from Redis, whose nodes send failure reports only with their regular pings. They answer ours
@@ -24,37 +24,33 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 WITNESSES: Final = 8
-BYSTANDER_DELAY_MS: Final = (
-    100  # the wait of nodes that are neither voters nor the suspect's replicas
-)
+BYSTANDER_DELAY_MS: Final = 100  # for nodes that are neither voters nor that node's replicas
 BACKOFF_PER_NODE_MS: Final = 10  # per node, so that a witness' load is independent of cluster size
 
 
 def collect_failure_reports(cluster: Cluster) -> int:
     """Ping the witnesses while a voter is flagged PFAIL. Return the next deadline."""
-    myself, next_ms, is_due = cluster.myself, NEVER, False
-    for suspect in cluster.pfail_nodes:
-        if suspect.is_voter:
-            is_ours = myself.is_voter or myself.primary is suspect
-            at_ms = 0 if is_ours else suspect.health_since_ms + BYSTANDER_DELAY_MS
-            if suspect.polled_ms:
-                at_ms = _retry_ms(cluster, suspect)
-            if at_ms <= cluster.now_ms:
-                is_due = True
-                suspect.polled_ms = cluster.now_ms
-                at_ms = _retry_ms(cluster, suspect)
-            next_ms = min(next_ms, at_ms)
+    next_ms, is_due = NEVER, False
+    for node in cluster.pfail_nodes:
+        if node.is_voter:  # no failover waits for the FAIL of any other node
+            if _poll_ms(cluster, node) <= cluster.now_ms:
+                is_due, node.polled_ms = True, cluster.now_ms
+            next_ms = min(next_ms, _poll_ms(cluster, node))
     if is_due:
         for witness in witnesses(cluster):
             heartbeats.ping(cluster, witness)
     return next_ms
 
 
-def _retry_ms(cluster: Cluster, suspect: KnownNode) -> int:
+def _poll_ms(cluster: Cluster, node: KnownNode) -> int:
+    """Return when to ask the witnesses about ``node``, which is flagged PFAIL."""
+    if node.polled_ms is None:
+        is_involved = cluster.myself.is_voter or cluster.myself.primary is node
+        return node.health_since_ms + (0 if is_involved else BYSTANDER_DELAY_MS)
     longest_ms = cluster.node_timeout_ms // 2
-    if suspect.polled_ms - suspect.health_since_ms <= longest_ms:
+    if node.polled_ms - node.health_since_ms <= longest_ms:  # Redis voters may still set PFAIL
         longest_ms = min(longest_ms, BACKOFF_PER_NODE_MS * len(cluster.nodes))
-    return next_retry_ms(suspect.health_since_ms, suspect.polled_ms, longest_ms)
+    return next_retry_ms(node.health_since_ms, node.polled_ms, longest_ms)
 
 
 def witnesses(cluster: Cluster) -> list[KnownNode]:

@@ -9,10 +9,12 @@
 No write is lost. The primary first pauses writes and sets the PAUSED flag in its messages, which
 tells the replica that their replication offset is final. The replica requests votes only when it
 has reached that offset. FORCE skips this exchange, for a primary that is unreachable. TAKEOVER also
-skips the vote (``admin.py``).
+skips the vote.
 
-The election is an ordinary one (``election.py``), without the election delay. Redis:
-``clusterHandleManualFailover``.
+The votes are requested and counted as in an automatic failover (``election.campaign``), but without
+the election delay and whatever the health of the primary or the age of the data.
+
+Redis: ``clusterHandleManualFailover``. Specification: the page of CLUSTER FAILOVER.
 """
 
 from __future__ import annotations
@@ -21,8 +23,16 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import PauseWrites
+from pyredis.cluster.model.events import (
+    FailoverMode,
+    ManualFailoverCaughtUp,
+    ManualFailoverPaused,
+    ManualFailoverStarted,
+    ManualFailoverTimedOut,
+    RoleReason,
+)
 from pyredis.cluster.model.failover import ManualFailover, ManualState
-from pyredis.cluster.rules import heartbeats
+from pyredis.cluster.rules import election, epochs, heartbeats
 from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
@@ -31,7 +41,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 LIMIT_MS: Final = 5000
-PAUSE_MS: Final = 2 * LIMIT_MS  # the replica may win just before the limit, and must still tell us
+PAUSE_MS: Final = 2 * LIMIT_MS  # the replica may win just before the limit, and must announce it
 
 
 def begin(cluster: Cluster, state: ManualState, peer: KnownNode) -> ManualFailover:
@@ -39,7 +49,7 @@ def begin(cluster: Cluster, state: ManualState, peer: KnownNode) -> ManualFailov
     failover = cluster.manual_failover
     if failover.state is not ManualState.IDLE:
         failover.transition(cluster, ManualState.IDLE)
-    failover.peer, failover.offset = peer, -1
+    failover.peer, failover.offset = peer, None
     failover.since_ms = failover.last_attempt_ms = cluster.now_ms
     failover.transition(cluster, state)
     return failover
@@ -48,24 +58,30 @@ def begin(cluster: Cluster, state: ManualState, peer: KnownNode) -> ManualFailov
 def request(cluster: Cluster, primary: KnownNode, is_forced: bool) -> None:
     """Start a manual failover on a replica: CLUSTER FAILOVER, with FORCE if ``is_forced``."""
     if is_forced:
-        cluster.log("warning", "Forced failover user request accepted.")
+        cluster.emit(ManualFailoverStarted(primary.id, FailoverMode.FORCE))
         begin(cluster, ManualState.ELECTION, primary)
     else:
-        cluster.log("warning", "Manual failover user request accepted.")
+        cluster.emit(ManualFailoverStarted(primary.id, FailoverMode.DEFAULT))
         begin(cluster, ManualState.REQUESTED, primary)
         cluster.send([primary], messages.MFSTART)
+
+
+def take_over(cluster: Cluster, primary: KnownNode) -> None:
+    """Replace ``primary`` without a vote, for when no majority is left: FAILOVER TAKEOVER."""
+    cluster.emit(ManualFailoverStarted(primary.id, FailoverMode.TAKEOVER))
+    # No voter has confirmed this epoch. A node on the other side of a partition may take the same.
+    election.take_over(cluster, epochs.largest(cluster) + 1, RoleReason.COMMAND)
 
 
 def on_replica_request(cluster: Cluster, replica: KnownNode) -> None:
     """Handle MFSTART from one of our replicas: pause writes and send it the final offset."""
     if cluster.myself.is_replica or replica.primary is not cluster.myself:
         return
-    if (
-        cluster.paused_slots
-    ):  # wait for the slot handoff, or its target and the replica both get the slots
+    # Wait for the end of a slot handoff, or its target and the replica would both get the slots.
+    if cluster.paused_slots:
         cluster.manual_failover.postponed = replica
         return
-    cluster.log("warning", f"Manual failover requested by replica {replica.id}.")
+    cluster.emit(ManualFailoverPaused(replica.id, PAUSE_MS))
     begin(cluster, ManualState.PAUSING, replica)
     cluster.actions.append(PauseWrites(PAUSE_MS))
     heartbeats.ping(cluster, replica)
@@ -94,7 +110,8 @@ def on_paused_offset(cluster: Cluster, primary: KnownNode, message: Message) -> 
         failover.state in (ManualState.REQUESTED, ManualState.CATCHING_UP)
         and primary is failover.peer
     ):
-        failover.offset = max(failover.offset, message.offset)
+        if failover.offset is None or message.offset > failover.offset:
+            failover.offset = message.offset
         if failover.state is ManualState.REQUESTED:
             failover.transition(cluster, ManualState.CATCHING_UP)
         cluster.wake()
@@ -113,18 +130,19 @@ def advance(cluster: Cluster) -> int:
     failover, now_ms = cluster.manual_failover, cluster.now_ms
     if failover.state is ManualState.IDLE:
         return NEVER
-    is_ours = cluster.myself.primary is (None if failover.is_pausing else failover.peer)
+    has_same_role = cluster.myself.primary is (None if failover.is_pausing else failover.peer)
     end_ms = failover.since_ms + LIMIT_MS
-    if not is_ours or now_ms >= end_ms:
-        if is_ours:
-            cluster.log("warning", "Manual failover timed out.")
+    if not has_same_role or now_ms >= end_ms:
+        if has_same_role:
+            cluster.emit(ManualFailoverTimedOut(LIMIT_MS))
         failover.transition(cluster, ManualState.IDLE)
         return NEVER
     if failover.state is ManualState.CATCHING_UP and _has_caught_up(cluster):
-        cluster.log("warning", "All master replication stream processed, failover can start.")
+        cluster.emit(ManualFailoverCaughtUp(cluster.server.offset()))
         failover.transition(cluster, ManualState.ELECTION)
     if failover.state in (ManualState.ELECTION, ManualState.REQUESTED):
         return end_ms
+    # Poll with backoff: the replica checks its offset, and the primary sends the final one again.
     at_ms = next_retry_ms(failover.since_ms, failover.last_attempt_ms, NEVER)
     if now_ms >= at_ms:
         failover.last_attempt_ms = now_ms
@@ -132,3 +150,11 @@ def advance(cluster: Cluster) -> int:
             heartbeats.ping(cluster, failover.peer)
         at_ms = next_retry_ms(failover.since_ms, now_ms, NEVER)
     return min(at_ms, end_ms)
+
+
+def run_election(cluster: Cluster) -> int:
+    """Hold the election of the state ELECTION, in place of ``election.run``."""
+    if (reason := election.why_unable(cluster)) is not None:
+        return election.cancel(cluster, reason)
+    # FORCEACK asks the voters to agree although they do not flag our primary FAIL.
+    return election.campaign(cluster, election.prepare(cluster), messages.FORCEACK)

@@ -21,7 +21,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.actions import DropData, Follow, Lead
+from pyredis.cluster.model.events import RoleChanged, RoleReason
 from pyredis.cluster.model.nodes import Handshake, KnownNode
+from pyredis.cluster.rules import epochs
 from pyredis.cluster.rules.redirects import data_address
 
 if TYPE_CHECKING:
@@ -30,14 +32,13 @@ if TYPE_CHECKING:
 
 BAN_MS: Final = 60_000
 HANDSHAKE_MIN_MS: Final = 1000
-BUS_PORT_OFFSET: Final = 10_000  # the default bus port is the client port plus this
 
 
 def add(cluster: Cluster, node: KnownNode) -> None:
     """Add a node to the view, connect to it, and give it priority in gossip."""
     cluster.nodes[node.id] = node
     cluster.new_members[node] = 2 * len(cluster.nodes).bit_length()  # gossip needs O(log n) rounds
-    cluster.next_random_ping_ms = 0
+    cluster.next_random_ping_ms = cluster.now_ms
     cluster.timers.add(node)
     cluster.changed()
 
@@ -82,7 +83,7 @@ def update_address(
     if node.link is not None and (host, bus_port) != (node.host, node.bus_port):
         cluster.bus.close(node.link)
     node.host, node.port, node.other_port, node.bus_port = host, port, other_port, bus_port
-    cluster.timers.put(0, node)
+    cluster.wake_for(node)
     cluster.changed()
     if node is cluster.myself.primary:
         cluster.actions.append(Follow(*data_address(cluster, node)))
@@ -177,6 +178,7 @@ def reset(cluster: Cluster, is_hard: bool) -> None:
     if myself.is_replica:
         myself.is_replica, myself.primary = False, None
         cluster.actions += [Lead(), DropData()]
+        cluster.emit(RoleChanged(None, RoleReason.COMMAND))
     for handshake in list(cluster.handshakes.values()):
         end_handshake(cluster, handshake)
     for node in list(cluster.nodes.values()):
@@ -190,7 +192,7 @@ def reset(cluster: Cluster, is_hard: bool) -> None:
         del cluster.nodes[myself.id]
         myself.rename(cluster.new_id())
         cluster.nodes[myself.id] = myself
-        myself.config_epoch = cluster.current_epoch = cluster.last_vote_epoch = 0
+        epochs.reset(cluster)
         cluster.log("notice", f"Node hard reset, now I'm {myself.id}")
     myself.shard_id = cluster.new_id()
     cluster.save(is_urgent=True)

@@ -105,14 +105,14 @@ def stable_slots(cluster: Cluster, for_reads: bool = False) -> int:
     return myself.slots & ~of(cluster.migrating) & ~of(cluster.importing) & ~cluster.paused_slots
 
 
-def _refusal(cluster: Cluster, request: Request) -> str:
-    """Return the error for a request while the cluster is down; empty if it is allowed."""
+def _refusal(cluster: Cluster, request: Request) -> str | None:
+    """Return the error for a request while the cluster is down; None if it is allowed."""
     settings = cluster.settings
     if request.is_sharded:
-        return "" if settings.cluster_allow_pubsubshard_when_down else DOWN
+        return None if settings.cluster_allow_pubsubshard_when_down else DOWN
     if not settings.cluster_allow_reads_when_down:
         return DOWN
-    return READS_ONLY if request.is_write else ""
+    return READS_ONLY if request.is_write else None
 
 
 def _may_read(cluster: Cluster, request: Request, owner: KnownNode) -> bool:

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.cluster.model.events import ReplicaMigrated, RoleReason
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import roles
 from pyredis.timers import NEVER
@@ -39,7 +40,8 @@ def healthy_replicas(cluster: Cluster) -> dict[str, list[KnownNode]]:
 
 def migrate(cluster: Cluster) -> int:
     """Move to an orphaned primary if this replica's delay is over. Return the next deadline."""
-    if cluster.myself.primary is None:
+    old = cluster.myself.primary
+    if old is None:
         return NEVER
     now_ms, replicas = cluster.now_ms, healthy_replicas(cluster)
     own_rank, orphans = rank(cluster, replicas), []
@@ -50,14 +52,18 @@ def migrate(cluster: Cluster) -> int:
             continue
         if node.orphaned_ms is None:
             node.orphaned_ms = now_ms
-        # Differs from Redis: each further rank moves five seconds later. In Redis the primary stays
-        # orphaned if the first replica may not move, or does not know that it should.
-        orphans.append((node.orphaned_ms + (own_rank + 1) * DELAY_MS, node.id))
-    at_ms, orphan_id = min(orphans, default=(NEVER, ""))
+        orphans.append((node.orphaned_ms, node.id))
+    if own_rank is None or not orphans:
+        return NEVER
+    since_ms, orphan_id = min(orphans)
+    # The delay lets the replicas of a newly promoted primary find it first.
+    # Differs from Redis: each further rank moves five seconds later. In Redis the primary stays
+    # orphaned if the first replica may not move, or does not know that it should.
+    at_ms = since_ms + (own_rank + 1) * DELAY_MS
     if now_ms < at_ms:
         return at_ms
-    cluster.log("warning", f"Migrating to orphaned master {orphan_id}")
-    roles.become_replica(cluster, cluster.nodes[orphan_id])
+    cluster.emit(ReplicaMigrated(old.id, orphan_id, own_rank, now_ms - since_ms))
+    roles.become_replica(cluster, cluster.nodes[orphan_id], RoleReason.REPLICA_MIGRATION)
     return NEVER
 
 

@@ -13,8 +13,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.cluster.model.actions import DropKeys, Follow, Lead, Switched
-from pyredis.cluster.model.nodes import LONG_AGO, KnownNode
+from pyredis.cluster.model.events import RoleChanged, RoleReason
+from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import of
+from pyredis.cluster.rules import epochs
 from pyredis.cluster.rules.redirects import client_port, data_address
 
 if TYPE_CHECKING:
@@ -22,7 +24,9 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 
-def become_replica(cluster: Cluster, primary: KnownNode) -> None:
+def become_replica(
+    cluster: Cluster, primary: KnownNode, reason: RoleReason = RoleReason.COMMAND
+) -> None:
     """Make this node a replica of ``primary``, dropping its slots (``clusterSetMaster``)."""
     myself = cluster.myself
     assert primary is not myself
@@ -34,17 +38,20 @@ def become_replica(cluster: Cluster, primary: KnownNode) -> None:
     set_primary_of(cluster, myself, primary)
     cluster.reroute()
     cluster.actions.append(Follow(*data_address(cluster, primary)))
+    cluster.emit(RoleChanged(primary.id, reason))
 
 
-def become_primary(cluster: Cluster, slots: int, config_epoch: int) -> None:
+def become_primary(
+    cluster: Cluster, slots: int, config_epoch: int, reason: RoleReason = RoleReason.COMMAND
+) -> None:
     """Make this node a primary that claims ``slots`` with ``config_epoch``."""
     myself = cluster.myself
     set_primary_of(cluster, myself, None)
-    myself.config_epoch = config_epoch
-    cluster.save(is_urgent=True)
+    epochs.set_own_config_epoch(cluster, config_epoch)
     cluster.reroute()
     cluster.actions.append(Lead())
     cluster.assign(slots, myself)
+    cluster.emit(RoleChanged(None, reason))
 
 
 def drop_lost_keys(cluster: Cluster) -> None:
@@ -71,13 +78,13 @@ def set_primary_of(cluster: Cluster, node: KnownNode, primary: KnownNode | None)
     if primary is not None:
         primary.had_replicas = True
         node.shard_id = primary.shard_id or node.shard_id
-        node.offset, node.offset_ms = 0, LONG_AGO  # it referred to another primary's stream
+        node.offset, node.offset_ms = 0, None  # it referred to another primary's stream
     cluster.changed()
 
 
 def apply_role(cluster: Cluster, node: KnownNode, header: Header) -> bool:
     """Apply the role in a node's message header. Return False if the header is ignored."""
-    if not header.primary_id:
+    if not header.is_replica:
         node.demotion_seen_ms = None
         set_primary_of(cluster, node, None)
         return True
@@ -102,7 +109,8 @@ def apply_role(cluster: Cluster, node: KnownNode, header: Header) -> bool:
 
 
 def _avoid_chained_replication(cluster: Cluster) -> None:
+    """If our primary has become a replica of a third node, follow that node instead."""
     primary = cluster.myself.primary
     if primary is not None and primary.primary not in (None, cluster.myself):
         assert primary.primary is not None
-        become_replica(cluster, primary.primary)
+        become_replica(cluster, primary.primary, RoleReason.PRIMARY_DEMOTED)

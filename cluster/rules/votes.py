@@ -26,8 +26,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.cluster.model import messages
-from pyredis.cluster.model.nodes import LONG_AGO, Health
-from pyredis.cluster.rules import claims
+from pyredis.cluster.model.events import Refusal, VoteGranted, VoteRefused
+from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.rules import claims, epochs
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Message
@@ -35,61 +36,70 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 
-def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> str | None:
-    """Return why this node refuses to vote for ``candidate``, or None if it grants the vote."""
-    primary, epoch = candidate.primary, request.current_epoch
+def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> VoteRefused | None:
+    """Return the refusal of ``candidate``'s request, with its reason; None to grant the vote."""
+    primary, header, epoch = candidate.primary, request.header, request.current_epoch
+
+    def refuse(
+        reason: Refusal, wait_ms: int | None = None, owner_id: str | None = None
+    ) -> VoteRefused:
+        return VoteRefused(candidate.id, epoch, reason, cluster.current_epoch, wait_ms, owner_id)
+
     # Rule 1. The majority is counted among the primaries with slots.
     if not cluster.myself.is_voter:
-        return "we have no vote"
+        return refuse(Refusal.NOT_A_VOTER)
     # Rule 2. A larger epoch was adopted on receipt, so past this check the two are equal.
     if epoch < cluster.current_epoch:
-        return f"reqEpoch ({epoch}) < curEpoch({cluster.current_epoch})"
-    if cluster.last_vote_epoch == cluster.current_epoch and cluster.voted_for != candidate.id:
-        return f"already voted for epoch {cluster.current_epoch}"
-    # Rule 3. A manual failover sets FORCEACK, because it replaces a healthy primary.
+        return refuse(Refusal.OLD_EPOCH)
+    if cluster.last_vote_epoch == epoch and cluster.voted_for != candidate.id:
+        return refuse(Refusal.ALREADY_VOTED)
+    # Rule 3. A replica that is merely cut off from its primary must not replace it. A manual
+    # failover sets FORCEACK, because it replaces a healthy primary on purpose.
     if primary is None:
-        return "it is a master node" if not candidate.is_replica else "I don't know its master"
+        return refuse(Refusal.PRIMARY_UNKNOWN if candidate.is_replica else Refusal.NOT_A_REPLICA)
     if primary.health is not Health.FAIL and not request.message_flags & messages.FORCEACK:
-        return "its master is up"
+        return refuse(Refusal.PRIMARY_NOT_FAILED)
     # Rule 4. Give the winner time to announce itself before a sibling replaces it in turn.
     # Differs from Redis: the same candidate is exempt. If it asks again it has not won, and
     # refusing it would make a split vote cost two node timeouts.
-    if primary.voted_for != candidate.id:
-        left_ms = primary.voted_ms + 2 * cluster.node_timeout_ms - cluster.now_ms
-        if left_ms > 0:
-            return f"can't vote about this master before {left_ms} milliseconds"
+    if primary.voted_ms is not None and primary.voted_replica_id != candidate.id:
+        wait_ms = primary.voted_ms + 2 * cluster.node_timeout_ms - cluster.now_ms
+        if wait_ms > 0:
+            return refuse(Refusal.VOTED_FOR_SIBLING, wait_ms=wait_ms)
     # Rule 5. The winner gets the largest config epoch. With an outdated slot set, it would take
     # slots back from their newer owner.
-    header = request.header
     for owner in cluster.voters():
         if owner.slots & header.slots and owner.config_epoch > header.config_epoch:
-            return f"the slots of {owner.id} are claimed with an old epoch"
+            return refuse(Refusal.OUTDATED_CLAIM, owner_id=owner.id)
     return None
 
 
 def on_vote_request(cluster: Cluster, candidate: KnownNode, request: Message) -> None:
-    """Handle a FAILOVER_AUTH_REQUEST: send the vote once it is on disk, or log the refusal."""
-    reason = why_refused(cluster, candidate, request)
-    if reason is not None:
+    """Handle a FAILOVER_AUTH_REQUEST: send the vote once it is on disk, or report the refusal."""
+    refusal = why_refused(cluster, candidate, request)
+    if refusal is not None:
         # The protocol has no negative reply. An outdated candidate (rule 5) gets an UPDATE.
         claims.send_updates(cluster, candidate, request.header.config_epoch, request.header.slots)
-        _log_refusal(cluster, f"Failover auth denied to {candidate.id}: {reason}")
-        return
+        _report_refusal(cluster, refusal)
+    elif (cluster.last_vote_epoch, cluster.voted_for) == (cluster.current_epoch, candidate.id):
+        _resend(cluster, candidate)
+    else:
+        _grant(cluster, candidate)
+
+
+def _grant(cluster: Cluster, candidate: KnownNode) -> None:
+    """Vote for ``candidate`` in the current epoch."""
     primary = candidate.primary
     assert primary is not None
-    if (cluster.last_vote_epoch, cluster.voted_for) == (cluster.current_epoch, candidate.id):
-        _resend(cluster, candidate)
-        return
     # A second vote for the same candidate lifts rule 4 for its siblings. Otherwise two rivals could
     # each hold half of the voters forever.
-    is_again = primary.voted_for == candidate.id
-    primary.voted_ms = LONG_AGO if is_again else cluster.now_ms
-    primary.voted_for = candidate.id
-    cluster.last_vote_epoch, cluster.voted_for = cluster.current_epoch, candidate.id
-    cluster.save(is_urgent=True)
-    text = f"Failover auth granted to {candidate.id} for epoch {cluster.current_epoch}"
-    cluster.log("warning", text)
-    cluster.record(text)
+    is_second_vote = primary.voted_replica_id == candidate.id
+    primary.voted_ms = None if is_second_vote else cluster.now_ms
+    primary.voted_replica_id = candidate.id
+    epochs.record_vote(cluster, candidate)
+    vote = VoteGranted(candidate.id, cluster.current_epoch)
+    cluster.emit(vote)
+    cluster.vote_history.append(vote)
     cluster.send_after_save(candidate, messages.AUTH_ACK)
 
 
@@ -101,9 +111,10 @@ def _resend(cluster: Cluster, candidate: KnownNode) -> None:
         cluster.send([candidate], messages.AUTH_ACK)
 
 
-def _log_refusal(cluster: Cluster, text: str) -> None:
-    """Log a refusal unless it equals the previous one: candidates repeat their requests."""
-    if cluster.myself.is_voter and text != cluster.last_refusal:
+def _report_refusal(cluster: Cluster, refusal: VoteRefused) -> None:
+    """Emit a refusal. A voter also logs it, unless it only repeats the previous line."""
+    cluster.emit(refusal)
+    if cluster.myself.is_voter and (text := refusal.describe()) != cluster.last_refusal:
         cluster.last_refusal = text
         cluster.log("warning", text)
-        cluster.record(text)
+        cluster.vote_history.append(refusal)

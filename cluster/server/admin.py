@@ -11,16 +11,17 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.actions import Follow
-from pyredis.cluster.model.nodes import Health, KnownNode
+from pyredis.cluster.model.events import RoleReason
+from pyredis.cluster.model.nodes import BUS_PORT_OFFSET, Health, KnownNode
 from pyredis.cluster.model.packets import EPOCH_END
 from pyredis.cluster.rules import (
     claims,
-    election,
     epochs,
     heartbeats,
     manual_failover,
     members,
     roles,
+    withholding,
 )
 from pyredis.cluster.rules.redirects import data_address
 from pyredis.commands.args import c_string, integer, syntax_error
@@ -77,7 +78,7 @@ def _add_slots(cluster: Cluster, chosen: list[int]) -> Reply:
     for slot in chosen:
         cluster.importing.pop(slot, None)
     cluster.assign(wanted, cluster.myself)
-    claims.withhold(cluster, wanted)
+    withholding.withhold(cluster, wanted)
     return OK
 
 
@@ -193,7 +194,7 @@ def _set_owner(cluster: Cluster, slot: int, owner: KnownNode) -> None:
     is_empty = was_mine and not myself.slots and not claims.may_hold_unique_keys(cluster)
     if is_empty and cluster.settings.cluster_allow_replica_migration:
         cluster.log("warning", f"Configuration change detected: following {owner.id} now")
-        roles.become_replica(cluster, owner)
+        roles.become_replica(cluster, owner, RoleReason.LOST_LAST_SLOT)
 
 
 # Epochs and the file
@@ -224,9 +225,7 @@ def set_config_epoch(cluster: Cluster, text: bytes) -> Reply:
         )
     if cluster.myself.config_epoch:
         raise Error("ERR Node config epoch is already non-zero")
-    cluster.myself.config_epoch = epoch
-    epochs.adopt(cluster, epoch)
-    cluster.changed(is_urgent=True)
+    epochs.set_own_config_epoch(cluster, epoch)
     return OK
 
 
@@ -244,7 +243,7 @@ def meet(
 ) -> Reply:
     """Start a handshake with another node: CLUSTER MEET ip port [cluster-bus-port]."""
     port = integer(port_text, f"ERR Invalid base port specified: {_printable(port_text)}")
-    bus_port = port + members.BUS_PORT_OFFSET
+    bus_port = port + BUS_PORT_OFFSET
     if bus_port_text is not None:
         error = f"ERR Invalid bus port specified: {_printable(bus_port_text)}"
         bus_port = integer(bus_port_text, error)
@@ -347,15 +346,7 @@ def failover(cluster: Cluster, *arguments: bytes) -> Reply:
     if not word and (primary.health is Health.FAIL or not primary.is_connected):
         raise Error("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
     if word == b"TAKEOVER":
-        _take_over(cluster)
+        manual_failover.take_over(cluster, primary)
     else:
         manual_failover.request(cluster, primary, is_forced=word == b"FORCE")
     return OK
-
-
-def _take_over(cluster: Cluster) -> None:
-    """Become the primary with a new epoch and no election, for when no majority is left."""
-    cluster.log("warning", "Taking over the master (user request).")
-    epoch = epochs.largest(cluster) + 1
-    epochs.adopt(cluster, epoch)
-    election.take_over(cluster, epoch)

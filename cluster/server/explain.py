@@ -13,6 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import slots
+from pyredis.cluster.model.events import DownReason, Ineligibility
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import availability, election, health
 from pyredis.quorum import majority
@@ -26,6 +27,17 @@ if TYPE_CHECKING:
 ELECTION_MS: Final = 50  # an estimate, for a round trip of 1 ms and an fsync of 10 ms
 
 
+_INELIGIBLE: Final = {
+    Ineligibility.NOT_A_REPLICA: "it is a primary",
+    Ineligibility.PRIMARY_UNKNOWN: "its primary is unknown",
+    Ineligibility.LOADING: "it is loading its dataset",
+    Ineligibility.PRIMARY_NOT_FAILED: "its primary is not flagged FAIL",
+    Ineligibility.STALE_VIEW: "its process was stalled, so the FAIL flag may be outdated",
+    Ineligibility.PRIMARY_WITHOUT_SLOTS: "its primary has no slots",
+    Ineligibility.NO_FAILOVER: "cluster-replica-no-failover is set",
+}
+
+
 def why(cluster: Cluster) -> dict[bytes, object]:
     """Return the reply of CLUSTER WHY: a map from each topic to a line or a list of lines."""
     answers: dict[str, str | list[str]] = {
@@ -34,7 +46,7 @@ def why(cluster: Cluster) -> dict[bytes, object]:
         "expected-time": _expected(cluster),
         "suspects": [_pfail(cluster, node) for node in cluster.pfail_nodes],
         "replicas": _replicas(cluster),
-        "votes": list(cluster.vote_history),
+        "votes": [decision.describe() for decision in cluster.vote_history],
         "losses": _losses(cluster),
     }
     return {
@@ -59,29 +71,51 @@ def seconds(duration_ms: int) -> str:
 
 
 def _state(cluster: Cluster) -> str:
-    reason = availability.why_down(cluster)
     if cluster.is_ok:
-        return "clients are served"
-    if reason is not None:
-        return f"no clients are served: {reason}"
+        return "ok: this node serves clients"
+    reason = availability.why_down(cluster)
+    if reason is DownReason.NO_MAJORITY:
+        return f"fail: {_no_majority(cluster)}"
+    if reason is DownReason.UNASSIGNED_SLOTS:
+        return f"fail: {(slots.ALL & ~cluster.table.owned).bit_count()} slots have no owner"
+    if reason is DownReason.FAILED_OWNER:
+        failed = ", ".join(node.id for node in cluster.fail_nodes if node.is_voter)
+        return f"fail: these primaries with slots are flagged FAIL: {failed}"
     if availability.ready_ms(cluster) == NEVER:
-        return "no clients are served: no majority of the voters has answered since our start"
+        return "fail: no majority of the voters has answered since this node started"
     wait_ms = max(0, availability.ready_ms(cluster) - cluster.now_ms)
-    return f"clients are served in {seconds(wait_ms)}: somebody may have taken our place"
+    return f"fail for another {seconds(wait_ms)}: this primary may have been replaced"
+
+
+def _no_majority(cluster: Cluster) -> str:
+    reachable, count = health.reachable_voters(cluster), len(cluster.voters())
+    return f"{reachable} of {count} voters are reachable, {majority(count)} are needed"
+
+
+def _ineligible(cluster: Cluster, reason: Ineligibility) -> str:
+    if reason is Ineligibility.NO_MAJORITY:
+        return _no_majority(cluster)
+    if reason is Ineligibility.DATA_TOO_OLD:
+        return (
+            f"its data is {cluster.server.silence_ms()} ms old, and "
+            f"cluster-replica-validity-factor allows {election.max_data_age_ms(cluster)} ms"
+        )
+    return _INELIGIBLE[reason]
 
 
 def _failover(cluster: Cluster) -> str:
-    myself, attempt = cluster.myself, cluster.election
-    reason = election.why_ineligible(cluster)
+    is_manual, attempt = cluster.manual_failover.is_electing, cluster.election
+    reason = election.why_unable(cluster) if is_manual else election.why_ineligible(cluster)
     if reason is not None:
-        return f"none by this node: {reason}"
-    if attempt.epoch:
+        return f"this node is not a candidate: {_ineligible(cluster, reason)}"
+    if attempt is not None and attempt.epoch is not None:
         count, needed = len(attempt.votes[attempt.epoch]), majority(len(cluster.voters()))
-        return f"{count} votes of {needed} that are needed, in epoch {attempt.epoch}"
-    wait_ms = max(0, election.delay_end_ms(cluster) - cluster.now_ms)
+        return f"this node has {count} of the {needed} votes needed in epoch {attempt.epoch}"
+    at_ms = cluster.now_ms if attempt is None else election.delay_end_ms(cluster, attempt)
     return (
-        f"this node asks for votes in {wait_ms} ms: {election.rank(cluster)} replicas of "
-        f"{name(myself.shard)} know more, {election.shard_rank(cluster)} other shards go first"
+        f"this node requests votes in {max(0, at_ms - cluster.now_ms)} ms: "
+        f"{election.rank(cluster)} other replicas of {name(cluster.myself.shard)} and "
+        f"{election.shard_rank(cluster)} other shards go first"
     )
 
 
@@ -97,11 +131,10 @@ def _expected(cluster: Cluster) -> str:
 def _pfail(cluster: Cluster, node: KnownNode) -> str:
     count, voters = health.count_failure_votes(cluster, node), cluster.voters()
     silence = seconds(cluster.now_ms - (node.ping_pending_since_ms or cluster.now_ms))
-    line = (
-        f"{name(node)} has not answered for {silence}; {count} of {len(voters)} voters suspect it"
-    )
+    line = f"{name(node)} has not answered for {silence}; "
+    line += f"{count} of {len(voters)} voters flag it PFAIL"
     if count < majority(len(voters)):
-        line += f", {majority(len(voters))} are needed to declare it failed"
+        line += f", {majority(len(voters))} are needed for FAIL"
     return line
 
 
@@ -129,7 +162,7 @@ def survives(cluster: Cluster, lost: Collection[KnownNode]) -> str | None:
     if not orphans:
         return None
     if len(healthy) < majority(len(voters)):
-        return f"everything: {len(healthy)} of {len(voters)} voters left, a majority is needed"
+        return f"all slots are down: only {len(healthy)} of {len(voters)} voters are left"
     gone = 0
     for primary in orphans:
         successors = [
@@ -141,8 +174,8 @@ def survives(cluster: Cluster, lost: Collection[KnownNode]) -> str | None:
     if not gone:
         return None
     if cluster.settings.cluster_require_full_coverage:
-        return f"everything: nobody would have the slots {slots.describe(gone)}"
-    return f"the slots {slots.describe(gone)}"
+        return f"all slots are down: slots {slots.describe(gone)} have no replica to fail over to"
+    return f"slots {slots.describe(gone)} are down"
 
 
 def _losses(cluster: Cluster) -> list[str]:
@@ -158,4 +191,4 @@ def _losses(cluster: Cluster) -> list[str]:
         outage = survives(cluster, nodes)
         if outage is not None:
             lines.append(f"without {what}: {outage}")
-    return lines or ["any one node or host may be lost"]
+    return lines or ["the cluster survives the loss of any single node or host"]

@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from pyredis.assembly import StartError
-from pyredis.cluster.rules.members import BUS_PORT_OFFSET
+from pyredis.cluster.model.nodes import BUS_PORT_OFFSET
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import ConfigError

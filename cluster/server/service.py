@@ -30,6 +30,7 @@ from pyredis.cluster.model.actions import (
     RoutesChanged,
     Switched,
 )
+from pyredis.cluster.model.events import ClusterDecision
 from pyredis.cluster.model.slots import of, slot_of
 from pyredis.cluster.rules import internal, manual_failover
 from pyredis.cluster.server import admin, keys
@@ -54,7 +55,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
     from pyredis.engine.engine import Engine
-    from pyredis.ports.machine import Event
+    from pyredis.ports.machine import Decision, Event
 
 PAUSE: Final = "cluster failover"
 STALL_PAUSE: Final = "cluster stall"
@@ -84,7 +85,7 @@ class Shell(Protocol):
 
 
 class Service(StateMachineComponent):
-    """The cluster component of a data node. It also implements ``view.Server``."""
+    """The cluster component of a data node. It also implements ``view.ServerQueries``."""
 
     def __init__(self, node: ClusterNode, shell: Shell) -> None:
         super().__init__(node.engine)
@@ -96,6 +97,7 @@ class Service(StateMachineComponent):
         self.trimmer = Trimmer(self.engine)
         self.migration = Migration(self)
         self.notices = Notices(self.engine, self.cluster)
+        self.observers.append(self._log_decision)
         self.handlers |= {
             Follow: self._follow,
             Lead: self._lead,
@@ -111,7 +113,7 @@ class Service(StateMachineComponent):
         self._is_complete = False  # on a replica: it has synchronized with its shard at some time
         self._shard_id = ""  # the shard that the dataset belongs to
         self._primary: KnownNode | None = None  # the node that this replica followed last
-        self._followed_ms = -1  # when this node became a replica in that shard
+        self._followed_ms: int | None = None  # when it became a replica in that shard
         self._is_started = False
         engine = self.engine
         engine.set_gate(GateOrder.REDIRECT, self.admission.check, True)
@@ -139,11 +141,11 @@ class Service(StateMachineComponent):
             self._leave_trimming()
         configuration.check_data(self.cluster)
         self.migration.resume()
-        self._carry_out([*actions, *self.machine.finish()])
+        self._perform_step([*actions, *self.machine.finish()])
 
     def deliver(self, event: Event) -> None:
         """Pass a link event or a tick to the state machine, and perform its actions."""
-        self._carry_out(self.machine.step(self.engine.monotonic_ms, event))
+        self._perform_step(self.machine.step(self.engine.monotonic_ms, event))
 
     def deadline(self) -> int | None:
         """Return when the next ``Tick`` is due, as cached after the state machine's last step."""
@@ -165,7 +167,7 @@ class Service(StateMachineComponent):
     def finish(self) -> None:
         """Perform the actions that a command has caused. Before ``start`` they stay queued."""
         if self._is_started:
-            self._carry_out(self.machine.finish())
+            self._perform_step(self.machine.finish())
 
     def persist(self) -> None:
         """Write ``nodes.conf`` if a write is due."""
@@ -183,7 +185,7 @@ class Service(StateMachineComponent):
 
     # Actions
 
-    def _carry_out(self, actions: list[Action]) -> None:
+    def _perform_step(self, actions: list[Action]) -> None:
         if DropKeys in map(type, actions) and self.engine.role == "master":
             actions = self._drop_keys_first(actions)
         self.perform(actions)
@@ -200,6 +202,10 @@ class Service(StateMachineComponent):
                 self._drop_keys(action)
         self.node.flush()
         return [action for action in actions if type(action) is not DropKeys]
+
+    def _log_decision(self, decision: Decision) -> None:
+        if isinstance(decision, ClusterDecision) and decision.log_level is not None:
+            self.engine.log(decision.log_level, decision.describe())
 
     def write_state(self, action: Persist[str]) -> None:
         """Write ``nodes.conf``. Raises OSError."""
@@ -332,7 +338,7 @@ class Service(StateMachineComponent):
                 engine.push(session, encode(message, session.resp3))
                 engine.refresh(session)
 
-    # Queries of the state machine (``view.Server``)
+    # Queries of the state machine (``view.ServerQueries``)
 
     def wall_ms(self) -> int:
         """Return the wall clock as Unix time in milliseconds."""
@@ -354,7 +360,7 @@ class Service(StateMachineComponent):
         """
         replication = self.node.replication
         lost_ms = replication.replica.down_since_ms
-        was_up = lost_ms is not None and lost_ms > self._followed_ms
+        was_up = lost_ms is not None and (self._followed_ms is None or lost_ms > self._followed_ms)
         self._is_complete = self._is_complete or replication.link_up or was_up
         return self._is_complete or replication.address is None
 

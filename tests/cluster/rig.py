@@ -41,7 +41,7 @@ class Rig:
             cluster.current_epoch = node.config_epoch = epoch
         for replica, primary in ((self.r, self.a), (self.s, self.a), (self.t, self.b)):
             roles.set_primary_of(cluster, replica, primary)
-        cluster.is_ok, cluster.started_ms, cluster.answered_ms = True, 0, 0
+        cluster.is_ok, cluster.start_delay_end_ms = True, 0
         cluster.new_members.clear()
         self.clear()
 

@@ -8,6 +8,7 @@ import pytest
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import DropKeys, Follow, Lead, RoutesChanged, Switched
+from pyredis.cluster.model.events import RoleChanged, RoleReason
 from pyredis.cluster.model.messages import (
     PING,
     PONG,
@@ -17,7 +18,7 @@ from pyredis.cluster.model.messages import (
 )
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import span
-from pyredis.cluster.rules import claims, members, open_slots, roles
+from pyredis.cluster.rules import claims, members, open_slots, roles, withholding
 from pyredis.cluster.server import admin
 from pyredis.ports.machine import Close
 from pyredis.protocol.resp import Error
@@ -173,13 +174,13 @@ def test_added_slots_are_withheld_while_a_connected_primary_claims_them() -> Non
     admin.delslots(rig.cluster, b"100")
     admin.addslots(rig.cluster, b"100")
     rig.clear()
-    end_ms = rig.now + claims.WITHHOLD_MS
-    assert claims.end_withholding(rig.cluster) == rig.now + claims.WITHHOLD_MIN_MS
-    rig.wait(claims.WITHHOLD_MIN_MS)
-    assert claims.end_withholding(rig.cluster) == end_ms
+    end_ms = rig.now + withholding.WITHHOLD_MS
+    assert withholding.end_withholding(rig.cluster) == rig.now + withholding.WITHHOLD_MIN_MS
+    rig.wait(withholding.WITHHOLD_MIN_MS)
+    assert withholding.end_withholding(rig.cluster) == end_ms
     assert (rig.cluster.header().slots, rig.is_saved) == (A, False)
     rig.b.link = None
-    assert claims.end_withholding(rig.cluster) == NEVER
+    assert withholding.end_withholding(rig.cluster) == NEVER
     assert rig.cluster.header().slots == A | 1 << 100
 
 
@@ -231,7 +232,8 @@ def test_a_change_of_our_role_is_saved_at_once_and_reroutes_clients() -> None:
     assert (rig.cluster.save_at_ms, len(rig.did(RoutesChanged))) == (rig.now, 1)
     rig.clear()
     roles.become_primary(rig.cluster, 0, 4)
-    assert (rig.cluster.must_sync, rig.cluster.actions) == (True, [RoutesChanged(), Lead()])
+    assert rig.cluster.must_sync
+    assert rig.cluster.actions == [RoutesChanged(), Lead(), RoleChanged(None, RoleReason.COMMAND)]
 
 
 def test_a_primary_that_becomes_a_replica_gives_up_its_slots() -> None:

@@ -9,7 +9,7 @@ from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Update
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import span
-from pyredis.cluster.rules import claims, election
+from pyredis.cluster.rules import claims, election, withholding
 from pyredis.cluster.rules.redirects import stable_slots
 from tests.cluster.test_commands import run
 from tests.cluster.world import Member, World
@@ -240,7 +240,7 @@ def test_addslots_is_not_announced_while_the_old_owner_claims_the_slot(is_releas
     source, target = half_moved(world)
     for words in (["DELSLOTS", 0], ["ADDSLOTS", 0], ["BUMPEPOCH"]):
         run(target, *words)
-    world.run(claims.WITHHOLD_MS - 100)
+    world.run(withholding.WITHHOLD_MS - 100)
     assert source.cluster.myself.slots & SLOT
     if is_released:
         run(source, "DELSLOTS", 0)
@@ -258,7 +258,7 @@ def test_addslots_with_keys_is_not_announced_between_two_commands_of_fix() -> No
         run(target, *words)
     world.run(100)
     assert source.cluster.table.owners[0] is None
-    assert world.run(claims.WITHHOLD_MIN_MS, world.is_settled)
+    assert world.run(withholding.WITHHOLD_MIN_MS, world.is_settled)
 
 
 @pytest.mark.parametrize("source_has_keys", [False, True])

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from pyredis.cluster.model.actions import DeferWrites, DropKeys, PauseWrites, ResumeWrites, Switched
+from pyredis.cluster.model.events import DownReason, Ineligibility
 from pyredis.cluster.model.failover import ManualState, Stall
 from pyredis.cluster.model.messages import (
     AUTH_ACK,
@@ -50,6 +51,11 @@ def candidate(**options: Any) -> Rig:
     rig.server.written, rig.s.offset_ms = 10, rig.now
     fail(rig, rig.a)
     return rig
+
+
+def election_delay_ms(rig: Rig) -> int:
+    assert rig.cluster.election is not None
+    return election.delay_end_ms(rig.cluster, rig.cluster.election) - rig.now
 
 
 # PFAIL and FAIL
@@ -166,27 +172,30 @@ def test_an_election_without_a_majority_is_repeated_in_a_new_epoch() -> None:
     assert rig.cluster.current_epoch == 5
     health.set_health(rig.cluster, rig.a, Health.OK)
     election.run(rig.cluster)
-    assert not rig.cluster.election.votes, "votes do not outlast the failure"
+    assert rig.cluster.election is None, "votes do not outlast the failure"
 
 
 OBSTACLES = {
-    "not known": lambda rig: setattr(rig.r, "primary", None),
-    "voters are alive": lambda rig: fail(rig, rig.b, how=Health.PFAIL),
-    "being loaded": lambda rig: setattr(rig.server, "loads", True),
-    "has not failed": lambda rig: health.set_health(rig.cluster, rig.a, Health.OK),
-    "has no slots": lambda rig: setattr(rig.a, "released", A),
-    "no-failover": lambda rig: setattr(rig.cluster.settings, "cluster_replica_no_failover", True),
-    "validity-factor": lambda rig: setattr(rig.server, "heard_ms", rig.now - 32_001),
+    Ineligibility.PRIMARY_UNKNOWN: lambda rig: setattr(rig.r, "primary", None),
+    Ineligibility.NO_MAJORITY: lambda rig: fail(rig, rig.b, how=Health.PFAIL),
+    Ineligibility.LOADING: lambda rig: setattr(rig.server, "loads", True),
+    Ineligibility.STALE_VIEW: lambda rig: setattr(rig.cluster, "stale_until_ms", NEVER),
+    Ineligibility.PRIMARY_NOT_FAILED: lambda rig: health.set_health(rig.cluster, rig.a, Health.OK),
+    Ineligibility.PRIMARY_WITHOUT_SLOTS: lambda rig: setattr(rig.a, "released", A),
+    Ineligibility.NO_FAILOVER: lambda rig: setattr(
+        rig.cluster.settings, "cluster_replica_no_failover", True
+    ),
+    Ineligibility.DATA_TOO_OLD: lambda rig: setattr(rig.server, "heard_ms", rig.now - 32_001),
 }
 
 
 @pytest.mark.parametrize("reason", OBSTACLES)
-def test_what_keeps_a_replica_from_asking_for_votes(reason: str) -> None:
+def test_what_keeps_a_replica_from_asking_for_votes(reason: Ineligibility) -> None:
     rig = candidate()
     rig.server.heard_ms = rig.now - 32_000
     assert election.why_ineligible(rig.cluster) is None
     OBSTACLES[reason](rig)
-    assert reason in str(election.why_ineligible(rig.cluster))
+    assert election.why_ineligible(rig.cluster) is reason
     assert election.run(rig.cluster) == NEVER
 
 
@@ -202,10 +211,10 @@ def test_only_siblings_that_can_win_delay_a_candidate() -> None:
     assert election.run(rig.cluster) >= rig.now + 3 * election.base_ms(rig.cluster)
     assert (rig.told(PING), rig.told(AUTH_REQUEST)) == ("s", "")
     rig.s.no_failover = True
-    assert election.delay_end_ms(rig.cluster) == 0
+    assert election_delay_ms(rig) == 0
     rig.s.no_failover = False
     fail(rig, rig.s, how=Health.PFAIL)
-    assert election.delay_end_ms(rig.cluster) == 0
+    assert election_delay_ms(rig) == 0
 
 
 def test_a_candidate_waits_for_fresh_offsets_and_longer_without_data() -> None:
@@ -214,20 +223,21 @@ def test_a_candidate_waits_for_fresh_offsets_and_longer_without_data() -> None:
     at_ms = election.run(rig.cluster)
     assert rig.now < at_ms < rig.now + election.NO_DATA_MS
     rig.server.written = 0
-    assert election.delay_end_ms(rig.cluster) == at_ms + election.NO_DATA_MS
+    assert election_delay_ms(rig) == at_ms - rig.now + election.NO_DATA_MS
     rig.receive(rig.t, AUTH_ACK)
     assert not rig.cluster.is_awake
     rig.receive(rig.s, AUTH_ACK)
-    assert (rig.cluster.is_awake, election.delay_end_ms(rig.cluster)) == (True, 0)
+    assert (rig.cluster.is_awake, election_delay_ms(rig)) == (True, 0)
 
 
 def test_a_silent_shard_with_a_smaller_id_and_a_live_replica_goes_first() -> None:
     rig = Rig("t")
+    election.prepare(rig.cluster)
     rig.a.ping_pending_since_ms = rig.now - 999
     assert election.shard_rank(rig.cluster) == 0
     rig.wait(1)
     assert election.shard_rank(rig.cluster) == 1
-    assert election.delay_end_ms(rig.cluster) > 0
+    assert election_delay_ms(rig) > 0
     fail(rig, rig.r, rig.s)
     assert election.shard_rank(rig.cluster) == 0
 
@@ -382,10 +392,12 @@ def test_full_coverage_is_required_only_by_its_setting(needs_all: bool) -> None:
     fail(rig, rig.t, rig.e)
     assert availability.why_down(rig.cluster) is None
     rig.cluster.assign(1, None)
-    assert bool(availability.why_down(rig.cluster)) == needs_all
+    assert availability.why_down(rig.cluster) is (
+        DownReason.UNASSIGNED_SLOTS if needs_all else None
+    )
     rig.cluster.assign(1, rig.a)
     fail(rig, rig.b)
-    assert bool(availability.why_down(rig.cluster)) == needs_all
+    assert availability.why_down(rig.cluster) is (DownReason.FAILED_OWNER if needs_all else None)
 
 
 @pytest.mark.parametrize(("me", "delay_ms"), [("a", 2000), ("r", 0)])
@@ -404,7 +416,11 @@ def test_a_primary_that_rejoins_the_majority_waits_before_it_serves(me: str, del
 def test_a_starting_primary_serves_only_after_a_majority_has_answered() -> None:
     rig = Rig("a")
     rig.wait(1)
-    rig.cluster.is_ok, rig.cluster.started_ms, rig.cluster.answered_ms = False, rig.now, NEVER
+    rig.cluster.is_ok, rig.cluster.started_ms, rig.cluster.start_delay_end_ms = (
+        False,
+        rig.now,
+        NEVER,
+    )
     rig.wait(5000)
     assert (availability.update(rig.cluster), rig.cluster.is_ok) == (NEVER, False)
     rig.b.pong_ms = rig.now

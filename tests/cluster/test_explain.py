@@ -23,11 +23,11 @@ def formed(**options: int) -> World:
 def test_all_is_well() -> None:
     world = formed()
     primary, replica = world.members[0], world.members[3]
-    assert tell(primary)["state"] == "clients are served"
-    assert tell(primary)["failover"] == "none by this node: this node is a primary"
-    assert tell(replica)["failover"] == "none by this node: its primary has not failed"
+    assert tell(primary)["state"] == "ok: this node serves clients"
+    assert tell(primary)["failover"] == "this node is not a candidate: it is a primary"
+    assert tell(replica)["failover"].endswith(": its primary is not flagged FAIL")
     assert tell(replica)["expected-time"].startswith("about 2.0 s after a crash")
-    assert tell(replica)["losses"] == "any one node or host may be lost"
+    assert tell(replica)["losses"] == "the cluster survives the loss of any single node or host"
 
 
 def test_the_missing_majority_is_named() -> None:
@@ -36,9 +36,9 @@ def test_the_missing_majority_is_named() -> None:
         world.kill(victim)
     world.run(4000)
     replica = world.members[3]
-    assert "1 of 3 voters are alive, 2 are needed" in tell(replica)["failover"]
-    assert "no clients are served: 1 of 3 voters are alive" in tell(replica)["state"]
-    assert "1 of 3 voters suspect it, 2 are needed" in tell(world.members[2])["suspects"]
+    assert "1 of 3 voters are reachable, 2 are needed" in tell(replica)["failover"]
+    assert "fail: 1 of 3 voters are reachable" in tell(replica)["state"]
+    assert "1 of 3 voters flag it PFAIL, 2 are needed" in tell(world.members[2])["suspects"]
 
 
 def test_why_this_replica() -> None:
@@ -66,10 +66,12 @@ def test_what_would_not_survive() -> None:
     world.kill(world.members[3])
     world.run(5000)
     told = tell(world.members[1])["losses"]
-    assert told == "without 10.0.0.1:7000: everything: nobody would have the slots 0-5460"
+    assert told == (
+        "without 10.0.0.1:7000: all slots are down: slots 0-5460 have no replica to fail over to"
+    )
     cluster = world.members[1].cluster
     cluster.settings.cluster_require_full_coverage = False
-    assert "7000: the slots 0-5460" in tell(world.members[1])["losses"]
+    assert "7000: slots 0-5460 are down" in tell(world.members[1])["losses"]
     for number, node in enumerate(cluster.nodes.values()):
         node.host = f"10.0.0.{number % 2}"
     assert "without host 10.0.0." in tell(world.members[1])["losses"]

@@ -8,6 +8,14 @@ from typing import Any
 import pytest
 
 from pyredis.cluster.model import messages
+from pyredis.cluster.model.events import (
+    ClusterStateChanged,
+    FailCleared,
+    MarkedFail,
+    MarkedPfail,
+    Refusal,
+    VoteRefused,
+)
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import (
@@ -310,9 +318,10 @@ def test_the_world_notices_if_one_vote_is_enough(monkeypatch: pytest.MonkeyPatch
 def test_the_world_notices_voters_that_vote_twice(monkeypatch: pytest.MonkeyPatch) -> None:
     rule = votes.why_refused
 
-    def forgetful(*arguments: object) -> str | None:
-        reason = rule(*arguments)  # type: ignore[arg-type]
-        return None if reason is not None and "vote" in reason else reason
+    def forgetful(*arguments: object) -> VoteRefused | None:
+        limits = Refusal.ALREADY_VOTED, Refusal.VOTED_FOR_SIBLING
+        refusal = rule(*arguments)  # type: ignore[arg-type]
+        return None if refusal and refusal.reason in limits else refusal
 
     monkeypatch.setattr(votes, "why_refused", forgetful)
     with pytest.raises(AssertionError, match="two votes"):
@@ -365,7 +374,7 @@ def test_a_dead_owner_in_nodes_conf_is_not_taken_for_alive(flags: str) -> None:
     member.start()
     assert not world.run(10_000, lambda: member.cluster.is_ok)
     assert member.cluster.nodes[dead.id].health is Health.FAIL
-    assert not [line for line in member.log if "reachable again" in line]
+    assert not member.decided(FailCleared)
 
 
 def test_a_replaced_primary_is_listed_in_its_shard() -> None:
@@ -388,12 +397,12 @@ def test_writes_go_on_one_round_trip_after_a_stop(replicas: int, stopped: int) -
     for each in world.members[:stopped]:
         world.freeze(each)
     world.run(6000)
-    member.log.clear()
+    member.decisions.clear()
     world.heal()
     assert member.server.is_deferring
     assert world.run(20, lambda: not member.server.is_deferring)
     assert member.cluster.is_ok
-    assert not [line for line in member.log if "state changed" in line]
+    assert not member.decided(ClusterStateChanged)
 
 
 @pytest.mark.parametrize("is_cut_off", [False, True])
@@ -435,7 +444,7 @@ def test_a_stop_of_just_one_node_timeout_is_noticed(phase_ms: int) -> None:
 def test_an_idle_node_does_not_take_its_sleep_for_a_stop() -> None:
     world = formed(primaries=1, replicas=0, node_timeout_ms=200)
     world.run(5000)
-    assert not [line for line in world.members[0].log if "No time passed" in line]
+    assert world.members[0].cluster.stale_until_ms is None
 
 
 def test_an_old_request_of_the_promoted_replica_undoes_no_failover() -> None:
@@ -480,7 +489,7 @@ def test_links_that_break_again_and_again_replace_nobody() -> None:
             member.command(lambda m=member: admin.kill_links(m.cluster, b"all", b"all"))
         world.run(300)
     assert primary.is_primary
-    assert not [line for member in world.members for line in member.log if "failing" in line]
+    assert not any(member.decided(MarkedPfail, MarkedFail) for member in world.members)
 
 
 def test_more_open_slots_than_a_heartbeat_holds() -> None:

@@ -7,6 +7,7 @@ from typing import cast
 
 import pytest
 
+from pyredis.cluster.model.events import Ineligibility
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import availability, election
 from pyredis.lab.cluster.kind import CLUSTERS
@@ -87,7 +88,7 @@ def test_a_cluster_that_does_not_serve_again_is_found(monkeypatch: pytest.Monkey
 
 
 def test_an_erased_primary_has_to_be_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(election, "why_ineligible", lambda cluster: "never")
+    monkeypatch.setattr(election, "why_ineligible", lambda cluster: Ineligibility.NO_FAILOVER)
     found = failure(f"config *: cluster-replica-validity-factor 0\n{ERASED}")
     assert found.endswith("no node claims the slots 0-5460")
 

@@ -121,7 +121,7 @@ def test_a_lost_link_counts_as_an_unanswered_ping() -> None:
         heartbeats.on_link_lost(rig.cluster, node.link)
         assert rig.is_due(node)
     assert (rig.b.ping_pending_since_ms, rig.c.ping_pending_since_ms) == (rig.now, 1)
-    assert rig.b.link_lost_ms < 0, "a link that has not lasted continues the backoff"
+    assert rig.b.link_lost_ms is None, "a link that has not lasted continues the backoff"
 
 
 def test_only_a_pong_answers_a_ping() -> None:
@@ -364,7 +364,7 @@ def test_nothing_is_sent_by_a_link_that_is_not_open() -> None:
 def test_a_pong_wakes_the_rules_that_wait_for_it(waits_for: str) -> None:
     rig = Rig("a")
     rig.receive(rig.b, PONG)
-    rig.cluster.answered_ms = NEVER if waits_for == "start" else 0
+    rig.cluster.start_delay_end_ms = NEVER if waits_for == "start" else 0
     rig.cluster.stall = Stall(rig.now, 3) if waits_for == "stall" else None
     rig.b.health = Health.PFAIL if waits_for == "suspect" else Health.OK
     rig.clear()
@@ -409,6 +409,6 @@ def test_each_second_a_connected_node_without_an_unanswered_ping_is_pinged() -> 
 
 def test_a_pong_schedules_the_next_ping() -> None:
     rig = Rig("a")
-    rig.cluster.timers.put(rig.now + 5000, rig.b)
+    rig.cluster.timers.schedule(rig.now + 5000, rig.b)
     rig.receive(rig.b, PONG)
     assert rig.now + 900 < rig.b.due_ms <= rig.now + 1000

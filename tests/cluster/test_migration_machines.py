@@ -12,10 +12,11 @@ from collections.abc import Sequence
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyredis.cluster.model.events import SlotMigrationDecision
 from pyredis.cluster.server.migration import exporting, importing, wire
 from pyredis.cluster.server.migration.tasks import IMPORT, MIGRATE, TRANSITIONS, State, Task
 from pyredis.config.config import Config
-from pyredis.ports.machine import Close, Connect, Connected, Log, Lost, Received, Send, Tick
+from pyredis.ports.machine import Close, Connect, Connected, Lost, Received, Send, Tick
 from pyredis.protocol.resp import RequestReader
 
 STEP_MS = 100
@@ -145,7 +146,7 @@ class Target:
             elif isinstance(each, importing.Abandon):
                 self.count = -1
             else:
-                assert isinstance(each, importing.Expect | Log)
+                assert isinstance(each, importing.Expect | SlotMigrationDecision)
 
     def turn(self) -> None:
         task = self.world.imports

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from pyredis.cluster.model.events import SlotMigrationAborted, SlotMigrationStarted
 from pyredis.cluster.model.slots import ALL, slot_of, tag_of
 from pyredis.cluster.server.migration import exporting, wire
 from pyredis.cluster.server.migration.copying import Copy
@@ -29,7 +30,6 @@ from pyredis.ports.machine import (
     Close,
     Connect,
     Connected,
-    Log,
     Lost,
     Received,
     Send,
@@ -103,7 +103,12 @@ def test_the_slots_are_promised_only_when_that_is_safe(obstacle: Any) -> None:
 
 def test_nothing_is_promised_in_the_second_half_of_the_pause() -> None:
     source, task = export("held")
-    assert kinds(source.advance(PAUSE_MS // 2 + 1, READY)) == [ResumeWrites, SendToTarget, End, Log]
+    assert kinds(source.advance(PAUSE_MS // 2 + 1, READY)) == [
+        ResumeWrites,
+        SendToTarget,
+        End,
+        SlotMigrationAborted,
+    ]
     assert task.state is State.FAILED
 
 
@@ -115,7 +120,7 @@ def test_a_slow_or_silent_target_is_pinged_and_then_given_up(end_ms: int, error:
     assert source.deadline() == 1000
     assert source.advance(end_ms - 1, behind) == [SendToTarget(wire.PING)]
     outcomes = source.advance(end_ms, behind)
-    assert kinds(outcomes) == [SendToTarget, End, Log]
+    assert kinds(outcomes) == [SendToTarget, End, SlotMigrationAborted]
     assert error in str(outcomes[0])
 
 
@@ -126,7 +131,7 @@ def test_promised_slots_are_taken_back_only_late_and_with_proof(may_reclaim: boo
     assert (
         source.on_link_lost(1) == source.cancel(1, "") == source.advance(PAUSE_MS - 1, READY) == []
     )
-    expected = [Reclaim, ResumeWrites, End, Log] if may_reclaim else []
+    expected = [Reclaim, ResumeWrites, End, SlotMigrationAborted] if may_reclaim else []
     assert kinds(source.advance(PAUSE_MS, READY)) == expected
     assert source.deadline() == (None if may_reclaim else PAUSE_MS + 1000)
 
@@ -152,7 +157,7 @@ def test_every_end_resumes_writes_once(until: str, event: tuple[str, ...], state
 
 def test_a_restarted_source_waits_for_the_claim_again() -> None:
     source, task = exporting.Exporter(Config(), int, max), Task("t", SLOTS, "s", "d", MIGRATE, 0)
-    assert (source.resume(0, 0, task)[0], task.state) == (PauseSlots(0), State.HANDOFF)
+    assert (source.resume(0, 0, task)[0], task.state) == (PauseSlots(None), State.HANDOFF)
     assert source.cancel(1, "") == []
 
 
@@ -199,14 +204,14 @@ def test_a_broken_import_abandons_the_keys_that_have_come(replies: int, end: str
     else:
         line = Received(1, f"{end}\r\n+OK\r\n".encode())
         outcomes = target.step(3000, {"lost": Lost(1), "silent": Tick()}.get(end, line))  # type: ignore[arg-type]
-    assert kinds(outcomes) == [Abandon] * bool(replies) + [Close, Log]
+    assert kinds(outcomes) == [Abandon] * bool(replies) + [Close, SlotMigrationAborted]
     assert task.state is (State.CANCELED if end == "cancel" else State.FAILED)
 
 
 def test_progress_is_acknowledged_after_data_and_once_a_second() -> None:
     target, _, facts = importer(0, login=(b"user", b"secret"))
     assert target.step(0, Received(1, REPLIES[0] + wire.PING)) == target.advance(0) == []
-    assert kinds(target.step(0, Received(1, REPLIES[0]))) == [Expect, Log]
+    assert kinds(target.step(0, Received(1, REPLIES[0]))) == [Expect, SlotMigrationStarted]
     target.step(5, Received(1, wire.chunk(b"abc")))
     assert target.advance(5) == [Send(1, wire.request("ACK", 3, 5, 5))]
     assert (target.advance(1004), target.deadline()) == ([], 1005)

@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from pyredis.cluster.model import messages
+from pyredis.cluster.model.events import Refusal, RoleReason
 from pyredis.cluster.model.messages import Message
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.slots import SLOTS, span
@@ -92,7 +93,7 @@ def test_a_replica_goes_on_with_the_slots_that_were_on_their_way() -> None:
     assert open_slots.extension_for(cluster, replica) is None
     primary.extensions = (told,)
     roles.become_replica(cluster, primary)
-    election.take_over(cluster, 3)
+    election.take_over(cluster, 3, RoleReason.ELECTED)
     assert (cluster.migrating, cluster.importing) == ({5: other}, {16: other}), "what still fits"
 
 
@@ -201,29 +202,31 @@ def test_the_conditions_of_a_vote() -> None:
 
     def ask(
         who: KnownNode = candidate, epoch: int = 7, message_flags: int = 0, claim: int = 3
-    ) -> str | None:
+    ) -> Refusal | None:
         epochs.adopt(cluster, epoch)
         said = header._replace(config_epoch=claim)
-        return votes.why_refused(
-            cluster, who, Message(messages.AUTH_REQUEST, said, epoch, 0, message_flags)
-        )
+        request = Message(messages.AUTH_REQUEST, said, epoch, 0, message_flags)
+        refusal = votes.why_refused(cluster, who, request)
+        return None if refusal is None else refusal.reason
 
-    assert ask() == "its master is up"
+    assert ask() is Refusal.PRIMARY_NOT_FAILED
+    assert ask(primary) is Refusal.NOT_A_REPLICA
+    assert ask(add(cluster, "d", is_replica=True)) is Refusal.PRIMARY_UNKNOWN
     assert ask(message_flags=messages.FORCEACK) is None
     health.set_health(cluster, primary, Health.FAIL)
     assert ask() is None
-    assert "old epoch" in str(ask(claim=2))
-    assert "< curEpoch" in str(ask(epoch=6))
+    assert ask(claim=2) is Refusal.OUTDATED_CLAIM
+    assert ask(epoch=6) is Refusal.OLD_EPOCH
     votes.on_vote_request(cluster, candidate, Message(messages.AUTH_REQUEST, header, 7, 0))
     assert (cluster.last_vote_epoch, cluster.voted_for) == (7, candidate.id)
     assert ask() is None, "the same vote may be given again: it may have been lost"
     cluster.must_sync = False  # it is on disk
     votes.on_vote_request(cluster, candidate, Message(messages.AUTH_REQUEST, header, 7, 0))
     assert not cluster.must_sync, "a candidate that asks again waits for the disk again"
-    assert "already voted" in str(ask(rival))
-    assert "can't vote about this master" in str(ask(rival, epoch=8))
+    assert ask(rival) is Refusal.ALREADY_VOTED
+    assert ask(rival, epoch=8) is Refusal.VOTED_FOR_SIBLING
     assert ask(epoch=8) is None, "it has not won, or it would not ask"
     cluster.now_ms += 2 * cluster.node_timeout_ms
     assert ask(rival, epoch=9) is None
     cluster.assign(span(0, 99), None)
-    assert ask(epoch=10) == "we have no vote"
+    assert ask(epoch=10) is Refusal.NOT_A_VOTER

@@ -93,7 +93,7 @@ def test_a_primary_that_starts_while_it_is_cut_off_serves_nobody() -> None:
         at 5s partition a1 from {a2,b1,b2,c1,c2}
         at 5s start a1
         always from 6s until 10s a1: CLUSTER INFO contains "cluster_state:fail"
-        expect a1: CLUSTER WHY contains "has answered since our start"
+        expect a1: CLUSTER WHY contains "has answered since this node started"
         end 10s
     """
     run(text)

@@ -29,6 +29,7 @@ from pyredis.cluster.model.actions import (
     ResumeWrites,
     RoutesChanged,
 )
+from pyredis.cluster.model.events import ClusterDecision
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import members, roles
 from pyredis.cluster.rules.redirects import stable_slots
@@ -117,6 +118,7 @@ class Member:
         self.wall_ms = 1_700_000_000_000
         self.server = Server(self)
         self.log: list[str] = []
+        self.decisions: list[ClusterDecision] = []
         self.start()
 
     def start(self) -> None:
@@ -142,6 +144,10 @@ class Member:
     @property
     def is_primary(self) -> bool:
         return not self.cluster.myself.is_replica
+
+    def decided(self, *kinds: type[ClusterDecision]) -> list[Any]:
+        """Return the events of these types that this node has emitted, across restarts."""
+        return [each for each in self.decisions if isinstance(each, kinds)]
 
     def event(self, event: Any) -> None:
         if not self.is_up:
@@ -199,6 +205,8 @@ class Member:
                 world.close(self.wires.pop(action.link, None))
             elif kind is Log:
                 self.log.append(f"{world.now_ms} {action.text}")
+            elif isinstance(action, ClusterDecision):
+                self.decisions.append(action)
             elif kind is Follow:
                 self.server.primary = (action.host, action.port)
                 world.sync(self)

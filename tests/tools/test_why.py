@@ -18,7 +18,7 @@ def test_why_queries_all_cluster_nodes(tmp_path: Path, capsys: pytest.CaptureFix
         one("CLUSTER", "MEET", HOST, other.port)
         until(lambda: knows(one, [my_id(other)]), 30)
         assert main(["why", place(one)], "pyredis") == 0
-        assert "state\n  all:\n    no clients are served: " in capsys.readouterr().out
+        assert "state\n  all:\n    fail: " in capsys.readouterr().out
         other.kill()
         assert main(["why", place(one)], "pyredis") == 0
         told = capsys.readouterr().out

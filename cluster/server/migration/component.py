@@ -40,13 +40,14 @@ class Migration(StateMachineComponent):
         super().__init__(service.engine)
         self._cluster = service.cluster
         self._trimmer = service.trimmer
+        self._service = service
         self.tasks = Tasks()
         self.import_driver = ImportDriver(service, lambda action: self.link_actions.append(action))
         self.export_driver = ExportDriver(service)
         self._shards: dict[str, str] = {}  # import task ID -> the source's shard ID
         self._retry_ms: int | None = None  # when the failed import is tried again
         self._failures = 0  # attempts of the pending import that count towards FAILURES_MAX
-        self._version = -1  # the cluster view's version at the last call of look
+        self._version: int | None = None  # of the cluster view, when it was last checked
         self.engine.on_exit.append(self._end)
 
     def resume(self) -> None:
@@ -128,7 +129,7 @@ class Migration(StateMachineComponent):
             self.export_driver.cancel(reason)
         else:
             task.transition(State.CANCELED, self.engine.now_ms, reason)
-            self.engine.log(*task.report())
+            self._service.perform([task.report()])
 
     def _remember(self, task: Task) -> None:
         self.tasks.add(task, self.engine.config.cluster_slot_migration_max_archived_tasks)
@@ -167,7 +168,7 @@ class Migration(StateMachineComponent):
         leaving = self.export_driver.task
         if leaving is not None and leaving.slots & ~cluster.myself.slots:
             owner = self._owner(leaving.slots)
-            self.export_driver.on_new_owner("" if owner is None else owner.id)
+            self.export_driver.on_new_owner(None if owner is None else owner.id)
         if cluster.myself.is_replica:
             self.stop("Canceled due to failover")
             return

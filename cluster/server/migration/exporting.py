@@ -22,9 +22,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from pyredis.cluster.model.events import SlotMigrationDecision
 from pyredis.cluster.server.migration import wire
 from pyredis.cluster.server.migration.tasks import State, Task
-from pyredis.ports.machine import Log
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -45,7 +45,7 @@ class SendToTarget(NamedTuple):
 class PauseSlots(NamedTuple):
     """An action: pause writes to the slots, send the stale keys, and spread this current epoch."""
 
-    epoch: int
+    epoch: int | None  # None after a restart: the epoch has been spread already
 
 
 class Promise(NamedTuple):
@@ -64,7 +64,7 @@ class End(NamedTuple):
     """An action: close the connection to the target, because the attempt is over."""
 
 
-Action = SendToTarget | PauseSlots | Promise | ResumeWrites | Reclaim | End | Log
+Action = SendToTarget | PauseSlots | Promise | ResumeWrites | Reclaim | End | SlotMigrationDecision
 
 
 class Progress(NamedTuple):
@@ -122,7 +122,7 @@ class Exporter:
         self._wall_offset_ms = wall_ms - now_ms
         self._paused_ms = self._last_sent_ms = now_ms
         self._transition(now_ms, State.HANDOFF)
-        return [PauseSlots(0), task.report()]
+        return [PauseSlots(None), task.report()]
 
     def deadline(self) -> int | None:
         """Return when ``advance`` must be called even if nothing happens; None if idle."""
@@ -171,8 +171,8 @@ class Exporter:
             self._out.append(SendToTarget(wire.PING))
         return self._take_actions()
 
-    def on_new_owner(self, now_ms: int, node_id: str) -> list[Action]:
-        """End the task because ``node_id`` now owns its slots; the ID is empty for several owners.
+    def on_new_owner(self, now_ms: int, node_id: str | None) -> list[Action]:
+        """End the task because ``node_id`` now owns its slots; None if there is no single owner.
 
         The task is completed if that is the target after EOF, and canceled otherwise.
         """

@@ -23,10 +23,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from pyredis.cluster.model.events import SlotMigrationDecision
 from pyredis.cluster.model.slots import describe
 from pyredis.cluster.server.migration import wire
 from pyredis.cluster.server.migration.tasks import State, Task
-from pyredis.ports.machine import Close, Connect, Connected, Event, Log, Lost, Received, Send
+from pyredis.ports.machine import Close, Connect, Connected, Event, Lost, Received, Send
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
@@ -67,7 +68,7 @@ class Abandon(NamedTuple):
     slots: int
 
 
-Action = Connect | Send | Close | Expect | Run | Claim | Abandon | Log
+Action = Connect | Send | Close | Expect | Run | Claim | Abandon | SlotMigrationDecision
 
 
 class ServerQueries(Protocol):

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.cluster.model.events import SlotMigrationDecision
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import epochs, heartbeats
 from pyredis.cluster.server.migration import exporting
 from pyredis.cluster.server.migration.copying import Copy
 from pyredis.engine.limits import check_output
-from pyredis.ports.machine import Log
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -99,8 +99,8 @@ class ExportDriver:
         if session is self._target:
             self._perform(self._machine.on_giveup(self._engine.monotonic_ms))
 
-    def on_new_owner(self, node_id: str) -> None:
-        """End the task because ``node_id`` now owns its slots; empty for several owners."""
+    def on_new_owner(self, node_id: str | None) -> None:
+        """End the task because ``node_id`` now owns its slots; None if there is no single owner."""
         self._perform(self._machine.on_new_owner(self._engine.monotonic_ms, node_id))
 
     def cancel(self, reason: str) -> None:
@@ -172,8 +172,8 @@ class ExportDriver:
         for each in actions:
             if isinstance(each, exporting.SendToTarget):
                 self._send(each.data)
-            elif isinstance(each, Log):
-                self._engine.log(each.level, each.text)
+            elif isinstance(each, SlotMigrationDecision):
+                self._service.perform([each])
             elif isinstance(each, exporting.PauseSlots):
                 self._pause_slots(each.epoch)
             elif isinstance(each, exporting.Promise):
@@ -202,11 +202,11 @@ class ExportDriver:
                 if session is not None:
                     self._engine.close(session)
 
-    def _pause_slots(self, epoch: int) -> None:
+    def _pause_slots(self, epoch: int | None) -> None:
         cluster = self._cluster
         assert self.task is not None
         self._service.pause_slots(self.task.slots)
-        if self._copy is not None:
+        if self._copy is not None and epoch is not None:
             self._copy.finish()
             cluster.now_ms = self._engine.monotonic_ms
             epochs.adopt(cluster, epoch)
@@ -236,7 +236,11 @@ class ExportDriver:
         if self._asked_ms is None:
             self._asked_ms = max(now_ms, since_ms)
         # A fresh PONG would have carried the claim. In a minority partition we decide nothing.
-        if node is None or node.health is Health.FAIL or node.pong_ms > self._asked_ms:
+        if (
+            node is None
+            or node.health is Health.FAIL
+            or node.has_answered_since(self._asked_ms + 1)
+        ):
             return cluster.is_ok
         if node.ping_pending_since_ms is None:  # also after a PONG within the same millisecond
             cluster.now_ms = now_ms

@@ -9,11 +9,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.cluster.model.events import SlotMigrationDecision
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import epochs, internal
 from pyredis.cluster.server.migration import importing
 from pyredis.cluster.server.migration.tasks import State
-from pyredis.ports.machine import Address, Close, Connect, Log, Send
+from pyredis.ports.machine import Address, Close, Connect, Send
 from pyredis.replication.attached_replica import Phase
 
 if TYPE_CHECKING:
@@ -96,14 +97,14 @@ class ImportDriver:
             self._runner = None
             self.fail("The session that runs the commands was ended")
 
-    def _why_cancel(self) -> str:
-        """Return why the import must be canceled; empty if it can continue."""
+    def _why_cancel(self) -> str | None:
+        """Return why the import must be canceled; None if it can continue."""
         if self._engine.pause.pauses_writes:
             return "Canceled due to client pause"
         evictor = self._service.node.evictor
         if evictor.full or not evictor.has_room_for_exempt():
             return "Canceled since there is no room: see maxmemory"
-        return "" if self._trimmer.is_marked else "Canceled due to flush"
+        return None if self._trimmer.is_marked else "Canceled due to flush"
 
     def _exempt_bytes(self) -> int:
         """Return the memory of imported keys, which causes no eviction before the claim."""
@@ -115,8 +116,8 @@ class ImportDriver:
         for each in actions:
             if isinstance(each, Connect | Send | Close):
                 self._perform_on_link(each)
-            elif isinstance(each, Log):
-                self._engine.log(each.level, each.text)
+            elif isinstance(each, SlotMigrationDecision):
+                self._service.perform([each])
             elif isinstance(each, importing.Run):
                 self._run(each.commands)
             elif isinstance(each, importing.Expect):
@@ -176,8 +177,7 @@ class ImportDriver:
         """Take ownership of the imported slots, with the promised config epoch."""
         cluster = self._cluster
         cluster.now_ms = self._engine.monotonic_ms
-        epochs.adopt(cluster, claim.epoch)
-        cluster.myself.config_epoch = claim.epoch
+        epochs.set_own_config_epoch(cluster, claim.epoch)
         self._weight_bytes = 0
         cluster.assign(claim.slots, cluster.myself)
         self._service.finish()

@@ -10,8 +10,13 @@ from __future__ import annotations
 from enum import Enum
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.cluster.model.events import (
+    SlotMigrationAborted,
+    SlotMigrationCompleted,
+    SlotMigrationDecision,
+    SlotMigrationStarted,
+)
 from pyredis.cluster.model.slots import describe
-from pyredis.ports.machine import Log
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -96,13 +101,12 @@ class Task:
         self.last_error = error or self.last_error
         self.end_ms = now_ms if self.is_finished else 0
 
-    def report(self) -> Log:
-        """Return the log line that says that the task has begun, or how it has ended."""
-        verb = "Importing" if self.operation == IMPORT else "Migrating"
-        what = f"{verb} slots {describe(self.slots)} (task {self.id})"
-        if self.state in (State.FAILED, State.CANCELED):
-            return Log("warning", f"{what} {self.state.value}: {self.last_error}")
-        return Log("notice", f"{what} {'completed' if self.is_finished else 'has begun'}")
+    def report(self) -> SlotMigrationDecision:
+        """Return the event that says that the task has started, or how it has ended."""
+        task = self.id, self.operation == IMPORT, describe(self.slots)
+        if self.state in _ENDS:
+            return SlotMigrationAborted(*task, self.state is State.CANCELED, self.last_error)
+        return SlotMigrationCompleted(*task) if self.is_finished else SlotMigrationStarted(*task)
 
     def status(self) -> dict[bytes, Any]:
         """Return the task's entry in the reply of CLUSTER MIGRATION STATUS."""

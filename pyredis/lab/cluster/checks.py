@@ -24,11 +24,9 @@ last fault. As for Sentinel, most checks apply only when one fault has happened 
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, cast
 
-from pyredis.cluster.model.nodes import LONG_AGO
+from pyredis.cluster.model import events
 from pyredis.cluster.model.slots import parse, slot_of
 from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.checks.losses import ledgers, seconds
@@ -45,6 +43,7 @@ from pyredis.quorum import majority
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.lab.run.simulation import Simulation
+    from pyredis.ports.machine import Decision
 
 _PERIOD_US: Final = 200 * US_PER_MS
 _SLACK_US: Final = 600 * US_PER_MS
@@ -52,7 +51,7 @@ _PROPAGATION_US: Final = 50 * US_PER_MS  # enough for a primary's announcement t
 
 
 class ClusterChecks:
-    """The invariant checker of one simulated run. It watches the nodes' logs and views."""
+    """The invariant checker of one simulated run. It watches the nodes' events and views."""
 
     def __init__(self, run: Simulation) -> None:
         self._run = run
@@ -62,7 +61,7 @@ class ClusterChecks:
         self._checks_made = run.checkers.checks_made
         self._checks_made.update(dict.fromkeys(CLUSTER_CHECKS, 0))
         self._nodes = cast(dict[str, SimClusterNode], run.nodes)
-        self._read: dict[str, int] = {}  # lines of the log, by node
+        self._read: dict[str, int] = {}  # how many decisions have been checked, by node
         self._votes: dict[tuple[str, int], str] = {}  # by voter and epoch
         self._voted: dict[str, int] = {}  # the epoch of the last one, by voter
         self._voters: dict[tuple[int, str], dict[str, str]] = {}  # by epoch and candidate, by shard
@@ -70,7 +69,7 @@ class ClusterChecks:
         self._epochs: dict[str, tuple[int, int]] = {}  # life and current epoch, by node
         self._told: dict[str, int] = {}  # node ID -> largest epoch of its votes and claims
         self._followed: dict[str, str] = {}  # the node that each one had as its primary
-        self._handed: dict[str, bool] = {}  # replica in a manual failover -> whether it caught up
+        self._manual: dict[str, bool] = {}  # replica in a manual failover -> whether it caught up
         self._in_minority_us: dict[str, int] = {}  # since when a node reaches no majority
         self._replaced_us: dict[str, int] = {}  # when a successor took over its slots
         self._claims: dict[str, tuple[int, int]] = {}  # that successor's config epoch and slots
@@ -80,18 +79,6 @@ class ClusterChecks:
         self._liveness = Liveness(run, self._faults)
         self.operator = Operator(run, self._liveness)
         self._imported: dict[str, tuple[SimClusterNode, int]] = {}  # target and time, by task
-        self._events: dict[str, Callable[[SimClusterNode, str], None]] = {
-            r"Starting a failover election": self._on_attempt,
-            r"Marking node (\w+) as failing": self._on_failure,
-            r"FAIL message received from \w+ about (\w+)": self._on_fail_message,
-            r"Manual failover timed out": self._on_given_up,
-            r"Forced failover user request accepted": self._on_forced,
-            r"Taking over the master": self._on_takeover,
-            r"All master replication stream processed": self._on_complete,
-            r"configEpoch set to (\d+) after successful failover": self._on_win,
-            r"Importing slots .* \(task (\w+)\) completed": self._on_imported,
-            r"Migrating slots (.* \(task \w+\)) (?!has begun)": self._on_exported,
-        }
         for node in self._nodes.values():
             node.on_change = self._on_change
         for client in run.clients.values():
@@ -100,16 +87,14 @@ class ClusterChecks:
             self._world.at(time_us + 1, self._find_minorities)  # before the next periodic check
         self._world.after(_PERIOD_US, self._look)
 
-    # Log lines and view changes
+    # Decisions and view changes
 
     def _on_change(self, node: SimClusterNode) -> None:
-        """Run the checks for a node that has logged a line or changed its view in this batch."""
+        """Run the checks for a node that has made a decision or changed its view in this batch."""
         known = self._read.get(node.name, 0)
-        self._read[node.name] = len(node.lines)
-        for _, _, line in node.lines[known:]:
-            for pattern, react in self._events.items():
-                if found := re.match(pattern, line):
-                    react(node, found[found.lastindex or 0])
+        self._read[node.name] = len(node.decisions)
+        for _, decision in node.decisions[known:]:
+            self._on_decision(node, decision)
         self._check_vote(node)
         self._check_epoch(node)
         self._check_replaced(node)
@@ -157,10 +142,34 @@ class ClusterChecks:
 
     # Failovers
 
-    def _on_forced(self, node: SimClusterNode, _: str) -> None:
-        self._handed[node.name] = False
+    def _on_decision(self, node: SimClusterNode, decision: Decision) -> None:
+        """Run the check for one decision of a node's rules."""
+        match decision:
+            case events.MarkedFail(node_id=failed_id):
+                self._on_failure(node, failed_id)
+            case events.FailReceived(node_id=failed_id):
+                self._on_fail_message(node, failed_id)
+            case events.ElectionStarted():
+                self._on_attempt(node)
+            case events.ElectionWon(epoch=epoch):
+                self._on_win(node, epoch)
+            case events.ManualFailoverStarted(mode=events.FailoverMode.FORCE):
+                self._manual[node.name] = False
+            case events.ManualFailoverStarted(mode=events.FailoverMode.TAKEOVER):
+                self._on_takeover(node)
+            case events.ManualFailoverCaughtUp():
+                self._manual[node.name] = True
+            case events.ManualFailoverTimedOut():
+                self._manual.pop(node.name, None)
+            case events.SlotMigrationCompleted(is_import=True):
+                self._on_imported(node, decision.task_id)
+            case (
+                events.SlotMigrationCompleted(is_import=False)
+                | events.SlotMigrationAborted(is_import=False)
+            ):
+                self._on_exported(node, decision.task_id, decision.slots)
 
-    def _on_takeover(self, node: SimClusterNode, _: str) -> None:
+    def _on_takeover(self, node: SimClusterNode) -> None:
         """Note a TAKEOVER: an unelected voter can create a second majority in a partition."""
         self._unelected.add(node.name)
         self._replaced_us.pop(node.name, None)
@@ -168,12 +177,6 @@ class ClusterChecks:
             route = self._run.network.route(node.host, self._nodes[name].host)
             if name in self._in_minority_us and not route.blocked:
                 del self._replaced_us[name]
-
-    def _on_complete(self, node: SimClusterNode, _: str) -> None:
-        self._handed[node.name] = True
-
-    def _on_given_up(self, node: SimClusterNode, _: str) -> None:
-        self._handed.pop(node.name, None)
 
     def _on_failure(self, node: SimClusterNode, failed_id: str) -> None:
         member = node.cluster.nodes.get(failed_id)
@@ -188,17 +191,22 @@ class ClusterChecks:
         if member := node.cluster.nodes.get(failed_id):
             self._failed_us[self._name_of(member)] = self._world.now_us
 
-    def _on_attempt(self, node: SimClusterNode, _: str) -> None:
-        if (member := node.cluster.election.primary) is not None:  # it may be new in this batch
-            self._followed[node.name] = self._name_of(member)
+    def _was_flagged(self, node: SimClusterNode, since_us: int) -> bool:
+        """Return whether any node has flagged ``node`` FAIL at ``since_us`` or later."""
+        return node.name in self._failed_us and self._failed_us[node.name] >= since_us
+
+    def _on_attempt(self, node: SimClusterNode) -> None:
+        election = node.cluster.election
+        if election is not None:  # its primary may be new in this batch
+            self._followed[node.name] = self._name_of(election.primary)
         primary = self._nodes.get(self._followed.get(node.name, ""))
-        if node.name in self._handed or primary is None:
+        if node.name in self._manual or primary is None:
             return
         # The owner of slots stays failed for twice the node timeout, though it answers.
-        failed_us = self._failed_us.get(primary.name, LONG_AGO) + 2 * _timeout_us(node) + _SLACK_US
-        if failed_us < self._world.now_us and self._is_healthy(primary, node):
+        since_us = self._world.now_us - 2 * _timeout_us(node) - _SLACK_US
+        if not self._was_flagged(primary, since_us) and self._is_healthy(primary, node):
             self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
-        if member is None:
+        if election is None:
             return  # it has ended in the same batch: the age of the data is not known any more
         config, age_ms = node.engine.config, node.cluster.server.silence_ms()
         factor, ping_ms = (
@@ -244,14 +252,14 @@ class ClusterChecks:
             said = f"{seconds(spent_us)} after another node was elected in its place"
             self._fail("replaced", f"{node.name} takes writes {said}")
 
-    def _on_win(self, node: SimClusterNode, text: str) -> None:
-        epoch, own_id = int(text), node.cluster.myself.id
+    def _on_win(self, node: SimClusterNode, epoch: int) -> None:
+        own_id = node.cluster.myself.id
         self._checks_made["winner"] += 1
         self._unelected.discard(node.name)
         first = self._winners.setdefault(epoch, own_id)
         if first != own_id and not self._has_shard_voted_for_both(epoch, first, own_id):
             self._fail("winner", f"epoch {epoch} has two winners, {first} and {own_id}")
-        is_complete = self._handed.pop(node.name, None)
+        is_complete = self._manual.pop(node.name, None)
         old = self._nodes.get(self._followed.get(node.name, ""))
         self._replaced_us.pop(node.name, None)
         self._in_minority_us.pop(node.name, None)
@@ -308,14 +316,13 @@ class ClusterChecks:
     def _on_imported(self, node: SimClusterNode, task_id: str) -> None:
         self._imported[task_id] = node, self._world.now_us - _held_us(node)
 
-    def _on_exported(self, node: SimClusterNode, text: str) -> None:
+    def _on_exported(self, node: SimClusterNode, task_id: str, ranges: str) -> None:
         """Check that a migration's source has lost the slots if its target has claimed them."""
-        ranges, _, task_id = text.removesuffix(")").partition(" (task ")
         if task_id not in self._imported:
             return
         target, since_us = self._imported.pop(task_id)
-        trouble_us = max(target.fault_free_us, self._failed_us.get(target.name, LONG_AGO))
-        if trouble_us >= since_us or target.cluster.myself.is_replica:
+        had_fault = target.fault_free_us >= since_us or self._was_flagged(target, since_us)
+        if had_fault or target.cluster.myself.is_replica:
             return  # the claim of the target may never have left it
         self._checks_made["whole-move"] += 1
         if node.cluster.myself.slots & parse(ranges):

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
+from pyredis.cluster.model import events
 from pyredis.cluster.model.slots import slot_of
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
 from pyredis.lab.checks.losses import Cause, Verdict, seconds
@@ -67,13 +68,16 @@ class ClusterFailoverModel(FailoverModel):
         if reset is not None:
             return ElectionRecord({}, reset, is_named=True, is_detached=True)
         order = self.last_command(node.name, since_us, "CLUSTER", "FAILOVER")
-        for time_us, _, line in reversed(node.lines):
-            if time_us < since_us or line.startswith("Manual failover timed out"):
+        for time_us, event in reversed(self._nodes[node.name].decisions):
+            if time_us < since_us or isinstance(event, events.ManualFailoverTimedOut):
                 break
-            if line.startswith("All master replication stream processed"):
+            if isinstance(event, events.ManualFailoverCaughtUp):
                 return ElectionRecord({}, order or self._shutdown_order(old), is_handover=True)
-            if line.startswith(("Forced failover user request", "Taking over the master")):
-                # The log says how the node went on; only the command says what was ordered.
+            if (
+                isinstance(event, events.ManualFailoverStarted)
+                and event.mode is not events.FailoverMode.DEFAULT
+            ):
+                # The event says what the node did; only the command says what was requested.
                 order = self._order_at(node, time_us)
                 if order is not None and not {"FORCE", "TAKEOVER"}.intersection(order.words):
                     return ElectionRecord({}, order, is_handover=True)
@@ -121,10 +125,10 @@ class ClusterFailoverModel(FailoverModel):
             if each.state is not ProcessState.DOWN or each.fault_free_us > lost_us
         ]
         if any(calm.since_us(each, []) >= lost_us for each in voters) or any(
-            time_us >= lost_us and line.startswith("Starting a failover election")
+            time_us >= lost_us and isinstance(event, events.ElectionStarted)
             for each in self._nodes.values()
             if each.life and self.shard(each) != shard_id
-            for time_us, _, line in each.lines
+            for time_us, event in each.decisions
         ):
             return {}
         offered_us = now_us if old.state is not ProcessState.UP else lost_us

@@ -9,9 +9,10 @@ node has received the vote.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
-from pyredis.cluster.rules.members import BUS_PORT_OFFSET
+from pyredis.cluster.model.nodes import BUS_PORT_OFFSET
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.kinds import decode, encode
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
     from pyredis.lab.nodes.node import OnReply
     from pyredis.lab.world.network import Endpoint
+    from pyredis.ports.machine import Decision
 
 NODES_CONF: Final = "/etc/nodes.conf"
 
@@ -29,16 +31,19 @@ class SimClusterNode(SimDataNode):
     """A simulated host that runs a cluster node."""
 
     server: ClusterProgram
-    on_change: Callable[[SimClusterNode], None] | None = (
-        None  # called after a log line or view change
-    )
+    on_change: Callable[[SimClusterNode], None] | None = None  # after a decision or view change
     on_command: Callable[[SimClusterNode, list[bytes]], None] | None = None  # of the operator
     is_watched = False  # ``on_change`` is called after every batch
-    vote: tuple[int, str] = (0, "")  # the epoch of the last vote that is on disk, and for whom
+    vote: tuple[int, str | None] = (0, None)  # the last vote on disk: epoch and candidate
 
     def make_server(self) -> ClusterProgram:
         """Create the server for a new start of the process."""
         return ClusterProgram(self)
+
+    @cached_property
+    def decisions(self) -> list[tuple[int, Decision]]:
+        """The typed events of the node's rules, across restarts, each with its time in µs."""
+        return []
 
     @property
     def cluster(self) -> Cluster:
@@ -59,9 +64,10 @@ class ClusterProgram(DataProgram):
     def __init__(self, node: SimClusterNode) -> None:
         """Start the server. Raises FatalConfigError, or StartError (``nodes.conf``)."""
         self._host_node = node
-        self._lines_seen = self._version_seen = -1
+        self._decisions_seen = self._version_seen = -1
         super().__init__(node)
         service = self.parts.service
+        service.observers.append(lambda event: node.decisions.append((node.world.now_us, event)))
         self._bus = next(links for user, links in self._links if user is service)
         self._bus_port = self.config.cluster_port or self.config.port + BUS_PORT_OFFSET
 
@@ -98,12 +104,12 @@ class ClusterProgram(DataProgram):
         super().command(argv, on_reply, connection)
 
     def report(self) -> None:
-        """Call ``on_change`` if the log or the view has changed, or the node is watched."""
+        """Call ``on_change`` after a decision or a change of the view, or if watched."""
         super().report()
         node = self._host_node
-        news = len(node.lines), self.parts.service.cluster.version
-        if node.is_watched or news != (self._lines_seen, self._version_seen):
-            self._lines_seen, self._version_seen = news
+        news = len(node.decisions), self.parts.service.cluster.version
+        if node.is_watched or news != (self._decisions_seen, self._version_seen):
+            self._decisions_seen, self._version_seen = news
             if node.on_change is not None:
                 node.on_change(node)
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster import configuration
 from pyredis.cluster.model.actions import PauseWrites
+from pyredis.cluster.model.events import Ineligibility, Refusal, VoteRefused
 from pyredis.cluster.model.messages import Update
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.rules import (
@@ -36,8 +37,12 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Header, Message
     from pyredis.cluster.model.view import Cluster
 
-_write, _no_vote, _no_candidate = configuration.write, votes.why_refused, election.why_ineligible
-_accept, _hear, _learn = claims.accept, claims.on_header, claims.on_update
+_write, _why_refused, _why_ineligible = (
+    configuration.write,
+    votes.why_refused,
+    election.why_ineligible,
+)
+_accept, _on_header, _on_update = claims.accept, claims.on_header, claims.on_update
 
 
 def without_votes(cluster: Cluster) -> str:
@@ -51,12 +56,12 @@ def without_epochs(cluster: Cluster) -> str:
     return re.sub(r"(?m)^(\w{40}(?: \S+){5}) \d+", r"\1 0", text)
 
 
-def whoever_asks(cluster: Cluster, candidate: KnownNode, request: Message) -> str | None:
+def whoever_asks(cluster: Cluster, candidate: KnownNode, request: Message) -> VoteRefused | None:
     """Check a vote request without the limits of one vote per epoch and per failed primary."""
-    reason = _no_vote(cluster, candidate, request)
-    if reason is not None and reason.startswith(("already voted", "can't vote about this master")):
+    refusal = _why_refused(cluster, candidate, request)
+    if refusal and refusal.reason in (Refusal.ALREADY_VOTED, Refusal.VOTED_FOR_SIBLING):
         return None
-    return reason
+    return refusal
 
 
 def one_is_enough(voters: int) -> int:
@@ -88,15 +93,15 @@ def nobody_first(cluster: Cluster) -> int:
     return 0
 
 
-def however_old(cluster: Cluster) -> int:
+def however_old(cluster: Cluster) -> int | None:
     """Return no limit on data age, so that a stale replica can request votes."""
-    return 0
+    return None
 
 
-def even_if_never(cluster: Cluster) -> str | None:
+def even_if_never(cluster: Cluster) -> Ineligibility | None:
     """Check whether a replica may stand for election, ignoring ``cluster-replica-no-failover``."""
-    reason = _no_candidate(cluster)
-    return None if reason == "cluster-replica-no-failover is set" else reason
+    reason = _why_ineligible(cluster)
+    return None if reason is Ineligibility.NO_FAILOVER else reason
 
 
 def side_by_side(cluster: Cluster, other: KnownNode) -> None:
@@ -119,14 +124,14 @@ def nobody_is_corrected(
 
 def replicas_claim_too(cluster: Cluster, sender: KnownNode, header: Header) -> bool:
     """Treat a replica's header as its primary's claim, including released slots."""
-    if header.primary_id:
+    if header.is_replica:
         claims.on_update(cluster, Update(header.primary_id, header.config_epoch, header.slots))
-    return _hear(cluster, sender, header)
+    return _on_header(cluster, sender, header)
 
 
 def without_confirmation(cluster: Cluster, update: Update) -> None:
     """Apply an UPDATE and delete keys at once, without the new owner's own claim."""
-    _learn(cluster, update)
+    _on_update(cluster, update)
     if update.node_id in cluster.nodes:
         claims.confirm(cluster, cluster.nodes[update.node_id])
 
