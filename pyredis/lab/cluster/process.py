@@ -64,7 +64,7 @@ class ClusterProgram(DataProgram):
     def __init__(self, node: SimClusterNode) -> None:
         """Start the server. Raises FatalConfigError, or StartError (``nodes.conf``)."""
         self._host_node = node
-        self._decisions_seen = self._version_seen = -1
+        self._reported: tuple[object, ...] = ()  # what ``report`` saw last
         super().__init__(node)
         service = self.parts.service
         service.observers.append(lambda event: node.decisions.append((node.world.now_us, event)))
@@ -106,10 +106,10 @@ class ClusterProgram(DataProgram):
     def report(self) -> None:
         """Call ``on_change`` after a decision or a change of the view, or if watched."""
         super().report()
-        node = self._host_node
-        news = len(node.decisions), self.parts.service.cluster.version
-        if node.is_watched or news != (self._decisions_seen, self._version_seen):
-            self._decisions_seen, self._version_seen = news
+        node, cluster = self._host_node, self.parts.service.cluster
+        state = len(node.decisions), cluster.version, cluster.current_epoch, node.vote
+        if node.is_watched or state != self._reported:
+            self._reported = state
             if node.on_change is not None:
                 node.on_change(node)
 

@@ -1,0 +1,169 @@
+"""The typed events of the rules: which are emitted, in what order, and with which numbers."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyredis.cluster.model import events
+from pyredis.cluster.model.events import ClaimReason, DownReason, Refusal, RoleReason
+from pyredis.cluster.model.messages import AUTH_REQUEST, PONG
+from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.rules import claims, election, epochs, health
+from pyredis.cluster.server import admin
+from pyredis.ports.machine import Decision
+from tests.cluster.rig import B, Rig
+from tests.cluster.test_service import make
+from tests.cluster.world import World
+
+
+@pytest.fixture
+def world() -> World:
+    """Three shards of two nodes in epoch 6, whose events so far are cleared."""
+    world = World()
+    world.form()
+    for member in world.members:
+        member.decisions.clear()
+    return world
+
+
+def test_a_failover_is_explained_by_its_events(world: World) -> None:
+    old, voter, other, new, *_ = world.members
+    world.kill(old)
+    assert world.run(3000, world.is_settled)
+    for member in (voter, other, new):
+        assert member.decided(events.MarkedPfail) == [events.MarkedPfail(old.id, 2000, 2000)]
+        assert len(member.decided(events.MarkedFail, events.FailReceived)) == 1
+    assert events.MarkedFail(old.id, 2, 2) in voter.decisions + other.decisions
+    assert new.decided(events.ElectionScheduled, events.ElectionStarted, events.ElectionWon) == [
+        events.ElectionScheduled(old.id, offset=0, rank=0, shard_rank=0, delay_ms=0),
+        events.ElectionStarted(old.id, epoch=7, attempt=1, needed=2),
+        events.ElectionWon(old.id, 7, tuple(sorted((voter.id, other.id))), needed=2),
+    ]
+    assert [each.votes for each in new.decided(events.VoteReceived)] == [1, 2]
+    assert new.decided(events.RoleChanged) == [events.RoleChanged(None, RoleReason.ELECTED)]
+    assert voter.decided(events.VoteGranted, events.ClaimDecision) == [
+        events.VoteGranted(new.id, 7),
+        events.ClaimWon(new.id, 7, "0-5460", ClaimReason.LARGER_EPOCH, old.id, 1),
+    ]
+    assert voter.decided(events.ClusterStateChanged) == [
+        events.ClusterStateChanged(DownReason.FAILED_OWNER, reachable_voters=2, voters=3),
+        events.ClusterStateChanged(None, reachable_voters=3, voters=3),
+    ]
+
+    old.start()
+    assert world.run(3000, world.is_settled)
+    demotion = events.RoleChanged(new.id, RoleReason.LOST_LAST_SLOT)
+    assert old.decided(events.RoleChanged) == [demotion]
+    assert [each.node_id for each in voter.decided(events.FailCleared)] == [old.id]
+    assert all(each.describe() for member in world.members for each in member.decisions)
+
+
+def test_a_manual_failover_is_explained_by_its_events(world: World) -> None:
+    old, new = world.members[0], world.members[3]
+    world.write()
+    new.command(lambda: admin.failover(new.cluster))
+    assert world.run(100, lambda: not old.is_primary)
+    assert old.decisions[0] == events.ManualFailoverPaused(new.id, 10_000)
+    assert new.decisions[:3] == [
+        events.ManualFailoverStarted(old.id, events.FailoverMode.DEFAULT),
+        events.ManualFailoverCaughtUp(offset=1),
+        events.ElectionStarted(old.id, epoch=7, attempt=1, needed=2),
+    ]
+
+
+def test_a_manual_failover_that_times_out_is_reported(world: World) -> None:
+    primary, replica = world.members[0], world.members[3]
+    world.part([primary], [replica])
+    replica.command(lambda: admin.failover(replica.cluster))
+    world.run(5001)
+    assert replica.decided(events.ManualFailoverTimedOut) == [events.ManualFailoverTimedOut(5000)]
+
+
+def test_replica_migration_names_both_primaries() -> None:
+    world = World(replicas=2)
+    world.form()
+    world.kill(world.members[3])
+    world.kill(world.members[6])
+    world.run(8000)
+    [(spare, move)] = [(m, e) for m in world.members for e in m.decided(events.ReplicaMigrated)]
+    old = world.members[world.members.index(spare) % 3]
+    assert move == events.ReplicaMigrated(old.id, world.members[0].id, rank=0, orphaned_ms=5000)
+    assert spare.decided(events.RoleChanged)[-1].reason is RoleReason.REPLICA_MIGRATION
+
+
+def test_one_claim_can_win_and_lose_for_different_reasons() -> None:
+    rig = Rig("c")
+    rig.cluster.assign(1 << 200, None)
+    rig.b.released = 1 << 100
+    wanted = 1 << 0 | 1 << 100 | 1 << 101 | 1 << 200
+    assert claims.winning_slots(rig.cluster, rig.e, 2, wanted) == wanted & ~(1 << 101)
+    assert rig.did(events.ClaimWon) + rig.did(events.ClaimLost) == [
+        events.ClaimWon(rig.e.id, 2, "200", ClaimReason.UNASSIGNED),
+        events.ClaimWon(rig.e.id, 2, "0", ClaimReason.LARGER_EPOCH, rig.a.id, 1),
+        events.ClaimWon(rig.e.id, 2, "100", ClaimReason.RELEASED, rig.b.id, 2),
+        events.ClaimLost(rig.e.id, 2, "101", ClaimReason.EPOCH_NOT_LARGER, rig.b.id, 2),
+    ]
+
+
+def test_a_late_claim_to_an_imported_slot_loses_during_a_handoff() -> None:
+    rig = Rig("a")
+    claims.claim_imported(rig.cluster, 0, rig.b)
+    rig.cluster.paused_slots = 2
+    rig.receive(rig.b, PONG, epoch=5, config_epoch=5, slots=B | 1)
+    lost = events.ClaimLost(rig.b.id, 5, "0", ClaimReason.JUST_IMPORTED, rig.a.id, 4)
+    assert rig.did(events.ClaimLost) == [lost]
+
+
+def test_a_refusal_carries_the_time_until_it_ends() -> None:
+    rig = Rig("b")
+    health.set_health(rig.cluster, rig.a, Health.FAIL)
+    rig.receive(rig.r, AUTH_REQUEST, epoch=4)
+    rig.wait(1000)
+    rig.receive(rig.s, AUTH_REQUEST, epoch=5)
+    [refusal] = rig.did(events.VoteRefused)
+    assert refusal == events.VoteRefused(rig.s.id, 5, Refusal.VOTED_FOR_SIBLING, 5, wait_ms=3000)
+    assert refusal.describe().endswith("can't vote about this master before 3000 milliseconds")
+
+
+def test_an_election_times_out_and_is_canceled_when_the_primary_recovers() -> None:
+    rig = Rig("t")
+    health.set_health(rig.cluster, rig.b, Health.FAIL)
+    for duration_ms in (0, 400):
+        rig.wait(duration_ms)
+        election.run(rig.cluster)
+    assert rig.did(events.ElectionTimedOut) == [events.ElectionTimedOut(4, votes=0, needed=2)]
+    assert [each.attempt for each in rig.did(events.ElectionStarted)] == [1, 2]
+    health.set_health(rig.cluster, rig.b, Health.OK)
+    for _ in range(2):
+        election.run(rig.cluster)
+    reason = events.Ineligibility.PRIMARY_NOT_FAILED
+    assert rig.did(events.ElectionCanceled) == [events.ElectionCanceled(reason)]
+
+
+def test_a_cleared_pfail_and_an_epoch_collision_are_reported() -> None:
+    rig = Rig("a")
+    health.set_health(rig.cluster, rig.b, Health.PFAIL)
+    rig.wait(30)
+    health.check(rig.cluster, rig.b)
+    rig.b.config_epoch = 1
+    epochs.resolve_collision(rig.cluster, rig.b)
+    assert rig.cluster.actions == [
+        events.PfailCleared(rig.b.id, flagged_ms=30),
+        events.EpochCollisionResolved(rig.b.id, old_epoch=1, new_epoch=4),
+    ]
+
+
+def test_the_service_passes_all_events_to_observers_and_logs_those_with_a_level(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    node, _ = make()
+    node.service.start()
+    seen: list[Decision] = []
+    logged: list[tuple[str, str]] = []
+    node.service.observers.append(seen.append)
+    monkeypatch.setattr(node.engine, "log", lambda *line: logged.append(line))
+    decisions = [events.PfailCleared("x", 1), events.VoteGranted("x", 2)]
+    for decision in decisions:
+        node.service.cluster.emit(decision)
+    node.service.finish()
+    assert (seen, logged) == (decisions, [("warning", "Failover auth granted to x for epoch 2")])
